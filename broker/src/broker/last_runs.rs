@@ -12,7 +12,7 @@ use std::fmt;
 use std::path::Path;
 
 use corelog_log::CheckpointDigest;
-use corelog_metadata::{Incarnation, LastRun, ShutdownKind};
+use corelog_metadata::{Incarnation, PreviousShutdown, ShutdownKind};
 use corelog_runtime::Storage;
 
 const FILE: &str = "last_runs";
@@ -51,7 +51,7 @@ impl LastRuns {
         own: Incarnation,
         registered: Option<Incarnation>,
         has_disk_failed: bool,
-    ) -> Vec<LastRun> {
+    ) -> Vec<PreviousShutdown> {
         assert!(!self.has_begun(), "a run is recorded once");
         let noted = self.read(has_disk_failed).await;
         let is_registered = |run: &&Run| Some(run.incarnation) == registered;
@@ -161,14 +161,14 @@ impl Run {
         })
     }
 
-    fn seen_from(self, boot: Option<u32>) -> LastRun {
+    fn seen_from(self, boot: Option<u32>) -> PreviousShutdown {
         let end = match self.has_stopped {
             true => ShutdownKind::Stopped,
             false if boot.is_some() && boot == self.boot => ShutdownKind::Killed,
             false => ShutdownKind::PowerLost,
         };
         let incarnation = self.incarnation;
-        LastRun { incarnation, end }
+        PreviousShutdown { incarnation, end }
     }
 }
 

@@ -12,7 +12,7 @@ use corelog_config::ConfigError;
 use corelog_controller::{BrokerHealth, Controller, JoinError, LocalNode, Node};
 use corelog_log::failure_marker;
 use corelog_metadata::cluster::ControllerError;
-use corelog_metadata::{BrokerRegistration, Incarnation, LastRun, MetadataImage, ShutdownKind};
+use corelog_metadata::{BrokerRegistration, Incarnation, PreviousShutdown, MetadataImage, ShutdownKind};
 use corelog_peer::{IncomingConnections, PeerAcceptor};
 use corelog_protocol::ShardId;
 use corelog_runtime::latest::Publisher;
@@ -27,7 +27,7 @@ use super::last_runs::LastRuns;
 use super::{ShardError, StartError};
 
 pub struct MetadataSetup {
-    pub(super) own: LocalNode,
+    pub(super) local_node: LocalNode,
     pub(super) mesh: MeshPort<ShardMessage>,
     pub(super) start: Start,
     /// Sockets for peers only: `peer.listen`, and a dedicated controller's port.
@@ -69,7 +69,7 @@ pub fn run(setup: MetadataSetup, storage: io::Result<Storage>) -> LocalBoxFuture
 
 async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
     let MetadataSetup {
-        own,
+        local_node,
         mesh,
         start,
         sockets,
@@ -89,7 +89,7 @@ async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
         })
     });
     let _accepting: Vec<_> = accepting.collect();
-    let node = Node::new(own);
+    let node = Node::new(local_node);
     let storage = storage.map(|it| (Rc::new(LastRuns::new(it.clone())), it));
     let last_runs = storage.as_ref().ok().map(|(runs, _)| Rc::clone(runs));
     let starting = spawn({
@@ -105,7 +105,7 @@ async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
                 let serves = result.is_ok();
                 let _ = started.send(result);
                 match last_runs.zip(kept).filter(|_| serves) {
-                    Some((_, storage)) if node.own().shards == 0 => {
+                    Some((_, storage)) if node.local_node().shards == 0 => {
                         run_dedicated(&node, &storage).await;
                     }
                     Some((runs, _)) => record_run_once_joined(&node, &runs).await,
@@ -140,7 +140,7 @@ async fn begin(
     start: Start,
     mesh: MeshSender<ShardMessage>,
 ) -> Result<(), StartError> {
-    let own = node.own();
+    let local_node = node.local_node();
     let entered = node.enter(storage.clone(), start.cluster_id, start.arrivals);
     entered.await?;
     let Some(registration) = start.registration else {
@@ -154,7 +154,7 @@ async fn begin(
     let is_alone = controller.is_alone();
     if is_alone {
         controller.register_standalone(registration.clone()).await?;
-        let offsets_topic = OffsetsTopicOptions::from(&*own.config);
+        let offsets_topic = OffsetsTopicOptions::from(&*local_node.config);
         import
             .create_topics(&storage, &controller, &offsets_topic)
             .await;
@@ -182,11 +182,11 @@ async fn begin(
     let deletions_finished = start.deletions_finished.await;
     let deletions_finished = deletions_finished.map_err(|_| StartError::ShardEnded)?;
     controller.applied_by_all(opened).await;
-    let (to_shards, shards) = (mesh.clone(), usize::from(own.shards));
+    let (to_shards, shards) = (mesh.clone(), usize::from(local_node.shards));
     controller.on_confirmation(move |at, offset| {
         for shard in 0..shards {
             // A shard whose queue is full gets the next confirmation.
-            let _ = to_shards.try_send(shard, ShardMessage::ReadIndexConfirmed { at, offset });
+            let _ = to_shards.try_send(shard, ShardMessage::QuorumConfirmed { at, offset });
         }
     });
     let to_shards = mesh.clone();
@@ -201,10 +201,10 @@ async fn begin(
             );
         }
     });
-    let mut health_probes = HealthProbes::new(mesh, Arc::clone(&own.config), own.shards);
+    let mut health_probes = HealthProbes::new(mesh, Arc::clone(&local_node.config), local_node.shards);
     controller.send_heartbeats(deletions_finished, move || health_probes.check());
     if !is_alone {
-        let earlier = record_run(own, &controller, last_runs, has_disk_failed).await;
+        let earlier = record_run(local_node, &controller, last_runs, has_disk_failed).await;
         controller.register(registration, &earlier).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
@@ -222,26 +222,26 @@ async fn begin(
 /// Records this run, and returns how earlier runs ended. They include the registered run unless the
 /// data directory was rolled back.
 async fn record_run(
-    own: &LocalNode,
+    local_node: &LocalNode,
     controller: &Controller,
     last_runs: &LastRuns,
     has_disk_failed: bool,
-) -> Vec<LastRun> {
+) -> Vec<PreviousShutdown> {
     let image = controller.image();
-    let registered = image.brokers.get(&own.config.broker_id);
+    let registered = image.brokers.get(&local_node.config.broker_id);
     let incarnation = registered.map(|it| it.incarnation);
-    let noted = last_runs.begin(own.incarnation, incarnation, has_disk_failed);
+    let noted = last_runs.begin(local_node.incarnation, incarnation, has_disk_failed);
     let mut earlier = noted.await;
     let is_known = earlier.iter().any(|it| Some(it.incarnation) == incarnation);
     match registered.filter(|_| !is_known) {
         // A standalone broker kept no `last_runs` file.
         Some(it) if image.brokers.len() == 1 || it.incarnation == Incarnation::UNKNOWN => {
-            earlier.push(LastRun {
+            earlier.push(PreviousShutdown {
                 incarnation: it.incarnation,
                 end: ShutdownKind::PowerLost,
             });
         }
-        Some(it) if it.directory == own.directory => controller.report_stale_directory(),
+        Some(it) if it.directory == local_node.directory => controller.report_stale_directory(),
         Some(_) | None => {}
     }
     earlier
@@ -264,11 +264,11 @@ async fn run_dedicated(node: &Rc<Node>, storage: &Storage) {
 
 /// A standalone broker starts keeping `last_runs` when a second node joins.
 async fn record_run_once_joined(node: &Node, last_runs: &LastRuns) {
-    let own = node.own();
+    let local_node = node.local_node();
     if let Some(controller) = node.controller().filter(|_| !last_runs.has_begun()) {
         let is_joined = |image: &MetadataImage| image.brokers.len() > 1 || !controller.is_alone();
         controller.until(is_joined).await;
-        last_runs.begin(own.incarnation, None, false).await;
+        last_runs.begin(local_node.incarnation, None, false).await;
     }
 }
 

@@ -179,7 +179,7 @@ impl NodeParts {
         let (started, metadata_start) = remote::channel();
         Ok(AssembledNode {
             metadata: MetadataSetup {
-                own: LocalNode {
+                local_node: LocalNode {
                     config,
                     directory: self.directory,
                     incarnation: self.incarnation,

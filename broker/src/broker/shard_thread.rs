@@ -198,7 +198,7 @@ async fn run_unboxed(
             data_dir,
             metrics,
             defaults: BrokerDefaults::from(&*config),
-            mailbox_commands: config.partition_mailbox_commands,
+            mailbox_capacity: config.partition_mailbox_commands,
             mesh_messages: config.shard_mesh_messages,
             coordinators: CoordinatorConfig::from(&*config),
             offsets_topic: OffsetsTopicOptions::from(&*config),

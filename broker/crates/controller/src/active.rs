@@ -20,7 +20,7 @@ use super::event_loop::ControllerEvent;
 use super::member::Controller;
 use super::node::{id_in_use, identify};
 use super::quorum::{MembersError, Quorum, Role};
-use super::store::{Member, NodeNumber};
+use super::store::{Member, RaftNodeId};
 
 /// How long a response waits for the other brokers to apply the change, because the client may
 /// contact any of them next. Raised to a sixth of the session timeout where that is longer, as on
@@ -38,12 +38,12 @@ impl Controller {
         match request.kind {
             kind if Quorum::handles(kind) => self.quorum.respond(request).await,
             Heartbeat::KIND => {
-                let heard = async |beat| self.handle_heartbeat(beat);
+                let heard = async |heartbeat| self.handle_heartbeat(heartbeat);
                 request.answer::<Heartbeat>(heard).await
             }
             LeaseHeartbeat::KIND => {
                 let confirmation = async |call: LeaseHeartbeat| {
-                    self.confirmation(self.handle_heartbeat(call.beat))
+                    self.confirmation(self.handle_heartbeat(call.heartbeat))
                 };
                 request.answer::<LeaseHeartbeat>(confirmation).await
             }
@@ -113,7 +113,7 @@ impl Controller {
             outcome = self.remove_member(member, outcome).await?;
         }
         if done.has_changed && concerns_others && self.image().brokers.len() > 1 {
-            let session = self.own.config.broker_session_timeout;
+            let session = self.local_node.config.broker_session_timeout;
             let live: Vec<BrokerId> = self.image().live_brokers().map(|it| it.id).collect();
             let time_limit = PROPAGATION_TIMEOUT.max(session / 6);
             let _ = timeout(time_limit, self.wait_for_propagation(offset)).await;
@@ -129,7 +129,7 @@ impl Controller {
     /// because a topic keeps the replication factor it is created with. Internal topics do not
     /// wait: they grow later.
     async fn wait_for_initial_brokers(&self, topics: &[NewTopic]) {
-        let default = usize::from(self.own.config.default_replication_factor);
+        let default = usize::from(self.local_node.config.default_replication_factor);
         let factor = |topic: &NewTopic| match topic.replication_factor {
             Some(factor) => usize::try_from(factor).unwrap_or(0),
             None => default,
@@ -189,7 +189,7 @@ impl Controller {
                 sessions.is_alive(*broker, now())
                     && sessions
                         .last(*broker)
-                        .is_some_and(|it| it.beat.applied < offset)
+                        .is_some_and(|it| it.heartbeat.applied < offset)
             };
             sessions.all_have_applied(&self.image(), offset) && !live.iter().any(lags)
         };
@@ -236,7 +236,7 @@ impl Controller {
     /// sends no heartbeats yet.
     async fn is_running(&self, member: Member) -> bool {
         let broker = member.broker;
-        if broker == self.own.config.broker_id || self.sessions.borrow().is_alive(broker, now()) {
+        if broker == self.local_node.config.broker_id || self.sessions.borrow().is_alive(broker, now()) {
             return true;
         }
         self.is_reachable(broker, self.registered_directory(member))
@@ -260,7 +260,7 @@ impl Controller {
 
     /// Handles `Join`. Rejects a node that could not register, since it would displace the data
     /// directory that can.
-    async fn admit(&self, join: Join) -> Result<NodeNumber, ControllerError> {
+    async fn admit(&self, join: Join) -> Result<RaftNodeId, ControllerError> {
         let broker = join.member.broker;
         self.check_active()?;
         if let Some(address) = self.address_of(broker)
@@ -313,7 +313,7 @@ impl Controller {
         let before = image.brokers.get(&broker);
         if let Some(before) = before.filter(|it| it.incarnation != registration.incarnation)
             && !before.fenced
-            && broker != self.own.config.broker_id
+            && broker != self.local_node.config.broker_id
             && let Ok(there) = identify(&self.peers, &before.peer_address()).await
             && there.incarnation == before.incarnation
         {
@@ -329,13 +329,13 @@ impl Controller {
             return Ok(());
         }
         let members = self.quorum.members();
-        let mut listed = self.own.config.cluster_nodes.iter();
+        let mut listed = self.local_node.config.cluster_nodes.iter();
         let wanting = members.nodes.values().filter(|it| it.wants_vote).count();
         let message = match listed.find(|(broker, _)| self.member(*broker).is_none()) {
             Some((broker, address)) => format!(
                 "waiting for node {broker} at {address} to join the new cluster: shorten the list of node {} to \
                  begin without it",
-                self.own.config.broker_id
+                self.local_node.config.broker_id
             ),
             None if wanting >= VOTERS && members.sole_voter().is_some() => {
                 "waiting for the voters of the new cluster to catch up".to_owned()
@@ -379,7 +379,7 @@ impl Controller {
         newest.copied()
     }
 
-    pub(super) fn is_member(&self, node: NodeNumber, broker: BrokerId) -> bool {
+    pub(super) fn is_member(&self, node: RaftNodeId, broker: BrokerId) -> bool {
         let members = self.quorum.members();
         members
             .nodes

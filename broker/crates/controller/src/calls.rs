@@ -3,12 +3,12 @@
 use corelog_config::{ClusterNodes, ListenAddress};
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command::{Command, Outcome};
-use corelog_metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun};
+use corelog_metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, PreviousShutdown};
 use corelog_peer::{Call, IDENTIFY};
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
-use super::store::{Member, NodeNumber};
+use super::store::{Member, RaftNodeId};
 
 /// Asks a node for its identity. Every node responds, even before it has joined a cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -59,20 +59,20 @@ pub(super) struct Join {
 /// Registers a broker with the controller, after it has replayed its journals.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Register {
-    pub node: NodeNumber,
+    pub node: RaftNodeId,
     pub registration: BrokerRegistration,
     /// The incarnation that the sender believes to be registered under its id. Detects a dead
     /// incarnation's request that arrives after its successor's.
     pub replaces: Option<Incarnation>,
     #[serde(default)]
-    pub last_run: Option<LastRun>,
+    pub last_run: Option<PreviousShutdown>,
 }
 
 /// Sent to every voter, so that a newly elected controller already knows which brokers are alive.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Heartbeat {
     pub broker: BrokerId,
-    pub node: NodeNumber,
+    pub node: RaftNodeId,
     pub incarnation: Incarnation,
     pub address: ListenAddress,
     pub version: String,
@@ -113,14 +113,16 @@ pub(super) struct HeartbeatResponse {
 /// level allows replication.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LeaseHeartbeat {
-    pub beat: Heartbeat,
+    #[serde(rename = "beat")]
+    pub heartbeat: Heartbeat,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Confirmation {
-    pub heard: Option<HeartbeatResponse>,
+    #[serde(rename = "heard")]
+    pub heartbeat_response: Option<HeartbeatResponse>,
     /// The responding node.
-    pub node: NodeNumber,
+    pub node: RaftNodeId,
     /// The index of its last log entry, committed or not.
     pub last_index: u64,
 }
@@ -157,7 +159,7 @@ macro_rules! calls {
 
 calls! {
     Identify = IDENTIFY => NodeInfo,
-    Join = 21 => Result<NodeNumber, ControllerError>,
+    Join = 21 => Result<RaftNodeId, ControllerError>,
     Register = 22 => Result<(), ControllerError>,
     Heartbeat = 23 => Option<HeartbeatResponse>,
     Execute = 24 => Result<ExecuteResponse, ControllerError>,

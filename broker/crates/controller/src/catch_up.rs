@@ -41,7 +41,7 @@ impl Controller {
         }
         // Heartbeats tell the controller this node's address, and the responses carry its offset.
         let _heartbeats = self.start_early_heartbeats();
-        let (mut watch, mut waiting) = (self.quorum.watch(), StartupWait::new(&self.own));
+        let (mut watch, mut waiting) = (self.quorum.watch(), StartupWait::new(&self.local_node));
         let mut seen = self.image();
         loop {
             let image = self.image();
@@ -51,16 +51,16 @@ impl Controller {
                 return Err(error.into());
             }
             match self.last_response.get() {
-                Some(heard) if self.is_replaced(heard) => return Ok(Membership::Replaced),
-                Some(heard) if !heard.is_member => {
+                Some(heartbeat_response) if self.is_replaced(heartbeat_response) => return Ok(Membership::Replaced),
+                Some(heartbeat_response) if !heartbeat_response.is_member => {
                     return Err(JoinError::Refused(not_a_member_message(
-                        self.own.config.broker_id,
+                        self.local_node.config.broker_id,
                     )));
                 }
                 _ if self.has_caught_up() => return Ok(Membership::Current),
                 _ => {}
             }
-            waiting.tell(match self.active() {
+            waiting.tell(match self.active_controller() {
                 Some(_) => "catching up with the controller's metadata".to_owned(),
                 None => self.why_no_controller(),
             });
@@ -76,8 +76,8 @@ impl Controller {
     /// The highest metadata offset that this node knows to be committed, on its own disk or not.
     pub fn highest_known_offset(&self) -> i64 {
         let own = self.image().offset;
-        let heard = self.last_response.get().filter(|it| it.is_member);
-        heard.map_or(own, |it| it.offset.max(own))
+        let heartbeat_response = self.last_response.get().filter(|it| it.is_member);
+        heartbeat_response.map_or(own, |it| it.offset.max(own))
     }
 
     fn has_caught_up(&self) -> bool {
@@ -87,12 +87,12 @@ impl Controller {
     }
 
     /// A dedicated controller has no registered directory id.
-    pub(super) fn is_replaced(&self, heard: HeartbeatResponse) -> bool {
-        let registered = match self.own.shards {
+    pub(super) fn is_replaced(&self, heartbeat_response: HeartbeatResponse) -> bool {
+        let registered = match self.local_node.shards {
             0 => DirectoryId::UNKNOWN,
-            _ => self.own.directory,
+            _ => self.local_node.directory,
         };
-        heard.replaced_in == Some(registered)
+        heartbeat_response.replaced_in == Some(registered)
     }
 
     /// Whether other nodes have confirmed the image that this one caught up to. A sole voter cannot
@@ -105,7 +105,7 @@ impl Controller {
     /// Reports that the data directory has no record of its registered incarnation. Logs the
     /// consequences, and shows any data loss in `/health` until the process ends.
     pub fn report_stale_directory(&self) {
-        let (image, me) = (self.image(), self.own.config.broker_id);
+        let (image, me) = (self.image(), self.local_node.config.broker_id);
         let cause = "this data folder is older than the broker's last run, or has lost its file `last_runs`";
         let mut only_here = image.topics().flat_map(|topic| {
             let partitions = topic.indexed_partitions();

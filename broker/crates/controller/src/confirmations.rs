@@ -8,18 +8,18 @@
 use std::collections::BTreeMap;
 
 use corelog_runtime::Instant;
-use corelog_types::ReadIndex;
+use corelog_types::QuorumConfirmations;
 
 use super::canary::{Canary, is_planted};
-use super::store::{Members, NodeNumber};
+use super::store::{Members, RaftNodeId};
 
 /// One for each member at most.
 #[derive(Default)]
-pub(super) struct Confirmations(BTreeMap<NodeNumber, ReadIndex>);
+pub(super) struct Confirmations(BTreeMap<RaftNodeId, QuorumConfirmations>);
 
 impl Confirmations {
     /// Records that `node` responded with `last_index` to a heartbeat sent at `asked`.
-    pub(super) fn note(&mut self, node: NodeNumber, asked: Instant, last_index: u64) {
+    pub(super) fn record(&mut self, node: RaftNodeId, asked: Instant, last_index: u64) {
         self.0
             .entry(node)
             .or_default()
@@ -28,11 +28,11 @@ impl Confirmations {
 
     /// The latest time at which nothing beyond index `applied` was committed. `members` is the
     /// membership at that index.
-    pub(super) fn as_of(&mut self, applied: u64, members: &Members) -> Option<Instant> {
+    pub(super) fn confirmed_at(&mut self, applied: u64, members: &Members) -> Option<Instant> {
         self.0.retain(|node, _| members.nodes.contains_key(node));
         self.0.values_mut().for_each(|it| it.reach(point(applied)));
         let of_each_set = members.voters.iter().map(|voters| {
-            let times = voters.iter().map(|voter| self.0.get(voter)?.as_of());
+            let times = voters.iter().map(|voter| self.0.get(voter)?.confirmed_at());
             let mut times: Vec<_> = times.collect();
             times.sort_unstable_by(|one, other| other.cmp(one));
             match is_planted(Canary::OneVoterConfirms) {
@@ -65,11 +65,11 @@ mod tests {
             directory: DirectoryId::UNKNOWN,
             wants_vote: true,
         };
-        let numbers = |set: &&[u64]| set.iter().copied().map(NodeNumber).collect();
+        let numbers = |set: &&[u64]| set.iter().copied().map(RaftNodeId).collect();
         Members {
             voters: sets.iter().map(numbers).collect(),
-            nodes: (1..=5).map(|it| (NodeNumber(it), member)).collect(),
-            next_number: NodeNumber(6),
+            nodes: (1..=5).map(|it| (RaftNodeId(it), member)).collect(),
+            next_number: RaftNodeId(6),
         }
     }
 
@@ -78,15 +78,15 @@ mod tests {
         let (mut confirmations, start) = (Confirmations::default(), now());
         let at = |seconds| start + Duration::from_secs(seconds);
         let three = members(&[&[1, 2, 3]]);
-        confirmations.note(NodeNumber(1), at(3), 7);
-        confirmations.note(NodeNumber(4), at(1), 7);
-        assert_eq!(confirmations.as_of(7, &three), None, "a learner has no say");
-        confirmations.note(NodeNumber(2), at(2), 8);
-        assert_eq!(confirmations.as_of(7, &three), None, "it may be committed");
-        assert_eq!(confirmations.as_of(8, &three), Some(at(2)));
+        confirmations.record(RaftNodeId(1), at(3), 7);
+        confirmations.record(RaftNodeId(4), at(1), 7);
+        assert_eq!(confirmations.confirmed_at(7, &three), None, "a learner has no say");
+        confirmations.record(RaftNodeId(2), at(2), 8);
+        assert_eq!(confirmations.confirmed_at(7, &three), None, "it may be committed");
+        assert_eq!(confirmations.confirmed_at(8, &three), Some(at(2)));
 
         let changing = members(&[&[1, 2, 3], &[1, 4, 5]]);
-        assert_eq!(confirmations.as_of(8, &changing), Some(at(1)));
-        assert_eq!(confirmations.as_of(8, &members(&[])), None);
+        assert_eq!(confirmations.confirmed_at(8, &changing), Some(at(1)));
+        assert_eq!(confirmations.confirmed_at(8, &members(&[])), None);
     }
 }

@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn every_new_leader_is_counted_once_by_how_it_came_to_lead() {
         let brokers = [1, 2, 3].map(BrokerId::new);
-        let whole = PartitionImage::on(&brokers);
+        let whole = PartitionImage::with_replicas(&brokers);
         let led_by = |at: usize, in_sync: &[BrokerId]| PartitionImage {
             leader: Some(brokers[at]),
             in_sync_replicas: in_sync.into(),

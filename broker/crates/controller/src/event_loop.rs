@@ -222,7 +222,7 @@ impl EventLoop {
             return Vec::new();
         }
         let (members, sessions) = (self.quorum.members(), self.sessions.borrow());
-        let heard = |broker| (broker, sessions.last(broker).map(|it| it.beat.features));
+        let heard = |broker| (broker, sessions.last(broker).map(|it| it.heartbeat.features));
         members.nodes.values().map(|it| heard(it.broker)).collect()
     }
 }
@@ -259,11 +259,11 @@ fn respond(
 
 fn log_action(action: &SessionAction) {
     match action {
-        SessionAction::Fence { broker, why } => tracing::warn!("broker {broker} is fenced: {why}"),
+        SessionAction::Fence { broker, reason } => tracing::warn!("broker {broker} is fenced: {reason}"),
         SessionAction::Unfence(broker) => tracing::info!("broker {broker} serves"),
-        SessionAction::Demote { demotion, why } => tracing::warn!(
+        SessionAction::Demote { demotion, reason } => tracing::warn!(
             forced = demotion.is_forced,
-            "other replicas take over from broker {}: {why}",
+            "other replicas take over from broker {}: {reason}",
             demotion.broker
         ),
         SessionAction::ForgetDeletedTopics { .. } | SessionAction::Rebalance => {}

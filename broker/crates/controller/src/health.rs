@@ -104,20 +104,20 @@ impl Controller {
     }
 
     fn check_metadata(&self) -> BrokerHealth {
-        let (config, image, check) = (&self.own.config, self.image(), &self.self_check);
+        let (config, image, check) = (&self.local_node.config, self.image(), &self.self_check);
         let (interval, session) = (
             config.broker_heartbeat_interval,
             config.broker_session_timeout,
         );
         let registered = image.brokers.get(&config.broker_id);
-        if registered.is_none_or(|it| it.incarnation != self.own.incarnation)
+        if registered.is_none_or(|it| it.incarnation != self.local_node.incarnation)
             || is_planted(Canary::StalledMetadataIgnored)
         {
             return BrokerHealth::default();
         }
         let (mut receiving, mut applying) =
             (check.receiving.borrow_mut(), check.applying.borrow_mut());
-        let is_pending = self.highest_known_offset() > image.offset || self.active().is_none();
+        let is_pending = self.highest_known_offset() > image.offset || self.active_controller().is_none();
         // Without a controller there is nothing to receive, so the timer neither advances nor
         // resets.
         if !is_pending || self.is_recent(check.last_response_at.get()) {
@@ -130,7 +130,7 @@ impl Controller {
                 format!(
                     "it reaches the controller but gets no metadata: check that the controller can connect to {}, \
                      and that this broker's disk responds and has free space",
-                    self.own.address
+                    self.local_node.address
                 )
             }),
             degradation: (applying.length >= session * SESSIONS_TO_APPLY)
@@ -145,7 +145,7 @@ impl Controller {
         let confirmed_at = self.self_check.confirmed_at.get();
         self.quorum.members().nodes.len() > 1
             && confirmed_at.is_some_and(|at| {
-                at.elapsed() > self.own.config.broker_session_timeout + LEASE_DURATION
+                at.elapsed() > self.local_node.config.broker_session_timeout + LEASE_DURATION
             })
     }
 
@@ -160,7 +160,7 @@ impl Controller {
         let may_run = |node: &&_| {
             let broker = members.nodes.get(*node).map(|it| it.broker);
             broker.is_some_and(|it| {
-                it != self.own.config.broker_id && !check.stopped.borrow().contains(&it)
+                it != self.local_node.config.broker_id && !check.stopped.borrow().contains(&it)
             })
         };
         let may_have_quorum =
@@ -170,6 +170,6 @@ impl Controller {
     }
 
     fn is_recent(&self, time: Option<Instant>) -> bool {
-        time.is_some_and(|at| at.elapsed() < self.own.config.broker_heartbeat_interval * 2)
+        time.is_some_and(|at| at.elapsed() < self.local_node.config.broker_heartbeat_interval * 2)
     }
 }

@@ -30,7 +30,7 @@ use super::member::Controller;
 use super::node::identify;
 use super::quorum::Role;
 use super::sessions::Sessions;
-use super::store::NodeNumber;
+use super::store::RaftNodeId;
 
 /// The delay before a disconnected node is probed again after an inconclusive probe. Doubles each
 /// time.
@@ -43,7 +43,7 @@ const LEASE_RENEWAL_INTERVAL: Duration = LEASE_DURATION.checked_div(4).expect("n
 /// The latest heartbeat, shared by the per-voter senders. A slow voter skips some and delays no
 /// other.
 struct LatestHeartbeat {
-    beat: RefCell<Heartbeat>,
+    heartbeat: RefCell<Heartbeat>,
     number: WaitFor<u64>,
 }
 
@@ -71,10 +71,10 @@ impl Controller {
 
     fn first_heartbeat(&self, deletions_finished: Option<i64>) -> Heartbeat {
         Heartbeat {
-            broker: self.own.config.broker_id,
+            broker: self.local_node.config.broker_id,
             node: self.quorum.node(),
-            incarnation: self.own.incarnation,
-            address: self.own.address.clone(),
+            incarnation: self.local_node.incarnation,
+            address: self.local_node.address.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             features: FeatureLevels::OWN,
             applied: self.applied.lowest(),
@@ -96,13 +96,13 @@ impl Controller {
                     continue;
                 };
                 let members = this.quorum.members();
-                let as_of = this
+                let confirmed_at = this
                     .confirmations
                     .borrow_mut()
-                    .as_of(applied.index, &members);
-                if let Some(at) = as_of.filter(|_| as_of > last_sent) {
-                    last_sent = as_of;
-                    this.self_check.confirmed_at.set(as_of);
+                    .confirmed_at(applied.index, &members);
+                if let Some(at) = confirmed_at.filter(|_| confirmed_at > last_sent) {
+                    last_sent = confirmed_at;
+                    this.self_check.confirmed_at.set(confirmed_at);
                     callback(at, this.image().offset);
                 }
             }
@@ -118,7 +118,7 @@ impl Controller {
                 this.fault_reported.notified().await;
                 let has_fault = this.self_check.health.borrow().fault.is_some();
                 callback(
-                    now() + this.own.config.broker_heartbeat_interval * 2,
+                    now() + this.local_node.config.broker_heartbeat_interval * 2,
                     has_fault,
                 );
             }
@@ -133,7 +133,7 @@ impl Controller {
         mut probe_shards: impl FnMut() -> BrokerHealth,
     ) {
         let newest = Rc::new(LatestHeartbeat {
-            beat: RefCell::new(first),
+            heartbeat: RefCell::new(first),
             number: WaitFor::new(0),
         });
         let mut senders = BTreeMap::<BrokerId, Task<()>>::new();
@@ -147,16 +147,16 @@ impl Controller {
                 let BrokerHealth {
                     fault, degradation, ..
                 } = self.check_self(probe_shards());
-                if let Some(fault) = fault.as_ref().filter(|_| self.own.progress.is_waiting()) {
+                if let Some(fault) = fault.as_ref().filter(|_| self.local_node.progress.is_waiting()) {
                     let message = format!("this broker stays fenced: {fault}");
-                    self.own.progress.wait(message);
+                    self.local_node.progress.wait(message);
                 }
                 if (fault.is_some() || self.is_outdated()) && self.uses_leases() {
                     self.fault_reported.notify_waiters();
                 }
-                newest.beat.borrow_mut().fault = fault;
-                newest.beat.borrow_mut().degradation = degradation;
-                due = now() + self.own.config.broker_heartbeat_interval;
+                newest.heartbeat.borrow_mut().fault = fault;
+                newest.heartbeat.borrow_mut().degradation = degradation;
+                due = now() + self.local_node.config.broker_heartbeat_interval;
             }
             let current = Some((applied, self.quorum.role(), is_shutting_down));
             if is_due || last_sent != current || renew_lease_at.is_some_and(|at| now() >= at) {
@@ -167,11 +167,11 @@ impl Controller {
                     self.record_confirmation(self.confirmation(None), now());
                 }
                 if is_shutting_down && renew_lease_at.is_some() {
-                    newest.beat.borrow_mut().fault = Some("it is stopping".to_owned());
+                    newest.heartbeat.borrow_mut().fault = Some("it is stopping".to_owned());
                 }
-                newest.beat.borrow_mut().applied = applied;
-                let beat = newest.beat.borrow().clone();
-                self.handle_heartbeat(beat);
+                newest.heartbeat.borrow_mut().applied = applied;
+                let heartbeat = newest.heartbeat.borrow().clone();
+                self.handle_heartbeat(heartbeat);
                 let heartbeat_targets = self.heartbeat_targets();
                 senders.retain(|to, _| heartbeat_targets.contains(to));
                 self.unreachable_voters
@@ -209,25 +209,25 @@ impl Controller {
     /// The voters. Without a known controller the voter set may be stale too, so all of
     /// `cluster.nodes` is added.
     fn heartbeat_targets(&self) -> BTreeSet<BrokerId> {
-        let (members, active) = (self.quorum.members(), self.active());
+        let (members, active) = (self.quorum.members(), self.active_controller());
         let voters = members.voters.iter().flatten();
         let voters = voters.filter_map(|node| Some(members.nodes.get(node)?.broker));
-        let listed = self.own.config.cluster_nodes.ids();
+        let listed = self.local_node.config.cluster_nodes.ids();
         let all = voters
             .chain(active)
             .chain(listed.filter(|_| active.is_none()));
-        all.filter(|it| *it != self.own.config.broker_id).collect()
+        all.filter(|it| *it != self.local_node.config.broker_id).collect()
     }
 
     async fn send_loop(self, to: BrokerId, newest: Rc<LatestHeartbeat>) {
         let mut last_sent = 0;
         while newest.number.reached(last_sent + 1).await.is_ok() {
-            if self.active() == Some(to) && self.address_of(to).is_none() {
+            if self.active_controller() == Some(to) && self.address_of(to).is_none() {
                 self.discover_controller(to).await;
             }
             last_sent = newest.number.current();
-            let beat = newest.beat.borrow().clone();
-            let response = self.send(to, beat).await;
+            let heartbeat = newest.heartbeat.borrow().clone();
+            let response = self.send(to, heartbeat).await;
             match response {
                 Ok(_) => self.unreachable_voters.borrow_mut().remove(&to),
                 Err(_) => self.unreachable_voters.borrow_mut().insert(to),
@@ -236,17 +236,17 @@ impl Controller {
                 Err(LinkError::Refused(_)) => self.self_check.stopped.borrow_mut().insert(to),
                 _ => self.self_check.stopped.borrow_mut().remove(&to),
             };
-            if let Ok(Some(heard)) = response {
+            if let Ok(Some(heartbeat_response)) = response {
                 let was_member = self
                     .last_response
-                    .replace(Some(heard))
+                    .replace(Some(heartbeat_response))
                     .is_none_or(|it| it.is_member);
                 self.self_check
                     .last_response_at
-                    .set(heard.is_member.then(now));
+                    .set(heartbeat_response.is_member.then(now));
                 self.response_received.notify_waiters();
-                if was_member && !heard.is_member && !self.is_replaced(heard) {
-                    tracing::error!("{}", not_a_member_message(self.own.config.broker_id));
+                if was_member && !heartbeat_response.is_member && !self.is_replaced(heartbeat_response) {
+                    tracing::error!("{}", not_a_member_message(self.local_node.config.broker_id));
                 }
             }
         }
@@ -269,22 +269,22 @@ impl Controller {
     async fn send(
         &self,
         to: BrokerId,
-        beat: Heartbeat,
+        heartbeat: Heartbeat,
     ) -> Result<Option<HeartbeatResponse>, LinkError> {
-        let (time_limit, sent_at) = (self.own.config.broker_session_timeout / 2, now());
+        let (time_limit, sent_at) = (self.local_node.config.broker_session_timeout / 2, now());
         if !self.uses_leases() {
             return self
                 .peers
-                .call(to, Endpoint::Metadata, &beat, time_limit)
+                .call(to, Endpoint::Metadata, &heartbeat, time_limit)
                 .await;
         }
-        let call = LeaseHeartbeat { beat };
+        let call = LeaseHeartbeat { heartbeat };
         let confirmation = self
             .peers
             .call(to, Endpoint::Metadata, &call, time_limit)
             .await?;
         self.record_confirmation(confirmation, sent_at);
-        Ok(confirmation.heard)
+        Ok(confirmation.heartbeat_response)
     }
 
     /// Below this feature level, some node may not support `LeaseHeartbeat`.
@@ -292,9 +292,9 @@ impl Controller {
         self.image().supports_replication()
     }
 
-    pub(super) fn confirmation(&self, heard: Option<HeartbeatResponse>) -> Confirmation {
+    pub(super) fn confirmation(&self, heartbeat_response: Option<HeartbeatResponse>) -> Confirmation {
         Confirmation {
-            heard,
+            heartbeat_response,
             node: self.quorum.node(),
             last_index: self.quorum.last_index(),
         }
@@ -305,15 +305,15 @@ impl Controller {
             self.self_check.behind_at.set(Some(now()));
         }
         let mut confirmations = self.confirmations.borrow_mut();
-        confirmations.note(confirmation.node, sent_at, confirmation.last_index);
+        confirmations.record(confirmation.node, sent_at, confirmation.last_index);
         self.confirmation_received.notify_waiters();
     }
 
-    pub(super) fn handle_heartbeat(&self, beat: Heartbeat) -> Option<HeartbeatResponse> {
-        let (broker, image) = (beat.broker, self.image());
-        let is_member = self.is_member(beat.node, broker);
-        let address = beat.address.clone();
-        let replaced_in = self.has_rejoined(beat.node, broker).then(|| {
+    pub(super) fn handle_heartbeat(&self, heartbeat: Heartbeat) -> Option<HeartbeatResponse> {
+        let (broker, image) = (heartbeat.broker, self.image());
+        let is_member = self.is_member(heartbeat.node, broker);
+        let address = heartbeat.address.clone();
+        let replaced_in = self.has_rejoined(heartbeat.node, broker).then(|| {
             let registered = image.brokers.get(&broker);
             registered.map_or(DirectoryId::UNKNOWN, |it| it.directory)
         });
@@ -321,9 +321,9 @@ impl Controller {
             && self
                 .sessions
                 .borrow_mut()
-                .handle_heartbeat(beat, &image, now())
+                .handle_heartbeat(heartbeat, &image, now())
         {
-            if broker != self.own.config.broker_id {
+            if broker != self.local_node.config.broker_id {
                 self.peers.learn(broker, address);
             }
             self.sessions_changed.notify_waiters();
@@ -338,12 +338,12 @@ impl Controller {
     /// Whether `broker` has rejoined under a newer node number that has replaced `node` or is
     /// taking over its vote. Nodes left out of a cluster recovery do not count: the operator must
     /// bring them back.
-    fn has_rejoined(&self, node: NodeNumber, broker: BrokerId) -> bool {
+    fn has_rejoined(&self, node: RaftNodeId, broker: BrokerId) -> bool {
         let members = self.quorum.members();
         let is_gone = !members.nodes.contains_key(&node);
         members.nodes.iter().any(|(later, it)| {
             let votes = members.voters.iter().any(|voters| voters.contains(later));
-            let is_later = *later > node && later.recoveries() == node.recoveries();
+            let is_later = *later > node && later.quorum_recovery_count() == node.quorum_recovery_count();
             it.broker == broker && is_later && (is_gone || votes)
         })
     }
@@ -355,10 +355,10 @@ impl Controller {
             let session = sessions
                 .last(broker)
                 .filter(|_| sessions.is_alive(broker, now()))?;
-            Some((session.beat.incarnation, session.beat.address.clone()))
+            Some((session.heartbeat.incarnation, session.heartbeat.address.clone()))
         };
         let mut backoff = INITIAL_BACKOFF;
-        while backoff < self.own.config.broker_session_timeout {
+        while backoff < self.local_node.config.broker_session_timeout {
             let Some((incarnation, address)) = last(&self.sessions.borrow()) else {
                 return;
             };
@@ -378,7 +378,7 @@ impl Controller {
 
     /// Fences and unfences brokers while this node is the active controller.
     pub(super) async fn watch_sessions(self) {
-        let config = &self.own.config;
+        let config = &self.local_node.config;
         let (mut watch, mut role, mut last_check) = (self.quorum.watch(), None, now());
         let mut scanned_offset = None;
         loop {
@@ -419,7 +419,7 @@ impl Controller {
     }
 
     fn reason_to_resign(&self) -> Option<&'static str> {
-        let (members, me) = (self.quorum.members(), self.own.config.broker_id);
+        let (members, me) = (self.quorum.members(), self.local_node.config.broker_id);
         let voters = members.voters.first()?.iter();
         let voters: Vec<BrokerId> = voters
             .filter_map(|it| Some(members.nodes.get(it)?.broker))
@@ -449,7 +449,7 @@ impl Controller {
 
     /// This node is the only quorum member and the only unfenced broker.
     fn is_idle_standalone(&self) -> bool {
-        let (image, me) = (self.image(), self.own.config.broker_id);
+        let (image, me) = (self.image(), self.local_node.config.broker_id);
         self.quorum.members().nodes.len() == 1
             && image.brokers.values().all(|it| it.fenced != (it.id == me))
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use corelog_config::ListenAddress;
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command::{Command, Outcome};
-use corelog_metadata::{BrokerRegistration, LastRun, MetadataImage};
+use corelog_metadata::{BrokerRegistration, PreviousShutdown, MetadataImage};
 use corelog_peer::{Call, Endpoint, Peers};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
@@ -50,7 +50,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Controller(Rc<Shared>);
 
 pub struct Shared {
-    pub(super) own: Rc<LocalNode>,
+    pub(super) local_node: Rc<LocalNode>,
     pub(super) peers: Rc<Peers>,
     pub(super) quorum: Quorum,
     pub(super) sessions: Rc<RefCell<Sessions>>,
@@ -95,21 +95,21 @@ impl Deref for Controller {
 }
 
 impl Controller {
-    pub(super) fn start(own: Rc<LocalNode>, peers: Rc<Peers>, quorum: Quorum) -> Self {
+    pub(super) fn start(local_node: Rc<LocalNode>, peers: Rc<Peers>, quorum: Quorum) -> Self {
         let sessions =
-            Sessions::new(own.config.broker_session_timeout, now()).rebalancing(&own.config);
+            Sessions::new(local_node.config.broker_session_timeout, now()).with_leader_rebalancing(&local_node.config);
         let sessions = Rc::new(RefCell::new(sessions));
         let (jobs, waiting) = queue::bounded(BATCH_EVENTS_MAX);
         let decided = Rc::default();
         let event_loop = EventLoop {
             decided: Rc::clone(&decided),
             quorum: quorum.clone(),
-            rules: ControllerConfig::from(&*own.config),
+            rules: ControllerConfig::from(&*local_node.config),
             sessions: Rc::clone(&sessions),
         };
         let this = Self(Rc::new(Shared {
-            applied: AppliedOffsets::new(own.shards),
-            own,
+            applied: AppliedOffsets::new(local_node.shards),
+            local_node,
             peers,
             quorum,
             sessions,
@@ -190,7 +190,7 @@ impl Controller {
 
     /// No other node is a member, or is listed to become one.
     pub fn is_alone(&self) -> bool {
-        self.quorum.members().nodes.len() == 1 && self.own.config.cluster_nodes.len() <= 1
+        self.quorum.members().nodes.len() == 1 && self.local_node.config.cluster_nodes.len() <= 1
     }
 
     /// According to the controller's last heartbeat response.
@@ -199,16 +199,16 @@ impl Controller {
     }
 
     /// The active controller, if this node knows of one.
-    pub(super) fn active(&self) -> Option<BrokerId> {
+    pub(super) fn active_controller(&self) -> Option<BrokerId> {
         match self.quorum.role() {
-            Role::Leader { .. } => Some(self.own.config.broker_id),
+            Role::Leader { .. } => Some(self.local_node.config.broker_id),
             Role::Follower(leader) => leader,
         }
     }
 
     pub(super) fn address_of(&self, broker: BrokerId) -> Option<ListenAddress> {
-        match broker == self.own.config.broker_id {
-            true => Some(self.own.address.clone()),
+        match broker == self.local_node.config.broker_id {
+            true => Some(self.local_node.address.clone()),
             false => self.peers.address(broker),
         }
     }
@@ -223,7 +223,7 @@ impl Controller {
 
     async fn execute_unboxed(&self, command: Command) -> Result<Outcome, ControllerError> {
         if let Some(outcome) =
-            outcome_below_feature_level(&self.own.config, &self.image(), &command)
+            outcome_below_feature_level(&self.local_node.config, &self.image(), &command)
         {
             return Ok(outcome);
         }
@@ -282,7 +282,7 @@ impl Controller {
     pub fn register<'a>(
         &'a self,
         broker: BrokerRegistration,
-        last_runs: &'a [LastRun],
+        last_runs: &'a [PreviousShutdown],
     ) -> LocalBoxFuture<'a, Result<(), JoinError>> {
         Box::pin(self.register_unboxed(broker, last_runs))
     }
@@ -290,11 +290,11 @@ impl Controller {
     async fn register_unboxed(
         &self,
         broker: BrokerRegistration,
-        last_runs: &[LastRun],
+        last_runs: &[PreviousShutdown],
     ) -> Result<(), JoinError> {
         let (id, incarnation) = (broker.id, broker.incarnation);
-        let mut waiting = StartupWait::new(&self.own);
-        self.own
+        let mut waiting = StartupWait::new(&self.local_node);
+        self.local_node
             .progress
             .wait("registering with the cluster".to_owned());
         let serves = |image: &MetadataImage| {
@@ -407,7 +407,7 @@ impl Controller {
             .call(leader, Endpoint::Metadata, call, RESPONSE_TIMEOUT);
         let deposed = async {
             let mut watch = self.quorum.watch();
-            while self.active() == Some(leader) {
+            while self.active_controller() == Some(leader) {
                 watch.changed().await;
             }
             sleep(DEPOSED_GRACE_PERIOD).await;
@@ -450,7 +450,7 @@ impl Controller {
     /// restart would copy them from other nodes.
     pub async fn lost_files(&self) -> Option<String> {
         let error = self.quorum.failed().await;
-        let can_rejoin = self.own.config.cluster_nodes.len() > 1;
+        let can_rejoin = self.local_node.config.cluster_nodes.len() > 1;
         (self.quorum.has_lost_files() && can_rejoin).then(|| error.to_string())
     }
 

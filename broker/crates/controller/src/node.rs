@@ -59,7 +59,7 @@ pub enum JoinError {
 }
 
 pub struct Node {
-    own: Rc<LocalNode>,
+    local_node: Rc<LocalNode>,
     peers: Rc<Peers>,
     /// Set as soon as the data directory has one.
     cluster_id: RefCell<Option<String>>,
@@ -72,10 +72,10 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(own: LocalNode) -> Rc<Self> {
+    pub fn new(local_node: LocalNode) -> Rc<Self> {
         Rc::new(Self {
-            peers: Peers::new(&own.config),
-            own: Rc::new(own),
+            peers: Peers::new(&local_node.config),
+            local_node: Rc::new(local_node),
             cluster_id: RefCell::default(),
             opened: RefCell::default(),
             controller: RefCell::default(),
@@ -84,8 +84,8 @@ impl Node {
         })
     }
 
-    pub fn own(&self) -> &LocalNode {
-        &self.own
+    pub fn local_node(&self) -> &LocalNode {
+        &self.local_node
     }
 
     /// `None` until this node has joined the quorum.
@@ -111,8 +111,8 @@ impl Node {
         cluster_id: Option<String>,
         arrivals: IncomingConnections,
     ) -> Result<Controller, JoinError> {
-        let config = &self.own.config;
-        self.own.progress.begin("reading the metadata", 0);
+        let config = &self.local_node.config;
+        self.local_node.progress.begin("reading the metadata", 0);
         let defaults = BrokerDefaults::from(&**config);
         let interval = config.metadata_snapshot_interval_bytes;
         let opened = MetadataStore::open(storage.clone(), self.member(), defaults, interval).await;
@@ -162,7 +162,7 @@ impl Node {
         store: MetadataStore,
         probe_client: Rc<Peers>,
     ) -> Result<Controller, JoinError> {
-        let config = &self.own.config;
+        let config = &self.local_node.config;
         self.cluster_id.replace(Some(store.cluster_id().to_owned()));
         self.peers.set_cluster_id(store.cluster_id());
         let mut options =
@@ -171,7 +171,7 @@ impl Node {
             options.restart_timeout = config.controller_quorum_restart_timeout;
         }
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
-        let controller = Controller::start(Rc::clone(&self.own), Rc::clone(&self.peers), quorum);
+        let controller = Controller::start(Rc::clone(&self.local_node), Rc::clone(&self.peers), quorum);
         if config.cluster_nodes.len() > 1 {
             controller
                 .spawn_background(Rc::clone(self).watch_peers(probe_client, controller.clone()));
@@ -184,8 +184,8 @@ impl Node {
 
     fn member(&self) -> Member {
         Member {
-            broker: self.own.config.broker_id,
-            directory: self.own.directory,
+            broker: self.local_node.config.broker_id,
+            directory: self.local_node.directory,
             wants_vote: true,
         }
     }
@@ -198,19 +198,19 @@ impl Node {
             None => self.opened.borrow().as_ref().and_then(|it| it.id),
         };
         NodeInfo {
-            broker: self.own.config.broker_id,
-            directory: self.own.directory,
-            incarnation: self.own.incarnation,
-            may_vote: self.own.config.is_controller(),
-            nodes: self.own.config.cluster_nodes.clone(),
+            broker: self.local_node.config.broker_id,
+            directory: self.local_node.directory,
+            incarnation: self.local_node.incarnation,
+            may_vote: self.local_node.config.is_controller(),
+            nodes: self.local_node.config.cluster_nodes.clone(),
             features: FeatureLevels::OWN,
             cluster: self.cluster_id.borrow().clone().map(|id| ClusterInfo {
                 id,
                 members: controller.map_or(0, |it| it.quorum.members().nodes.len()),
-                recoveries: controller.map_or(0, |it| it.quorum.node().recoveries()),
+                recoveries: controller.map_or(0, |it| it.quorum.node().quorum_recovery_count()),
                 committed: committed.map_or(0, |id| id.index),
                 controller: controller.and_then(|it| {
-                    let active = it.active()?;
+                    let active = it.active_controller()?;
                     Some((active, it.address_of(active)?))
                 }),
             }),
@@ -225,9 +225,9 @@ impl Node {
     ) -> Result<MetadataStore, JoinError> {
         self.is_forming.set(true);
         let wanted = empty.former_cluster().map(str::to_owned).or(cluster_id);
-        let (mut waiting, first_id) = (StartupWait::new(&self.own), empty.directory());
+        let (mut waiting, first_id) = (StartupWait::new(&self.local_node), empty.directory());
         loop {
-            let listed = self.own.config.cluster_nodes.address(self.member().broker);
+            let listed = self.local_node.config.cluster_nodes.address(self.member().broker);
             self.reject_duplicate_id(probe_client, listed).await?;
             let (me, probed) = (self.identity(), self.probe_peers(probe_client).await);
             let step = match empty.is_replacement() {
@@ -254,9 +254,9 @@ impl Node {
                             wants_vote: wants_vote(&me, &probed),
                             ..self.member()
                         },
-                        folder: self.own.directory,
+                        folder: self.local_node.directory,
                         features: me.features,
-                        address: self.own.address.clone(),
+                        address: self.local_node.address.clone(),
                     };
                     match probe_client
                         .call_at(Some(controller), &address, &join, JOIN_TIMEOUT)
@@ -297,7 +297,7 @@ impl Node {
         probed: &[ProbedNode],
     ) -> Result<(), JoinError> {
         let me = self.member().broker;
-        let listed = self.own.config.cluster_nodes.address(me);
+        let listed = self.local_node.config.cluster_nodes.address(me);
         reject_if_recovered(store, probed)?;
         if store.state().members.nodes.len() != 1 {
             let image = store.image();
@@ -340,7 +340,7 @@ impl Node {
         };
         let me = self.member().broker;
         match identify(probe_client, address).await {
-            Ok(there) if there.broker == me && there.incarnation != self.own.incarnation => {
+            Ok(there) if there.broker == me && there.incarnation != self.local_node.incarnation => {
                 Err(JoinError::Refused(id_in_use(me, address).to_string()))
             }
             _ => Ok(()),
@@ -350,7 +350,7 @@ impl Node {
     /// Sends `Identify` to the other listed nodes. Each handshake names its target, because the
     /// response says where to connect next and must be authenticated.
     async fn probe_peers(&self, probe_client: &Peers) -> Vec<ProbedNode> {
-        let nodes = self.own.config.cluster_nodes.iter();
+        let nodes = self.local_node.config.cluster_nodes.iter();
         let others = nodes.filter(|(broker, _)| *broker != self.member().broker);
         let probed = others.map(async |(broker, address)| ProbedNode {
             broker,
@@ -410,7 +410,7 @@ impl Node {
 /// Old voters that start after the cluster was recovered without them would form a second cluster.
 fn reject_if_recovered(store: &MetadataStore, probed: &[ProbedNode]) -> Result<(), JoinError> {
     let is_later =
-        |it: &ClusterInfo| it.id == store.cluster_id() && it.recoveries > store.node().recoveries();
+        |it: &ClusterInfo| it.id == store.cluster_id() && it.recoveries > store.node().quorum_recovery_count();
     for ProbedNode {
         broker, response, ..
     } in probed
@@ -457,15 +457,15 @@ pub(super) fn id_in_use(id: BrokerId, by: &ListenAddress) -> ControllerError {
 
 /// Paces the retries of a startup that waits for other nodes, and reports the reason.
 pub(super) struct StartupWait<'a> {
-    own: &'a LocalNode,
+    local_node: &'a LocalNode,
     last_message: String,
     in_use_since: Option<Instant>,
 }
 
 impl<'a> StartupWait<'a> {
-    pub(super) fn new(own: &'a LocalNode) -> Self {
+    pub(super) fn new(local_node: &'a LocalNode) -> Self {
         Self {
-            own,
+            local_node,
             last_message: String::new(),
             in_use_since: None,
         }
@@ -480,7 +480,7 @@ impl<'a> StartupWait<'a> {
                 ..
             } => {
                 let since = *self.in_use_since.get_or_insert_with(now);
-                since.elapsed() > self.own.config.broker_session_timeout * 2
+                since.elapsed() > self.local_node.config.broker_session_timeout * 2
             }
             ControllerError::Refused { code, .. } => !code.is_retriable(),
             _ => false,
@@ -500,7 +500,7 @@ impl<'a> StartupWait<'a> {
     pub(super) fn tell(&mut self, message: String) {
         if message != self.last_message {
             tracing::info!("{message}");
-            self.own.progress.wait(message.clone());
+            self.local_node.progress.wait(message.clone());
             self.last_message = message;
         }
     }

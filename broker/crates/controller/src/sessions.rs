@@ -33,8 +33,8 @@ pub(super) struct Sessions {
 }
 
 pub(super) struct Session {
-    pub beat: Heartbeat,
-    pub at: Instant,
+    pub heartbeat: Heartbeat,
+    pub received_at: Instant,
     /// A probe found that the process has exited.
     has_exited: bool,
     /// When a heartbeat last reported a degradation.
@@ -50,12 +50,12 @@ pub(super) struct Session {
 pub(super) enum SessionAction {
     Fence {
         broker: BrokerId,
-        why: String,
+        reason: String,
     },
     Unfence(BrokerId),
     Demote {
         demotion: Demotion,
-        why: String,
+        reason: String,
     },
     ForgetDeletedTopics {
         through_offset: i64,
@@ -75,7 +75,7 @@ impl Sessions {
         }
     }
 
-    pub(super) fn rebalancing(self, config: &BrokerConfig) -> Self {
+    pub(super) fn with_leader_rebalancing(self, config: &BrokerConfig) -> Self {
         let interval = Duration::from_secs(config.leader_imbalance_check_interval_seconds.into());
         Self {
             rebalance_interval: config.auto_leader_rebalance_enable.then_some(interval),
@@ -106,36 +106,36 @@ impl Sessions {
     /// broker.
     pub(super) fn handle_heartbeat(
         &mut self,
-        beat: Heartbeat,
+        heartbeat: Heartbeat,
         image: &MetadataImage,
         now: Instant,
     ) -> bool {
-        let registered = image.brokers.get(&beat.broker);
+        let registered = image.brokers.get(&heartbeat.broker);
         let is_id_in_use = registered.is_some_and(|it| {
-            it.incarnation != beat.incarnation
+            it.incarnation != heartbeat.incarnation
                 && self.session_of(it).is_some_and(|it| self.is_fresh(it, now))
         });
         if !is_id_in_use {
             let last = self
-                .last(beat.broker)
-                .filter(|it| it.beat.incarnation == beat.incarnation);
-            let degraded_at = beat.degradation.as_ref().map(|_| now);
+                .last(heartbeat.broker)
+                .filter(|it| it.heartbeat.incarnation == heartbeat.incarnation);
+            let degraded_at = heartbeat.degradation.as_ref().map(|_| now);
             let session = Session {
-                avoided_for: self.avoidance_after(last, &beat, now),
+                avoided_for: self.avoidance_after(last, &heartbeat, now),
                 degraded_at: degraded_at.or(last.and_then(|it| it.degraded_at)),
                 demoted_at: last.and_then(|it| it.demoted_at),
-                beat,
-                at: now,
+                heartbeat,
+                received_at: now,
                 has_exited: false,
             };
-            self.by_broker.insert(session.beat.broker, session);
+            self.by_broker.insert(session.heartbeat.broker, session);
         }
         !is_id_in_use
     }
 
     pub(super) fn record_exit(&mut self, broker: BrokerId, incarnation: Incarnation) {
         if let Some(session) = self.by_broker.get_mut(&broker) {
-            session.has_exited |= session.beat.incarnation == incarnation;
+            session.has_exited |= session.heartbeat.incarnation == incarnation;
         }
     }
 
@@ -155,7 +155,7 @@ impl Sessions {
     pub(super) fn all_have_applied(&self, image: &MetadataImage, offset: i64) -> bool {
         let has_applied = |broker| {
             self.session_of(broker)
-                .is_some_and(|it| it.beat.applied >= offset)
+                .is_some_and(|it| it.heartbeat.applied >= offset)
         };
         image.live_brokers().all(has_applied)
     }
@@ -167,7 +167,7 @@ impl Sessions {
                 .then_some(SessionAction::Unfence(it.id)),
             false => Some(SessionAction::Fence {
                 broker: it.id,
-                why: self.fence_reason(it, now)?,
+                reason: self.fence_reason(it, now)?,
             }),
         });
         let rebalance = self
@@ -183,7 +183,7 @@ impl Sessions {
             .collect()
     }
 
-    fn avoidance_after(&self, last: Option<&Session>, beat: &Heartbeat, now: Instant) -> Duration {
+    fn avoidance_after(&self, last: Option<&Session>, heartbeat: &Heartbeat, now: Instant) -> Duration {
         let longest = self.timeout * LEADER_BACKOFF_FACTOR_MAX;
         let is_remembered = |it: &&Session| {
             it.degraded_at
@@ -191,7 +191,7 @@ impl Sessions {
         };
         match last.filter(is_remembered) {
             None => self.timeout * 2,
-            Some(last) if last.beat.degradation.is_none() && beat.degradation.is_some() => {
+            Some(last) if last.heartbeat.degradation.is_none() && heartbeat.degradation.is_some() => {
                 longest.min(last.avoided_for * 2)
             }
             Some(last) => last.avoided_for,
@@ -204,28 +204,28 @@ impl Sessions {
             it.degraded_at
                 .is_some_and(|at| now.duration_since(at) < it.avoided_for)
         });
-        let avoided = sessions.map(|it| it.beat.broker);
+        let avoided = sessions.map(|it| it.heartbeat.broker);
         avoided
             .filter(|_| !is_planted(Canary::DegradedSuccessor))
             .collect()
     }
 
-    /// Why the controller `own` should resign in favour of another voter, although a majority
+    /// Why the controller `controller_id` should resign in favour of another voter, although a majority
     /// follows it.
     pub(super) fn reason_to_resign(
         &self,
-        own: BrokerId,
+        controller_id: BrokerId,
         voters: &[BrokerId],
         now: Instant,
     ) -> Option<&'static str> {
-        let others = || voters.iter().filter(|it| **it != own);
+        let others = || voters.iter().filter(|it| **it != controller_id);
         // Shorter than the session timeout, so that the controller resigns before it fences them.
         let is_silent = |voter: &&BrokerId| {
             let last_seen = self
                 .last(**voter)
-                .map_or(self.active_since, |it| it.at.max(self.active_since));
+                .map_or(self.active_since, |it| it.received_at.max(self.active_since));
             // A starting broker sends no heartbeats while it replays its journals.
-            let is_starting = self.last(**voter).is_some_and(|it| it.beat.applied < 0);
+            let is_starting = self.last(**voter).is_some_and(|it| it.heartbeat.applied < 0);
             !is_starting && now.duration_since(last_seen) >= self.timeout * 3 / 4
         };
         if others().filter(is_silent).count() * 2 > voters.len() {
@@ -233,7 +233,7 @@ impl Sessions {
                 "most voters follow it, but their heartbeats do not arrive: check that they can connect to it",
             );
         }
-        self.last(own)?.beat.degradation.as_ref()?;
+        self.last(controller_id)?.heartbeat.degradation.as_ref()?;
         let avoided = self.avoided(now);
         (voters.len() > 1 && others().all(|it| !avoided.contains(it)))
             .then_some("its broker is degraded")
@@ -250,7 +250,7 @@ impl Sessions {
         let session = self
             .session_of(broker)
             .filter(|_| !is_planted(Canary::DegradedBrokerLeads))?;
-        let why = session.beat.degradation.clone()?;
+        let reason = session.heartbeat.degradation.clone()?;
         let is_overdue = |at| (self.timeout / 2..self.timeout).contains(&now.duration_since(at));
         let demotion = Demotion {
             broker: broker.id,
@@ -262,11 +262,11 @@ impl Sessions {
         let has_begun = session
             .demoted_at
             .is_some_and(|at| now.duration_since(at) < self.timeout);
-        let probe = Demotion {
+        let dry_run = Demotion {
             is_forced: demotion.is_forced || !has_begun,
             ..demotion.clone()
         };
-        (!demote(image, &probe).is_empty()).then_some(SessionAction::Demote { demotion, why })
+        (!demote(image, &dry_run).is_empty()).then_some(SessionAction::Demote { demotion, reason })
     }
 
     /// A new controller first waits one session timeout, to learn which brokers are alive.
@@ -281,11 +281,11 @@ impl Sessions {
     /// The session of the registered incarnation.
     fn session_of(&self, broker: &BrokerRegistration) -> Option<&Session> {
         let session = self.last(broker.id)?;
-        (session.beat.incarnation == broker.incarnation).then_some(session)
+        (session.heartbeat.incarnation == broker.incarnation).then_some(session)
     }
 
     fn is_fresh(&self, session: &Session, now: Instant) -> bool {
-        !session.has_exited && now.duration_since(session.at) < self.timeout
+        !session.has_exited && now.duration_since(session.received_at) < self.timeout
     }
 
     /// A broker stays fenced until it has applied its own registration, or it would serve from a
@@ -293,23 +293,23 @@ impl Sessions {
     fn can_unfence(&self, broker: &BrokerRegistration, now: Instant) -> bool {
         self.session_of(broker).is_some_and(|session| {
             self.is_fresh(session, now)
-                && session.at >= self.active_since
-                && session.beat.fault.is_none()
-                && session.beat.applied >= broker.broker_epoch
+                && session.received_at >= self.active_since
+                && session.heartbeat.fault.is_none()
+                && session.heartbeat.applied >= broker.broker_epoch
         })
     }
 
     fn fence_reason(&self, broker: &BrokerRegistration, now: Instant) -> Option<String> {
         let session = self.session_of(broker);
         let silence = now
-            .duration_since(session.map_or(self.active_since, |it| it.at.max(self.active_since)));
+            .duration_since(session.map_or(self.active_since, |it| it.received_at.max(self.active_since)));
         match session {
             Some(session) if session.has_exited => Some("its process has ended".to_owned()),
             _ if silence >= self.timeout => Some(format!(
                 "it sent no heartbeat for {} ms",
                 silence.as_millis()
             )),
-            Some(session) if session.at >= self.active_since => session.beat.fault.clone(),
+            Some(session) if session.received_at >= self.active_since => session.heartbeat.fault.clone(),
             _ => None,
         }
     }
@@ -317,7 +317,7 @@ impl Sessions {
     /// A deleted topic's tombstone stays while any registered broker's journal may reference it.
     fn expired_tombstones(&self, image: &MetadataImage) -> Option<SessionAction> {
         let earliest = image.earliest_deletion()?;
-        let finished = |broker| self.session_of(broker)?.beat.deletions_finished;
+        let finished = |broker| self.session_of(broker)?.heartbeat.deletions_finished;
         let through_offset = image.brokers.values().map(finished).min()??;
         (earliest <= through_offset)
             .then_some(SessionAction::ForgetDeletedTopics { through_offset })

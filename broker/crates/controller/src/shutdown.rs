@@ -16,8 +16,8 @@ impl Controller {
     /// `controlled.shutdown.timeout.ms` expires.
     pub fn controlled_shutdown(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
-            let time_limit = self.own.config.controlled_shutdown_timeout;
-            let me = self.own.config.broker_id;
+            let time_limit = self.local_node.config.controlled_shutdown_timeout;
+            let me = self.local_node.config.broker_id;
             let shares = |it: &PartitionImage| it.replicas.len() > 1 && it.replicas.contains(&me);
             if time_limit.is_zero() || !any_partition(&self.image(), shares) {
                 return;
@@ -50,10 +50,10 @@ impl Controller {
     }
 
     async fn drain(&self) -> Result<(), ControllerError> {
-        let broker = self.own.config.broker_id;
+        let broker = self.local_node.config.broker_id;
         let command = Command::Drain {
             broker,
-            drain: Drain::ForStop(self.own.incarnation),
+            drain: Drain::ForStop(self.local_node.incarnation),
             validate_only: false,
         };
         // Retry: the command is idempotent, and the controller may be shutting down too.
@@ -91,7 +91,7 @@ impl Controller {
     }
 
     async fn next_heartbeat(&self) {
-        sleep(self.own.config.broker_heartbeat_interval).await;
+        sleep(self.local_node.config.broker_heartbeat_interval).await;
     }
 }
 

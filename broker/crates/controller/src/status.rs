@@ -23,8 +23,8 @@ impl Controller {
             let broker = state.member.broker;
             let session = sessions
                 .last(broker)
-                .filter(|it| it.beat.node == state.number);
-            let heard = state.last_heard.max(session.map(|it| it.at));
+                .filter(|it| it.heartbeat.node == state.number);
+            let heard = state.last_heard.max(session.map(|it| it.received_at));
             let is_this = state.number == self.quorum.node();
             MemberView {
                 broker,
@@ -36,26 +36,26 @@ impl Controller {
                     true => Some(Duration::ZERO),
                     false => heard.map(|at| at.elapsed()),
                 },
-                version: session.map(|it| it.beat.version.clone()),
+                version: session.map(|it| it.heartbeat.version.clone()),
                 // The last heartbeat of a dead broker is stale.
                 trouble: session
                     .filter(|_| sessions.is_alive(broker, now()))
-                    .and_then(|it| it.beat.problem()),
+                    .and_then(|it| it.heartbeat.problem()),
             }
         };
         let mut members: Vec<MemberView> = quorum.members.iter().map(member).collect();
         members.sort_by_key(|it| it.broker);
         ClusterView {
-            seen_by: self.own.config.broker_id,
+            seen_by: self.local_node.config.broker_id,
             term: quorum.term,
-            controller: self.active(),
+            controller: self.active_controller(),
             committed: quorum.committed.map_or(0, |it| it.index),
             members,
         }
     }
 
     pub fn snapshot(&self) -> ClusterSnapshot {
-        let (image, me) = (self.image(), self.own.config.broker_id);
+        let (image, me) = (self.image(), self.local_node.config.broker_id);
         let last_response = self.last_response.get();
         let mut failures = Vec::from_iter(self.metadata_failure());
         if self.is_removed_from_quorum() {
@@ -63,20 +63,20 @@ impl Controller {
         }
         let mut troubles = Vec::from_iter(self.other_cluster.borrow().clone());
         troubles.extend(self.lost_records.borrow().clone());
-        match (self.active(), self.describe_unreachable_voters()) {
+        match (self.active_controller(), self.describe_unreachable_voters()) {
             (None, _) => troubles.push(self.why_no_controller()),
             (Some(_), Some(missed)) => troubles.push(missed),
             (Some(_), None) => {}
         }
         match image.brokers.get(&me) {
-            Some(own) if own.incarnation != self.own.incarnation => failures.push(format!(
+            Some(own) if own.incarnation != self.local_node.incarnation => failures.push(format!(
                 "another process, at {}, has registered as broker {me}: stop one of the two",
                 own.peer_address()
             )),
             Some(own) if own.fenced => troubles.push(
                 "this broker is fenced and leads nothing; the controller's log says why".to_owned(),
             ),
-            None if self.own.config.is_broker() => failures.push(
+            None if self.local_node.config.is_broker() => failures.push(
                 "this broker was removed from the cluster while it ran: start it again".to_owned(),
             ),
             _ => {}
@@ -119,11 +119,11 @@ impl Controller {
     /// An unfenced broker is ready even without an active controller. A dedicated controller node
     /// is not.
     fn why_not_ready(&self, image: &MetadataImage) -> Option<String> {
-        match image.brokers.get(&self.own.config.broker_id) {
+        match image.brokers.get(&self.local_node.config.broker_id) {
             Some(own) if own.stopping => Some("this broker is stopping".to_owned()),
             Some(own) if own.fenced => Some("this broker is fenced".to_owned()),
             Some(_) => None,
-            None => self.active().is_none().then(|| self.why_no_controller()),
+            None => self.active_controller().is_none().then(|| self.why_no_controller()),
         }
     }
 

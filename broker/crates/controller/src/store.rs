@@ -46,7 +46,7 @@ use self::item::Item;
 use self::log_file::{LogFile, RESERVED_BYTES};
 use self::log_state::RaftLogState;
 pub use self::members::Member;
-pub(crate) use self::members::{Members, NodeNumber};
+pub(crate) use self::members::{Members, RaftNodeId};
 pub(crate) use self::open::Opened;
 pub use self::recovery::OfflineStore;
 pub use self::snapshot::StoreIdentity as SnapshotOwner;
@@ -73,7 +73,7 @@ pub(crate) struct MetadataStore {
 }
 
 impl MetadataStore {
-    pub(crate) fn node(&self) -> NodeNumber {
+    pub(crate) fn node(&self) -> RaftNodeId {
         self.log_state.node()
     }
 

@@ -46,16 +46,16 @@ fn of_absent_replicas(
     topic: &TopicImage,
     changes: &[PartitionChange],
 ) -> Option<String> {
-    let reported = changes.iter().filter(|it| it.log_ends.is_some());
+    let reported = changes.iter().filter(|it| it.log_reports.is_some());
     let mut offline = reported.filter_map(|change| {
         let state = topic.partition(change.partition)?;
         let mut live = state.replicas.iter().filter(|it| image.is_live(**it));
         let has_reports =
-            !state.log_ends.is_empty() && live.all(|it| state.report_of(*it).is_some());
+            !state.log_reports.is_empty() && live.all(|it| state.report_of(*it).is_some());
         has_reports.then_some((change.partition, state))
     });
     let (index, state) = offline.next()?;
-    let cause = match state.compared().find(|it| !image.is_live(*it)) {
+    let cause = match state.required_log_reporters().find(|it| !image.is_live(*it)) {
         Some(absent) => {
             format!("broker {absent} may hold records that the live replicas lack. Start it")
         }
@@ -123,7 +123,7 @@ mod tests {
             name: "t".to_owned(),
             internal: false,
             configs,
-            partitions: vec![PartitionImage::on(&[1, 2, 3].map(BrokerId::new))],
+            partitions: vec![PartitionImage::with_replicas(&[1, 2, 3].map(BrokerId::new))],
         };
         let elected = MetadataRecord::PartitionsChanged {
             id,

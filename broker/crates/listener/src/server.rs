@@ -49,7 +49,7 @@ pub(super) trait ProtocolConnection: Sized + 'static {
     /// Protocol-specific state shared by a shard's connections.
     type Shared;
 
-    fn new(server: Rc<Server<Self>>, peer: SocketAddr, accepted: Instant) -> Rc<Self>;
+    fn new(server: Rc<Server<Self>>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self>;
 
     /// Serves the connection until it closes or migrates. It may already be closing.
     fn run(
@@ -226,7 +226,7 @@ impl<C: ProtocolConnection> Server<C> {
             if let Err(error) = socket.set_keepalive(server.options.keepalive) {
                 tracing::debug!(%error, "no keepalive");
             }
-            let connection = C::new(Rc::clone(&server), socket.peer_addr(), permit.accepted());
+            let connection = C::new(Rc::clone(&server), socket.peer_addr(), permit.accepted_at());
             let _registered = server.register(&connection);
             if let Some(rejection) = rejection {
                 connection.close(rejection);

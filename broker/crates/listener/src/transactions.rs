@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use corelog_coordinator::group::consumer::compile_pattern;
-use corelog_coordinator::transaction::{Command, Description, Response};
+use corelog_coordinator::transaction::{Command, TransactionSummary, Response};
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TransactionState};
 use corelog_shard::Router;
@@ -47,7 +47,7 @@ pub(super) async fn call_coordinator(
     router.transaction(id, command).await.result
 }
 
-pub(super) async fn describe(router: &Router, id: &str) -> Result<Description, ApiError> {
+pub(super) async fn describe(router: &Router, id: &str) -> Result<TransactionSummary, ApiError> {
     match call_coordinator(router, id, Command::Describe).await? {
         Response::Described(description) => Ok(description),
         other => unreachable!("unexpected response: {other:?}"),
@@ -58,7 +58,7 @@ pub(super) async fn describe(router: &Router, id: &str) -> Result<Description, A
 pub(super) async fn list(
     router: &Router,
     filter: &Filter<'_>,
-) -> Result<Vec<Description>, ApiError> {
+) -> Result<Vec<TransactionSummary>, ApiError> {
     let pattern = filter.pattern.filter(|it| !it.is_empty());
     let pattern = pattern.map(compile_pattern).transpose();
     let pattern =
@@ -70,7 +70,7 @@ pub(super) async fn list(
     let Filter {
         states, producers, ..
     } = filter;
-    let passes = |it: &Description| {
+    let passes = |it: &TransactionSummary| {
         let id = it.transactional_id.as_str();
         (states.is_empty() || states.contains(it.state.name()))
             && (producers.is_empty() || producers.contains(&it.producer.id.get()))
@@ -81,7 +81,7 @@ pub(super) async fn list(
 }
 
 /// Whether the id's transaction may still block read_committed consumers.
-pub(super) fn is_open(description: &Description) -> bool {
+pub(super) fn is_open(description: &TransactionSummary) -> bool {
     use TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
     matches!(description.state, Ongoing | PrepareCommit | PrepareAbort)
 }

@@ -60,7 +60,7 @@ pub use partition::{
     RevocableBatches, SegmentOverview,
 };
 pub use paths::{DATA_FOLDER, ShardFile};
-pub use producers::{Producer, Producers, Run};
+pub use producers::{Producer, Producers, SequenceRange};
 pub use quarantine::quarantine_in;
 pub use reading::{LogSlice, MemoryWait, ReadBatches, ReadLimits};
 pub use recovery::{

@@ -146,7 +146,7 @@ impl ShardLog {
         mut view: DirSnapshot,
     ) -> Result<Rc<PartitionLog>, LogError> {
         let resources = self.resources();
-        resources.check()?;
+        resources.check_running()?;
         let is_new = start.is_none();
         let opening = LogLoader {
             shard: self,
@@ -222,7 +222,7 @@ impl ShardLog {
         &self,
         new: Vec<NewPartition>,
     ) -> Result<Vec<Rc<PartitionLog>>, LogError> {
-        self.resources().check()?;
+        self.resources().check_running()?;
         let (storage, data) = (&self.resources().storage, Path::new(DATA_FOLDER));
         let path = |partition: &NewPartition| data.join(&partition.folder);
         let created = storage.create_folders(new.iter().map(path).collect()).await;

@@ -87,9 +87,9 @@ impl ShardLog {
                     "the disk is full: the copy in quarantine may lack offsets {from} to {end}"
                 );
             }
-            let last_group = resources.commits.formed();
+            let last_group = resources.commit_queue.formed();
             log.mark_deleted();
-            resources.commits.flush_through(last_group).await?;
+            resources.commit_queue.flush_through(last_group).await?;
             log.compaction.ended().await;
             // A running checkpoint may still write to the log's files.
             drop(resources.checkpoints.lock().await);

@@ -133,7 +133,7 @@ impl ShardLog {
         log.mark_deleted();
         let has_disk_space = || resources.disk_space.blocked_checkpoint_path().is_none();
         resources
-            .commits
+            .commit_queue
             .record_deletion(id, has_disk_space)
             .await?;
         // Wait before taking the checkpoint lock: the compaction may itself be waiting for a
@@ -191,7 +191,7 @@ impl ShardLog {
         if self.is_closing() {
             return Ok(None);
         }
-        self.resources().check()?;
+        self.resources().check_running()?;
         Ok(Some(self.parts.deletions.begin()))
     }
 
@@ -201,13 +201,13 @@ impl ShardLog {
         id: TopicPartition,
     ) -> Result<Option<Rc<PartitionLog>>, LogError> {
         let resources = self.resources();
-        let last_group = resources.commits.formed();
+        let last_group = resources.commit_queue.formed();
         let log = self.logs().give_up(id, last_group);
         if let Some(log) = &log {
             log.mark_deleted();
         }
         // That group may have bypass writes to the partition's segments.
-        resources.commits.flush_through(last_group).await?;
+        resources.commit_queue.flush_through(last_group).await?;
         self.checkpoint_unless_disk_full().await?;
         if let Some(log) = &log {
             log.compaction.ended().await;
@@ -245,7 +245,7 @@ impl ShardLog {
     /// Why this shard's log directory stopped, if it did.
     #[inline]
     pub fn failure(&self) -> Option<LogFailure> {
-        self.resources().end.failure()
+        self.resources().lifecycle.failure()
     }
 
     /// The age of the journal's oldest write or fsync in flight, or zero.
@@ -257,14 +257,14 @@ impl ShardLog {
     /// Resolves when the log directory has stopped.
     #[doc(hidden)]
     pub async fn failed(&self) -> LogFailure {
-        let end = &self.resources().end;
-        end.wait_stopped().await;
-        end.failure().unwrap_or_else(LogFailure::closed)
+        let lifecycle = &self.resources().lifecycle;
+        lifecycle.wait_stopped().await;
+        lifecycle.failure().unwrap_or_else(LogFailure::closed)
     }
 
     /// Serializes recompression of produced batches.
     #[doc(hidden)]
-    pub async fn rewrites(&self) -> Permit {
+    pub async fn acquire_rewrite_permit(&self) -> Permit {
         self.resources().rewriting.acquire(1).await
     }
 
@@ -304,25 +304,32 @@ impl ShardLog {
     #[doc(hidden)]
     pub fn append_progress(&self) -> Option<u64> {
         let Resources {
-            commits, progress, ..
+            commit_queue, progress, ..
         } = &**self.resources();
         let is_pending =
-            progress.has_pending() || commits.has_work() || commits.formed() > commits.placed();
+            progress.has_pending() || commit_queue.has_work() || commit_queue.formed() > commit_queue.last_allocated();
         // A slow checkpoint that is still writing counts as progress.
         let stats = self.resources().stats();
-        is_pending.then(|| commits.placed() + stats.segment_bytes + stats.checkpoints)
+        is_pending.then(|| commit_queue.last_allocated() + stats.segment_bytes + stats.checkpoints)
     }
 
     /// The shard's fetch memory limit.
+    #[doc(hidden)]
+    #[inline]
+    pub fn fetch_memory(&self) -> &FetchMemory {
+        &self.resources().fetch_memory
+    }
+
+    /// The shard's fetch memory: the limit on the bytes that fetch responses hold.
     #[inline]
     pub fn lending(&self) -> &FetchMemory {
-        &self.resources().fetch_memory
+        self.fetch_memory()
     }
 
     /// Whether any read or append is waiting for memory.
     #[doc(hidden)]
     pub fn is_out_of_memory(&self) -> bool {
-        self.lending().is_awaited() || self.resources().memory.has_waiters()
+        self.fetch_memory().is_awaited() || self.resources().memory.has_waiters()
     }
 
     /// Acquires memory for a copy of fetched bytes. Returns `None` if the logs have stopped or the
@@ -433,13 +440,13 @@ impl ShardLog {
     /// Starts a clean shutdown. From now on, waits for disk space time out after a few seconds,
     /// both in [`ShardLog::close`] and in operations that must finish before it.
     pub fn begin_close(&self) {
-        self.resources().end.begin_close();
+        self.resources().lifecycle.begin_close();
     }
 
     /// A clean shutdown has begun.
     #[inline]
     pub fn is_closing(&self) -> bool {
-        self.resources().end.is_closing()
+        self.resources().lifecycle.is_closing()
     }
 
     /// Shuts down cleanly: writes out, trims, fsyncs and checkpoints all logs, so that the next
@@ -451,14 +458,14 @@ impl ShardLog {
     pub fn close(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
         Box::pin(async move {
             let resources = self.resources();
-            if resources.end.is_stopped() && resources.end.failure().is_none() {
+            if resources.lifecycle.is_stopped() && resources.lifecycle.failure().is_none() {
                 return Ok(());
             }
             self.begin_close();
             self.parts.compaction.stop().await;
             self.parts.deletions.ended().await;
             let closed = self.parts.checkpointer.write_last().await;
-            resources.end.close();
+            resources.lifecycle.close();
             if !is_planted(Canary::CheckpointAfterFinal) {
                 resources.tasks.ended().await;
             }
@@ -466,7 +473,7 @@ impl ShardLog {
                 log.close_files().await;
             }
             match closed {
-                Err(_) if resources.end.gave_up() => Ok(()),
+                Err(_) if resources.lifecycle.gave_up() => Ok(()),
                 closed => Ok(closed?),
             }
         })
@@ -476,7 +483,7 @@ impl ShardLog {
 /// Prepares the remaining journal files in the background.
 async fn prepare_journal(resources: Rc<Resources>, journal: Rc<JournalFiles>) {
     for index in 1..resources.options.journal.files {
-        if resources.end.is_stopped() {
+        if resources.lifecycle.is_stopped() {
             return;
         }
         let prepared = journal.prepare(&resources.memory.journal, index).await;
@@ -489,7 +496,7 @@ async fn prepare_journal(resources: Rc<Resources>, journal: Rc<JournalFiles>) {
 
 /// Wakes all tasks and waiters once the logs have stopped.
 async fn wake_all_at_the_end(parts: Rc<Parts>) {
-    parts.resources.end.wait_stopped().await;
+    parts.resources.lifecycle.wait_stopped().await;
     parts.resources.wake_all();
     parts.journal.wake();
     parts.segments.removal.wake();

@@ -29,7 +29,7 @@ impl FeatureLevels {
     };
 
     /// Whether the two ranges overlap.
-    pub fn meet(self, other: Self) -> bool {
+    pub fn overlaps(self, other: Self) -> bool {
         self.lowest.max(other.lowest) <= self.highest.min(other.highest)
     }
 

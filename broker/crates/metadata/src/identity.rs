@@ -78,7 +78,7 @@ impl fmt::Display for Incarnation {
 
 /// A starting broker's record of its last registered incarnation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct LastRun {
+pub struct PreviousShutdown {
     pub incarnation: Incarnation,
     pub end: ShutdownKind,
 }

@@ -48,10 +48,10 @@ pub struct PartitionImage {
     /// committed records that the last ELR member lost to a disk fault.
     pub last_known_eligible: Replicas,
     /// While there is no leader: the replicas' log reports.
-    pub log_ends: Vec<LogReport>,
+    pub log_reports: Vec<LogReport>,
     /// The epoch of an election by log comparison. Older records that its leader lacks are not
     /// provably uncommitted. Cleared when all replicas are in the ISR.
-    pub compared_since: Option<LeaderEpoch>,
+    pub log_comparison_epoch: Option<LeaderEpoch>,
 }
 
 /// A change to a partition; `None` leaves a field unchanged. Always bumps the partition epoch.
@@ -73,14 +73,14 @@ pub struct PartitionChange {
     pub is_leader_transferred: bool,
     pub unverified: Option<Replicas>,
     pub last_known_eligible: Option<Replicas>,
-    pub log_ends: Option<Vec<LogReport>>,
-    /// True sets `compared_since` to the resulting leader epoch; false clears it.
+    pub log_reports: Option<Vec<LogReport>>,
+    /// True sets `log_comparison_epoch` to the resulting leader epoch; false clears it.
     pub is_compared: Option<bool>,
 }
 
 impl PartitionImage {
     /// A new partition: all replicas are in sync, and the first leads.
-    pub fn on(replicas: &[BrokerId]) -> Self {
+    pub fn with_replicas(replicas: &[BrokerId]) -> Self {
         Self {
             leader: replicas.first().copied(),
             leader_epoch: LeaderEpoch::ZERO,
@@ -96,8 +96,8 @@ impl PartitionImage {
             is_leader_transferred: false,
             unverified: Replicas::new(),
             last_known_eligible: Replicas::new(),
-            log_ends: Vec::new(),
-            compared_since: None,
+            log_reports: Vec::new(),
+            log_comparison_epoch: None,
         }
     }
 
@@ -117,18 +117,18 @@ impl PartitionImage {
     }
 
     /// The replicas that have all committed records.
-    pub fn complete_replicas(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn isr_and_elr(&self) -> impl Iterator<Item = BrokerId> + Clone {
         self.in_sync_replicas.iter().chain(&self.eligible).copied()
     }
 
     /// The replica's log report since the partition lost its leader.
     pub fn report_of(&self, broker: BrokerId) -> Option<&LogReport> {
-        self.log_ends.iter().find(|it| it.broker == broker)
+        self.log_reports.iter().find(|it| it.broker == broker)
     }
 
     /// The replicas whose logs a comparison requires. Two ELR members are enough: one is complete
     /// unless two disks are faulty.
-    pub fn compared(&self) -> impl Iterator<Item = BrokerId> + Clone {
+    pub fn required_log_reporters(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let others = match self.eligible.len() {
             0 | 1 => &self.last_known_eligible[..],
             _ => &[],
@@ -139,10 +139,10 @@ impl PartitionImage {
         replicas.copied().chain(last_leader)
     }
 
-    /// Those of the [compared](Self::compared) replicas that have not reported, if the partition
+    /// Those of the [compared](Self::required_log_reporters) replicas that have not reported, if the partition
     /// has no leader.
-    pub fn awaited(&self) -> impl Iterator<Item = BrokerId> + Clone {
-        let compared = self.compared();
+    pub fn missing_log_reporters(&self) -> impl Iterator<Item = BrokerId> + Clone {
+        let compared = self.required_log_reporters();
         compared.filter(|it| self.leader.is_none() && self.report_of(*it).is_none())
     }
 
@@ -187,9 +187,9 @@ impl PartitionImage {
             &mut self.last_known_eligible,
             change.last_known_eligible.as_ref(),
         );
-        take(&mut self.log_ends, change.log_ends.as_ref());
+        take(&mut self.log_reports, change.log_reports.as_ref());
         if let Some(is_compared) = change.is_compared {
-            self.compared_since = is_compared.then_some(self.leader_epoch);
+            self.log_comparison_epoch = is_compared.then_some(self.leader_epoch);
         }
         Some(())
     }
@@ -212,7 +212,7 @@ impl PartitionChange {
             is_leader_transferred: false,
             unverified: None,
             last_known_eligible: None,
-            log_ends: None,
+            log_reports: None,
             is_compared: None,
         }
     }
@@ -239,8 +239,8 @@ impl PartitionChange {
             is_leader_transferred: is_new_term && new.is_leader_transferred,
             unverified: changed(&old.unverified, &new.unverified),
             last_known_eligible: changed(&old.last_known_eligible, &new.last_known_eligible),
-            log_ends: changed(&old.log_ends, &new.log_ends),
-            is_compared: changed(&old.compared_since, &new.compared_since).map(|it| it.is_some()),
+            log_reports: changed(&old.log_reports, &new.log_reports),
+            is_compared: changed(&old.log_comparison_epoch, &new.log_comparison_epoch).map(|it| it.is_some()),
         }
     }
 }

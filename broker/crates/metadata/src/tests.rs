@@ -23,7 +23,7 @@ fn partition(leader_epoch: i32) -> PartitionImage {
         replicas: vec![BrokerId::new(1)].into(),
         in_sync_replicas: vec![BrokerId::new(1)].into(),
         partition_epoch: leader_epoch,
-        ..PartitionImage::on(&[])
+        ..PartitionImage::with_replicas(&[])
     }
 }
 
@@ -91,7 +91,7 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
                         replicas: vec![BrokerId::new(1), BrokerId::new(2)].into(),
                         in_sync_replicas: vec![BrokerId::new(1)].into(),
                         partition_epoch: 4,
-                        ..PartitionImage::on(&[])
+                        ..PartitionImage::with_replicas(&[])
                     },
                     PartitionImage {
                         leader: None,
@@ -99,7 +99,7 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
                         replicas: vec![BrokerId::new(2)].into(),
                         in_sync_replicas: vec![].into(),
                         partition_epoch: 1,
-                        ..PartitionImage::on(&[])
+                        ..PartitionImage::with_replicas(&[])
                     },
                 ],
             },
@@ -139,7 +139,7 @@ fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {
                     replicas: vec![BrokerId::new(2), BrokerId::new(1)].into(),
                     in_sync_replicas: vec![BrokerId::new(2)].into(),
                     partition_epoch: 0,
-                    ..PartitionImage::on(&[])
+                    ..PartitionImage::with_replicas(&[])
                 }],
             ),
         ),
@@ -473,7 +473,7 @@ fn any_partition() -> impl Strategy<Value = PartitionImage> {
                 replicas,
                 in_sync_replicas,
                 partition_epoch,
-                ..PartitionImage::on(&[])
+                ..PartitionImage::with_replicas(&[])
             },
         )
 }

@@ -145,7 +145,7 @@ impl BufferPool {
 
     /// Whether any task is waiting for memory.
     #[doc(hidden)]
-    pub fn is_awaited(&self) -> bool {
+    pub fn has_waiters(&self) -> bool {
         self.pool.blocks.has_line()
     }
 

@@ -265,7 +265,7 @@ impl ShardState {
         let Some(slot) = self.replicas.remove(id) else {
             return;
         };
-        self.coordinators.end(id).await;
+        self.coordinators.unload(id).await;
         let deleted = match (new.topic_by_id(id.topic_id), slot) {
             (Some(topic), slot) => {
                 let directory = topic.partition_dir_name(id.partition);

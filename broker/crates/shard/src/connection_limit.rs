@@ -13,13 +13,13 @@ pub struct ConnectionLimit(Arc<()>);
 #[derive(Debug)]
 pub struct ConnectionPermit {
     _counted: Arc<()>,
-    accepted: Instant,
+    accepted_at: Instant,
 }
 
 impl ConnectionPermit {
     /// When the connection was accepted. Orders connections across shards.
-    pub fn accepted(&self) -> Instant {
-        self.accepted
+    pub fn accepted_at(&self) -> Instant {
+        self.accepted_at
     }
 }
 
@@ -28,7 +28,7 @@ impl ConnectionLimit {
     pub fn permit(&self) -> ConnectionPermit {
         ConnectionPermit {
             _counted: Arc::clone(&self.0),
-            accepted: corelog_runtime::now(),
+            accepted_at: corelog_runtime::now(),
         }
     }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use corelog_protocol::TopicId;
 use corelog_replica::partition::{Origin, TransactionContext, VerificationQueue};
-use corelog_types::{Sender, TopicPartition};
+use corelog_types::{TransactionalProducer, TopicPartition};
 
 use super::groups::GroupCoordinators;
 use super::producer_ids::ProducerIds;
@@ -52,24 +52,24 @@ impl ShardCoordinators {
         self.groups.is_offsets_topic(topic) || self.transactions.is_transaction_state_topic(topic)
     }
 
-    /// The origin of a produce, which is transactional if it has a `sender`.
-    pub(super) fn origin(&self, sender: Option<Sender>) -> Origin {
-        sender.map_or(Origin::Client, |sender| {
-            Origin::Transaction(Box::new(self.transaction_context(sender)))
+    /// The origin of a produce, which is transactional if it has a `txn_producer`.
+    pub(super) fn origin(&self, txn_producer: Option<TransactionalProducer>) -> Origin {
+        txn_producer.map_or(Origin::Client, |txn_producer| {
+            Origin::Transaction(Box::new(self.transaction_context(txn_producer)))
         })
     }
 
-    pub(super) fn transaction_context(&self, sender: Sender) -> TransactionContext {
+    pub(super) fn transaction_context(&self, txn_producer: TransactionalProducer) -> TransactionContext {
         TransactionContext {
-            sender,
+            txn_producer,
             verification_queue: Rc::clone(&self.verification_queue),
         }
     }
 
     /// Stops the partition's coordinator, if any. Queued requests fail with NOT_COORDINATOR.
-    pub(super) async fn end(&self, id: TopicPartition) {
-        self.transactions.end(id).await;
-        self.groups.end(id).await;
+    pub(super) async fn unload(&self, id: TopicPartition) {
+        self.transactions.unload(id).await;
+        self.groups.unload(id).await;
     }
 
     /// Stops all coordinators, before their partitions close.

@@ -73,8 +73,8 @@ mod tests {
     #[test]
     fn a_corrupt_copy_is_removed_once_replaced_unless_an_unclean_election_came_first() {
         let [own, other] = [1, 2].map(BrokerId::new);
-        let in_sync = PartitionImage::on(&[other, own]);
-        let moved = PartitionImage::on(&[other]);
+        let in_sync = PartitionImage::with_replicas(&[other, own]);
+        let moved = PartitionImage::with_replicas(&[other]);
         let behind = PartitionImage {
             in_sync_replicas: moved.replicas.clone(),
             ..in_sync.clone()

@@ -101,7 +101,7 @@ impl GroupCoordinators {
 
     /// Stops a partition's coordinator after its leader epoch has ended or the partition has left
     /// this shard.
-    pub(super) async fn end(&self, id: TopicPartition) {
+    pub(super) async fn unload(&self, id: TopicPartition) {
         let coordinator = self.registry.remove(id);
         if let Some(coordinator) = coordinator {
             coordinator.close().await;
@@ -165,11 +165,11 @@ impl ShardState {
             return Err(self.no_coordinator(partition));
         };
         if let Command::CommitInTransaction {
-            producer, sender, ..
+            producer, txn_producer, ..
         } = &command
         {
             let added = self
-                .add_to_transaction(partition, *producer, sender.clone())
+                .add_to_transaction(partition, *producer, txn_producer.clone())
                 .await;
             added.map_err(to_offset_commit_error)?;
         }

@@ -75,7 +75,7 @@ async fn start(disk: &SimulatedDisk, known: &KnownTopics, image: MetadataImage) 
         data_dir: "simulated".into(),
         metrics: Rc::default(),
         defaults: BrokerDefaults::default(),
-        mailbox_commands: 64,
+        mailbox_capacity: 64,
         mesh_messages: 16,
         coordinators: Default::default(),
         offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
@@ -122,7 +122,7 @@ fn created(id: TopicId, broker: BrokerId) -> MetadataRecord {
         name: ORDERS.name.to_owned(),
         internal: false,
         configs: BTreeMap::new(),
-        partitions: vec![PartitionImage::on(&[broker])],
+        partitions: vec![PartitionImage::with_replicas(&[broker])],
     }
 }
 

@@ -23,7 +23,7 @@ impl ShardState {
         previous_epoch: Option<LeaderEpoch>,
     ) {
         let (state, epoch_if_leader) = (owned.state(), partition.epoch_if_leader());
-        partition.set_unproven_before(state.recovering_since.max(state.compared_since));
+        partition.set_unproven_before(state.recovering_since.max(state.log_comparison_epoch));
         if state.replicas.len() == 1 {
             return partition.update_lease(None);
         }
@@ -34,7 +34,7 @@ impl ShardState {
         };
         let others = state.replicas.iter().filter(|it| **it != self.broker_id());
         partition.update_lease(Some(LeaseInputs {
-            read_index: self.replicas.read_index(),
+            quorum_confirmations: self.replicas.quorum_confirmations(),
             partition_epoch: state.partition_epoch,
             electable_replicas: others.copied().filter(could_lead).collect(),
             origin: match epoch_if_leader {
@@ -78,8 +78,8 @@ impl Router {
     /// Metadata responses then report no leader, or clients would keep coming back.
     pub fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
         partition.leader == Some(self.shard.broker_id())
-            && partition.complete_replicas().nth(1).is_some()
-            && self.shard.replicas.read_index().borrow().is_outdated(now)
+            && partition.isr_and_elr().nth(1).is_some()
+            && self.shard.replicas.quorum_confirmations().borrow().is_outdated(now)
     }
 
     /// Like [`Router::image`], but includes an image that is still being applied. It names the new

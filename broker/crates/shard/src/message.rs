@@ -16,11 +16,11 @@ use corelog_replica::partition::{
 };
 use corelog_runtime::{AcceptedSocket, Instant, remote};
 use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
-use corelog_types::{ApiError, GroupId, Marker, Sender, TopicPartition, TransactionalId};
+use corelog_types::{ApiError, GroupId, Marker, TransactionalProducer, TopicPartition, TransactionalId};
 
 use super::connection_limit::ConnectionPermit;
 use super::replica_logs::ReplicaLogs;
-use super::transactions::{MarkerRound, TransactionListing};
+use super::transactions::{MarkerFencingToken, TransactionListing};
 
 /// The response to a forwarded fetch. The data is copied, because log buffers never leave their
 /// shard.
@@ -30,7 +30,7 @@ pub(crate) type CopiedFetchOutcome = Outcome<Fetched<Bytes>>;
 pub enum ShardMessage {
     Produce {
         command: ProduceCommand,
-        sender: Option<Sender>,
+        txn_producer: Option<TransactionalProducer>,
         reply: remote::ReplySender<ProduceOutcome>,
     },
     Fetch {
@@ -59,7 +59,7 @@ pub enum ShardMessage {
     /// Transaction markers for the receiver's partitions. The results are in the same order.
     WriteTxnMarkers {
         /// The coordinator's partition and marker round, if that partition is replicated.
-        round: Option<(TopicPartition, MarkerRound)>,
+        fencing_token: Option<(TopicPartition, MarkerFencingToken)>,
         markers: Vec<(TopicPartition, Marker)>,
         reply: remote::ReplySender<Vec<Result<(), ApiError>>>,
     },
@@ -74,7 +74,7 @@ pub enum ShardMessage {
         reply: remote::ReplySender<Result<transaction::Response, ApiError>>,
     },
     ListTransactions {
-        scope: transaction::Scope,
+        scope: transaction::ListFilter,
         reply: remote::ReplySender<TransactionListing>,
     },
     Describe {
@@ -119,7 +119,7 @@ pub enum ShardMessage {
         reply: remote::ReplySender<super::ShardHealth>,
     },
     /// From the metadata thread: no metadata beyond `offset` was committed at time `at`.
-    ReadIndexConfirmed {
+    QuorumConfirmed {
         at: Instant,
         offset: i64,
     },

@@ -39,7 +39,7 @@ fn led_by(leader: BrokerId) -> PartitionImage {
         replicas: vec![leader].into(),
         in_sync_replicas: vec![leader].into(),
         partition_epoch: 0,
-        ..PartitionImage::on(&[])
+        ..PartitionImage::with_replicas(&[])
     }
 }
 

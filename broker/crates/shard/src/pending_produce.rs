@@ -91,14 +91,14 @@ impl Future for PendingProduce {
                 let hint = *hint;
                 Pin::new(response)
                     .poll(context)
-                    .map(|outcome| hinted(outcome, hint))
+                    .map(|outcome| with_route_hint(outcome, hint))
             }
         }
     }
 }
 
 /// Adds a routing hint for the owning shard to a forwarded response.
-pub(super) fn hinted<T>(outcome: Option<Outcome<T>>, hint: RouteHint) -> Outcome<T> {
+pub(super) fn with_route_hint<T>(outcome: Option<Outcome<T>>, hint: RouteHint) -> Outcome<T> {
     let mut outcome = outcome.unwrap_or_else(|| Outcome::rejected(shard_gone(), None));
     // With this error the other shard has already set a leader hint, if there is a leader.
     if outcome.error_code() != ErrorCode::NotLeaderOrFollower {

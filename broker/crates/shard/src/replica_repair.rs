@@ -142,7 +142,7 @@ impl ShardState {
             .leader
             .is_some_and(|leader| leader != self.broker_id())
             && state
-                .complete_replicas()
+                .isr_and_elr()
                 .all(|holder| holder != self.broker_id())
     }
 
@@ -220,7 +220,7 @@ impl ShardState {
 
 /// Whether a leader was elected that may lack committed records, and this broker's replica has not been in its ISR.
 fn may_be_last_copy(broker: BrokerId, before: &PartitionImage, after: &PartitionImage) -> bool {
-    let unproven_since = |it: &PartitionImage| it.recovering_since.max(it.compared_since);
+    let unproven_since = |it: &PartitionImage| it.recovering_since.max(it.log_comparison_epoch);
     before.leader.is_none()
         || unproven_since(after) > unproven_since(before)
         || unproven_since(before).is_some() && !before.in_sync_replicas.contains(&broker)
@@ -236,8 +236,8 @@ mod tests {
     fn a_replica_that_is_moved_away_is_kept_only_if_an_election_may_have_passed_it_over() {
         let [moved, other] = [1, 2].map(BrokerId::new);
         let (both, left) = (
-            PartitionImage::on(&[other, moved]),
-            PartitionImage::on(&[other]),
+            PartitionImage::with_replicas(&[other, moved]),
+            PartitionImage::with_replicas(&[other]),
         );
         let behind = PartitionImage {
             in_sync_replicas: left.replicas.clone(),

@@ -11,7 +11,7 @@ use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::Partition;
 use corelog_replica::replication::Damaged;
 use corelog_runtime::{Instant, Permit, Semaphore};
-use corelog_types::{ApiError, ReadIndex, TopicPartition};
+use corelog_types::{ApiError, QuorumConfirmations, TopicPartition};
 use futures_util::{StreamExt, stream};
 
 use super::deferred_opens::DeferredOpens;
@@ -29,7 +29,7 @@ pub(super) enum PartitionSlot {
 pub(super) struct Replicas {
     slots: RefCell<HashMap<TopicPartition, PartitionSlot>>,
     offline: RefCell<BTreeSet<TopicPartition>>,
-    read_index: Rc<RefCell<ReadIndex>>,
+    quorum_confirmations: Rc<RefCell<QuorumConfirmations>>,
     /// The image that the open partitions have their roles from. The shard's own image catches up
     /// once partitions have been opened and deleted.
     latest_image: RefCell<Option<Arc<MetadataImage>>>,
@@ -38,22 +38,22 @@ pub(super) struct Replicas {
     imported_epochs: ImportedEpochs,
     damaged: Rc<Damaged>,
     lock: Semaphore,
-    mailbox_commands: usize,
+    mailbox_capacity: usize,
 }
 
 impl Replicas {
-    pub(super) fn new(mailbox_commands: usize) -> Self {
+    pub(super) fn new(mailbox_capacity: usize) -> Self {
         Self {
             slots: RefCell::default(),
             offline: RefCell::default(),
-            read_index: Rc::default(),
+            quorum_confirmations: Rc::default(),
             latest_image: RefCell::default(),
             leader_transfers: LeaderTransfers::default(),
             deferred_opens: DeferredOpens::default(),
             imported_epochs: ImportedEpochs::default(),
             damaged: Rc::default(),
             lock: Semaphore::new(1),
-            mailbox_commands,
+            mailbox_capacity,
         }
     }
 
@@ -131,8 +131,8 @@ impl Replicas {
     }
 
     /// `partition.mailbox.commands`
-    pub(super) fn mailbox_commands(&self) -> usize {
-        self.mailbox_commands
+    pub(super) fn mailbox_capacity(&self) -> usize {
+        self.mailbox_capacity
     }
 
     pub(super) fn deferred_opens(&self) -> &DeferredOpens {
@@ -152,8 +152,8 @@ impl Replicas {
         &self.leader_transfers
     }
 
-    pub(super) fn read_index(&self) -> &Rc<RefCell<ReadIndex>> {
-        &self.read_index
+    pub(super) fn quorum_confirmations(&self) -> &Rc<RefCell<QuorumConfirmations>> {
+        &self.quorum_confirmations
     }
 
     /// `None` until the shard starts to apply its first image.
@@ -163,21 +163,21 @@ impl Replicas {
 
     /// Records that no metadata beyond `offset` was committed at time `at`.
     pub(super) fn add_confirmation(&self, at: Instant, offset: i64) {
-        self.read_index.borrow_mut().add_confirmation(at, offset);
+        self.quorum_confirmations.borrow_mut().add_confirmation(at, offset);
     }
 
     /// Records that, up to `until`, this broker may lose its leaderships without learning of it.
     pub(super) fn note_fault(&self, until: Instant, asks_to_be_fenced: bool) {
-        self.read_index.borrow_mut().outdated_until = Some(until);
+        self.quorum_confirmations.borrow_mut().outdated_until = Some(until);
         if asks_to_be_fenced {
-            self.read_index.borrow_mut().note_fault(until);
+            self.quorum_confirmations.borrow_mut().note_fault(until);
         }
     }
 
     /// Must be called when the open partitions take their roles from `image`, without yielding in
     /// between.
     pub(super) fn set_latest_image(&self, image: &Arc<MetadataImage>) {
-        self.read_index.borrow_mut().reach(image.offset);
+        self.quorum_confirmations.borrow_mut().reach(image.offset);
         self.latest_image.replace(Some(Arc::clone(image)));
     }
 }

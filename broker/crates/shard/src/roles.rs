@@ -31,7 +31,7 @@ impl ShardState {
             log,
             self.storage.log().clone(),
             Rc::clone(&self.metrics),
-            self.replicas.mailbox_commands(),
+            self.replicas.mailbox_capacity(),
         );
         self.update_lease_inputs(owned, &partition, None);
         emit(|| ObservedEvent::Role(owned.id, partition.epoch_if_leader()));
@@ -62,7 +62,7 @@ impl ShardState {
             emit(|| ObservedEvent::Role(owned.id, partition.epoch_if_leader()));
             self.replicas.imported_epochs().note(owned.id, &partition);
             if previous_epoch.is_some() && self.coordinators.owns_topic(owned.id.topic_id) {
-                ended.push(self.coordinators.end(owned.id));
+                ended.push(self.coordinators.unload(owned.id));
             }
         }
         join_all(ended).await;

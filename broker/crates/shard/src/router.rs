@@ -17,12 +17,12 @@ use corelog_replica::partition::{
 };
 use corelog_runtime::{FreeSpace, Instant, now, timeout};
 use corelog_telemetry::metrics::ShardMetrics;
-use corelog_types::{ApiError, Sender, TopicPartition};
+use corelog_types::{ApiError, TransactionalProducer, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::{CopiedFetchOutcome, ListenerKind, MigratedConnection, ShardMessage};
-use super::pending_produce::{PendingProduce, hinted};
+use super::pending_produce::{PendingProduce, with_route_hint};
 use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
@@ -81,7 +81,7 @@ impl Router {
     /// This shard's fetch memory accounting.
     #[inline]
     pub fn fetch_memory(&self) -> &FetchMemory {
-        self.shard.storage.log().lending()
+        self.shard.storage.log().fetch_memory()
     }
 
     /// Reserves `length` bytes in a partition's log, if this shard leads it and memory is
@@ -100,12 +100,12 @@ impl Router {
     /// Enqueues a produce for its partition.
     ///
     /// Offsets are assigned in call order: the order is fixed when this returns, and the future
-    /// only waits for the response. The caller must honour [`PendingProduce::backpressure`]. `sender` is
+    /// only waits for the response. The caller must honour [`PendingProduce::backpressure`]. `txn_producer` is
     /// set if the request has a transactional id.
     pub fn produce(
         &self,
         command: ProduceCommand<impl Into<Batches>>,
-        sender: Option<Sender>,
+        txn_producer: Option<TransactionalProducer>,
     ) -> PendingProduce {
         let command = command.map(Into::into);
         let topic = command.topic_partition.topic_id;
@@ -117,14 +117,14 @@ impl Router {
         }
         match self.find(command.topic_partition) {
             PartitionLocation::Local(partition) => PendingProduce::local(
-                partition.produce_batches(command, self.shard.coordinators.origin(sender)),
+                partition.produce_batches(command, self.shard.coordinators.origin(txn_producer)),
             ),
             PartitionLocation::OtherShard(owner) => {
                 let command = command.map(Batches::into_bytes);
                 let response = self.forward(self.shard.mesh.forwarders().request(owner), |reply| {
                     ShardMessage::Produce {
                         command,
-                        sender,
+                        txn_producer,
                         reply,
                     }
                 });
@@ -169,7 +169,7 @@ impl Router {
             let outcome = self.fetch_copy(source, command.clone(), owner).await;
             let bytes = outcome.result.as_ref().map_or(0, |it| it.data.len());
             let time_left = give_up_at.duration_since(now());
-            if let Some(fetch_permit) = log.lending().fit(fetch_permit, bytes) {
+            if let Some(fetch_permit) = log.fetch_memory().try_resize_permit(fetch_permit, bytes) {
                 let charge = match bytes {
                     0 => None,
                     // Without a charge, the permit still bounds the copy.
@@ -185,7 +185,7 @@ impl Router {
             if command.room == MemoryWait::IfFree {
                 return empty;
             }
-            match timeout(time_left, log.lending().acquire_bytes(bytes)).await {
+            match timeout(time_left, log.fetch_memory().acquire_bytes(bytes)).await {
                 Ok(acquired) => fetch_permit = acquired,
                 Err(_) => return empty,
             }
@@ -210,7 +210,7 @@ impl Router {
                 reply,
             })
             .await;
-        hinted(response, self.hint(owner))
+        with_route_hint(response, self.hint(owner))
     }
 
     /// `received_at` is the request's arrival time, so one later leadership confirmation serves all its
@@ -234,7 +234,7 @@ impl Router {
                         reply,
                     })
                     .await;
-                hinted(response, self.hint(owner))
+                with_route_hint(response, self.hint(owner))
             }
             PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
             PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
@@ -258,7 +258,7 @@ impl Router {
                             reply,
                         })
                         .await;
-                    hinted(response, self.hint(owner))
+                    with_route_hint(response, self.hint(owner))
                 }
                 PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
                 PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
@@ -280,7 +280,7 @@ impl Router {
                         reply,
                     })
                     .await;
-                let mut outcome = hinted(response, self.hint(owner));
+                let mut outcome = with_route_hint(response, self.hint(owner));
                 outcome.hint.take_if(|hint| hint.broker == self.broker_id());
                 outcome
             }
@@ -321,7 +321,7 @@ impl Router {
                         reply,
                     })
                     .await;
-                hinted(response, self.hint(owner))
+                with_route_hint(response, self.hint(owner))
             }
             PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
             PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),

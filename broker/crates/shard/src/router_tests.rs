@@ -52,7 +52,7 @@ async fn start(storage: Storage, mesh: MeshPort<ShardMessage>) -> Shard {
         data_dir: "simulated".into(),
         metrics: Rc::default(),
         defaults: BrokerDefaults::default(),
-        mailbox_commands: 64,
+        mailbox_capacity: 64,
         mesh_messages: 1,
         coordinators: Default::default(),
         offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),

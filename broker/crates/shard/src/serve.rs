@@ -33,13 +33,13 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
         match message {
             ShardMessage::Produce {
                 command,
-                sender,
+                txn_producer,
                 reply,
             } => {
                 let reply = ProduceReply::Forwarded(reply);
-                match local(&shard, command.topic_partition) {
+                match local_partition(&shard, command.topic_partition) {
                     Ok(partition) => {
-                        partition.submit(command, shard.coordinators.origin(sender), reply)
+                        partition.submit(command, shard.coordinators.origin(txn_producer), reply)
                     }
                     Err(rejection) => reply.send(Outcome::rejected(rejection, None)),
                 }
@@ -58,7 +58,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 received_at,
                 reply,
             } => {
-                let partition = local(&shard, command.topic_partition);
+                let partition = local_partition(&shard, command.topic_partition);
                 spawn(async move {
                     let outcome = match partition {
                         Ok(partition) => {
@@ -71,7 +71,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 .detach();
             }
             ShardMessage::DeleteRecords { command, reply } => {
-                let partition = local(&shard, command.topic_partition);
+                let partition = local_partition(&shard, command.topic_partition);
                 spawn(async move {
                     let outcome = match partition {
                         Ok(partition) => partition.delete_records(command).await,
@@ -97,13 +97,13 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 .detach();
             }
             ShardMessage::WriteTxnMarkers {
-                round,
+                fencing_token,
                 markers,
                 reply,
             } => {
                 let shard = Rc::clone(&shard);
                 spawn(
-                    async move { drop(reply.send(shard.write_fenced_markers(round, markers).await)) },
+                    async move { drop(reply.send(shard.write_fenced_markers(fencing_token, markers).await)) },
                 )
                 .detach();
             }
@@ -136,7 +136,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 topic_partition,
                 reply,
             } => {
-                let outcome = match local(&shard, topic_partition) {
+                let outcome = match local_partition(&shard, topic_partition) {
                     Ok(partition) => partition.describe(),
                     Err(rejection) => Outcome::rejected(rejection, None),
                 };
@@ -151,7 +151,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 topic_partition,
                 reply,
             } => {
-                let outcome = match local(&shard, topic_partition) {
+                let outcome = match local_partition(&shard, topic_partition) {
                     Ok(partition) => partition.describe_producers(source),
                     Err(rejection) => Outcome::rejected(rejection, None),
                 };
@@ -168,7 +168,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             ShardMessage::HealthProbe { max_wait, reply } => {
                 drop(reply.send(shard.health(max_wait)))
             }
-            ShardMessage::ReadIndexConfirmed { at, offset } => {
+            ShardMessage::QuorumConfirmed { at, offset } => {
                 shard.replicas.add_confirmation(at, offset)
             }
             ShardMessage::FaultReported {
@@ -210,7 +210,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
 }
 
 /// Looks up a partition that a request was routed to this shard for.
-pub(super) fn local(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, ApiError> {
+pub(super) fn local_partition(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, ApiError> {
     match shard.replicas.get(id) {
         Some(PartitionSlot::Open(partition)) => Ok(partition),
         Some(PartitionSlot::Offline(rejection)) => Err(rejection),
@@ -240,7 +240,7 @@ pub(super) async fn fetch_local(
     command: FetchCommand,
 ) -> FetchOutcome {
     let id = command.topic_partition;
-    let partition = match local(shard, id) {
+    let partition = match local_partition(shard, id) {
         Ok(partition) => partition,
         Err(rejection) => return Outcome::rejected(rejection, None),
     };

@@ -172,12 +172,12 @@ impl ShardState {
             (
                 "memory_lent_bytes",
                 "What readers keep of tails and reads in memory until their sockets took it.",
-                self.storage.log().lending().lent() as u64,
+                self.storage.log().fetch_memory().lent() as u64,
             ),
             (
                 "memory_lent_limit_bytes",
                 "The bound on the memory that readers hold.",
-                self.storage.log().lending().limit() as u64,
+                self.storage.log().fetch_memory().limit() as u64,
             ),
             (
                 "memory_budget_bytes",
@@ -203,7 +203,7 @@ impl ShardState {
             ),
         ]);
         let transactions = self.coordinators.transactions().stats();
-        let ending_for = transactions.ending_since.map(|since| since.elapsed());
+        let ending_for = transactions.oldest_prepare_at.map(|since| since.elapsed());
         snapshot.gauges.extend([
             (
                 "transactional_ids",

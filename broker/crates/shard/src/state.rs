@@ -53,7 +53,7 @@ pub struct ShardParts {
     pub metrics: Rc<ShardMetrics>,
     pub defaults: BrokerDefaults,
     /// `partition.mailbox.commands`
-    pub mailbox_commands: usize,
+    pub mailbox_capacity: usize,
     /// `shard.mesh.messages`
     pub mesh_messages: usize,
     pub coordinators: CoordinatorConfig,
@@ -76,7 +76,7 @@ impl ShardState {
                 parts.shards,
                 parts.mesh_messages,
             ),
-            replicas: Replicas::new(parts.mailbox_commands),
+            replicas: Replicas::new(parts.mailbox_capacity),
             coordinators: ShardCoordinators::new(
                 GroupCoordinators::new(parts.coordinators, parts.offsets_topic),
                 TransactionCoordinators::new(parts.transactions),

@@ -5,7 +5,7 @@
 mod field;
 mod field_reader;
 mod group_id;
-mod read_index;
+mod quorum_confirmations;
 mod rejection;
 mod topic_partition;
 mod transaction_request;
@@ -15,11 +15,11 @@ use std::time::Duration;
 pub use field::{Field, FieldError, get_bytes, get_exact, put_bytes, put_count, put_list};
 pub use field_reader::FieldReader;
 pub use group_id::{GroupId, ID_BYTES_MAX, IdTooLong, MemberId};
-pub use read_index::ReadIndex;
+pub use quorum_confirmations::QuorumConfirmations;
 pub use rejection::{ApiError, RecordRejection};
 pub use topic_partition::TopicPartition;
 pub use transaction_request::{
-    Marker, ProducerIdAndEpoch, Sender, TransactionVersion, TransactionalId,
+    Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion, TransactionalId,
 };
 
 /// How long a leader's lease lasts, from when the leader asked for it.

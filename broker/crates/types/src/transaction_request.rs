@@ -71,11 +71,11 @@ pub enum TransactionVersion {
 
 /// The client that sent transactional batches or offsets.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Sender {
+pub struct TransactionalProducer {
     pub transactional_id: TransactionalId,
-    pub protocol: TransactionVersion,
+    pub transaction_version: TransactionVersion,
     /// When its connection was accepted.
-    pub connected: Instant,
+    pub accepted_at: Instant,
 }
 
 /// A commit or abort marker for one partition of a transaction.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_config::{ListenAddress, Settings};
 use corelog_metadata::{
-    BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, LastRun, MetadataImage,
+    BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, PreviousShutdown, MetadataImage,
     MetadataRecord, PartitionImage, ShutdownKind,
 };
 use corelog_protocol::{BrokerId, Durability};
@@ -81,7 +81,7 @@ pub(crate) fn check_incarnation(
 pub(crate) fn register(
     image: &MetadataImage,
     broker: BrokerRegistration,
-    last_run: Option<LastRun>,
+    last_run: Option<PreviousShutdown>,
 ) -> Result<Vec<MetadataRecord>, RegistrationError> {
     let before = image.brokers.get(&broker.id);
     if before
@@ -140,7 +140,7 @@ struct RestartLoss {
 }
 
 impl RestartLoss {
-    fn of(image: &MetadataImage, broker: &BrokerRegistration, last_run: Option<LastRun>) -> Self {
+    fn of(image: &MetadataImage, broker: &BrokerRegistration, last_run: Option<PreviousShutdown>) -> Self {
         let before = image.brokers.get(&broker.id);
         let is_same_directory = before
             .is_none_or(|it| [DirectoryId::UNKNOWN, broker.directory].contains(&it.directory));
@@ -161,7 +161,7 @@ impl RestartLoss {
             true => topic.config.durability,
             false => self.durability,
         };
-        builder.log_ends.retain(|it| it.broker != self.broker);
+        builder.log_reports.retain(|it| it.broker != self.broker);
         match self.end {
             None if is_planted(Canary::EmptyDiskStaysElectable) => {}
             Some(_) if is_planted(Canary::LostTailStaysElectable) => {}
@@ -265,7 +265,7 @@ fn check_compatibility(
     }
     let nodes = broker.kafka_node_ids();
     for other in image.brokers.values().filter(|other| other.id != broker.id) {
-        if !other.fenced && !other.features.meet(broker.features) {
+        if !other.fenced && !other.features.overlaps(broker.features) {
             return Err(RegistrationError::IncompatibleVersions { other: other.id });
         }
         let others = other.kafka_node_ids();

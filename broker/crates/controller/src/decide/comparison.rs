@@ -5,7 +5,8 @@
 //! corrupted, nor its data directory from a copy made earlier in the same run ("Protocol-Aware
 //! Recovery for Consensus-Based Storage", FAST 2018). The other replicas can. So while a partition
 //! has no leader, each replica reports its log, and the election waits for all live replicas and
-//! for the [compared](corelog_metadata::PartitionImage::compared) ones. Reports are metadata
+//! for the [required](corelog_metadata::PartitionImage::required_log_reporters) ones.
+//! Reports are metadata
 //! records: they survive a controller failover, and expire with the leader epoch or when their
 //! broker restarts.
 //!
@@ -43,8 +44,8 @@ pub(super) fn report_logs(
         }
         if builder.leader.is_none() {
             let log = reported.log.clone();
-            builder.log_ends.retain(|it| it.broker != broker);
-            builder.log_ends.push(LogReport { broker, log });
+            builder.log_reports.retain(|it| it.broker != broker);
+            builder.log_reports.push(LogReport { broker, log });
             builder.reconcile(&brokers);
             builders.record_change(&builder);
         }
@@ -58,7 +59,7 @@ pub(super) fn report_logs(
 impl PartitionBuilder<'_> {
     /// For a broker that crashed, but by the topic's durability should have lost nothing.
     pub(super) fn mark_unverified(&mut self, broker: BrokerId) {
-        if self.complete_replicas().any(|it| it == broker) && !self.unverified.contains(&broker) {
+        if self.isr_and_elr().any(|it| it == broker) && !self.unverified.contains(&broker) {
             self.unverified.push(broker);
         }
     }
@@ -75,8 +76,8 @@ impl PartitionBuilder<'_> {
         if live.any(|it| self.report_of(*it).is_none()) {
             return;
         }
-        let all_reported = self.awaited().next().is_none();
-        let is_compared = |broker| self.compared().any(|it| it == broker);
+        let all_reported = self.missing_log_reporters().next().is_none();
+        let is_compared = |broker| self.required_log_reporters().any(|it| it == broker);
         let best = self.best_log(brokers, |it| brokers.is_live(it) || is_compared(it));
         if all_reported
             && self.eligible.iter().any(|it| !self.has_unusable_log(*it))
@@ -84,7 +85,7 @@ impl PartitionBuilder<'_> {
         {
             self.add_to_isr(leader);
             self.set_leader(Some(leader));
-            self.compared_since = Some(self.leader_epoch);
+            self.log_comparison_epoch = Some(self.leader_epoch);
             return;
         }
         // A reassignment or drain must never be the cause of data loss.

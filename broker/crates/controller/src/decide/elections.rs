@@ -27,8 +27,8 @@ pub(super) fn reconcile_broker(
     availability: Availability,
 ) -> Vec<MetadataRecord> {
     let brokers = BrokerAvailability::of(image).with(broker, availability);
-    let is_held = |it: &PartitionImage| it.replicas.contains(&broker);
-    update_partitions(image, is_held, |it| it.reconcile(&brokers))
+    let has_replica = |it: &PartitionImage| it.replicas.contains(&broker);
+    update_partitions(image, has_replica, |it| it.reconcile(&brokers))
 }
 
 /// Reconciles all replicated partitions after a config change, which may allow an unclean election
@@ -80,7 +80,7 @@ impl PartitionBuilder<'_> {
         self.clear_stale_elr();
         if self.in_sync_replicas.len() == self.replicas.len() {
             self.recovering_since = None;
-            self.compared_since = None;
+            self.log_comparison_epoch = None;
         }
     }
 
@@ -89,7 +89,7 @@ impl PartitionBuilder<'_> {
     fn reconcile_single_replica(&mut self, only: BrokerId, brokers: &BrokerAvailability) {
         let leader = brokers.is_live(only).then_some(only);
         let is_unclean =
-            self.had_several_replicas() && self.complete_replicas().all(|it| it != only);
+            self.had_several_replicas() && self.isr_and_elr().all(|it| it != only);
         if self.leader != leader || is_unclean {
             self.set_leader(leader);
         }
@@ -102,7 +102,7 @@ impl PartitionBuilder<'_> {
             partition_epoch: self.partition_epoch,
             recovering_since: self.recovering_since,
             is_leader_transferred: self.is_leader_transferred,
-            ..PartitionImage::on(&[only])
+            ..PartitionImage::with_replicas(&[only])
         };
     }
 
@@ -153,7 +153,7 @@ impl PartitionBuilder<'_> {
         self.leader = leader;
         self.leader_epoch = LeaderEpoch::new(self.leader_epoch.get().saturating_add(1));
         self.is_leader_transferred = false;
-        self.log_ends.clear();
+        self.log_reports.clear();
         if leader.is_some() {
             self.last_known_leader = None;
         }
@@ -175,7 +175,7 @@ impl PartitionBuilder<'_> {
         let leader = self.leader?;
         let others = self.replicas.iter().copied();
         let others = others.filter(|it| *it != leader && self.in_sync_replicas.contains(it));
-        if self.removing.contains(&leader) && self.has_reached_target() {
+        if self.removing.contains(&leader) && self.can_complete_reassignment() {
             let best_replica = brokers.best(others.filter(|it| !self.removing.contains(it)));
             return best_replica.filter(|it| brokers.get(*it) < Availability::Stopping);
         }

@@ -157,7 +157,7 @@ impl PartitionBuilder<'_> {
     /// Removes a replica that may have lost the end of its log from the ISR and ELR. Either the
     /// topic's durability allows the loss, or its data directory is a stale copy.
     pub(super) fn mark_incomplete(&mut self, broker: BrokerId) {
-        if self.complete_replicas().any(|it| it == broker) {
+        if self.isr_and_elr().any(|it| it == broker) {
             self.note_last_known_eligible(&[broker]);
         }
         if self.is_sole_complete_replica(broker) {
@@ -172,7 +172,7 @@ impl PartitionBuilder<'_> {
         self.mark_incomplete(broker);
         self.last_known_leader.take_if(|it| *it == broker);
         self.last_known_eligible.retain(|it| *it != broker);
-        if let Some(report) = self.log_ends.iter_mut().find(|it| it.broker == broker) {
+        if let Some(report) = self.log_reports.iter_mut().find(|it| it.broker == broker) {
             report.log = None;
         }
         if self.leader == Some(broker) {
@@ -182,8 +182,8 @@ impl PartitionBuilder<'_> {
 
     /// Without this replica, only an unclean election gives the partition a leader.
     pub(super) fn is_sole_complete_replica(&self, broker: BrokerId) -> bool {
-        match self.complete_replicas().next() {
-            Some(_) => self.complete_replicas().all(|it| it == broker),
+        match self.isr_and_elr().next() {
+            Some(_) => self.isr_and_elr().all(|it| it == broker),
             None => self.last_known_leader == Some(broker),
         }
     }

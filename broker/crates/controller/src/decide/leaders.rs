@@ -152,7 +152,7 @@ fn elect_uncleanly(
          move them to quarantine"
     );
     let absent: Vec<_> = builder
-        .compared()
+        .required_log_reporters()
         .filter(|it| !brokers.is_live(*it))
         .collect();
     if !absent.is_empty()
@@ -161,8 +161,8 @@ fn elect_uncleanly(
             .iter()
             .all(|it| builder.has_unusable_log(*it))
     {
-        let complete_replicas = format_brokers(absent.into_iter());
-        warning += &format!(". Nothing is lost if instead {complete_replicas} can be started");
+        let isr_and_elr = format_brokers(absent.into_iter());
+        warning += &format!(". Nothing is lost if instead {isr_and_elr} can be started");
     }
     builder.set_unclean_leader(leader);
     builder.reconcile(brokers);

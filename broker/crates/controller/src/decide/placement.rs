@@ -190,7 +190,7 @@ impl<'a> ReplicaPlacer<'a> {
         PartitionImage {
             leader: live.clone().min_by_key(availability),
             in_sync_replicas: live.collect(),
-            ..PartitionImage::on(replicas)
+            ..PartitionImage::with_replicas(replicas)
         }
     }
 

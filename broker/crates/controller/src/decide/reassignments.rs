@@ -161,7 +161,7 @@ impl PartitionBuilder<'_> {
     pub(super) fn start_reassignment(&mut self, target: &[BrokerId]) {
         let stays = |it: &BrokerId| {
             !self.adding.contains(it)
-                || self.complete_replicas().any(|holder| holder == *it)
+                || self.isr_and_elr().any(|holder| holder == *it)
                 || self.last_known_leader == Some(*it)
         };
         let removing: Replicas = without(&self.replicas, target).filter(stays).collect();
@@ -173,7 +173,7 @@ impl PartitionBuilder<'_> {
     }
 
     /// The new replicas are in the ISR, and it meets min ISR without the old ones.
-    pub(super) fn has_reached_target(&self) -> bool {
+    pub(super) fn can_complete_reassignment(&self) -> bool {
         let is_in_sync = |it: &BrokerId| self.in_sync_replicas.contains(it);
         let mut new = self.target().filter(|it| self.adding.contains(it));
         let minimum = usize::from(self.topic.config.min_insync_replicas);
@@ -184,7 +184,7 @@ impl PartitionBuilder<'_> {
 
     pub(super) fn end_reassignment(&mut self) {
         let leader_stays = self.leader.is_some_and(|it| !self.removing.contains(&it));
-        if self.is_reassigning() && leader_stays && self.has_reached_target() {
+        if self.is_reassigning() && leader_stays && self.can_complete_reassignment() {
             let target = self.target().collect();
             self.adding.clear();
             self.assign(target);
@@ -207,7 +207,7 @@ impl PartitionBuilder<'_> {
         ] {
             list.retain(|it| replicas.contains(it));
         }
-        self.log_ends.retain(|it| replicas.contains(&it.broker));
+        self.log_reports.retain(|it| replicas.contains(&it.broker));
         self.replicas = replicas;
         if let Some(leader) = self.leader.filter(|_| has_lost_one) {
             self.set_leader(Some(leader));

@@ -79,7 +79,7 @@ fn commands_that_wait_together_see_each_other_and_share_an_entry() {
 #[test]
 fn the_late_registration_of_a_start_that_has_died_leaves_the_next_start_registered() {
     run(2, 1, async |controller, _| {
-        let id = controller.own.config.broker_id;
+        let id = controller.local_node.config.broker_id;
         let registered = || controller.image().brokers[&id].incarnation;
         let start = || Register {
             last_run: None,

@@ -37,7 +37,7 @@ impl Node {
                 controller.close().await?;
                 let empty = self.replacement(storage, "the cluster has replaced this copy of it");
                 let cluster_id = self.cluster_id.borrow().clone();
-                let probe_client = Peers::new(&self.own.config);
+                let probe_client = Peers::new(&self.local_node.config);
                 let store = self.form(&probe_client, empty, cluster_id).await?;
                 self.start_quorum(store, probe_client).await?;
             }
@@ -51,7 +51,7 @@ impl Node {
              partitions stay"
         );
         self.opened.take();
-        let config = &self.own.config;
+        let config = &self.local_node.config;
         let defaults = BrokerDefaults::from(&**config);
         let interval = config.metadata_snapshot_interval_bytes;
         EmptyStore::replacing(storage.clone(), self.member(), defaults, interval)
@@ -75,7 +75,7 @@ impl Node {
             let cluster = it.response.as_ref().ok().and_then(|it| it.cluster.as_ref());
             let cluster = cluster.filter(|it| it.id == store.cluster_id());
             cluster.is_some_and(|it| {
-                let has_other_controller = it.recoveries == store.node().recoveries()
+                let has_other_controller = it.recoveries == store.node().quorum_recovery_count()
                     && (it.controller.as_ref()).is_some_and(|(id, _)| *id != self.member().broker);
                 has_other_controller || it.committed > last.map_or(0, |id| id.index)
             })
@@ -86,7 +86,7 @@ impl Node {
             let is_member = members.nodes.values().any(|node| node.broker == it.broker);
             it.response.is_err() && (is_forming || is_member)
         };
-        let (began, mut waiting) = (now(), StartupWait::new(&self.own));
+        let (began, mut waiting) = (now(), StartupWait::new(&self.local_node));
         loop {
             if let Some(ProbedNode { broker, .. }) = probed.iter().find(is_ahead) {
                 return Some(format!("it is older than that of node {broker}"));
@@ -94,7 +94,7 @@ impl Node {
             let ProbedNode {
                 broker, address, ..
             } = probed.iter().find(is_awaited)?;
-            if began.elapsed() >= self.own.config.controller_quorum_restart_timeout {
+            if began.elapsed() >= self.local_node.config.controller_quorum_restart_timeout {
                 return None;
             }
             let message = format!(

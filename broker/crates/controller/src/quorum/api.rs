@@ -3,7 +3,7 @@
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
 
-use crate::store::{EntryId, Member, MetadataError, NodeNumber};
+use crate::store::{EntryId, Member, MetadataError, RaftNodeId};
 
 /// This node's Raft role.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,7 +59,7 @@ pub(crate) struct QuorumStatus {
 /// One member's status. Only the leader knows the progress of other members.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MemberState {
-    pub(crate) number: NodeNumber,
+    pub(crate) number: RaftNodeId,
     pub(crate) member: Member,
     pub(crate) is_voter: bool,
     /// The index of its last fsynced entry.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use corelog_peer::Call;
 use serde::{Deserialize, Serialize};
 
-use crate::store::{Entry, EntryId, NodeNumber, Vote};
+use crate::store::{Entry, EntryId, RaftNodeId, Vote};
 
 /// The snapshot chunk size. Also limits an `AppendEntries`, unless a single entry is larger.
 pub(super) const CHUNK_BYTES: usize = 1 << 20;
@@ -17,8 +17,8 @@ pub(super) type Answer<T> = Result<T, RpcError>;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Envelope {
     pub(super) cluster_id: String,
-    pub(super) from: NodeNumber,
-    pub(super) to: NodeNumber,
+    pub(super) from: RaftNodeId,
+    pub(super) to: RaftNodeId,
 }
 
 /// Why a request was rejected. It had no effect.
@@ -27,7 +27,7 @@ pub(super) enum RpcError {
     #[error("it belongs to cluster `{0}`")]
     OtherCluster(String),
     #[error("it has another data folder now, as node {0}")]
-    OtherNode(NodeNumber),
+    OtherNode(RaftNodeId),
     #[error("it knows the caller as removed from the quorum")]
     Removed,
     #[error("it cannot use what was sent: {0}")]
@@ -108,7 +108,7 @@ impl Call for SnapshotChunk {
 pub(super) struct TransferLeader {
     pub(super) envelope: Envelope,
     pub(super) vote: Vote,
-    pub(super) successor: NodeNumber,
+    pub(super) successor: RaftNodeId,
     pub(super) last: Option<EntryId>,
 }
 

@@ -22,7 +22,7 @@ use super::calls::{
 use super::log::Log;
 use super::restart::RestartGuard;
 use super::types::{RaftSnapshot, RaftVote, Types};
-use crate::store::{EntryId, NodeNumber, State};
+use crate::store::{EntryId, RaftNodeId, State};
 
 /// For requests with entries or snapshot chunks, which a slow member must be able to finish.
 /// Heartbeats and votes have openraft's shorter timeouts.
@@ -37,7 +37,7 @@ const CONFLICT_BACKOFF: Duration = Duration::from_millis(50);
 pub(super) struct Links {
     pub(super) peers: Rc<Peers>,
     pub(super) cluster_id: String,
-    pub(super) node: NodeNumber,
+    pub(super) node: RaftNodeId,
     pub(super) restart: Rc<RestartGuard>,
     pub(super) log: Log,
 }
@@ -56,7 +56,7 @@ pub(super) struct Link {
 impl RaftNetworkFactory<Types> for Links {
     type Network = Link;
 
-    async fn new_client(&mut self, to: NodeNumber, broker: &BrokerId) -> Link {
+    async fn new_client(&mut self, to: RaftNodeId, broker: &BrokerId) -> Link {
         Link {
             peers: Rc::clone(&self.peers),
             broker: *broker,

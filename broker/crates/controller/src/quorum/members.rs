@@ -10,24 +10,24 @@ use corelog_protocol::BrokerId;
 
 use super::MembersError;
 use crate::canary::{Canary, is_planted};
-use crate::store::{Member, Members, NodeNumber};
+use crate::store::{Member, Members, RaftNodeId};
 
 /// Each member costs the leader a link and five heartbeats a second.
 const MEMBERS_MAX: usize = 1000;
 
-pub(super) type Nodes = BTreeSet<NodeNumber>;
+pub(super) type Nodes = BTreeSet<RaftNodeId>;
 
 /// The leader's view of the members' replication progress.
 #[derive(Debug)]
 pub(super) struct MemberProgress {
-    pub(super) leader: NodeNumber,
+    pub(super) leader: RaftNodeId,
     /// Members that respond and lag by a few entries at most, including the leader.
     pub(super) caught_up: Nodes,
     /// Members that have acknowledged any entry to this leader.
     pub(super) begun: Nodes,
 }
 
-pub(super) fn is_voter(members: &Members, node: NodeNumber) -> bool {
+pub(super) fn is_voter(members: &Members, node: RaftNodeId) -> bool {
     members.voters.iter().any(|voters| voters.contains(&node))
 }
 
@@ -41,7 +41,7 @@ pub(super) fn are_valid(members: &Members) -> bool {
 }
 
 /// Whether `node` is a former member. Its number is never reused.
-pub(super) fn is_removed(members: &Members, node: NodeNumber) -> bool {
+pub(super) fn is_removed(members: &Members, node: RaftNodeId) -> bool {
     node < members.next_number && !members.nodes.contains_key(&node)
 }
 
@@ -51,7 +51,7 @@ pub(super) fn admit(
     members: &Members,
     progress: &MemberProgress,
     mut member: Member,
-) -> Result<(NodeNumber, Option<Members>), MembersError> {
+) -> Result<(RaftNodeId, Option<Members>), MembersError> {
     let broker = member.broker;
     let earlier = nodes_of(members, broker);
     if let Some(&node) = earlier
@@ -60,7 +60,7 @@ pub(super) fn admit(
     {
         return Ok((node, None));
     }
-    let has_directory = |node: &&NodeNumber| members.nodes[node].directory == member.directory;
+    let has_directory = |node: &&RaftNodeId| members.nodes[node].directory == member.directory;
     if let Some(&node) = earlier.iter().find(has_directory) {
         // It has forgotten its votes and acknowledgements, so it must not reuse its number.
         if is_voter(members, node) || progress.begun.contains(&node) {
@@ -103,11 +103,11 @@ pub(super) fn next_step(members: &Members, progress: &MemberProgress) -> Option<
     let mut next = members.clone();
     next.voters = vec![voters.clone()];
     // Each broker is represented by its newest node that is a voter or has caught up.
-    let present: BTreeMap<BrokerId, NodeNumber> = (members.nodes.iter())
+    let present: BTreeMap<BrokerId, RaftNodeId> = (members.nodes.iter())
         .filter(|(node, _)| progress.caught_up.contains(node) || voters.contains(node))
         .map(|(node, member)| (member.broker, *node))
         .collect();
-    let is_replaced = |node: &NodeNumber| {
+    let is_replaced = |node: &RaftNodeId| {
         let newest = present.get(&members.nodes[node].broker);
         newest.is_some_and(|newest| newest > node) && *node != progress.leader
     };
@@ -117,7 +117,7 @@ pub(super) fn next_step(members: &Members, progress: &MemberProgress) -> Option<
         return Some(next);
     }
 
-    let wants_vote = |node: &&NodeNumber| members.nodes[node].wants_vote && !is_replaced(node);
+    let wants_vote = |node: &&RaftNodeId| members.nodes[node].wants_vote && !is_replaced(node);
     let wanted: Nodes = (voters.iter().chain(present.values()))
         .filter(wants_vote)
         .copied()

@@ -46,7 +46,7 @@ use corelog_runtime::Task;
 pub(crate) use self::api::{MemberState, MembersError, ProposeError, QuorumStatus, Role};
 use self::calls::{RequestVote, RpcError};
 use self::node::{LEASE, Node};
-use super::store::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber};
+use super::store::{EntryId, Member, Members, MetadataError, MetadataStore, RaftNodeId};
 
 #[derive(Clone, Debug)]
 pub(crate) struct QuorumOptions {
@@ -124,7 +124,7 @@ impl Quorum {
         }
     }
 
-    pub(crate) fn node(&self) -> NodeNumber {
+    pub(crate) fn node(&self) -> RaftNodeId {
         self.node.number
     }
 
@@ -189,7 +189,7 @@ impl Quorum {
 
     /// Adds a node with an empty log as a learner. A retry returns the same number, until the node
     /// has acknowledged entries.
-    pub(crate) async fn admit(&self, member: Member) -> Result<NodeNumber, MembersError> {
+    pub(crate) async fn admit(&self, member: Member) -> Result<RaftNodeId, MembersError> {
         let admit = |members: &_, progress: &_| members::admit(members, progress, member);
         self.node.change_members(admit).await
     }
@@ -247,7 +247,7 @@ impl Quorum {
     /// Handles a vote request on a node that waits to join, so that restarted voters need not wait
     /// for it.
     pub(crate) async fn respond_without_log(request: Request) -> Reply {
-        let reject = async |_| Err(RpcError::OtherNode(NodeNumber::NONE));
+        let reject = async |_| Err(RpcError::OtherNode(RaftNodeId::NONE));
         request.answer::<RequestVote>(reject).await
     }
 

@@ -26,7 +26,7 @@ use super::types::{Raft, Types};
 use super::{MemberState, QuorumStatus, Role};
 use crate::canary::{Canary, is_planted};
 use crate::observer;
-use crate::store::{EntryId, Members, MetadataError, MetadataStore, NodeNumber, Vote};
+use crate::store::{EntryId, Members, MetadataError, MetadataStore, RaftNodeId, Vote};
 
 /// The Raft heartbeat interval, which is also a heartbeat's timeout.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
@@ -47,7 +47,7 @@ const _: () = assert!(
 const LAG_MAX: u64 = 16;
 
 pub(super) struct Node {
-    pub(super) number: NodeNumber,
+    pub(super) number: RaftNodeId,
     pub(super) cluster_id: String,
     pub(super) raft: Raft,
     reports: WatchReceiverOf<Types, RaftMetrics<Types>>,

@@ -26,12 +26,12 @@ use super::calls::{Envelope, RequestVote, RpcError, VoteResult};
 use super::members::{self, Nodes};
 use super::node::{HEARTBEAT, LEASE, Node};
 use crate::canary::{Canary, is_planted};
-use crate::store::{EntryId, Members, NodeNumber, Vote};
+use crate::store::{EntryId, Members, RaftNodeId, Vote};
 
 /// The delay before unresponsive voters are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-type VoteResults = BTreeMap<NodeNumber, VoteResult>;
+type VoteResults = BTreeMap<RaftNodeId, VoteResult>;
 
 /// Restricts a restarted voter until it has learned what it may have forgotten.
 pub(super) struct RestartGuard {
@@ -189,7 +189,7 @@ impl Node {
         &self,
         peers: &Peers,
         broker: BrokerId,
-        voter: NodeNumber,
+        voter: RaftNodeId,
     ) -> Option<VoteResult> {
         let ask = async |to| {
             let call = RequestVote {
@@ -213,7 +213,7 @@ impl Node {
                 .ok()
         };
         match ask(voter).await? {
-            Err(RpcError::OtherNode(NodeNumber::NONE)) => Some(VoteResult {
+            Err(RpcError::OtherNode(RaftNodeId::NONE)) => Some(VoteResult {
                 vote: Vote::for_nobody(0),
                 is_granted: false,
                 last: None,
@@ -245,8 +245,8 @@ fn furthest(responses: &VoteResults) -> Option<EntryId> {
 }
 
 /// Whether `own` and the `absent` voters form a majority without any voter that has responded.
-fn could_decide(members: &Members, absent: &Nodes, own: NodeNumber) -> bool {
-    let is_unheard = |it: &&NodeNumber| **it == own || absent.contains(it);
+fn could_decide(members: &Members, absent: &Nodes, own: RaftNodeId) -> bool {
+    let is_unheard = |it: &&RaftNodeId| **it == own || absent.contains(it);
     let is_majority = |voters: &Nodes| voters.iter().filter(is_unheard).count() * 2 > voters.len();
     !absent.is_empty() && members.voters.iter().any(is_majority)
 }

@@ -12,13 +12,13 @@ use openraft::{Membership, SnapshotMeta, StoredMembership};
 
 use super::engine::RaftRuntime;
 use super::machine::Machine;
-use crate::store::{Entry, EntryId, EntryKind, Members, NodeNumber, State, Vote};
+use crate::store::{Entry, EntryId, EntryKind, Members, RaftNodeId, State, Vote};
 
 openraft::declare_raft_types!(
     pub(super) Types:
         D = Payload,
         R = (),
-        NodeId = NodeNumber,
+        NodeId = RaftNodeId,
         Node = BrokerId,
         LeaderId = Candidate,
         Payload = Payload,
@@ -29,8 +29,8 @@ pub(super) type Raft = openraft::Raft<Types, Machine>;
 pub(super) type RaftId = openraft::LogId<Leader>;
 pub(super) type RaftVote = openraft::Vote<Candidate>;
 pub(super) type RaftEntry = openraft::Entry<Leader, Payload>;
-pub(super) type RaftMembers = StoredMembership<Leader, NodeNumber, BrokerId>;
-pub(super) type RaftSnapshot = openraft::Snapshot<Leader, NodeNumber, BrokerId, Rc<State>>;
+pub(super) type RaftMembers = StoredMembership<Leader, RaftNodeId, BrokerId>;
+pub(super) type RaftSnapshot = openraft::Snapshot<Leader, RaftNodeId, BrokerId, Rc<State>>;
 
 /// Candidates of the same term are unordered, so a node votes once per term and a term has one
 /// leader, as in the Raft paper. openraft's default allows several successive leaders in a term.
@@ -41,15 +41,15 @@ pub(super) struct Candidate(Leader);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Leader {
     pub(super) term: u64,
-    pub(super) node: NodeNumber,
+    pub(super) node: RaftNodeId,
 }
 
 impl RaftLeaderId for Candidate {
     type Term = u64;
-    type NodeId = NodeNumber;
+    type NodeId = RaftNodeId;
     type Committed = Leader;
 
-    fn new(term: u64, node: NodeNumber) -> Self {
+    fn new(term: u64, node: RaftNodeId) -> Self {
         Self(Leader { term, node })
     }
 
@@ -57,7 +57,7 @@ impl RaftLeaderId for Candidate {
         self.0.term
     }
 
-    fn node_id(&self) -> &NodeNumber {
+    fn node_id(&self) -> &RaftNodeId {
         &self.0.node
     }
 
@@ -106,7 +106,7 @@ pub(super) struct Payload(pub(super) EntryKind);
 
 impl RaftPayload for Payload {
     type D = Self;
-    type NodeId = NodeNumber;
+    type NodeId = RaftNodeId;
     type Node = BrokerId;
 
     fn blank() -> Self {
@@ -117,7 +117,7 @@ impl RaftPayload for Payload {
         records
     }
 
-    fn with_membership(self, membership: Membership<NodeNumber, BrokerId>) -> Self {
+    fn with_membership(self, membership: Membership<RaftNodeId, BrokerId>) -> Self {
         let own = self.get_membership();
         assert_eq!(
             own,
@@ -127,7 +127,7 @@ impl RaftPayload for Payload {
         self
     }
 
-    fn get_membership(&self) -> Option<Membership<NodeNumber, BrokerId>> {
+    fn get_membership(&self) -> Option<Membership<RaftNodeId, BrokerId>> {
         match &self.0 {
             EntryKind::Members(members) => Some(membership(members)),
             EntryKind::Records { .. } | EntryKind::Blank => None,
@@ -145,7 +145,7 @@ impl fmt::Display for Payload {
     }
 }
 
-pub(super) fn membership(members: &Members) -> Membership<NodeNumber, BrokerId> {
+pub(super) fn membership(members: &Members) -> Membership<RaftNodeId, BrokerId> {
     if members.nodes.is_empty() {
         return Membership::default();
     }

@@ -6,7 +6,7 @@ use corelog_protocol::TopicId;
 use corelog_runtime::Simulator;
 
 use super::*;
-use crate::store::NodeNumber;
+use crate::store::RaftNodeId;
 
 const SESSION: Duration = Duration::from_secs(3);
 const ONE: BrokerId = BrokerId::new(1);
@@ -27,10 +27,10 @@ fn image(records: &[MetadataRecord]) -> MetadataImage {
     empty.apply(records).unwrap()
 }
 
-fn beat(broker: BrokerId) -> Heartbeat {
+fn heartbeat(broker: BrokerId) -> Heartbeat {
     Heartbeat {
         broker,
-        node: NodeNumber::FIRST,
+        node: RaftNodeId::FIRST,
         incarnation: Incarnation::new(7),
         address: ListenAddress::new("h", 1),
         version: String::new(),
@@ -49,7 +49,7 @@ fn begun() -> (Sessions, Instant) {
 
 fn why_fenced(actions: Vec<SessionAction>) -> String {
     match &actions[..] {
-        [SessionAction::Fence { why, .. }] => why.clone(),
+        [SessionAction::Fence { reason, .. }] => reason.clone(),
         _ => panic!("not one broker is fenced: {actions:?}"),
     }
 }
@@ -57,7 +57,7 @@ fn why_fenced(actions: Vec<SessionAction>) -> String {
 #[test]
 fn preferred_leaders_are_looked_for_once_an_interval_and_never_by_a_standalone_broker() {
     let (sessions, start) = begun();
-    let mut sessions = sessions.rebalancing(&BrokerConfig::default());
+    let mut sessions = sessions.with_leader_rebalancing(&BrokerConfig::default());
     let level = MetadataRecord::FeatureLevelRaised { level: 2 };
     let alone = image(&[level, registered(ONE, false)]);
     let two = alone.apply(&[registered(TWO, false)]).unwrap();
@@ -78,18 +78,18 @@ fn a_broker_is_unfenced_once_it_has_applied_its_registration() {
     let ((mut sessions, now), image) = (begun(), image(&[registered(ONE, true)]));
     let behind = Heartbeat {
         applied: REGISTERED_AT - 1,
-        ..beat(ONE)
+        ..heartbeat(ONE)
     };
     sessions.handle_heartbeat(behind, &image, now);
     assert_eq!(sessions.actions(&image, now), []);
-    sessions.handle_heartbeat(beat(ONE), &image, now);
+    sessions.handle_heartbeat(heartbeat(ONE), &image, now);
     assert_eq!(sessions.actions(&image, now), [SessionAction::Unfence(ONE)]);
 }
 
 #[test]
 fn silence_fences_after_a_session_that_a_new_controller_begins_anew() {
     let ((mut sessions, start), image) = (begun(), image(&[registered(ONE, false)]));
-    sessions.handle_heartbeat(beat(ONE), &image, start);
+    sessions.handle_heartbeat(heartbeat(ONE), &image, start);
     assert_eq!(sessions.actions(&image, start + SESSION / 2), []);
     assert!(why_fenced(sessions.actions(&image, start + SESSION)).contains("3000 ms"));
     sessions.reset_timeouts(start + SESSION);
@@ -100,7 +100,7 @@ fn silence_fences_after_a_session_that_a_new_controller_begins_anew() {
 #[test]
 fn a_broker_that_is_gone_is_fenced_at_once_by_a_new_controller_too() {
     let ((mut sessions, start), image) = (begun(), image(&[registered(ONE, false)]));
-    sessions.handle_heartbeat(beat(ONE), &image, start);
+    sessions.handle_heartbeat(heartbeat(ONE), &image, start);
     sessions.record_exit(ONE, Incarnation::new(6));
     assert_eq!(sessions.actions(&image, start), [], "an earlier start");
     sessions.record_exit(ONE, Incarnation::new(7));
@@ -115,7 +115,7 @@ fn a_broker_that_reports_a_shard_fault_is_fenced_and_stays_so() {
     let [live, fenced] = [false, true].map(|fenced| image(&[registered(ONE, fenced)]));
     let fault_reported = Heartbeat {
         fault: Some("shard 1 hangs".to_owned()),
-        ..beat(ONE)
+        ..heartbeat(ONE)
     };
     sessions.handle_heartbeat(fault_reported, &live, now);
     assert_eq!(why_fenced(sessions.actions(&live, now)), "shard 1 hangs");
@@ -127,9 +127,9 @@ fn a_second_process_does_not_take_the_session_of_one_that_lives() {
     let ((mut sessions, start), image) = (begun(), image(&[registered(ONE, false)]));
     let second = Heartbeat {
         incarnation: Incarnation::new(8),
-        ..beat(ONE)
+        ..heartbeat(ONE)
     };
-    assert!(sessions.handle_heartbeat(beat(ONE), &image, start));
+    assert!(sessions.handle_heartbeat(heartbeat(ONE), &image, start));
     assert!(!sessions.handle_heartbeat(second.clone(), &image, start));
     assert!(sessions.handle_heartbeat(second, &image, start + SESSION));
     why_fenced(sessions.actions(&image, start + SESSION));
@@ -144,11 +144,11 @@ fn deleted_topics_are_forgotten_as_far_as_all_registered_brokers_are_done_with_t
     let image = image(&[registered(ONE, false), registered(TWO, false), deleted]);
     let (mut sessions, now) = begun();
     let mut actions_after = |broker, offset| {
-        let beat = Heartbeat {
+        let heartbeat = Heartbeat {
             deletions_finished: Some(offset),
-            ..beat(broker)
+            ..heartbeat(broker)
         };
-        sessions.handle_heartbeat(beat, &image, now);
+        sessions.handle_heartbeat(heartbeat, &image, now);
         sessions.actions(&image, now)
     };
     assert_eq!(actions_after(ONE, 20), [], "broker 2 has said nothing");
@@ -168,7 +168,7 @@ fn a_degraded_controller_resigns_only_to_voters_that_have_been_healthy_for_a_whi
             sessions.handle_heartbeat(
                 Heartbeat {
                     degradation,
-                    ..beat(broker)
+                    ..heartbeat(broker)
                 },
                 &image,
                 at,
@@ -195,7 +195,7 @@ fn a_controller_resigns_if_most_voters_are_silent_unless_they_are_starting() {
             sessions.handle_heartbeat(
                 Heartbeat {
                     applied,
-                    ..beat(voter)
+                    ..heartbeat(voter)
                 },
                 &image(&[]),
                 start,

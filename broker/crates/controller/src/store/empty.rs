@@ -14,13 +14,13 @@ use super::item::Item;
 use super::log_file::LogFile;
 use super::log_state::RaftLogState;
 use super::snapshot::{LogStart, Snapshot, StoreIdentity};
-use super::{EntryId, Member, Members, MetadataError, MetadataStore, NodeNumber, State, Vote};
+use super::{EntryId, Member, Members, MetadataError, MetadataStore, RaftNodeId, State, Vote};
 
 /// The entry id of a new cluster's first snapshot. No log contains it, so every joining node is
 /// sent a snapshot.
 pub(super) const BOOTSTRAP_ENTRY: EntryId = EntryId {
     term: 1,
-    leader: NodeNumber::FIRST,
+    leader: RaftNodeId::FIRST,
     index: 1,
 };
 
@@ -128,7 +128,7 @@ impl EmptyStore {
     pub(crate) async fn join(
         mut self,
         cluster_id: &str,
-        node: NodeNumber,
+        node: RaftNodeId,
     ) -> Result<MetadataStore, MetadataError> {
         let (mut identity, image, log_number) = match self.former.take() {
             Some(former) => (former.identity, former.state.image, former.log.number + 1),
@@ -232,7 +232,7 @@ pub(super) fn single_voter_snapshot(
 /// The snapshot of a node that has neither voted nor received any entry.
 pub(super) fn learner_snapshot(
     identity: StoreIdentity,
-    node: NodeNumber,
+    node: RaftNodeId,
     image: Arc<MetadataImage>,
     log: LogStart,
 ) -> Snapshot {

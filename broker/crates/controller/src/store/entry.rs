@@ -7,7 +7,7 @@ use corelog_metadata::{MetadataRecord, encode_record};
 use corelog_types::impl_field;
 use serde::{Deserialize, Serialize};
 
-use super::{Members, MetadataError, NodeNumber};
+use super::{Members, MetadataError, RaftNodeId};
 
 /// The size limit for the records of one entry; enough for several hundred thousand partitions.
 pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 20;
@@ -17,7 +17,7 @@ pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 20;
 pub struct EntryId {
     pub term: u64,
     /// The leader that created the entry.
-    pub leader: NodeNumber,
+    pub leader: RaftNodeId,
     pub index: u64,
 }
 
@@ -33,7 +33,7 @@ impl fmt::Display for EntryId {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Vote {
     pub term: u64,
-    pub node: NodeNumber,
+    pub node: RaftNodeId,
     /// A majority granted the vote: `node` leads the term.
     pub is_committed: bool,
 }
@@ -66,7 +66,7 @@ impl Vote {
     pub(crate) const fn for_nobody(term: u64) -> Self {
         Self {
             term,
-            node: NodeNumber::NONE,
+            node: RaftNodeId::NONE,
             is_committed: false,
         }
     }

@@ -5,11 +5,11 @@
 //! truncated.
 
 use super::item::Item;
-use super::{Entry, EntryId, EntryKind, MetadataError, NodeNumber, State, Vote};
+use super::{Entry, EntryId, EntryKind, MetadataError, RaftNodeId, State, Vote};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct RaftLogState {
-    node: NodeNumber,
+    node: RaftNodeId,
     vote: Option<Vote>,
     snapshot_id: Option<EntryId>,
     entries: Vec<Entry>,
@@ -22,7 +22,7 @@ pub(super) struct RaftLogState {
 
 impl RaftLogState {
     /// An empty log after a snapshot of `state`.
-    pub(super) fn new(node: NodeNumber, state: &State) -> Self {
+    pub(super) fn new(node: RaftNodeId, state: &State) -> Self {
         Self {
             node,
             vote: None,
@@ -34,7 +34,7 @@ impl RaftLogState {
         }
     }
 
-    pub(super) fn node(&self) -> NodeNumber {
+    pub(super) fn node(&self) -> RaftNodeId {
         self.node
     }
 

@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
     Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize,
 )]
 #[serde(transparent)]
-pub struct NodeNumber(pub u64);
+pub struct RaftNodeId(pub u64);
 
-impl_field!(NodeNumber(_));
+impl_field!(RaftNodeId(_));
 
-impl NodeNumber {
+impl RaftNodeId {
     /// Never assigned.
     pub(crate) const NONE: Self = Self(0);
     /// The node that bootstrapped the cluster.
@@ -29,7 +29,7 @@ impl NodeNumber {
     }
 }
 
-impl fmt::Display for NodeNumber {
+impl fmt::Display for RaftNodeId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(formatter)
     }
@@ -50,18 +50,18 @@ impl_field!(Member: broker, directory, wants_vote);
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Members {
     /// One set, or the old and the new set during joint consensus.
-    pub voters: Vec<BTreeSet<NodeNumber>>,
+    pub voters: Vec<BTreeSet<RaftNodeId>>,
     /// Voters and learners.
-    pub nodes: BTreeMap<NodeNumber, Member>,
+    pub nodes: BTreeMap<RaftNodeId, Member>,
     /// Greater than every number assigned so far.
-    pub next_number: NodeNumber,
+    pub next_number: RaftNodeId,
 }
 
 impl_field!(Members: next_number, voters, nodes);
 
 impl Members {
     /// A cluster of one.
-    pub(crate) fn alone(node: NodeNumber, member: Member) -> Self {
+    pub(crate) fn alone(node: RaftNodeId, member: Member) -> Self {
         let member = Member {
             wants_vote: true,
             ..member
@@ -74,7 +74,7 @@ impl Members {
     }
 
     /// The only voter, if there is exactly one and no change is in progress.
-    pub(crate) fn sole_voter(&self) -> Option<NodeNumber> {
+    pub(crate) fn sole_voter(&self) -> Option<RaftNodeId> {
         match &self.voters[..] {
             [voters] if voters.len() == 1 => voters.first().copied(),
             _ => None,

@@ -10,7 +10,7 @@ use super::empty::{BOOTSTRAP_ENTRY, single_voter_snapshot};
 use super::files::{self, METADATA_DIR, SNAPSHOT};
 use super::log_file::LogFile;
 use super::snapshot::{self, Snapshot, StoreIdentity};
-use super::{EmptyStore, Member, MetadataError, MetadataStore, NodeNumber, format1};
+use super::{EmptyStore, Member, MetadataError, MetadataStore, RaftNodeId, format1};
 
 /// The result of opening the store.
 pub(crate) enum Opened {
@@ -62,7 +62,7 @@ impl MetadataStore {
         if found.is_format_1 {
             format1::rewrite(&storage, &found.snapshot).await?;
         }
-        if found.snapshot.log_state.node() == NodeNumber::NONE {
+        if found.snapshot.log_state.node() == RaftNodeId::NONE {
             found.log.close().await?;
             empty.remember(found.snapshot);
             return Ok(Opened::Empty(Box::new(empty)));

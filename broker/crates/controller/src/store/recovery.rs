@@ -14,7 +14,7 @@ use super::empty::{single_voter_snapshot, write_with_empty_log};
 use super::log_state::RaftLogState;
 use super::open::LoadedStore;
 use super::snapshot::{LogStart, Snapshot, StoreIdentity};
-use super::{EntryId, Member, MetadataError, NodeNumber, State};
+use super::{EntryId, Member, MetadataError, RaftNodeId, State};
 
 /// Added to terms, indexes, node numbers, metadata offsets (and so broker epochs) and producer ids.
 pub(super) const RECOVERY_GAP: u32 = 1_000_000_000;
@@ -22,9 +22,9 @@ pub(super) const RECOVERY_GAP: u32 = 1_000_000_000;
 /// Added to epochs, which have only 31 bits.
 pub(super) const RECOVERY_EPOCH_GAP: i32 = 100_000;
 
-impl NodeNumber {
+impl RaftNodeId {
     /// How many times the cluster had been recovered when this number was assigned.
-    pub(crate) fn recoveries(self) -> u64 {
+    pub(crate) fn quorum_recovery_count(self) -> u64 {
         self.0 / u64::from(RECOVERY_GAP)
     }
 }
@@ -35,7 +35,7 @@ pub struct OfflineStore {
     identity: StoreIdentity,
     log_number: u64,
     term: u64,
-    node: NodeNumber,
+    node: RaftNodeId,
     committed: State,
     last: State,
 }
@@ -89,8 +89,8 @@ impl OfflineStore {
     }
 
     /// `None` if it waits to join.
-    pub fn node(&self) -> Option<NodeNumber> {
-        (self.node != NodeNumber::NONE).then_some(self.node)
+    pub fn node(&self) -> Option<RaftNodeId> {
+        (self.node != RaftNodeId::NONE).then_some(self.node)
     }
 
     /// As of the last entry that is known here to be committed.
@@ -116,7 +116,7 @@ impl OfflineStore {
         let gap = u64::from(RECOVERY_GAP);
         let id = EntryId {
             term: self.term + gap,
-            leader: NodeNumber(self.last.members.next_number.0 + gap),
+            leader: RaftNodeId(self.last.members.next_number.0 + gap),
             index: self.last.id.map_or(0, |id| id.index) + gap,
         };
         let identity = StoreIdentity::of(self.this, self.cluster_id());
@@ -137,7 +137,7 @@ impl OfflineStore {
                 copy: DirectoryId::draw(),
                 ..StoreIdentity::of(self.this, self.cluster_id())
             },
-            log_state: RaftLogState::new(NodeNumber::NONE, &self.committed),
+            log_state: RaftLogState::new(RaftNodeId::NONE, &self.committed),
             log: self.next_log(),
             state: self.committed,
         };
@@ -170,7 +170,7 @@ fn with_recovery_gap(image: &MetadataImage) -> Result<MetadataImage, MetadataErr
             partition.partition_epoch =
                 partition.partition_epoch.saturating_add(RECOVERY_EPOCH_GAP);
             // The logs may have grown since this copy of the metadata.
-            partition.log_ends.clear();
+            partition.log_reports.clear();
         }
     }
     let next = ProducerId::new(image.next_producer_id.get() + i64::from(RECOVERY_GAP));

@@ -7,7 +7,7 @@ use corelog_types::{Field, FieldReader, get_bytes, impl_field, put_bytes};
 
 use super::item::Item;
 use super::log_state::RaftLogState;
-use super::{MetadataError, NodeNumber, SnapshotError, State};
+use super::{MetadataError, RaftNodeId, SnapshotError, State};
 
 /// The magic, version and header checksum have the same positions in all versions, so that an older
 /// broker can tell a newer snapshot from a corrupt one.
@@ -135,7 +135,7 @@ fn is_intact(header: &[u8; HEADER_BYTES], body: &[u8]) -> bool {
     u32::from_le_bytes(field(header, 28)) == crc32c::crc32c(body)
 }
 
-fn split(body: &[u8]) -> Option<(StoreIdentity, NodeNumber, &[u8], Vec<Item>)> {
+fn split(body: &[u8]) -> Option<(StoreIdentity, RaftNodeId, &[u8], Vec<Item>)> {
     let reader = &mut FieldReader::new(body);
     let (identity, node) = (Field::get(reader).ok()?, Field::get(reader).ok()?);
     let (state, items) = (get_bytes(reader).ok()?, Field::get(reader).ok()?);

@@ -37,12 +37,12 @@ fn member(broker: u8) -> Member {
 
 /// Nodes 1 to 3, each on the broker of its number.
 fn members(voters: &[&[u8]]) -> Members {
-    let node = |number: &u8| NodeNumber((*number).into());
+    let node = |number: &u8| RaftNodeId((*number).into());
     let set = |set: &&[u8]| set.iter().map(node).collect::<BTreeSet<_>>();
     Members {
         voters: voters.iter().map(set).collect(),
         nodes: (1..=3).map(|it| (node(&it), member(it))).collect(),
-        next_number: NodeNumber(4),
+        next_number: RaftNodeId(4),
     }
 }
 
@@ -71,7 +71,7 @@ async fn open(disk: &SimulatedDisk, interval: ByteSize) -> MetadataStore {
 async fn open_second(disk: &SimulatedDisk) -> MetadataStore {
     match open_as(2, disk, NEVER).await.unwrap() {
         Opened::Store(store) => *store,
-        Opened::Empty(empty) => empty.join(CLUSTER, NodeNumber(2)).await.unwrap(),
+        Opened::Empty(empty) => empty.join(CLUSTER, RaftNodeId(2)).await.unwrap(),
     }
 }
 
@@ -80,7 +80,7 @@ async fn rejection(disk: &SimulatedDisk) -> MetadataError {
 }
 
 fn id(term: u64, leader: u64, index: u64) -> EntryId {
-    let leader = NodeNumber(leader);
+    let leader = RaftNodeId(leader);
     EntryId {
         term,
         leader,
@@ -91,7 +91,7 @@ fn id(term: u64, leader: u64, index: u64) -> EntryId {
 fn vote(term: u64, node: u64) -> Vote {
     Vote {
         term,
-        node: NodeNumber(node),
+        node: RaftNodeId(node),
         is_committed: false,
     }
 }
@@ -152,7 +152,7 @@ fn topic_id(number: u32) -> TopicId {
 }
 
 fn on_broker_1(partitions: usize) -> Vec<PartitionImage> {
-    vec![PartitionImage::on(&[BrokerId::new(1)]); partitions]
+    vec![PartitionImage::with_replicas(&[BrokerId::new(1)]); partitions]
 }
 
 fn created(number: u32, partitions: usize) -> MetadataRecord {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// A command for one transactional id.
 ///
-/// `connected` is when the request's connection was accepted. It is used to detect stale
+/// `accepted_at` is when the request's connection was accepted. It is used to detect stale
 /// [`TransactionVersion::V1`] requests; stale V2 requests are fenced by their epoch.
 #[derive(Clone, Debug)]
 pub enum Command {
@@ -17,14 +17,14 @@ pub enum Command {
         current: Option<ProducerIdAndEpoch>,
         /// Not validated yet.
         timeout_ms: i32,
-        connected: Instant,
+        accepted_at: Instant,
     },
     /// Adds partitions to the producer's transaction. Returns [`Response::Done`].
     AddPartitions {
         producer: ProducerIdAndEpoch,
         partitions: Vec<TopicPartition>,
-        protocol: TransactionVersion,
-        connected: Instant,
+        transaction_version: TransactionVersion,
+        accepted_at: Instant,
     },
     /// Checks that the partition is in the producer's open transaction. Returns [`Response::Done`].
     Verify {
@@ -35,12 +35,12 @@ pub enum Command {
     End {
         producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
-        protocol: TransactionVersion,
-        connected: Instant,
+        transaction_version: TransactionVersion,
+        accepted_at: Instant,
     },
     /// An operator aborts the open transaction of exactly this producer id and epoch, as a timeout
     /// would. Returns [`Response::Done`] once the markers are written.
-    Abort { producer: ProducerIdAndEpoch },
+    ForceAbort { producer: ProducerIdAndEpoch },
     /// Returns [`Response::Described`].
     Describe,
 }
@@ -49,12 +49,12 @@ pub enum Command {
 pub enum Response {
     Producer(ProducerIdAndEpoch),
     Done,
-    Described(Description),
+    Described(TransactionSummary),
 }
 
 /// Which transactional ids a coordinator lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub enum ListFilter {
     All,
     /// Ids in Ongoing, PrepareCommit or PrepareAbort.
     Open,
@@ -62,7 +62,7 @@ pub enum Scope {
 
 /// The state of a transactional id, for DescribeTransactions and ListTransactions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Description {
+pub struct TransactionSummary {
     pub transactional_id: TransactionalId,
     /// In Prepare, the producer id and epoch that the markers carry.
     pub producer: ProducerIdAndEpoch,

@@ -18,9 +18,9 @@ use super::metadata::{
 };
 use super::pending_records::PendingRecords;
 use super::purgatory::{DelayedCommand, Purgatory};
-use super::rules::{Blocked, DelayReason, decide_unknown};
+use super::rules::{NotCompleted, DelayReason, decide_unknown};
 use super::schedule::Schedule;
-use super::{Command, Description, Response, Scope, TransactionConfig, TransactionError};
+use super::{Command, TransactionSummary, Response, ListFilter, TransactionConfig, TransactionError};
 
 /// After a reload, deferrable records (expirations and Complete) do not start a batch for this
 /// long. The disk that failed the last append may still be full, and each failure costs a reload.
@@ -47,13 +47,13 @@ pub struct Coordinator<R> {
     awaiting_producer_id: BTreeSet<TransactionalId>,
     pending_records: PendingRecords,
     responses: Vec<(R, Result<Response, TransactionError>)>,
-    decided_transactions: Vec<DecidedTransaction>,
+    prepared_transactions: Vec<PreparedTransaction>,
     stats: TransactionStats,
 }
 
 /// A transaction in Prepare: the marker must be written to each of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DecidedTransaction {
+pub struct PreparedTransaction {
     pub id: TransactionalId,
     pub marker: Marker,
     pub partitions: Vec<TopicPartition>,
@@ -90,7 +90,7 @@ impl<R> Coordinator<R> {
             awaiting_producer_id: BTreeSet::new(),
             pending_records: PendingRecords::default(),
             responses: Vec::new(),
-            decided_transactions: Vec::new(),
+            prepared_transactions: Vec::new(),
             stats: TransactionStats::default(),
         };
         coordinator.pending_records.linger_until = backoff_ends;
@@ -104,7 +104,7 @@ impl<R> Coordinator<R> {
                 entry.due = entry.due.max(load.available_since + TIMEOUT_GRACE);
             }
             coordinator
-                .decided_transactions
+                .prepared_transactions
                 .extend(ending(&id, &entry, load.epoch));
             coordinator.insert(&id, entry);
             // All of the transaction's topics may have been deleted.
@@ -221,7 +221,7 @@ impl<R> Coordinator<R> {
     }
 
     /// Takes the records of the final batch, including lingering Complete records.
-    pub fn take_last_records(&mut self, now: Instant) -> Vec<TransactionRecord> {
+    pub fn take_records_on_close(&mut self, now: Instant) -> Vec<TransactionRecord> {
         self.take_records(now + Duration::MAX)
     }
 
@@ -231,8 +231,8 @@ impl<R> Coordinator<R> {
         self.responses.drain(..)
     }
 
-    pub fn take_decided_transactions(&mut self) -> Vec<DecidedTransaction> {
-        std::mem::take(&mut self.decided_transactions)
+    pub fn take_prepared_transactions(&mut self) -> Vec<PreparedTransaction> {
+        std::mem::take(&mut self.prepared_transactions)
     }
 
     pub fn take_stats(&mut self) -> TransactionStats {
@@ -246,15 +246,15 @@ impl<R> Coordinator<R> {
     }
 
     /// Describes the ids in `scope`, sorted by id.
-    pub fn list(&self, scope: Scope) -> Vec<Description> {
+    pub fn list(&self, scope: ListFilter) -> Vec<TransactionSummary> {
         let entries = self.entries.iter().filter(|(_, entry)| match scope {
-            Scope::All => true,
-            Scope::Open => entry.phase == Phase::Ongoing || entry.is_preparing(),
+            ListFilter::All => true,
+            ListFilter::Open => entry.phase == Phase::Ongoing || entry.is_preparing(),
         });
         entries.map(|(id, entry)| entry.describe(id)).collect()
     }
 
-    pub fn ids(&self) -> usize {
+    pub fn transactional_id_count(&self) -> usize {
         self.entries.len()
     }
 
@@ -264,8 +264,8 @@ impl<R> Coordinator<R> {
     }
 
     /// When the oldest transaction in Prepare entered that state.
-    pub fn ending_since(&self) -> Option<Instant> {
-        self.schedule.ending_since()
+    pub fn oldest_prepare_at(&self) -> Option<Instant> {
+        self.schedule.oldest_prepare_at()
     }
 
     fn decide(
@@ -280,9 +280,9 @@ impl<R> Coordinator<R> {
         });
         let result = match decided.unwrap_or_else(|| self.admit(id, command, context)) {
             Ok(response) => Ok(response),
-            Err(Blocked::Rejected(error)) => Err(error),
-            Err(Blocked::Delayed(wait)) if self.purgatory.is_full() => Err(wait.retriable_error()),
-            Err(Blocked::Delayed(wait)) => {
+            Err(NotCompleted::Rejected(error)) => Err(error),
+            Err(NotCompleted::Delayed(wait)) if self.purgatory.is_full() => Err(wait.retriable_error()),
+            Err(NotCompleted::Delayed(wait)) => {
                 if wait == DelayReason::ProducerId {
                     self.awaiting_producer_id.insert(id.clone());
                 }
@@ -298,7 +298,7 @@ impl<R> Coordinator<R> {
         id: &TransactionalId,
         command: &Command,
         context: RequestContext<'_>,
-    ) -> Result<Response, Blocked> {
+    ) -> Result<Response, NotCompleted> {
         let ids = self.entries.len();
         let (evictions, capacity_check) = match self.evictions_for(id) {
             Some(evictions) => (evictions, Ok(())),
@@ -312,7 +312,7 @@ impl<R> Coordinator<R> {
             is_changed: false,
         };
         let decided = decide_unknown(command, capacity_check, &mut transition);
-        if let Err(Blocked::Rejected(TransactionError::TooManyIds { .. })) = &decided {
+        if let Err(NotCompleted::Rejected(TransactionError::TooManyIds { .. })) = &decided {
             self.stats.rejected_ids += 1;
         }
         let entry = decided?;
@@ -403,7 +403,7 @@ impl<R> Coordinator<R> {
         if transition.is_changed {
             self.schedule.remove(id, phase, due);
             self.schedule.add(id, entry);
-            self.decided_transactions
+            self.prepared_transactions
                 .extend(ending(id, entry, self.epoch));
             assert!(
                 !was_ending || matches!(entry.phase, Phase::Complete(_)),
@@ -475,11 +475,11 @@ fn ending(
     id: &TransactionalId,
     entry: &TransactionMetadata,
     epoch: LeaderEpoch,
-) -> Option<DecidedTransaction> {
+) -> Option<PreparedTransaction> {
     let Phase::Prepare { outcome, ended } = entry.phase else {
         return None;
     };
-    Some(DecidedTransaction {
+    Some(PreparedTransaction {
         id: id.clone(),
         marker: Marker {
             producer: ended,

@@ -24,7 +24,7 @@ pub(super) struct TransactionMetadata {
     pub timeout_ms: i32,
     pub phase: Phase,
     /// The protocol of the open transaction. From Prepare on, V2 if ending it bumped the epoch.
-    pub protocol: TransactionVersion,
+    pub transaction_version: TransactionVersion,
     /// The transaction's partitions; in Prepare, those still waiting for a marker.
     pub partitions: Partitions,
     pub started_ms: Option<i64>,
@@ -106,7 +106,7 @@ impl Transition<'_> {
 impl TransactionMetadata {
     pub(super) fn new(
         timeout_ms: i32,
-        connected: Instant,
+        accepted_at: Instant,
         transition: &mut Transition<'_>,
     ) -> Result<Self, NoProducerIdAvailable> {
         let mut entry = Self {
@@ -114,12 +114,12 @@ impl TransactionMetadata {
             last: None,
             timeout_ms,
             phase: Phase::Empty,
-            protocol: TransactionVersion::V1,
+            transaction_version: TransactionVersion::V1,
             partitions: Partitions::default(),
             started_ms: None,
             updated_ms: transition.context.unix_millis,
             due: transition.context.now,
-            newest_connection: Some(connected),
+            newest_connection: Some(accepted_at),
         };
         entry.enter(Phase::Empty, transition);
         Ok(entry)
@@ -183,17 +183,17 @@ impl TransactionMetadata {
             "no transaction is open"
         );
         self.started_ms = None;
-        self.protocol = TransactionVersion::V1;
+        self.transaction_version = TransactionVersion::V1;
         self.enter(Phase::Empty, transition);
     }
 
-    pub(super) fn begin(&mut self, protocol: TransactionVersion, transition: &mut Transition<'_>) {
+    pub(super) fn begin(&mut self, transaction_version: TransactionVersion, transition: &mut Transition<'_>) {
         assert!(
             matches!(self.phase, Phase::Empty | Phase::Complete(_)),
             "no transaction is open"
         );
         self.started_ms = Some(transition.context.unix_millis);
-        self.protocol = protocol;
+        self.transaction_version = transaction_version;
         self.enter(Phase::Ongoing, transition);
     }
 
@@ -201,12 +201,12 @@ impl TransactionMetadata {
     pub(super) fn end(
         &mut self,
         outcome: TransactionOutcome,
-        protocol: TransactionVersion,
+        transaction_version: TransactionVersion,
         transition: &mut Transition<'_>,
     ) -> Result<(), NoProducerIdAvailable> {
         assert!(!self.is_preparing(), "the outcome in Prepare is final");
         let ended = self.current;
-        self.protocol = match protocol {
+        self.transaction_version = match transaction_version {
             TransactionVersion::V2 if !is_planted(Canary::EpochNotRaised) => {
                 self.bump_epoch(transition)?;
                 TransactionVersion::V2

@@ -45,8 +45,8 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
-pub use command::{Command, Description, Response, Scope};
+pub use command::{Command, TransactionSummary, Response, ListFilter};
 pub use config::TransactionConfig;
-pub use coordinator::{Coordinator, DecidedTransaction, LoadedState};
+pub use coordinator::{Coordinator, PreparedTransaction, LoadedState};
 pub use error::TransactionError;
 pub use metadata::{RequestContext, TransactionStats};

@@ -29,7 +29,7 @@ impl TransactionMetadata {
             topics: self.partitions.to_record(),
             updated: Timestamp::new(self.updated_ms),
             started: self.started_ms.map(Timestamp::new),
-            client_version: match self.protocol {
+            client_version: match self.transaction_version {
                 TransactionVersion::V1 => 0,
                 TransactionVersion::V2 => EPOCH_BUMP_VERSION,
             },
@@ -57,7 +57,7 @@ impl TransactionMetadata {
                 epoch: LAST_EPOCH,
             },
         });
-        let (protocol, ended) = match value.client_version {
+        let (transaction_version, ended) = match value.client_version {
             EPOCH_BUMP_VERSION.. => (TransactionVersion::V2, previous_epoch(recorded_producer)),
             _ => (TransactionVersion::V1, recorded_producer),
         };
@@ -75,7 +75,7 @@ impl TransactionMetadata {
             last,
             timeout_ms: value.timeout_ms,
             phase,
-            protocol,
+            transaction_version,
             partitions: Partitions::from_record(&value.topics, context.image),
             started_ms: value.started.map(Timestamp::get),
             updated_ms: value.updated.get(),

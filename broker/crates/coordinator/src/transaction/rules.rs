@@ -21,11 +21,11 @@ use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, Tran
 
 use super::canary::{Canary, is_planted};
 use super::metadata::{NoProducerIdAvailable, Phase, TransactionMetadata, Transition};
-use super::{Command, Description, Response, TransactionConfig, TransactionError};
+use super::{Command, TransactionSummary, Response, TransactionConfig, TransactionError};
 
 /// Why a command did not complete.
 #[derive(Debug)]
-pub(super) enum Blocked {
+pub(super) enum NotCompleted {
     Rejected(TransactionError),
     Delayed(DelayReason),
 }
@@ -43,13 +43,13 @@ pub(super) enum DelayReason {
     Abort,
 }
 
-impl From<TransactionError> for Blocked {
+impl From<TransactionError> for NotCompleted {
     fn from(error: TransactionError) -> Self {
         Self::Rejected(error)
     }
 }
 
-impl From<NoProducerIdAvailable> for Blocked {
+impl From<NoProducerIdAvailable> for NotCompleted {
     fn from(_: NoProducerIdAvailable) -> Self {
         Self::Delayed(DelayReason::ProducerId)
     }
@@ -61,21 +61,21 @@ pub(super) fn decide_unknown(
     command: &Command,
     capacity_check: Result<(), TransactionError>,
     transition: &mut Transition<'_>,
-) -> Result<TransactionMetadata, Blocked> {
+) -> Result<TransactionMetadata, NotCompleted> {
     let error = match *command {
         Command::Init {
             timeout_ms,
-            connected,
+            accepted_at,
             ..
         } => {
             check_timeout(timeout_ms, transition.config)?;
             capacity_check?;
-            return Ok(TransactionMetadata::new(timeout_ms, connected, transition)?);
+            return Ok(TransactionMetadata::new(timeout_ms, accepted_at, transition)?);
         }
         Command::AddPartitions { producer, .. }
         | Command::Verify { producer, .. }
         | Command::End { producer, .. }
-        | Command::Abort { producer } => TransactionError::InvalidProducerIdMapping(producer.id),
+        | Command::ForceAbort { producer } => TransactionError::InvalidProducerIdMapping(producer.id),
         Command::Describe => TransactionError::NotFound,
     };
     Err(error.into())
@@ -89,7 +89,7 @@ impl TransactionMetadata {
         command: &Command,
         delay_reason: Option<DelayReason>,
         transition: &mut Transition<'_>,
-    ) -> Result<Response, Blocked> {
+    ) -> Result<Response, NotCompleted> {
         match delay_reason {
             Some(DelayReason::Abort) => return Ok(Response::Done),
             Some(DelayReason::EpochFence(new_owner)) if new_owner == self.current => {
@@ -101,17 +101,17 @@ impl TransactionMetadata {
             Command::Init {
                 current,
                 timeout_ms,
-                connected,
-            } => self.init(current, timeout_ms, connected, transition),
+                accepted_at,
+            } => self.init(current, timeout_ms, accepted_at, transition),
             Command::AddPartitions {
                 producer,
                 ref partitions,
-                protocol,
-                connected,
+                transaction_version,
+                accepted_at,
             } => {
-                self.validate_producer_epoch(producer, protocol)?;
-                self.check_connection(protocol, connected)?;
-                self.add_partitions(partitions, protocol, transition)
+                self.validate_producer_epoch(producer, transaction_version)?;
+                self.check_connection(transaction_version, accepted_at)?;
+                self.add_partitions(partitions, transaction_version, transition)
             }
             Command::Verify {
                 producer,
@@ -126,25 +126,25 @@ impl TransactionMetadata {
             Command::End {
                 producer,
                 outcome,
-                protocol,
-                connected,
+                transaction_version,
+                accepted_at,
             } => {
-                if protocol == TransactionVersion::V2 && self.was_ended_with_epoch_bump(producer) {
+                if transaction_version == TransactionVersion::V2 && self.was_ended_with_epoch_bump(producer) {
                     return self.handle_retried_end(producer, outcome);
                 }
-                self.validate_producer_epoch(producer, protocol)?;
+                self.validate_producer_epoch(producer, transaction_version)?;
                 if !is_planted(Canary::StaleEndTxnAccepted) {
-                    self.check_connection(protocol, connected)?;
+                    self.check_connection(transaction_version, accepted_at)?;
                 }
-                self.handle_end(outcome, protocol, transition)
+                self.handle_end(outcome, transaction_version, transition)
             }
-            Command::Abort { producer } => self.abort(producer, transition),
+            Command::ForceAbort { producer } => self.abort(producer, transition),
             Command::Describe => Ok(Response::Described(self.describe(id))),
         }
     }
 
-    pub(super) fn describe(&self, id: &TransactionalId) -> Description {
-        Description {
+    pub(super) fn describe(&self, id: &TransactionalId) -> TransactionSummary {
+        TransactionSummary {
             transactional_id: id.clone(),
             producer: self.recorded_producer(),
             state: self.state(),
@@ -158,9 +158,9 @@ impl TransactionMetadata {
         &mut self,
         expected_producer: Option<ProducerIdAndEpoch>,
         timeout_ms: i32,
-        connected: Instant,
+        accepted_at: Instant,
         transition: &mut Transition<'_>,
-    ) -> Result<Response, Blocked> {
+    ) -> Result<Response, NotCompleted> {
         check_timeout(timeout_ms, transition.config)?;
         let is_retry = match expected_producer {
             Some(expected_producer)
@@ -173,7 +173,7 @@ impl TransactionMetadata {
             }
         };
         if self.is_preparing() {
-            return Err(Blocked::Delayed(DelayReason::Markers));
+            return Err(NotCompleted::Delayed(DelayReason::Markers));
         }
         if is_retry {
             return Ok(Response::Producer(self.current));
@@ -187,15 +187,15 @@ impl TransactionMetadata {
         self.last = expected_producer;
         self.timeout_ms = timeout_ms;
         // Accept a connection of any age: a standby producer may have connected long ago.
-        self.newest_connection = Some(connected);
+        self.newest_connection = Some(accepted_at);
         self.complete_init(transition)
     }
 
     /// Completes the Init that bumped the epoch.
-    fn complete_init(&mut self, transition: &mut Transition<'_>) -> Result<Response, Blocked> {
+    fn complete_init(&mut self, transition: &mut Transition<'_>) -> Result<Response, NotCompleted> {
         match self.phase {
             Phase::Prepare { .. } => {
-                return Err(Blocked::Delayed(DelayReason::EpochFence(self.current)));
+                return Err(NotCompleted::Delayed(DelayReason::EpochFence(self.current)));
             }
             Phase::Empty | Phase::Complete(_) => self.clear(transition),
             // A retry of this Init completed first, and the producer has begun a transaction.
@@ -207,15 +207,15 @@ impl TransactionMetadata {
     fn add_partitions(
         &mut self,
         partitions: &[TopicPartition],
-        protocol: TransactionVersion,
+        transaction_version: TransactionVersion,
         transition: &mut Transition<'_>,
-    ) -> Result<Response, Blocked> {
+    ) -> Result<Response, NotCompleted> {
         if self.is_preparing() {
-            return Err(Blocked::Delayed(DelayReason::Markers));
+            return Err(NotCompleted::Delayed(DelayReason::Markers));
         }
         let has_grown = self.partitions.add(partitions, transition.context.image)?;
         if self.phase != Phase::Ongoing {
-            self.begin(protocol, transition);
+            self.begin(transaction_version, transition);
         } else if has_grown {
             self.touch(transition);
         }
@@ -225,19 +225,19 @@ impl TransactionMetadata {
     fn handle_end(
         &mut self,
         outcome: TransactionOutcome,
-        protocol: TransactionVersion,
+        transaction_version: TransactionVersion,
         transition: &mut Transition<'_>,
-    ) -> Result<Response, Blocked> {
-        match (self.phase, protocol) {
-            (Phase::Ongoing, _) => self.end(outcome, protocol, transition)?,
+    ) -> Result<Response, NotCompleted> {
+        match (self.phase, transaction_version) {
+            (Phase::Ongoing, _) => self.end(outcome, transaction_version, transition)?,
             (_, TransactionVersion::V1) if self.outcome() == Some(outcome) => {}
             (Phase::Prepare { .. }, TransactionVersion::V2) => {
-                return Err(Blocked::Delayed(DelayReason::Markers));
+                return Err(NotCompleted::Delayed(DelayReason::Markers));
             }
             // A batch may be in flight to a partition that was not added yet. The epoch bump fences
             // it.
             (_, TransactionVersion::V2) if outcome == TransactionOutcome::Abort => {
-                self.end(outcome, protocol, transition)?;
+                self.end(outcome, transaction_version, transition)?;
                 self.started_ms = Some(transition.context.unix_millis);
             }
             _ => return Err(self.nothing_to_end(outcome)),
@@ -250,7 +250,7 @@ impl TransactionMetadata {
         &self,
         expected_producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
-    ) -> Result<Response, Blocked> {
+    ) -> Result<Response, NotCompleted> {
         match outcome {
             _ if self.outcome() == Some(outcome) => Ok(Response::Producer(self.current)),
             TransactionOutcome::Commit => Err(TransactionError::Aborted(expected_producer).into()),
@@ -262,7 +262,7 @@ impl TransactionMetadata {
         &mut self,
         producer: ProducerIdAndEpoch,
         transition: &mut Transition<'_>,
-    ) -> Result<Response, Blocked> {
+    ) -> Result<Response, NotCompleted> {
         use TransactionOutcome::Abort;
         let is_latest = match self.phase {
             Phase::Prepare { ended, .. } => producer == ended,
@@ -275,7 +275,7 @@ impl TransactionMetadata {
             self.fence(transition)?;
         }
         match self.phase {
-            Phase::Prepare { outcome: Abort, .. } => Err(Blocked::Delayed(DelayReason::Abort)),
+            Phase::Prepare { outcome: Abort, .. } => Err(NotCompleted::Delayed(DelayReason::Abort)),
             Phase::Complete(Abort) => Ok(Response::Done),
             _ => Err(self.nothing_to_end(Abort)),
         }
@@ -285,19 +285,19 @@ impl TransactionMetadata {
     fn was_ended_with_epoch_bump(&self, producer: ProducerIdAndEpoch) -> bool {
         self.last == Some(producer)
             && self.outcome().is_some()
-            && self.protocol == TransactionVersion::V2
+            && self.transaction_version == TransactionVersion::V2
     }
 
     fn validate_producer_epoch(
         &self,
         producer: ProducerIdAndEpoch,
-        protocol: TransactionVersion,
+        transaction_version: TransactionVersion,
     ) -> Result<(), TransactionError> {
         if producer == self.current {
             return Ok(());
         }
         // Only in V2 can the producer learn its new epoch by aborting.
-        let can_continue = protocol == TransactionVersion::V2
+        let can_continue = transaction_version == TransactionVersion::V2
             && self.was_ended_with_epoch_bump(producer)
             && self.outcome() == Some(TransactionOutcome::Abort);
         Err(match can_continue {
@@ -322,21 +322,21 @@ impl TransactionMetadata {
     /// epoch, so only the connection shows that a request belongs to an earlier transaction.
     fn check_connection(
         &mut self,
-        protocol: TransactionVersion,
-        connected: Instant,
+        transaction_version: TransactionVersion,
+        accepted_at: Instant,
     ) -> Result<(), TransactionError> {
-        if protocol == TransactionVersion::V1 {
-            if Some(connected) < self.newest_connection {
+        if transaction_version == TransactionVersion::V1 {
+            if Some(accepted_at) < self.newest_connection {
                 return Err(TransactionError::StaleConnection);
             }
-            self.newest_connection = Some(connected);
+            self.newest_connection = Some(accepted_at);
         }
         Ok(())
     }
 
-    fn nothing_to_end(&self, outcome: TransactionOutcome) -> Blocked {
+    fn nothing_to_end(&self, outcome: TransactionOutcome) -> NotCompleted {
         let state = self.state();
-        Blocked::Rejected(TransactionError::InvalidTxnState { outcome, state })
+        NotCompleted::Rejected(TransactionError::InvalidTxnState { outcome, state })
     }
 }
 

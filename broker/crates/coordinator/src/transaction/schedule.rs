@@ -42,7 +42,7 @@ impl Schedule {
         set.pop_first().map(|(_, id)| id)
     }
 
-    pub(super) fn ending_since(&self) -> Option<Instant> {
+    pub(super) fn oldest_prepare_at(&self) -> Option<Instant> {
         self.ending.first().map(|(since, _)| *since)
     }
 

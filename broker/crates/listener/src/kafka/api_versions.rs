@@ -5,13 +5,13 @@ use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::api_versions::ApiVersion;
 use corelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use super::features::{self, Feature};
 use crate::close::CloseReason;
 
 const FIRST_WITH_FEATURES: i16 = 3;
 
-pub(super) fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(super) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let api_keys = KafkaApi::ALL.iter().map(|api| {
         let versions = api.advertised_versions();
         ApiVersion {
@@ -51,7 +51,7 @@ pub(super) fn handle(call: &Call) -> Result<Response, CloseReason> {
     Ok(call.reply(&response))
 }
 
-fn error_response(call: &Call, error: ErrorCode) -> ApiVersionsResponse<'static> {
+fn error_response(call: &RequestContext, error: ErrorCode) -> ApiVersionsResponse<'static> {
     ApiVersionsResponse {
         error_code: call.record_error(error),
         ..Default::default()
@@ -59,7 +59,7 @@ fn error_response(call: &Call, error: ErrorCode) -> ApiVersionsResponse<'static>
 }
 
 /// Whether the client expects a different broker or cluster at this address (KIP-1242).
-fn is_meant_for_another(call: &Call, request: &ApiVersionsRequest<'_>) -> bool {
+fn is_meant_for_another(call: &RequestContext, request: &ApiVersionsRequest<'_>) -> bool {
     let server = call.server();
     let image = server.router.image();
     let is_other_cluster = request

@@ -22,7 +22,7 @@ use crate::receive_budget::ReceiveCharge;
 const UNCOUNTED_COPY: usize = 64 << 10;
 
 /// A request and its connection, as passed to a handler.
-pub(super) struct Call {
+pub(super) struct RequestContext {
     pub(super) connection: Rc<Connection>,
     pub(super) api: KafkaApi,
     pub(super) version: i16,
@@ -51,7 +51,7 @@ pub(super) struct Reply {
     pub(super) records: Vec<FetchedData>,
 }
 
-impl Call {
+impl RequestContext {
     /// Decodes the request header.
     ///
     /// # Errors
@@ -96,7 +96,7 @@ impl Call {
         self.charge = None;
     }
 
-    /// Like [`Call::release_body`], for handlers that keep a copy. A large body stays charged.
+    /// Like [`RequestContext::release_body`], for handlers that keep a copy. A large body stays charged.
     pub(super) fn release_copied_body(&mut self) {
         let is_small = self.body.len() <= UNCOUNTED_COPY;
         self.body = Bytes::new();
@@ -146,7 +146,7 @@ impl Call {
         self.reply_in(self.version, response, records)
     }
 
-    /// As [`Call::reply_with`], in another version than the request's.
+    /// As [`RequestContext::reply_with`], in another version than the request's.
     pub(super) fn reply_in<'a>(
         &self,
         version: i16,

@@ -16,7 +16,7 @@ use corelog_runtime::{Connection as Socket, Instant, WriteHalf};
 use corelog_shard::ConnectionPermit;
 use corelog_telemetry::metrics::RequestKind;
 
-use super::call::Call;
+use super::call::RequestContext;
 use super::framing::KafkaFraming;
 use super::request;
 use super::sender::{Requests, send_replies};
@@ -34,7 +34,7 @@ pub(super) struct Connection {
     pub(super) flow: Rc<FlowControl>,
     pub(super) peer: SocketAddr,
     /// The original accept time, preserved across connection migration.
-    pub(super) accepted: Instant,
+    pub(super) accepted_at: Instant,
     pub(super) local_address: LocalAddress,
     pub(super) sessions: RefCell<FetchSessions>,
 }
@@ -42,7 +42,7 @@ pub(super) struct Connection {
 impl ProtocolConnection for Connection {
     type Shared = super::server::Shared;
 
-    fn new(server: Rc<Server>, peer: SocketAddr, accepted: Instant) -> Rc<Self> {
+    fn new(server: Rc<Server>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self> {
         let flow = server.new_flow();
         // The Kafka protocol has no handshake.
         flow.handshake_done();
@@ -50,7 +50,7 @@ impl ProtocolConnection for Connection {
             server,
             flow,
             peer,
-            accepted,
+            accepted_at,
             local_address: LocalAddress::default(),
             sessions: RefCell::default(),
         })
@@ -130,20 +130,20 @@ impl Connection {
         self: &Rc<Self>,
         receiver: &mut Receiver<KafkaFraming>,
         requests: &Requests,
-    ) -> Result<Option<(Call, InFlight)>, CloseReason> {
+    ) -> Result<Option<(RequestContext, InFlight)>, CloseReason> {
         let Some(frame) = receiver.next_frame().await? else {
             return Ok(None);
         };
         let bytes = frame.len();
-        let mut call = Call::new(self, frame)?;
+        let mut call = RequestContext::new(self, frame)?;
         let is_pipelined = call.api == KafkaApi::Produce && requests.are_all_produces();
         if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
             return Ok(None);
         }
         let admitted = receiver.admit(bytes).await;
-        Ok(admitted.map(|(charge, mut in_flight)| {
+        Ok(admitted.map(|(memory_permit, mut in_flight)| {
             in_flight.start_timer(RequestKind::Kafka(call.api));
-            call.charge(charge);
+            call.charge(memory_permit);
             (call, in_flight)
         }))
     }

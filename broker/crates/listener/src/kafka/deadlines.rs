@@ -59,8 +59,8 @@ mod tests {
     fn a_short_timeout_bounds_the_wait_for_followers_only() {
         let now = corelog_runtime::now();
         let brokers = [BrokerId::new(1), BrokerId::new(2)];
-        let alone = PartitionImage::on(&brokers[..1]);
-        let replicated = PartitionImage::on(&brokers);
+        let alone = PartitionImage::with_replicas(&brokers[..1]);
+        let replicated = PartitionImage::with_replicas(&brokers);
         for (asked, leader_only, with_followers) in [
             (i32::MIN, 30, 30),
             (0, 30, 30),

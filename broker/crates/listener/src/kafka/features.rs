@@ -12,7 +12,7 @@ use corelog_protocol::kafka::messages::{UpdateFeaturesRequest, UpdateFeaturesRes
 use corelog_shard::Router;
 use corelog_types::ApiError;
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use crate::close::CloseReason;
 use crate::topics::wrong_outcome;
 
@@ -67,7 +67,7 @@ impl Feature {
 }
 
 /// UpdateFeatures: all updates or none, as in Kafka 4.
-pub(super) async fn update(call: &Call) -> Result<Response, CloseReason> {
+pub(super) async fn update(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: UpdateFeaturesRequest<'_> = call.decode()?;
     let rejection = execute(&call.server().router, &request).await.err();
     let done = request

@@ -16,7 +16,7 @@ use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, Partition
 use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_shard::Reader;
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use super::fetch_session::{CachedPartition, Fetch, SentOffsets};
 use super::list_offsets::isolation_level;
 use super::new_leaders;
@@ -28,7 +28,7 @@ use crate::partition_reads::{FetchParams, PartitionReads};
 const FIRST_WITH_IDS: i16 = 13;
 
 pub(super) async fn handle(
-    mut call: Call,
+    mut call: RequestContext,
     in_flight: &mut InFlight,
 ) -> Result<Response, CloseReason> {
     let (fetch, isolation, mut fetch_params, reader) = {
@@ -150,7 +150,7 @@ fn wanted(image: &MetadataImage, asked: &CachedPartition) -> Result<FetchPartiti
 
 /// The preferred read replica in the consumer's rack (KIP-392).
 fn preferred_read_node(
-    call: &Call,
+    call: &RequestContext,
     image: &MetadataImage,
     read: &FetchPartition,
     outcome: &FetchOutcome,
@@ -164,7 +164,7 @@ fn preferred_read_node(
 
 /// Builds one partition's response, and returns it with the records.
 fn partition_data(
-    call: &Call,
+    call: &RequestContext,
     partition: i32,
     isolation: IsolationLevel,
     outcome: Result<FetchOutcome, ErrorCode>,
@@ -223,7 +223,7 @@ fn sent_offsets(data: &PartitionData<'_>) -> Option<SentOffsets> {
 }
 
 fn reply(
-    call: &Call,
+    call: &RequestContext,
     fetch: &Fetch,
     results: Vec<(PartitionData<'static>, FetchedData)>,
     records: Vec<FetchedData>,

@@ -12,7 +12,7 @@ use corelog_runtime::{Instant, now};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::{StreamExt, stream};
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use crate::close::CloseReason;
 
 /// How many partitions of one request are queried concurrently. A timestamp lookup may read from
@@ -38,7 +38,7 @@ const FIRST_WITH_PENDING_UPLOAD: i16 = 11;
 /// Older clients do not know OFFSET_NOT_AVAILABLE and treat it as fatal (KIP-207).
 const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
-pub(super) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: ListOffsetsRequest<'_> = call.decode()?;
     let isolation = isolation_level(call, request.isolation_level)?;
     let (image, received_at) = (call.server().router.image(), now());
@@ -63,7 +63,7 @@ pub(super) async fn handle(call: &Call) -> Result<Response, CloseReason> {
 ///
 /// # Errors
 /// The level is unknown. Responses cannot express that, so the connection is closed.
-pub(super) fn isolation_level(call: &Call, level: i8) -> Result<IsolationLevel, CloseReason> {
+pub(super) fn isolation_level(call: &RequestContext, level: i8) -> Result<IsolationLevel, CloseReason> {
     let known = u8::try_from(level).ok().and_then(IsolationLevel::from_id);
     known.ok_or_else(|| CloseReason::InvalidRequest {
         api: call.api,
@@ -72,7 +72,7 @@ pub(super) fn isolation_level(call: &Call, level: i8) -> Result<IsolationLevel, 
 }
 
 async fn list(
-    call: &Call,
+    call: &RequestContext,
     topic: Option<&TopicImage>,
     isolation: IsolationLevel,
     asked: &ListOffsetsPartition,

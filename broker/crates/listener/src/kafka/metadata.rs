@@ -13,7 +13,7 @@ use corelog_protocol::kafka::messages::metadata::{
 use corelog_protocol::kafka::messages::{MetadataRequest, MetadataResponse};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use super::nodes::NodeMap;
 use super::operations;
 use crate::close::CloseReason;
@@ -21,7 +21,7 @@ use crate::close::CloseReason;
 /// Before this version an empty list asks for all topics, as there was no null.
 const FIRST_WITH_NULL: i16 = 1;
 
-pub(super) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: MetadataRequest<'_> = call.decode()?;
     let server = call.server();
     let asked = match request.topics {
@@ -118,7 +118,7 @@ fn each_once(mut topics: Vec<MetadataRequestTopic<'_>>) -> Vec<MetadataRequestTo
 
 /// Auto-creates missing topics. Returns the errors by name.
 async fn create_missing(
-    call: &Call,
+    call: &RequestContext,
     asked: &[MetadataRequestTopic<'_>],
 ) -> BTreeMap<String, ErrorCode> {
     let router = &call.server().router;
@@ -164,7 +164,7 @@ async fn create_missing(
 /// A broker with stale metadata cannot know that a topic does not exist, so it returns the
 /// retriable LEADER_NOT_AVAILABLE.
 async fn reject_if_behind(
-    call: &Call,
+    call: &RequestContext,
     asked: &[MetadataRequestTopic<'_>],
     rejected: &mut BTreeMap<String, ErrorCode>,
 ) {
@@ -192,7 +192,7 @@ fn find<'a>(image: &'a MetadataImage, asked: &MetadataRequestTopic<'_>) -> Optio
 }
 
 fn missing<'a>(
-    call: &Call,
+    call: &RequestContext,
     asked: &MetadataRequestTopic<'a>,
     rejected: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic<'a> {

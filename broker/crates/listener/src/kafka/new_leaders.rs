@@ -4,7 +4,7 @@ use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::{FetchResponse, ProduceResponse, fetch, produce};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
-use super::call::Call;
+use super::call::RequestContext;
 use super::nodes::Node;
 
 /// The first versions with `node_endpoints`.
@@ -16,7 +16,7 @@ fn is_behind(error: i16) -> bool {
     error == ErrorCode::NotLeaderOrFollower.code() || error == ErrorCode::FencedLeaderEpoch.code()
 }
 
-pub(super) fn produce_needs_hints(call: &Call, response: &ProduceResponse<'_>) -> bool {
+pub(super) fn produce_needs_hints(call: &RequestContext, response: &ProduceResponse<'_>) -> bool {
     let mut partitions = response
         .responses
         .iter()
@@ -24,13 +24,13 @@ pub(super) fn produce_needs_hints(call: &Call, response: &ProduceResponse<'_>) -
     call.version >= FIRST_PRODUCE && partitions.any(|it| is_behind(it.error_code))
 }
 
-pub(super) fn fetch_needs_hints(call: &Call, response: &FetchResponse<'_>) -> bool {
+pub(super) fn fetch_needs_hints(call: &RequestContext, response: &FetchResponse<'_>) -> bool {
     let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
     call.version >= FIRST_FETCH && partitions.any(|it| is_behind(it.error_code))
 }
 
 pub(super) fn in_produce<'a>(
-    call: &'a Call,
+    call: &'a RequestContext,
     image: &'a MetadataImage,
     mut response: ProduceResponse<'a>,
 ) -> ProduceResponse<'a> {
@@ -57,7 +57,7 @@ pub(super) fn in_produce<'a>(
 }
 
 pub(super) fn in_fetch<'a>(
-    call: &'a Call,
+    call: &'a RequestContext,
     image: &'a MetadataImage,
     mut response: FetchResponse<'a>,
 ) -> FetchResponse<'a> {
@@ -85,14 +85,14 @@ pub(super) fn in_fetch<'a>(
 
 /// Collects the leaders hinted at in one response.
 struct Leaders<'a> {
-    call: &'a Call,
+    call: &'a RequestContext,
     image: &'a MetadataImage,
     /// Without duplicates.
     named: Vec<Node<'a>>,
 }
 
 impl<'a> Leaders<'a> {
-    fn new(call: &'a Call, image: &'a MetadataImage) -> Self {
+    fn new(call: &'a RequestContext, image: &'a MetadataImage) -> Self {
         Self {
             call,
             image,

@@ -12,10 +12,10 @@ use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec};
 use corelog_runtime::now;
 use corelog_types::TopicPartition;
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use crate::close::CloseReason;
 
-pub(super) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: OffsetForLeaderEpochRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut topics = Vec::with_capacity(request.topics.len());
@@ -47,7 +47,7 @@ pub(super) async fn handle(call: &Call) -> Result<Response, CloseReason> {
 }
 
 async fn end_of_epoch(
-    call: &Call,
+    call: &RequestContext,
     topic: Option<&TopicImage>,
     asked: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {

@@ -13,11 +13,11 @@ use corelog_protocol::kafka::messages::{ProduceRequest, ProduceResponse};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::{ProduceCommand, ProduceOutcome};
 use corelog_shard::PendingProduce;
-use corelog_types::{ApiError, Sender, TopicPartition};
+use corelog_types::{ApiError, TransactionalProducer, TopicPartition};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use super::deadlines::Deadlines;
 use super::{new_leaders, transactions};
 use crate::close::CloseReason;
@@ -37,7 +37,7 @@ struct Topic {
 }
 
 /// Queues each partition's batches. Offsets are assigned in call order.
-pub(super) fn start(mut call: Call) -> LocalBoxFuture<'static, Response> {
+pub(super) fn start(mut call: RequestContext) -> LocalBoxFuture<'static, Response> {
     let (acks, topics) = match enqueue(&call) {
         Ok(queued) => queued,
         Err(close) => return std::future::ready(Response::Close(close)).boxed_local(),
@@ -50,7 +50,7 @@ pub(super) fn start(mut call: Call) -> LocalBoxFuture<'static, Response> {
     }
 }
 
-fn enqueue(call: &Call) -> Result<(Acks, Vec<Topic>), CloseReason> {
+fn enqueue(call: &RequestContext) -> Result<(Acks, Vec<Topic>), CloseReason> {
     let request: ProduceRequest<'_> = call.decode()?;
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
     let context = ProduceContext {
@@ -59,7 +59,7 @@ fn enqueue(call: &Call) -> Result<(Acks, Vec<Topic>), CloseReason> {
         // An invalid `acks` still gets a response.
         acks: acks.unwrap_or(Acks::All),
         deadlines: Deadlines::new(corelog_runtime::now(), request.timeout_ms),
-        sender: sender(call, &request, acks),
+        txn_producer: txn_producer(call, &request, acks),
     };
     let topics = request
         .topic_data
@@ -72,11 +72,11 @@ fn enqueue(call: &Call) -> Result<(Acks, Vec<Topic>), CloseReason> {
 ///
 /// # Errors
 /// `acks` or the transactional id is invalid, which fails every partition.
-fn sender(
-    call: &Call,
+fn txn_producer(
+    call: &RequestContext,
     request: &ProduceRequest<'_>,
     acks: Option<Acks>,
-) -> Result<Option<Sender>, ApiError> {
+) -> Result<Option<TransactionalProducer>, ApiError> {
     let Some(acks) = acks else {
         return Err(ApiError::new(
             ErrorCode::InvalidRequiredAcks,
@@ -87,16 +87,16 @@ fn sender(
         return Ok(None);
     };
     check_acks(acks)?;
-    transactions::sender(call, id).map(Some)
+    transactions::txn_producer(call, id).map(Some)
 }
 
 /// State shared by all partitions of a request.
 struct ProduceContext<'a> {
-    call: &'a Call,
+    call: &'a RequestContext,
     image: &'a MetadataImage,
     acks: Acks,
     deadlines: Deadlines,
-    sender: Result<Option<Sender>, ApiError>,
+    txn_producer: Result<Option<TransactionalProducer>, ApiError>,
 }
 
 impl ProduceContext<'_> {
@@ -135,7 +135,7 @@ impl ProduceContext<'_> {
         topic: Result<&TopicImage, ErrorCode>,
         partition: &PartitionProduceData<'_>,
     ) -> Result<PendingProduce, ApiError> {
-        let sender = self.sender.clone()?;
+        let txn_producer = self.txn_producer.clone()?;
         let topic = topic.map_err(|code| ApiError::new(code, code.message()))?;
         let index = PartitionIndex::try_from(partition.index).map_err(|error| {
             ApiError::new(ErrorCode::UnknownTopicOrPartition, error.to_string())
@@ -143,7 +143,7 @@ impl ProduceContext<'_> {
         let records = partition.records.unwrap_or_default();
         let router = &self.call.server().router;
         // In a transaction, acks=1 is treated as acks=all.
-        let deadline = match self.acks == Acks::All || sender.is_some() {
+        let deadline = match self.acks == Acks::All || txn_producer.is_some() {
             true => self.deadlines.for_in_sync_replicas(topic.partition(index)),
             false => self.deadlines.for_leader(),
         };
@@ -157,7 +157,7 @@ impl ProduceContext<'_> {
             batches: self.call.body.slice_ref(records),
             deadline,
         };
-        let pending = router.produce(command, sender);
+        let pending = router.produce(command, txn_producer);
         if let Some(backpressure) = pending.backpressure() {
             self.call.connection.flow.mute_until(backpressure);
         }
@@ -174,7 +174,7 @@ impl PartitionProduce {
     }
 }
 
-async fn respond(call: Call, topics: Vec<Topic>) -> Response {
+async fn respond(call: RequestContext, topics: Vec<Topic>) -> Response {
     let mut completed = Vec::with_capacity(topics.len());
     for topic in topics {
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
@@ -205,7 +205,7 @@ async fn respond(call: Call, topics: Vec<Topic>) -> Response {
 }
 
 fn partition_response<'a>(
-    call: &Call,
+    call: &RequestContext,
     index: i32,
     outcome: &'a ProduceOutcome,
 ) -> PartitionProduceResponse<'a> {
@@ -238,7 +238,7 @@ fn partition_response<'a>(
 }
 
 /// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
-async fn watch_acks_zero(call: Call, topics: Vec<Topic>) -> Response {
+async fn watch_acks_zero(call: RequestContext, topics: Vec<Topic>) -> Response {
     let mut response = Response::Nothing;
     for (_, produce) in topics.into_iter().flat_map(|topic| topic.partitions) {
         if let Err(rejection) = produce.outcome().await.result {

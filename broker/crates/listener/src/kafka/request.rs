@@ -4,7 +4,7 @@ use corelog_protocol::kafka::KafkaApi;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use super::sender::Finished;
 use super::{
     admin, api_versions, features, fetch, groups, list_offsets, metadata, offset_for_leader_epoch,
@@ -14,7 +14,7 @@ use crate::close::CloseReason;
 use crate::flow::InFlight;
 
 /// Starts a request. A produce is queued on its partitions before this returns.
-pub(super) fn start(call: Call, mut in_flight: InFlight) -> LocalBoxFuture<'static, Finished> {
+pub(super) fn start(call: RequestContext, mut in_flight: InFlight) -> LocalBoxFuture<'static, Finished> {
     if call.api == KafkaApi::Produce {
         let response = produce::start(call);
         return response
@@ -34,7 +34,7 @@ pub(super) fn start(call: Call, mut in_flight: InFlight) -> LocalBoxFuture<'stat
     execute.boxed_local()
 }
 
-async fn execute(call: Call, in_flight: &mut InFlight) -> Result<Response, CloseReason> {
+async fn execute(call: RequestContext, in_flight: &mut InFlight) -> Result<Response, CloseReason> {
     match call.api {
         KafkaApi::ApiVersions => api_versions::handle(&call),
         KafkaApi::Metadata => metadata::handle(&call).await,

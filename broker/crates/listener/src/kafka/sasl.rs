@@ -6,10 +6,10 @@ use corelog_protocol::kafka::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use crate::close::CloseReason;
 
-pub(super) fn handshake(call: &Call) -> Result<Response, CloseReason> {
+pub(super) fn handshake(call: &RequestContext) -> Result<Response, CloseReason> {
     let _: SaslHandshakeRequest<'_> = call.decode()?;
     Ok(call.reply(&SaslHandshakeResponse {
         error_code: call.record_error(ErrorCode::IllegalSaslState),
@@ -17,7 +17,7 @@ pub(super) fn handshake(call: &Call) -> Result<Response, CloseReason> {
     }))
 }
 
-pub(super) fn authenticate(call: &Call) -> Result<Response, CloseReason> {
+pub(super) fn authenticate(call: &RequestContext) -> Result<Response, CloseReason> {
     let _: SaslAuthenticateRequest<'_> = call.decode()?;
     Ok(call.reply(&SaslAuthenticateResponse {
         error_code: call.record_error(ErrorCode::IllegalSaslState),

@@ -41,7 +41,7 @@ pub(super) struct Connection {
     pub(super) flow: Rc<FlowControl>,
     peer: SocketAddr,
     /// The original accept time, preserved across connection migration.
-    pub(super) accepted: Instant,
+    pub(super) accepted_at: Instant,
     pub(super) local_address: LocalAddress,
     /// From Hello.
     client_id: OnceCell<String>,
@@ -56,10 +56,10 @@ pub(super) struct Connection {
 impl ProtocolConnection for Connection {
     type Shared = super::server::Shared;
 
-    fn new(server: Rc<Server>, peer: SocketAddr, accepted: Instant) -> Rc<Self> {
+    fn new(server: Rc<Server>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self> {
         Rc::new(Self {
             peer,
-            accepted,
+            accepted_at,
             local_address: LocalAddress::default(),
             flow: server.new_flow(),
             client_id: OnceCell::new(),
@@ -192,8 +192,8 @@ impl Connection {
     }
 
     /// The client id and host, for group membership.
-    pub(super) fn group_member(&self) -> groups::Sender {
-        groups::Sender {
+    pub(super) fn group_member(&self) -> groups::ClientInfo {
+        groups::ClientInfo {
             client_id: self.client_id.get().cloned().unwrap_or_default(),
             client_host: self.peer.ip().to_string(),
         }

@@ -68,7 +68,7 @@ fn damage_of(topic: &TopicImage, broker: BrokerId, logs: &ReplicaLogs) -> Vec<Pa
         });
         let is_damaged = own.is_some_and(|it| it.is_damaged || it.log.is_none());
         let mut damage = PartitionDamage::new(topic.id, index);
-        damage.awaited = partition.awaited().collect();
+        damage.awaited = partition.missing_log_reporters().collect();
         damage.damaged = Vec::from_iter(is_damaged.then_some(broker));
         damage
     });

@@ -41,7 +41,7 @@ pub(super) fn start(
         &server.options,
     );
     request.in_flight.add_reply_bytes(reads.max_bytes());
-    let ticket = connection.fetch_order.borrow_mut().admit(partitions);
+    let response_sequence = connection.fetch_order.borrow_mut().admit(partitions);
     let read_guard = connection.flow.read_in_flight();
     Ok(async move {
         let outcomes = reads.outcomes().await;
@@ -51,7 +51,7 @@ pub(super) fn start(
         drop(read_guard);
         Response::Ordered(
             Order::Fetch,
-            ticket,
+            response_sequence,
             reply(&server.router, reads.partitions(), outcomes),
         )
     })

@@ -34,11 +34,11 @@ pub(super) fn start(
 ) -> Result<impl Future<Output = Response> + use<>, ApiError> {
     let produce = ProduceRequest::decode(&request.metadata).map_err(reject)?;
     let acks = produce.acks;
-    let sender = produce.transactional_id.map(|id| {
+    let txn_producer = produce.transactional_id.map(|id| {
         check_acks(acks)?;
-        transactions::sender(id, connection.accepted)
+        transactions::txn_producer(id, connection.accepted_at)
     });
-    let sender = sender.transpose()?;
+    let txn_producer = txn_producer.transpose()?;
     let timeout = Duration::from_millis(produce.timeout_ms.into()).min(MAX_TIMEOUT);
     let deadline = corelog_runtime::now() + timeout;
     let router = &connection.server.router;
@@ -55,7 +55,7 @@ pub(super) fn start(
             batches,
             deadline,
         };
-        let produce = router.produce(command, sender.clone());
+        let produce = router.produce(command, txn_producer.clone());
         if let Some(backpressure) = produce.backpressure() {
             connection.flow.mute_until(backpressure);
         }
@@ -76,7 +76,7 @@ pub(super) fn start(
     }
     let partitions =
         TouchedPartitions::new(pending.iter().map(|&(topic_partition, _)| topic_partition));
-    let ticket = connection.produce_order.borrow_mut().admit(partitions);
+    let response_sequence = connection.produce_order.borrow_mut().admit(partitions);
     Ok(Either::Right(async move {
         let mut partitions = Vec::with_capacity(pending.len());
         for (topic_partition, produce) in pending {
@@ -85,7 +85,7 @@ pub(super) fn start(
             partitions.push(response);
         }
         let reply = Reply::Produce(ProduceResponse { partitions });
-        Response::Ordered(Order::Produce, ticket, reply)
+        Response::Ordered(Order::Produce, response_sequence, reply)
     }))
 }
 

@@ -53,7 +53,7 @@ impl TouchedPartitions {
 
 /// The place of a request in its connection's order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Ticket(u64);
+pub(super) struct ResponseSequence(u64);
 
 #[derive(Debug)]
 struct Slot<R> {
@@ -91,24 +91,24 @@ impl<R> Default for ReplyOrder<R> {
 
 impl<R> ReplyOrder<R> {
     /// Notes a request at the moment it is handed to its partitions.
-    pub(super) fn admit(&mut self, partitions: TouchedPartitions) -> Ticket {
+    pub(super) fn admit(&mut self, partitions: TouchedPartitions) -> ResponseSequence {
         debug_assert!(
             self.slots
                 .front()
                 .is_none_or(|slot| !matches!(slot.state, State::Released)),
             "the front slot is never released"
         );
-        let ticket = Ticket(self.front + self.slots.len() as u64);
+        let response_sequence = ResponseSequence(self.front + self.slots.len() as u64);
         self.slots.push_back(Slot {
             partitions,
             state: State::Pending,
         });
-        ticket
+        response_sequence
     }
 
     /// Takes a finished request's reply and gives `release` every reply that may be sent now.
-    pub(super) fn complete(&mut self, ticket: Ticket, reply: R, mut release: impl FnMut(R)) {
-        let index = usize::try_from(ticket.0 - self.front).expect("slots are in memory");
+    pub(super) fn complete(&mut self, response_sequence: ResponseSequence, reply: R, mut release: impl FnMut(R)) {
+        let index = usize::try_from(response_sequence.0 - self.front).expect("slots are in memory");
         assert!(
             matches!(self.slots[index].state, State::Pending),
             "a request completes once"

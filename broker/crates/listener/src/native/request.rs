@@ -16,7 +16,7 @@ use futures_util::future::{Either, LocalBoxFuture};
 use super::connection::Connection;
 use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
-use super::reply_order::Ticket;
+use super::reply_order::ResponseSequence;
 use super::server::Server;
 use super::{
     alter_topic_configs, api_versions, cluster, create_partitions, create_topics, delete_records,
@@ -31,7 +31,7 @@ use crate::server::ProtocolConnection;
 pub(super) enum Response {
     Reply(Reply),
     /// A response that must keep per-partition order.
-    Ordered(Order, Ticket, Reply),
+    Ordered(Order, ResponseSequence, Reply),
     /// The request has no reply.
     Nothing,
     /// Produce with acks=0 that failed.
@@ -64,14 +64,14 @@ impl Completion {
         };
         match self.response {
             Response::Reply(reply) => connection.outbox.push(outgoing(reply)),
-            Response::Ordered(order, ticket, reply) => {
+            Response::Ordered(order, response_sequence, reply) => {
                 let order = match order {
                     Order::Produce => &connection.produce_order,
                     Order::Fetch => &connection.fetch_order,
                 };
                 order
                     .borrow_mut()
-                    .complete(ticket, outgoing(reply), |reply| {
+                    .complete(response_sequence, outgoing(reply), |reply| {
                         connection.outbox.push(reply)
                     });
             }
@@ -264,18 +264,18 @@ fn begin(
         }
         ApiKey::InitTransactions => {
             let response =
-                transactions::init(Rc::clone(server), connection.accepted, decode(request)?);
+                transactions::init(Rc::clone(server), connection.accepted_at, decode(request)?);
             reply(response, Reply::InitTransactions)
         }
         ApiKey::EndTransaction => {
             let response =
-                transactions::end(Rc::clone(server), connection.accepted, decode(request)?);
+                transactions::end(Rc::clone(server), connection.accepted_at, decode(request)?);
             reply(response, Reply::EndTransaction)
         }
         ApiKey::TransactionOffsetCommit => {
             let response = groups::commit_in_transaction(
                 Rc::clone(server),
-                connection.accepted,
+                connection.accepted_at,
                 decode(request)?,
             );
             reply(response, Reply::TransactionOffsetCommit)

@@ -128,9 +128,9 @@ impl Checkpointer {
     /// The caller holds the checkpoint lock.
     async fn write(&self, scope: Scope) -> Result<(), CheckpointError> {
         let resources = &*self.resources;
-        let (commits, checkpoints) = (&resources.commits, &resources.checkpoints);
+        let (commit_queue, checkpoints) = (&resources.commit_queue, &resources.checkpoints);
         let number = checkpoints.begin();
-        let covered = commits.flush_placed().await?;
+        let covered = commit_queue.flush_allocated().await?;
         let (included, unchanged): (Vec<_>, Vec<_>) = self
             .logs
             .all()
@@ -149,7 +149,7 @@ impl Checkpointer {
             .await?;
         // Fsync the journal first: recovery takes a trimmed segment as proof that the journal or a
         // checkpoint mentions it. See `recovery::omitted`.
-        commits.flush_placed().await?;
+        commit_queue.flush_allocated().await?;
         let finished = written.iter().flat_map(WrittenLog::finished);
         self.trim_segments(finished.collect()).await?;
         if !is_planted(Canary::RecycleBeforeSegmentSync) {
@@ -212,11 +212,11 @@ impl Checkpointer {
             }
         }
         partitions.extend(self.logs.removed_logs());
-        let commits = &self.resources.commits;
+        let commit_queue = &self.resources.commit_queue;
         Checkpoint {
             generation: self.resources.generation,
             covered_sequence: covered,
-            flushed_sequence: commits.flushed().min(commits.placed()),
+            flushed_sequence: commit_queue.flushed().min(commit_queue.last_allocated()),
             partitions,
             suspects: BTreeMap::new(),
             has_manifests: self.resources.checkpoints.keep_manifests.get(),

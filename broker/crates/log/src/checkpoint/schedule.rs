@@ -22,10 +22,10 @@ impl Checkpointer {
     /// Writes a checkpoint whenever one is requested, until the logs stop.
     pub(crate) async fn write_when_due(self: Rc<Self>) {
         let resources = &self.resources;
-        let (checkpoints, end) = (&resources.checkpoints, &resources.end);
+        let (checkpoints, lifecycle) = (&resources.checkpoints, &resources.lifecycle);
         loop {
             checkpoints.due().await;
-            if end.is_stopped() {
+            if lifecycle.is_stopped() {
                 return;
             }
             let guard = checkpoints.lock().await;
@@ -38,14 +38,14 @@ impl Checkpointer {
                 Ok(()) => resources.disk_space.on_checkpoint_written(),
                 Err(CheckpointError::NoSpace { path, source }) => {
                     resources.disk_space.expedite_deletions();
-                    if end.close_timed_out() {
+                    if lifecycle.close_timed_out() {
                         self.give_up(&path, &source).await;
                         return;
                     }
-                    if !end.is_closing() {
+                    if !lifecycle.is_closing() {
                         resources.disk_space.on_checkpoint_disk_full(path);
                     }
-                    select(pin!(sleep(RETRY)), pin!(end.wait_stopped())).await;
+                    select(pin!(sleep(RETRY)), pin!(lifecycle.wait_stopped())).await;
                     checkpoints.request();
                 }
                 Err(CheckpointError::Ended(failure)) => {
@@ -64,9 +64,9 @@ impl Checkpointer {
     pub(crate) async fn write_last(&self) -> Result<(), LogFailure> {
         let resources = &self.resources;
         loop {
-            resources.check()?;
+            resources.check_running()?;
             // If the journal is full, this waits for a background checkpoint.
-            resources.commits.flush_all().await?;
+            resources.commit_queue.flush_all().await?;
             let guard = resources.checkpoints.lock().await;
             let written = self.write(Scope::Everything).await;
             if written.is_ok() {
@@ -77,7 +77,7 @@ impl Checkpointer {
                 Ok(()) => return Ok(()),
                 Err(CheckpointError::NoSpace { path, source }) => {
                     resources.disk_space.expedite_deletions();
-                    if resources.end.close_timed_out() {
+                    if resources.lifecycle.close_timed_out() {
                         self.give_up(&path, &source).await;
                     } else {
                         sleep(LAST_RETRY).await;
@@ -92,8 +92,8 @@ impl Checkpointer {
     async fn give_up(&self, path: &Path, error: &io::Error) {
         let resources = &self.resources;
         // Groups that are already placed need no more space. No caller is left to handle a failure.
-        let _ended = resources.commits.flush_placed().await;
-        if resources.end.is_stopped() {
+        let _ended = resources.commit_queue.flush_allocated().await;
+        if resources.lifecycle.is_stopped() {
             return;
         }
         tracing::warn!(
@@ -104,6 +104,6 @@ impl Checkpointer {
              for that"
         );
         let failure = LogFailure::new("checkpoint", path, error);
-        resources.end.give_up(failure);
+        resources.lifecycle.give_up(failure);
     }
 }

@@ -21,7 +21,7 @@ use super::swap::swap;
 use crate::canary::{Canary, is_planted};
 use crate::options::CompactionConfig;
 use crate::partition::{PartitionLog, first_dirty};
-use crate::producers::Run;
+use crate::producers::SequenceRange;
 use crate::segments::{FirstCrc, Segment};
 
 /// Bytes of records processed before yielding to the shard's other tasks.
@@ -87,7 +87,7 @@ impl<'a> Job<'a> {
     fn last_batches(&self, end: Offset) -> LastBatches {
         let mut last_batches = LastBatches::default();
         for producer in self.log.state().producers().iter() {
-            let last_record = producer.runs().last().map(Run::last_offset);
+            let last_record = producer.runs().last().map(SequenceRange::last_offset);
             last_batches.remember((producer.id(), producer.epoch()), last_record, end);
         }
         last_batches

@@ -132,8 +132,8 @@ impl Compaction {
 
     /// Whether the compaction of `log` must be aborted.
     fn is_over(&self, log: &PartitionLog) -> bool {
-        let end = &self.resources.end;
-        self.stopped.get() || end.is_closing() || end.is_stopped() || log.state().is_deleted()
+        let lifecycle = &self.resources.lifecycle;
+        self.stopped.get() || lifecycle.is_closing() || lifecycle.is_stopped() || log.state().is_deleted()
     }
 }
 
@@ -164,7 +164,7 @@ impl Compaction {
         if self.stopped.get() {
             return Ok(false);
         }
-        self.resources.check()?;
+        self.resources.check_running()?;
         let Some(candidate) = self.dirtiest_due(readable).await else {
             return Ok(false);
         };
@@ -208,7 +208,7 @@ impl Compaction {
     fn stopped_by(&self, log: &PartitionLog, stop: CleanerError) -> Result<bool, LogError> {
         match stop {
             CleanerError::Ended => {
-                self.resources.check()?;
+                self.resources.check_running()?;
                 Ok(false)
             }
             CleanerError::Uncleanable {

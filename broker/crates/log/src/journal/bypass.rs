@@ -33,30 +33,30 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let log_end = state.tail().end();
     let first_bypassing = group.bypassing.len();
     let bypass_bytes = bypass_bytes(&log.resources.options, group.queued_logs);
-    let mut mark = state.grouped().clone();
-    let awaits_flush = log.awaits_flush_from(state, mark.end_offset());
+    let mut journal_position = state.journaled().clone();
+    let awaits_flush = log.awaits_flush_from(state, journal_position.end_offset());
     let mut takes_bytes = false;
-    while mark.cursor() < log_end && (!takes_bytes || !group.is_full()) {
-        let group_slice = next_slice(state, mark.cursor(), group.inline_capacity(), bypass_bytes);
-        push_roll(id, &mut mark, &group_slice.segment, group);
-        push_entries(log, state, &mark, &group_slice, group);
-        group.bytes += usize::try_from(group_slice.end - mark.cursor()).expect("bounded by memory");
-        mark.take_up_to(group_slice.end, group_slice.next_offset);
+    while journal_position.cursor() < log_end && (!takes_bytes || !group.is_full()) {
+        let group_slice = next_slice(state, journal_position.cursor(), group.inline_capacity(), bypass_bytes);
+        push_roll(id, &mut journal_position, &group_slice.segment, group);
+        push_entries(log, state, &journal_position, &group_slice, group);
+        group.bytes += usize::try_from(group_slice.end - journal_position.cursor()).expect("bounded by memory");
+        journal_position.take_up_to(group_slice.end, group_slice.next_offset);
         takes_bytes = true;
     }
-    let takes_all = mark.cursor() == log_end;
+    let takes_all = journal_position.cursor() == log_end;
     state.set_queued(!takes_all);
     group.has_fsync_waiters |= takes_bytes && awaits_flush;
     group.has_written_durability |= takes_bytes && state.config().durability == Durability::Written;
     group.wants_flush |= group.has_fsync_waiters;
-    let has_moved = takes_all && push_roll_and_log_start(id, state, &mut mark, group);
+    let has_moved = takes_all && push_roll_and_log_start(id, state, &mut journal_position, group);
     if takes_bytes || has_moved {
-        mark.end_with(group.sequence);
+        journal_position.end_with(group.sequence);
         let bypassing = &group.bypassing[first_bypassing..];
-        state.take_into_group(mark.clone(), bypassing.iter().map(|chunk| chunk.start));
-        group.members.push(PartitionEntry {
+        state.take_into_group(journal_position.clone(), bypassing.iter().map(|chunk| chunk.start));
+        group.partitions.push(PartitionEntry {
             log: Rc::clone(log),
-            mark,
+            journal_position,
         });
     }
     takes_all
@@ -65,19 +65,19 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
 /// Adds a roll entry, unless `segment` is already the journal's current segment for this log.
 fn push_roll(
     id: TopicPartition,
-    mark: &mut JournalPosition,
+    journal_position: &mut JournalPosition,
     segment: &Rc<Segment>,
     group: &mut FormingGroup,
 ) {
-    if Rc::ptr_eq(mark.segment(), segment) {
+    if Rc::ptr_eq(journal_position.segment(), segment) {
         return;
     }
-    let closed = mark.roll_to(segment);
+    let closed = journal_position.roll_to(segment);
     let roll = EntryHeader {
         segment_base: closed.base_offset(),
         position: closed.size(),
         next_offset: segment.base_offset(),
-        log_start: mark.log_start(),
+        log_start: journal_position.log_start(),
         ..EntryHeader::of(EntryKind::Roll, id)
     };
     group.builder.push(roll, None);
@@ -88,16 +88,16 @@ fn push_roll(
 fn push_roll_and_log_start(
     id: TopicPartition,
     state: &LogState,
-    mark: &mut JournalPosition,
+    journal_position: &mut JournalPosition,
     group: &mut FormingGroup,
 ) -> bool {
-    let is_rolled = !Rc::ptr_eq(mark.segment(), state.active());
-    push_roll(id, mark, state.active(), group);
-    let starts_later = mark.log_start() < state.requested_log_start();
+    let is_rolled = !Rc::ptr_eq(journal_position.segment(), state.active());
+    push_roll(id, journal_position, state.active(), group);
+    let starts_later = journal_position.log_start() < state.requested_log_start();
     if starts_later {
-        mark.start_at(state.requested_log_start());
+        journal_position.start_at(state.requested_log_start());
         let log_start = EntryHeader {
-            log_start: mark.log_start(),
+            log_start: journal_position.log_start(),
             ..EntryHeader::of(EntryKind::LogStart, id)
         };
         group.builder.push(log_start, None);
@@ -142,7 +142,7 @@ fn may_bypass(state: &LogState, chunk: &Chunk, at: u64) -> bool {
     let has_only_new = chunk.start >= at;
     let has_one_partial_block = chunk.start + BLOCK as u64 > at;
     let first_block_is_unwritten = chunk.written_out == 0 && !state.is_padding();
-    chunk.is_whole()
+    chunk.has_nominal_size()
         && chunk.len() >= LARGE_APPEND
         && (has_only_new || has_one_partial_block && first_block_is_unwritten)
 }
@@ -202,7 +202,7 @@ fn next_slice(state: &LogState, at: u64, capacity: usize, bypass_bytes: u64) -> 
     let last = &tail.batches[end_index - 1];
     GroupSlice {
         segment,
-        base_offset: tail.batches[from].follows(),
+        base_offset: tail.batches[from].previous_end_offset(),
         next_offset: last.next_offset,
         has_gaps: tail.batches.range(from..end_index).any(|it| it.gap > 0),
         end: last.end(),
@@ -210,17 +210,17 @@ fn next_slice(state: &LogState, at: u64, capacity: usize, bypass_bytes: u64) -> 
     }
 }
 
-/// Adds entries for the bytes from `mark` to the end of the slice, all in one segment: extents for
+/// Adds entries for the bytes from `journal_position` to the end of the slice, all in one segment: extents for
 /// chunks that bypass the journal, inline appends for the rest.
 fn push_entries(
     log: &Rc<PartitionLog>,
     state: &LogState,
-    mark: &JournalPosition,
+    journal_position: &JournalPosition,
     group_slice: &GroupSlice,
     group: &mut FormingGroup,
 ) {
     let tail = state.tail();
-    let range = mark.cursor()..group_slice.end;
+    let range = journal_position.cursor()..group_slice.end;
     let first = tail
         .chunk_at(range.start)
         .expect("the range lies in the tail");
@@ -241,7 +241,7 @@ fn push_entries(
         has_gaps: group_slice.has_gaps && !is_planted(Canary::GapsNotFlagged),
         base_offset: group_slice.base_offset,
         next_offset: group_slice.next_offset,
-        log_start: mark.log_start(),
+        log_start: journal_position.log_start(),
         data_crc,
     };
     let push_inline = |range: Range<u64>, group: &mut FormingGroup| {

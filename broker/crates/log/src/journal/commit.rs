@@ -15,7 +15,7 @@ use std::time::Duration;
 use corelog_runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, sleep, timeout};
 use futures_util::future::{join_all, select};
 
-use super::early_copies::EarlyCopies;
+use super::page_cache_copies::PageCacheCopies;
 use super::files::{JournalFiles, JournalSlot};
 use super::format::ENTRY_HEADER_BYTES;
 use super::forming::{BypassingChunk, FormingGroup, PartitionEntry};
@@ -37,7 +37,7 @@ const IDLE_DELAY: Duration = Duration::from_millis(200);
 /// How often a blocked shard checks whether other shards' fsyncs have completed.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The minimum interval between early-copied groups once `GROUPS_IN_FLIGHT` is reached.
-const EARLY_COPY_INTERVAL: Duration = Duration::from_micros(500);
+const PAGE_CACHE_COPY_INTERVAL: Duration = Duration::from_micros(500);
 
 /// A group that was formed and is not yet fsynced.
 struct Group {
@@ -48,7 +48,7 @@ struct Group {
     survives_process_crash: bool,
     is_written: bool,
     has_fsync_waiters: bool,
-    members: Vec<PartitionEntry>,
+    partitions: Vec<PartitionEntry>,
     files: UnsyncedFiles,
 }
 
@@ -69,14 +69,14 @@ pub(crate) struct GroupCommitter {
     groups: RefCell<VecDeque<Group>>,
     /// The sequences of the groups that require an fsync.
     wanting_flush: RefCell<VecDeque<u64>>,
-    early_copies: EarlyCopies,
+    page_cache_copies: PageCacheCopies,
     /// The number of group writes in flight.
     writing: Cell<usize>,
     last_began: Cell<Option<Instant>>,
     /// When the running fsync started.
     flush_began: Cell<Option<Instant>>,
     /// The last sequence up to which all groups are safe, and up to which all are written.
-    safe: Cell<u64>,
+    process_crash_safe: Cell<u64>,
     written: Cell<u64>,
     /// Whether an `fsync_when_idle` task is running.
     awaits_idle: Cell<bool>,
@@ -89,9 +89,9 @@ impl GroupCommitter {
         files: &Rc<JournalFiles>,
     ) -> Rc<GroupCommitter> {
         Rc::new(GroupCommitter {
-            early_copies: EarlyCopies::open(&resources.storage, resources.shard).await,
+            page_cache_copies: PageCacheCopies::open(&resources.storage, resources.shard).await,
             wanting_flush: RefCell::default(),
-            safe: Cell::new(0),
+            process_crash_safe: Cell::new(0),
             resources: Rc::clone(resources),
             logs: Rc::clone(logs),
             files: Rc::clone(files),
@@ -116,18 +116,18 @@ impl GroupCommitter {
     /// Forms groups and starts their writes, until the logs stop.
     pub(crate) async fn form_groups(self: Rc<Self>) {
         let resources = &self.resources;
-        let (commits, end) = (&resources.commits, &resources.end);
+        let (commit_queue, lifecycle) = (&resources.commit_queue, &resources.lifecycle);
         let journal_options = &resources.options.journal;
         let mut spare = Some(GroupBuilder::new());
-        while !end.is_stopped() {
+        while !lifecycle.is_stopped() {
             match self.next_group() {
                 NextGroup::Now => {}
                 NextGroup::In(time) => {
-                    let _timed_out = timeout(time, commits.work()).await;
+                    let _timed_out = timeout(time, commit_queue.work()).await;
                     continue;
                 }
                 NextGroup::Later => {
-                    commits.work().await;
+                    commit_queue.work().await;
                     continue;
                 }
             }
@@ -144,29 +144,29 @@ impl GroupCommitter {
             }
             let builder = spare.take().unwrap_or_else(GroupBuilder::new);
             let file_bytes = journal_options.file_bytes;
-            let mut group = FormingGroup::form(commits, &self.logs, file_bytes, builder);
+            let mut group = FormingGroup::form(commit_queue, &self.logs, file_bytes, builder);
             if group.builder.is_empty() {
                 spare = Some(group.builder);
-                commits.drained_without_group();
+                commit_queue.drained_without_group();
                 continue;
             }
-            commits.begin_placing();
+            commit_queue.begin_slot_allocation();
             let length = group.builder.encoded_bytes();
-            let slot = self.files.place(length, group.sequence);
+            let slot = self.files.allocate_slot(length, group.sequence);
             let slot = slot.expect("there was room for the largest group");
             let mut buffer = resources.memory.journal.aligned_wait(length).await;
-            let stamp = GroupMetadata {
+            let metadata = GroupMetadata {
                 shard: resources.shard.get(),
                 generation: resources.generation,
                 sequence: group.sequence,
-                flushed_sequence: commits.flushed(),
+                flushed_sequence: commit_queue.flushed(),
                 written_sequence: self.written.get(),
             };
-            if end.is_stopped() {
+            if lifecycle.is_stopped() {
                 return;
             }
-            commits.mark_placed(group.sequence);
-            group.builder.encode(&stamp, &mut buffer);
+            commit_queue.mark_slot_allocated(group.sequence);
+            group.builder.encode(&metadata, &mut buffer);
             if slot.file_changed && self.files.is_half_used() {
                 resources.checkpoints.request();
             }
@@ -190,7 +190,7 @@ impl GroupCommitter {
         resources.options.pace.wrote(bytes, now());
         if !wants_flush && !is_planted(Canary::AgeForgotten) {
             let age = resources.options.journal.flush_age;
-            resources.commits.flush_by(now() + age);
+            resources.commit_queue.flush_by(now() + age);
         }
         let is_over_threshold = resources.options.pace.unflushed() >= IDLE_FSYNC_BYTES;
         if is_over_threshold && !self.awaits_idle.replace(true) {
@@ -206,34 +206,34 @@ impl GroupCommitter {
         let resources = &self.resources;
         // A slow write in flight means that the disk is busy; an fsync would delay the next one.
         while self.writing.get() > 0 || !resources.options.pace.is_idle_for(IDLE_DELAY, now()) {
-            select(pin!(sleep(IDLE_DELAY)), pin!(resources.end.wait_stopped())).await;
-            if resources.end.is_stopped() {
+            select(pin!(sleep(IDLE_DELAY)), pin!(resources.lifecycle.wait_stopped())).await;
+            if resources.lifecycle.is_stopped() {
                 return;
             }
         }
         self.awaits_idle.set(false);
-        resources.commits.request_fsync();
+        resources.commit_queue.request_fsync();
     }
 
     fn next_group(&self) -> NextGroup {
-        let commits = &self.resources.commits;
-        if !commits.has_work() {
+        let commit_queue = &self.resources.commit_queue;
+        if !commit_queue.has_work() {
             return NextGroup::Later;
         }
-        let (writing, bytes) = (self.writing.get(), commits.queued_bytes());
-        let is_held_back = self.is_held_back();
-        if writing == 0 && !is_held_back {
+        let (writing, bytes) = (self.writing.get(), commit_queue.queued_bytes());
+        let is_paused_for_fsync = self.is_paused_for_fsync();
+        if writing == 0 && !is_paused_for_fsync {
             return NextGroup::Now;
         }
-        let headers = BLOCK + commits.queue_len() * 2 * ENTRY_HEADER_BYTES;
-        if commits.has_written_durability() && self.early_copies.has_capacity_for(bytes + headers) {
+        let headers = BLOCK + commit_queue.queue_len() * 2 * ENTRY_HEADER_BYTES;
+        if commit_queue.has_written_durability() && self.page_cache_copies.has_capacity_for(bytes + headers) {
             let since = self.last_began.get().map(|began| now() - began);
-            return match since.and_then(|since| EARLY_COPY_INTERVAL.checked_sub(since)) {
+            return match since.and_then(|since| PAGE_CACHE_COPY_INTERVAL.checked_sub(since)) {
                 Some(left) if writing >= GROUPS_IN_FLIGHT => NextGroup::In(left),
                 _ => NextGroup::Now,
             };
         }
-        if is_held_back {
+        if is_paused_for_fsync {
             // Poll: another shard's fsync completes without notifying this one.
             return NextGroup::In(POLL_INTERVAL);
         }
@@ -257,7 +257,7 @@ impl GroupCommitter {
             // The start of a recycled file may hold an older group whose length would make recovery
             // skip the next ones.
             && slot.position > 0
-            && self.early_copies.take(&buffer, self.resources.shard);
+            && self.page_cache_copies.try_write(&buffer, self.resources.shard);
         if group.wants_flush {
             self.wanting_flush.borrow_mut().push_back(group.sequence);
         }
@@ -268,7 +268,7 @@ impl GroupCommitter {
             survives_process_crash: is_copied,
             is_written: false,
             has_fsync_waiters: group.has_fsync_waiters,
-            members: group.members,
+            partitions: group.partitions,
             files,
         });
         self.writing.set(self.writing.get() + 1);
@@ -305,16 +305,16 @@ impl GroupCommitter {
             }
         }));
         futures_util::join!(journal_write, chunk_writes);
-        if self.resources.check().is_err() {
+        if self.resources.check_running().is_err() {
             return;
         }
         self.writing.set(self.writing.get() - 1);
         self.resources.options.pace.write_ended(now());
         if self.writing.get() == 0 {
-            self.early_copies.reset();
+            self.page_cache_copies.reset();
         }
         self.written(sequence);
-        self.resources.commits.group_written();
+        self.resources.commit_queue.group_written();
     }
 
     async fn write_chunk(&self, chunk: &BypassingChunk) -> Result<(), LogFailure> {
@@ -351,11 +351,11 @@ impl GroupCommitter {
     fn notify_written(&self) {
         let groups = self.groups.borrow();
         for group in
-            groups_after(&groups, self.safe.get()).take_while(|it| it.survives_process_crash)
+            groups_after(&groups, self.process_crash_safe.get()).take_while(|it| it.survives_process_crash)
         {
-            self.safe.set(group.sequence);
-            for member in &group.members {
-                member.log.group_written(&member.mark);
+            self.process_crash_safe.set(group.sequence);
+            for entry in &group.partitions {
+                entry.log.group_written(&entry.journal_position);
             }
         }
     }
@@ -364,11 +364,11 @@ impl GroupCommitter {
     /// stop.
     pub(crate) async fn flush_groups(self: Rc<Self>) {
         let resources = &self.resources;
-        let (commits, end) = (&resources.commits, &resources.end);
-        while !end.is_stopped() {
+        let (commit_queue, lifecycle) = (&resources.commit_queue, &resources.lifecycle);
+        while !lifecycle.is_stopped() {
             let written = self.written.get();
-            if written <= commits.flushed() || !self.wants_flush(written) {
-                commits.flush_work().await;
+            if written <= commit_queue.flushed() || !self.wants_flush(written) {
+                commit_queue.flush_work().await;
                 continue;
             }
             let started = now();
@@ -380,7 +380,7 @@ impl GroupCommitter {
                 self.resources.fail(failure);
                 return;
             }
-            if end.is_stopped() {
+            if lifecycle.is_stopped() {
                 return;
             }
             self.flush_began.set(None);
@@ -402,10 +402,10 @@ impl GroupCommitter {
             let through = wanting.partition_point(|group| *group <= written);
             wanting.drain(..through);
             drop(wanting);
-            for member in flushed.iter().flat_map(|group| &group.members) {
-                member.log.group_flushed(&member.mark);
+            for entry in flushed.iter().flat_map(|group| &group.partitions) {
+                entry.log.group_flushed(&entry.journal_position);
             }
-            commits.mark_flushed(written);
+            commit_queue.mark_flushed(written);
             // A checkpoint is cheap right after an fsync. Later, it might interrupt a burst.
             resources
                 .checkpoints
@@ -415,7 +415,7 @@ impl GroupCommitter {
 
     fn wants_flush(&self, written: u64) -> bool {
         let first = self.wanting_flush.borrow().front().copied();
-        self.resources.commits.is_fsync_requested()
+        self.resources.commit_queue.is_fsync_requested()
             || first.is_some_and(|group| group <= written)
             || self
                 .resources
@@ -429,8 +429,8 @@ impl GroupCommitter {
     }
 
     /// Whether writes are blocked so that a slow fsync can finish.
-    fn is_held_back(&self) -> bool {
-        self.resources.options.pace.holds_writes_back(now())
+    fn is_paused_for_fsync(&self) -> bool {
+        self.resources.options.pace.pauses_writes(now())
     }
 
     fn begin_flush(&self, written: u64) -> Flush<'_> {

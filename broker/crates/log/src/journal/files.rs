@@ -217,7 +217,7 @@ impl JournalFiles {
     }
 
     /// Assigns the next group its location. Returns `None` if no file is free.
-    pub(crate) fn place(&self, length: usize, sequence: u64) -> Option<JournalSlot> {
+    pub(crate) fn allocate_slot(&self, length: usize, sequence: u64) -> Option<JournalSlot> {
         debug_assert!(length.is_multiple_of(BLOCK), "a group is whole blocks");
         let length = length as u64;
         assert!(length <= self.file_bytes, "a group fits an empty file");

@@ -19,7 +19,7 @@ const GROUP_INLINE_BYTES: usize = 768 << 10;
 /// A log with entries in a group, and its position after that group.
 pub(super) struct PartitionEntry {
     pub(super) log: Rc<PartitionLog>,
-    pub(super) mark: JournalPosition,
+    pub(super) journal_position: JournalPosition,
 }
 
 /// A whole chunk that goes directly to its segment.
@@ -36,7 +36,7 @@ pub(super) struct FormingGroup {
     pub(super) sequence: u64,
     pub(super) builder: GroupBuilder<BufferSlice>,
     pub(super) bypassing: Vec<BypassingChunk>,
-    pub(super) members: Vec<PartitionEntry>,
+    pub(super) partitions: Vec<PartitionEntry>,
     pub(super) wants_flush: bool,
     /// The group has transactional records, or records of a topic with `sync` durability.
     pub(super) has_fsync_waiters: bool,
@@ -51,7 +51,7 @@ pub(super) struct FormingGroup {
 impl FormingGroup {
     /// Drains control entries and queued logs until the group is full. `builder` must be empty.
     pub(super) fn form(
-        commits: &CommitQueue,
+        commit_queue: &CommitQueue,
         logs: &OpenLogs,
         journal_file_bytes: u64,
         builder: GroupBuilder<BufferSlice>,
@@ -59,34 +59,34 @@ impl FormingGroup {
         debug_assert!(builder.is_empty(), "a group starts empty");
         let quarter = usize::try_from(journal_file_bytes / 4).unwrap_or(usize::MAX);
         let mut group = FormingGroup {
-            sequence: commits.placed() + 1,
+            sequence: commit_queue.last_allocated() + 1,
             builder,
             bypassing: Vec::new(),
-            members: Vec::new(),
+            partitions: Vec::new(),
             wants_flush: false,
             has_fsync_waiters: false,
             has_written_durability: false,
             bytes: 0,
-            queued_logs: commits.queue_len(),
+            queued_logs: commit_queue.queue_len(),
             inline_limit: GROUP_INLINE_BYTES.min(quarter),
         };
         while !group.is_full()
-            && let Some(note) = commits.next_control_entry()
+            && let Some(note) = commit_queue.next_control_entry()
         {
             group.push_control_entry(note);
         }
         while !group.is_full()
-            && let Some(id) = commits.pop_queued()
+            && let Some(id) = commit_queue.pop_queued()
         {
             // The log may have been deleted while it was queued.
             if let Some(log) = logs.get(id)
                 && !take_from(&log, &mut group)
             {
                 // Requeue at the back, so that one busy log cannot fill every group.
-                commits.requeue(id);
+                commit_queue.requeue(id);
             }
         }
-        commits.took(group.bytes);
+        commit_queue.took(group.bytes);
         group
     }
 

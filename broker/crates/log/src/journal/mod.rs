@@ -4,7 +4,7 @@
 mod append_throttle;
 mod bypass;
 mod commit;
-mod early_copies;
+mod page_cache_copies;
 mod extent_checksum;
 mod files;
 pub(crate) mod format;

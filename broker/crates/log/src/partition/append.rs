@@ -9,7 +9,7 @@ use corelog_runtime::{AppendBuffer, BLOCK, Charge, now, unix_millis};
 
 use super::revocable::{AppendInput, RevocableBatches};
 use super::state::{Appended, OffsetAssignment};
-use super::tail::Plan;
+use super::tail::MemoryPlan;
 use super::{AppendReservation, PartitionLog};
 use crate::canary::{Canary, is_planted};
 use crate::segments::Segment;
@@ -64,7 +64,7 @@ impl PartitionLog {
         self.state_mut().set_appending(true);
         let appended = match self.check_sizes(batches) {
             Ok(()) => {
-                self.append_runs(AppendInput::Borrowed(batches), leader_epoch)
+                self.append_across_segments(AppendInput::Borrowed(batches), leader_epoch)
                     .await
             }
             Err(error) => Err(error),
@@ -96,7 +96,7 @@ impl PartitionLog {
             batches.set(input.read(|it| stamp_append_time(it, time))?.into());
         }
         self.state_mut().set_appending(true);
-        let appended = self.append_runs(input, leader_epoch).await;
+        let appended = self.append_across_segments(input, leader_epoch).await;
         self.state_mut().set_appending(false);
         appended.map(drop)
     }
@@ -113,11 +113,11 @@ impl PartitionLog {
         self.check_sizes(&reservation)?;
         self.state_mut().set_appending(true);
         let appended = match self
-            .adopt(reservation, OffsetAssignment::Next(leader_epoch))
+            .link_reservation(reservation, OffsetAssignment::Next(leader_epoch))
             .await
         {
             Ok(Some(reservation)) => self
-                .append_runs(AppendInput::Borrowed(&reservation), leader_epoch)
+                .append_across_segments(AppendInput::Borrowed(&reservation), leader_epoch)
                 .await
                 .map(drop),
             adopted => adopted.map(drop),
@@ -128,30 +128,30 @@ impl PartitionLog {
 
     /// Links a reservation's buffer into the tail. Returns the reservation if it must be copied
     /// instead.
-    pub(super) async fn adopt(
+    pub(super) async fn link_reservation(
         &self,
         reservation: AppendReservation,
         offset_assignment: OffsetAssignment,
     ) -> Result<Option<AppendReservation>, AppendError> {
         let bytes = reservation.len();
-        let (run, roll) =
+        let (prefix_bytes, roll) =
             self.state()
-                .run_for_one_segment(&reservation, offset_assignment, unix_millis())?;
-        if run == bytes && !roll {
+                .prefix_for_one_segment(&reservation, offset_assignment, unix_millis())?;
+        if prefix_bytes == bytes && !roll {
             let segment = self.active_segment();
             self.remove_unused_segment(&segment).await?;
-            self.reserve(&segment, bytes).await?;
-            self.resources.check()?;
+            self.preallocate(&segment, bytes).await?;
+            self.resources.check_running()?;
             if self.state().is_deleted() {
                 return Err(AppendError::Deleted);
             }
             if self.state().tail().fits(&reservation) {
                 // Do not wait for the trailing block while holding the reservation's memory.
-                let small = self.resources.memory.tails.append_buffer(BLOCK);
-                let small = small.unwrap_or_else(|_| AppendBuffer::unpooled(BLOCK));
+                let trailing_block = self.resources.memory.tails.append_buffer(BLOCK);
+                let trailing_block = trailing_block.unwrap_or_else(|_| AppendBuffer::unpooled(BLOCK));
                 let appended =
                     self.state_mut()
-                        .adopt(reservation, small, offset_assignment, unix_millis);
+                        .link_reservation(reservation, trailing_block, offset_assignment, unix_millis);
                 self.resources.count(|stats| stats.berths_adopted += 1);
                 self.submit_to_journal(&appended, bytes);
                 return Ok(None);
@@ -163,7 +163,7 @@ impl PartitionLog {
 
     /// Rejects an append after a failure, and while a checkpoint is blocked on a full disk.
     pub(super) fn check_writable(&self, bytes: usize) -> Result<(), AppendError> {
-        self.resources.check()?;
+        self.resources.check_running()?;
         let disk_space = &self.resources.disk_space;
         if let Some(path) = disk_space.blocked_checkpoint_path() {
             disk_space.on_append_rejected(&path);
@@ -191,36 +191,36 @@ impl PartitionLog {
     }
 
     /// Appends the batches in runs, one run per segment.
-    async fn append_runs(
+    async fn append_across_segments(
         &self,
         mut rest: AppendInput<'_>,
         leader_epoch: LeaderEpoch,
     ) -> Result<Timestamp, AppendError> {
         let mut max_timestamp = None;
         while rest.len()? > 0 {
-            let (run, timestamp) = self
-                .append_run(rest, OffsetAssignment::Next(leader_epoch))
+            let (prefix_bytes, timestamp) = self
+                .append_to_one_segment(rest, OffsetAssignment::Next(leader_epoch))
                 .await?;
             max_timestamp = max_timestamp.max(Some(timestamp));
-            rest = rest.skip(run);
+            rest = rest.skip(prefix_bytes);
         }
         max_timestamp.ok_or_else(|| AppendError::Malformed("no batch".to_owned()))
     }
 
     /// Appends the leading batches that go to one segment. Returns their size and maximum
     /// timestamp.
-    pub(super) async fn append_run(
+    pub(super) async fn append_to_one_segment(
         &self,
         batches: AppendInput<'_>,
         offset_assignment: OffsetAssignment,
     ) -> Result<(usize, Timestamp), AppendError> {
-        let (run, roll) = batches.read(|it| {
+        let (prefix_bytes, roll) = batches.read(|it| {
             self.state()
-                .run_for_one_segment(it, offset_assignment, unix_millis())
+                .prefix_for_one_segment(it, offset_assignment, unix_millis())
         })?;
         let limit = self.resources.memory.max_append_bytes();
-        if run > limit {
-            let (bytes, limit) = (run, limit as u64);
+        if prefix_bytes > limit {
+            let (bytes, limit) = (prefix_bytes, limit as u64);
             return Err(AppendError::TooLarge { bytes, limit });
         }
         // Roll only after the next segment is allocated, so that a full disk leaves the log
@@ -230,21 +230,21 @@ impl PartitionLog {
             false => self.active_segment(),
         };
         self.remove_unused_segment(&segment).await?;
-        let reserved = self.reserve(&segment, run).await;
+        let preallocated = self.preallocate(&segment, prefix_bytes).await;
         if roll {
-            match reserved {
+            match preallocated {
                 Ok(()) => self.state_mut().roll(&segment),
                 Err(_) => self.state_mut().set_unused_segment(&segment),
             }
         }
-        reserved?;
-        self.take_memory(run, batches).await?;
+        preallocated?;
+        self.take_memory(prefix_bytes, batches).await?;
         let appended = batches.read(|it| {
             self.state_mut()
-                .append(&it[..run], offset_assignment, unix_millis)
+                .append(&it[..prefix_bytes], offset_assignment, unix_millis)
         })?;
-        self.submit_to_journal(&appended, run);
-        Ok((run, appended.max_timestamp))
+        self.submit_to_journal(&appended, prefix_bytes);
+        Ok((prefix_bytes, appended.max_timestamp))
     }
 
     /// Durably removes the file of a segment that was created but never used, unless `next` reuses
@@ -253,7 +253,7 @@ impl PartitionLog {
         let Some(unused_segment) = self.state_mut().take_unused_segment(next) else {
             return Ok(());
         };
-        unused_segment.retire();
+        unused_segment.forbid_reopening();
         let storage = &self.resources.storage;
         let removed = async {
             unused_segment.close().await?;
@@ -270,17 +270,17 @@ impl PartitionLog {
     }
 
     /// Allocates disk space for `bytes` more in `segment`.
-    async fn reserve(&self, segment: &Rc<Segment>, bytes: usize) -> Result<(), AppendError> {
+    async fn preallocate(&self, segment: &Rc<Segment>, bytes: usize) -> Result<(), AppendError> {
         let disk_space = &self.resources.disk_space;
         let end = segment.size() + bytes as u64;
         let limit = self.state().config().segment_bytes;
         let limit = limit.next_multiple_of(BLOCK as u64);
-        let _pending = self.resources.progress.pending();
-        let reserved = match segment.has_reserved(end) || disk_space.may_grow().await {
-            true => segment.reserve(&self.resources.storage, end, limit).await,
+        let _pending = self.resources.progress.track_pending_append();
+        let preallocated = match segment.has_preallocated(end) || disk_space.may_grow().await {
+            true => segment.preallocate(&self.resources.storage, end, limit).await,
             false => Err(io::ErrorKind::StorageFull.into()),
         };
-        let Err(error) = reserved else {
+        let Err(error) = preallocated else {
             return Ok(());
         };
         if error.kind() == io::ErrorKind::StorageFull {
@@ -301,16 +301,16 @@ impl PartitionLog {
 
     /// Acquires all tail memory for `bytes` more in one step, unless `batches` are revoked first.
     async fn take_memory(&self, bytes: usize, batches: AppendInput<'_>) -> Result<(), AppendError> {
-        self.resources.check()?;
+        self.resources.check_running()?;
         let tails = &self.resources.memory.tails;
         let largest_chunk = self.resources.options.largest_chunk();
         let mut plan = self.state_mut().plan_memory(bytes, largest_chunk);
-        let at_once = plan.sizes.iter().map(|size| tails.append_buffer(*size));
-        let buffers = match at_once.collect::<Result<Vec<_>, _>>() {
+        let without_waiting = plan.sizes.iter().map(|size| tails.append_buffer(*size));
+        let buffers = match without_waiting.collect::<Result<Vec<_>, _>>() {
             Ok(buffers) => buffers,
             Err(_) => {
                 // Boxed, so that this rare wait does not enlarge every append's future.
-                let mut charge = Box::pin(self.wait_for_memory(Plan::max_bytes_for(bytes))).await?;
+                let mut charge = Box::pin(self.wait_for_memory(MemoryPlan::max_bytes_for(bytes))).await?;
                 // The tail may have shrunk meanwhile.
                 plan = self.state_mut().plan_memory(bytes, largest_chunk);
                 let take = |size: &usize| tails.append_buffer_from(&mut charge, *size);
@@ -327,7 +327,7 @@ impl PartitionLog {
     }
 
     async fn wait_for_memory(&self, bytes: usize) -> Result<Charge, LogFailure> {
-        let (memory, _pending) = (&self.resources.memory, self.resources.progress.pending());
+        let (memory, _pending) = (&self.resources.memory, self.resources.progress.track_pending_append());
         self.state_mut().set_waits_for_memory(true);
         self.release_memory(0);
         if is_planted(Canary::MemoryTakenInParts) {
@@ -338,24 +338,24 @@ impl PartitionLog {
         }
         let charge = memory.charge_append(bytes).await;
         self.state_mut().set_waits_for_memory(false);
-        self.resources.check()?;
+        self.resources.check_running()?;
         charge.ok_or_else(LogFailure::closed)
     }
 
     /// Queues the log for the next journal group after batches were added to its tail.
     fn submit_to_journal(&self, appended: &Appended, bytes: usize) {
         let mut state = self.state_mut();
-        let commits = &self.resources.commits;
+        let commit_queue = &self.resources.commit_queue;
         let durability = state.config().durability;
         if durability != Durability::Sync
             && let Some(interval) = state.config().flush_interval
         {
-            commits.flush_by(now() + interval);
+            commit_queue.flush_by(now() + interval);
         }
         self.enqueue_commit(&mut state, bytes);
         drop(state);
         if appended.flush_due {
-            commits.request_fsync();
+            commit_queue.request_fsync();
         }
         if durability == Durability::Memory {
             self.notify_changed();

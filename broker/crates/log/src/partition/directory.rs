@@ -157,7 +157,7 @@ pub(crate) async fn release(log: &PartitionLog) -> impl Sized {
     // Later holders of this lock see the deletion and write no transaction index.
     drop(log.lock_txn_indexes().await);
     let nothing_else = log.shard_segments.removal.leave(log.dir()).await;
-    log.retire();
+    log.forbid_reopening();
     log.close_files().await;
     (nothing_else, permit)
 }

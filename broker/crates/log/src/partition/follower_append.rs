@@ -56,7 +56,7 @@ impl PartitionLog {
         self.check_as_is(&reservation)?;
         self.set_high_watermark(Offset::ZERO);
         self.state_mut().set_appending(true);
-        let appended = match self.adopt(reservation, OffsetAssignment::AsIs).await {
+        let appended = match self.link_reservation(reservation, OffsetAssignment::AsIs).await {
             Ok(Some(reservation)) => self.append_runs_as_is(&reservation).await.map(drop),
             adopted => adopted.map(drop),
         };
@@ -76,7 +76,7 @@ impl PartitionLog {
                 Box::pin(self.skip_to_offset(first.base_offset(), |_| ())).await?;
             }
             let (run, timestamp) = self
-                .append_run(AppendInput::Borrowed(rest), OffsetAssignment::AsIs)
+                .append_to_one_segment(AppendInput::Borrowed(rest), OffsetAssignment::AsIs)
                 .await?;
             max_timestamp = max_timestamp.max(timestamp);
             rest = &rest[run..];

@@ -167,7 +167,7 @@ impl PartitionLog {
         let raised = config.durability == Durability::Sync;
         self.state_mut().set_config(config);
         if raised {
-            self.resources.commits.request_fsync();
+            self.resources.commit_queue.request_fsync();
         }
         self.notify_changed();
     }
@@ -177,7 +177,7 @@ impl PartitionLog {
     #[doc(hidden)]
     pub fn request_fsync(&self) {
         self.fsync_requested_until.set(self.log_end_offset());
-        self.resources.commits.request_fsync();
+        self.resources.commit_queue.request_fsync();
     }
 
     /// Whether data at or after `offset` requires an fsync. A requested fsync may span several
@@ -198,8 +198,8 @@ impl PartitionLog {
     pub(super) fn enqueue_commit(&self, state: &mut LogState, bytes: usize) {
         let is_queued = state.enqueue_commit();
         let durability = state.config().durability;
-        let commits = &self.resources.commits;
-        commits.enter(self.id, bytes, durability, is_queued);
+        let commit_queue = &self.resources.commit_queue;
+        commit_queue.enter(self.id, bytes, durability, is_queued);
     }
 
     /// Waits until all of the log's pending journal entries are fsynced.
@@ -207,12 +207,12 @@ impl PartitionLog {
     /// # Errors
     /// The logs have stopped.
     pub(crate) async fn flush(&self) -> Result<(), LogFailure> {
-        let commits = &self.resources.commits;
+        let commit_queue = &self.resources.commit_queue;
         while self.state().is_queued() {
-            commits.next_drain().await?;
+            commit_queue.next_drain().await?;
         }
-        let last_group = self.state().grouped().group();
-        commits.flush_through(last_group).await
+        let last_group = self.state().journaled().group();
+        commit_queue.flush_through(last_group).await
     }
 
     pub(crate) fn mark_deleted(&self) {
@@ -262,9 +262,9 @@ impl PartitionLog {
     }
 
     /// Prevents any of the log's segment files from being opened or created.
-    pub(crate) fn retire(&self) {
+    pub(crate) fn forbid_reopening(&self) {
         for segment in self.state().segments().values() {
-            segment.retire();
+            segment.forbid_reopening();
         }
     }
 

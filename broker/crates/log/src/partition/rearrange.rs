@@ -66,7 +66,7 @@ impl PartitionLog {
     ) -> LocalBoxFuture<'_, Result<Offset, RearrangeError>> {
         Box::pin(async move {
             let _permit = self.segments_lock.acquire(1).await;
-            self.resources.check()?;
+            self.resources.check_running()?;
             let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
             if to > log_end {
                 return Err(RearrangeError::OutOfRange {
@@ -137,7 +137,7 @@ impl PartitionLog {
             let state = self.state();
             state.active().size() > 0 && !state.is_appending() && !state.is_deleted()
         };
-        if !is_idle || self.resources.check().is_err() {
+        if !is_idle || self.resources.check_running().is_err() {
             return false;
         }
         self.close_active();
@@ -160,7 +160,7 @@ impl PartitionLog {
         }
         let delay = state.config().file_delete_delay;
         while let Some(segment) = state.take_segment_below_start() {
-            self.shard_segments.removal.retire(segment, delay);
+            self.shard_segments.removal.schedule_deletion(segment, delay);
         }
     }
 }

@@ -65,14 +65,14 @@ pub(crate) struct Chunk {
 
 /// The memory that an append needs.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct MemoryPlan {
     /// The first new chunk takes the place of the last one, whose bytes move to its front.
     pub(crate) replaces_last: bool,
     /// Capacities of the new chunks, in order.
     pub(crate) sizes: Vec<usize>,
 }
 
-impl Plan {
+impl MemoryPlan {
     /// An upper bound of the memory for appending `length` bytes to any tail.
     pub(crate) fn max_bytes_for(length: usize) -> usize {
         match length {
@@ -120,7 +120,7 @@ impl Chunk {
     }
 
     /// Whether the chunk is filled to its nominal size, so that it can be written in place.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn has_nominal_size(&self) -> bool {
         self.len() == self.size
     }
 
@@ -193,7 +193,7 @@ pub(crate) struct BatchLocation {
 
 impl BatchLocation {
     /// The log end offset before this batch. A fetch from within the gap returns this batch.
-    pub(crate) fn follows(&self) -> Offset {
+    pub(crate) fn previous_end_offset(&self) -> Offset {
         Offset::new(self.base_offset.get() - i64::from(self.gap))
     }
 
@@ -217,7 +217,7 @@ impl Tail {
     }
 
     /// Plans the new chunks that `length` more bytes need.
-    pub(crate) fn plan(&mut self, length: usize, largest_chunk: usize) -> Plan {
+    pub(crate) fn plan(&mut self, length: usize, largest_chunk: usize) -> MemoryPlan {
         let mut left = length;
         let mut replaces_last = false;
         let was_idle = self.chunks.back().is_none_or(Chunk::is_compact);
@@ -246,7 +246,7 @@ impl Tail {
             sizes.push(size);
             left = left.saturating_sub(size);
         }
-        Plan {
+        MemoryPlan {
             replaces_last,
             sizes,
         }
@@ -299,11 +299,11 @@ impl Tail {
     }
 
     /// Adds an aligned reservation as the next chunk, at `position` of `segment`. Its trailing
-    /// partial block is copied to `small`.
-    pub(crate) fn adopt(
+    /// partial block is copied to `trailing_block`.
+    pub(crate) fn link_reservation(
         &mut self,
         mut reservation: AppendReservation,
-        small: AppendBuffer,
+        trailing_block: AppendBuffer,
         segment: &Rc<Segment>,
         position: u64,
     ) {
@@ -325,7 +325,7 @@ impl Tail {
             written_out,
             ..Chunk::new(reservation.into_buffer(), segment.clone(), position, start)
         };
-        let mut rest = Chunk::new(small, segment.clone(), position + size as u64, whole.end());
+        let mut rest = Chunk::new(trailing_block, segment.clone(), position + size as u64, whole.end());
         rest.append(&whole.slice(size, length));
         self.end = rest.end();
         self.chunks.push_back(whole);
@@ -350,8 +350,8 @@ impl Tail {
     }
 
     /// Truncates the tail at `cursor`, a batch boundary. The new partial last block is copied to
-    /// `small`.
-    pub(crate) fn truncate_to(&mut self, cursor: u64, small: AppendBuffer) {
+    /// `trailing_block`.
+    pub(crate) fn truncate_to(&mut self, cursor: u64, trailing_block: AppendBuffer) {
         let index = self.chunk_at(cursor).expect("a batch in the tail");
         let chunk = &self.chunks[index];
         let length = usize::try_from(cursor - chunk.start).expect("inside a chunk");
@@ -360,7 +360,7 @@ impl Tail {
         let written_out = chunk.written_out.clamp(block, length) - block;
         let (segment, block_bytes) = (chunk.segment.clone(), block as u64);
         let mut last = Chunk::new(
-            small,
+            trailing_block,
             segment,
             chunk.position + block_bytes,
             chunk.start + block_bytes,

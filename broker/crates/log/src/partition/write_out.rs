@@ -23,7 +23,7 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
     let write_outs = &resources.write_outs;
     let running = Rc::new(Cell::new(0));
     let mut released = now();
-    while !resources.end.is_stopped() {
+    while !resources.lifecycle.is_stopped() {
         let is_due = write_outs.has_memory_pressure() && released.elapsed() >= RELEASE_INTERVAL;
         if write_outs.take_new_memory_pressure() || is_due {
             let mut is_dirty = false;
@@ -76,7 +76,7 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
 /// pinned by partial last blocks and the batches that end in them, which only a checkpoint writes.
 fn checkpoint_for_memory(resources: &Resources, running: usize) {
     let write_outs = &resources.write_outs;
-    if running == 0 && write_outs.is_empty() && resources.memory.tails.is_awaited() {
+    if running == 0 && write_outs.is_empty() && resources.memory.tails.has_waiters() {
         resources.checkpoints.request();
     }
 }
@@ -102,7 +102,7 @@ impl PartitionLog {
     ) -> Result<(), LogFailure> {
         debug_assert!(self.writing.available() == 0, "the write lock is held");
         loop {
-            self.resources.check()?;
+            self.resources.check_running()?;
             let next = self.state().next_write(mode, until);
             let write = match next {
                 NextWrite::Write(write) => write,
@@ -144,7 +144,7 @@ impl PartitionLog {
         let log = Rc::clone(self);
         self.resources.tasks.spawn(async move {
             let resources = &log.resources;
-            if resources.commits.record_block(block).await.is_err() {
+            if resources.commit_queue.record_block(block).await.is_err() {
                 return; // the logs have stopped
             }
             if log.state_mut().mark_backed_up(&without_backup, truncations) {

@@ -4,7 +4,7 @@ use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 use corelog_types::FieldReader;
 
 use super::producer::NONE;
-use super::{Producer, REMEMBERED_RUNS, Run};
+use super::{Producer, REMEMBERED_RUNS, SequenceRange};
 
 /// Producer id, last activity, epoch, count of runs.
 #[cfg(test)]
@@ -67,7 +67,7 @@ fn take(fields: &mut FieldReader<'_>) -> Option<Producer> {
     if usize::from(count) > REMEMBERED_RUNS {
         return None;
     }
-    let mut runs = [Run::NONE; REMEMBERED_RUNS];
+    let mut runs = [SequenceRange::NONE; REMEMBERED_RUNS];
     for run in &mut runs[..usize::from(count)] {
         *run = take_run(fields)?;
     }
@@ -82,7 +82,7 @@ fn take(fields: &mut FieldReader<'_>) -> Option<Producer> {
     })
 }
 
-fn take_run(fields: &mut FieldReader<'_>) -> Option<Run> {
+fn take_run(fields: &mut FieldReader<'_>) -> Option<SequenceRange> {
     let base_offset = fields.offset()?;
     let append_time = Timestamp::new(fields.i64()?);
     let base_sequence = Sequence::from_sentinel(fields.i32()?)?;
@@ -91,7 +91,7 @@ fn take_run(fields: &mut FieldReader<'_>) -> Option<Run> {
     base_offset
         .get()
         .checked_add(i64::from(last_offset_delta) + 1)?;
-    (last_offset_delta >= 0).then_some(Run {
+    (last_offset_delta >= 0).then_some(SequenceRange {
         base_offset,
         base_sequence,
         last_offset_delta,

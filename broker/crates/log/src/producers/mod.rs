@@ -33,7 +33,7 @@ pub(crate) use encoding::is_coherent;
 pub(crate) use encoding::{PRODUCER_BYTES, RUN_BYTES};
 pub use producer::Producer;
 use producer::Pushed;
-pub use run::Run;
+pub use run::SequenceRange;
 #[cfg(test)]
 pub(crate) use tests::{example_producers, example_producers_in_transactions};
 
@@ -59,7 +59,7 @@ enum PreviousState {
     /// The producer was not known.
     Unknown,
     /// Only its runs changed.
-    Run(Pushed),
+    SequenceRange(Pushed),
     Producer(Box<Producer>),
 }
 
@@ -114,7 +114,7 @@ impl Producers {
         let attributes = Attributes::from_bits(header.attributes.get());
         let id = ProducerId::from_sentinel(header.producer_id.get());
         let epoch = ProducerEpoch::from_sentinel(header.producer_epoch.get());
-        let (run, is_transactional) = (Run::of(header, base_offset), attributes.is_transactional());
+        let (run, is_transactional) = (SequenceRange::of(header, base_offset), attributes.is_transactional());
         let says_something = !attributes.is_control() && (run.is_some() || is_transactional);
         let (Some(id), Some(epoch), true) = (id, epoch, says_something) else {
             return false;
@@ -125,7 +125,7 @@ impl Producers {
             && (!is_transactional || producer.open_since().is_some())
         {
             producer.last_active_ms = now_ms;
-            let before = PreviousState::Run(producer.push(run));
+            let before = PreviousState::SequenceRange(producer.push(run));
             self.unwritten.push_back(UndoEntry {
                 id,
                 base_offset,
@@ -264,9 +264,9 @@ impl Producers {
                 (PreviousState::Unknown, _) => *producer = None,
                 // Restore it even if it was evicted since: its transaction may have been open then.
                 (PreviousState::Producer(before), _) => *producer = Some((**before).clone()),
-                (PreviousState::Run(pushed), Some(producer)) => producer.pop(*pushed),
+                (PreviousState::SequenceRange(pushed), Some(producer)) => producer.pop(*pushed),
                 // The producer was evicted since.
-                (PreviousState::Run(_), None) => {}
+                (PreviousState::SequenceRange(_), None) => {}
             }
         }
         earlier

@@ -2,7 +2,7 @@
 
 use corelog_protocol::{Offset, ProducerEpoch, ProducerId, Sequence};
 
-use super::{REMEMBERED_RUNS, Run};
+use super::{REMEMBERED_RUNS, SequenceRange};
 
 /// Sentinel for a missing offset or epoch. An `Option` would enlarge every entry.
 pub(super) const NONE: i32 = -1;
@@ -20,16 +20,16 @@ pub struct Producer {
     /// old and would expire it immediately.
     pub(super) last_active_ms: i64,
     /// Oldest first. The first `count` are valid.
-    pub(super) runs: [Run; REMEMBERED_RUNS],
+    pub(super) runs: [SequenceRange; REMEMBERED_RUNS],
 }
 
 /// How a batch changed a producer's runs, for undoing it.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Pushed {
-    /// It extended the last run, whose previous [`Run::last_offset_delta`] is given.
+    /// It extended the last run, whose previous [`SequenceRange::last_offset_delta`] is given.
     Extended(i32),
     /// It started a new run, and possibly displaced the oldest.
-    Began(Option<Run>),
+    Began(Option<SequenceRange>),
 }
 
 impl Producer {
@@ -41,7 +41,7 @@ impl Producer {
             coordinator_epoch: NONE,
             open_since: NONE.into(),
             last_active_ms: now_ms,
-            runs: [Run::NONE; REMEMBERED_RUNS],
+            runs: [SequenceRange::NONE; REMEMBERED_RUNS],
         }
     }
 
@@ -68,13 +68,13 @@ impl Producer {
     }
 
     /// The remembered runs of its epoch, the oldest first.
-    pub fn runs(&self) -> &[Run] {
+    pub fn runs(&self) -> &[SequenceRange] {
         &self.runs[..usize::from(self.count)]
     }
 
     pub fn next_sequence(&self) -> Sequence {
         let last = self.runs().last();
-        last.map_or(Sequence::ZERO, Run::next_sequence)
+        last.map_or(Sequence::ZERO, SequenceRange::next_sequence)
     }
 
     /// The sequence of its last record in its epoch.
@@ -108,7 +108,7 @@ impl Producer {
     }
 
     /// Adds the next batch of the same epoch.
-    pub(super) fn push(&mut self, batch: Run) -> Pushed {
+    pub(super) fn push(&mut self, batch: SequenceRange) -> Pushed {
         let count = usize::from(self.count);
         if let Some(last) = self.runs[..count].last_mut() {
             let before = last.last_offset_delta;

@@ -11,7 +11,7 @@ const _: () = assert!(MOST_RECORDS < i32::MAX / super::REMEMBERED_RUNS as i32);
 /// A producer's records with consecutive sequences and offsets. Enough to detect a retry of any of
 /// them and respond with its original offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Run {
+pub struct SequenceRange {
     pub base_offset: Offset,
     pub(crate) base_sequence: Sequence,
     /// Offset, and sequence, of the last record minus that of the first.
@@ -20,8 +20,8 @@ pub struct Run {
     pub(super) append_time: Timestamp,
 }
 
-impl Run {
-    pub(super) const NONE: Run = Run {
+impl SequenceRange {
+    pub(super) const NONE: SequenceRange = SequenceRange {
         base_offset: Offset::ZERO,
         base_sequence: Sequence::ZERO,
         last_offset_delta: 0,
@@ -29,13 +29,13 @@ impl Run {
     };
 
     /// The run of a single batch at `base_offset`, or `None` if it has no sequence.
-    pub(super) fn of(header: &BatchHeader, base_offset: Offset) -> Option<Run> {
+    pub(super) fn of(header: &BatchHeader, base_offset: Offset) -> Option<SequenceRange> {
         let attributes = Attributes::from_bits(header.attributes.get());
         let append_time = match attributes.timestamp_type() {
             TimestampType::LogAppendTime => Timestamp::new(header.max_timestamp.get()),
             TimestampType::CreateTime => Timestamp::NONE,
         };
-        Some(Run {
+        Some(SequenceRange {
             base_offset,
             base_sequence: Sequence::from_sentinel(header.base_sequence.get())?,
             last_offset_delta: header.last_offset_delta.get(),
@@ -60,10 +60,10 @@ impl Run {
     }
 
     /// The part with these sequences, if the run holds all of it.
-    pub fn part(&self, base_sequence: Sequence, last_offset_delta: i32) -> Option<Run> {
+    pub fn subrange(&self, base_sequence: Sequence, last_offset_delta: i32) -> Option<SequenceRange> {
         let before = base_sequence.distance_from(self.base_sequence);
         let is_within = last_offset_delta <= self.last_offset_delta - before;
-        is_within.then(|| Run {
+        is_within.then(|| SequenceRange {
             base_offset: Offset::new(self.base_offset.get() + i64::from(before)),
             base_sequence,
             last_offset_delta,
@@ -73,7 +73,7 @@ impl Run {
 
     /// Merges `next` if its offset and sequence are consecutive and its append time is equal.
     /// Returns whether it did.
-    pub(super) fn extend(&mut self, next: &Run) -> bool {
+    pub(super) fn extend(&mut self, next: &SequenceRange) -> bool {
         let records = i64::from(self.last_offset_delta) + i64::from(next.last_offset_delta) + 2;
         let follows = next.base_offset.get() == self.last_offset().get() + 1
             && next.base_sequence == self.next_sequence()

@@ -125,7 +125,7 @@ fn batches_that_follow_each_other_are_one_run_and_its_parts_are_found() {
     assert_eq!(snapshot_of(&producers), [(1, 0, vec![(first, 10, 15)])]);
     let run = producers.get(ProducerId::new(1)).unwrap().runs()[0];
     let part = |sequence, records| {
-        let part = run.part(Sequence::new(sequence), records - 1)?;
+        let part = run.subrange(Sequence::new(sequence), records - 1)?;
         Some((part.base_offset.get(), part.last_offset().get()))
     };
     assert_eq!(part(first, 6), Some((10, 15)));
@@ -148,7 +148,7 @@ fn what_comes_next_never_lies_within_what_is_remembered() {
     for _ in 0..70 {
         if let Some(producer) = producers.get(ProducerId::new(1)) {
             let next = producer.next_sequence();
-            let repeated = producer.runs().iter().find_map(|run| run.part(next, 0));
+            let repeated = producer.runs().iter().find_map(|run| run.subrange(next, 0));
             assert_eq!(repeated, None, "offset {offset}");
             header.base_sequence.set(next.get());
         }

@@ -200,8 +200,8 @@ impl PartitionLog {
             let Some(batch) = state.tail().batch_from(from) else {
                 return Ok(SegmentRead::Nothing);
             };
-            state.check_gap(from, batch.follows()).map_err(corrupt)?;
-            return Ok(SegmentRead::Gap(batch.follows().max(from)));
+            state.check_gap(from, batch.previous_end_offset()).map_err(corrupt)?;
+            return Ok(SegmentRead::Gap(batch.previous_end_offset().max(from)));
         }
         match state.next_segment_base(span.segment.base_offset()) {
             Some(next) => {
@@ -223,7 +223,7 @@ impl PartitionLog {
         let batch = state.tail().batch_from(from)?;
         let (segment, in_segment) = state.tail().place_of(batch)?;
         let is_it = Rc::ptr_eq(segment, &span.segment) && in_segment == position;
-        is_it.then(|| batch.follows().max(from))
+        is_it.then(|| batch.previous_end_offset().max(from))
     }
 
     /// The segment that holds `from`, or the first one after it, and how much of it lies in its

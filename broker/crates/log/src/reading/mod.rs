@@ -190,7 +190,7 @@ impl PartitionLog {
             };
             let mut read = self.read_pieces(from, until, &portion).await?;
             wanted = read.held_bytes();
-            if let Some(fetch_permit) = resources.fetch_memory.fit(fetch_permit, wanted) {
+            if let Some(fetch_permit) = resources.fetch_memory.try_resize_permit(fetch_permit, wanted) {
                 read.fetch_permit = fetch_permit;
                 return Ok(read);
             }
@@ -281,7 +281,7 @@ fn tail_position(state: &LogState, offset: Offset) -> Option<usize> {
     let index = batches.partition_point(|batch| batch.next_offset <= offset);
     batches
         .get(index)
-        .is_some_and(|batch| batch.follows() <= offset)
+        .is_some_and(|batch| batch.previous_end_offset() <= offset)
         .then_some(index)
 }
 

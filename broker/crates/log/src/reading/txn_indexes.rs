@@ -74,7 +74,7 @@ impl PartitionLog {
             list.rebuilt(entries);
         }
         self.state_mut().include_in_checkpoint();
-        if self.resources.check().is_ok()
+        if self.resources.check_running().is_ok()
             && let Err(failure) =
                 write_txn_indexes(&[(self, self.end_offset_at(Durability::Sync))]).await
         {

@@ -11,7 +11,7 @@ use super::Lifecycle;
 use crate::LogFailure;
 
 pub(crate) struct CheckpointRequests {
-    end: Rc<Lifecycle>,
+    lifecycle: Rc<Lifecycle>,
     is_due: Cell<bool>,
     work: Notify,
     /// The checkpoint lock.
@@ -28,9 +28,9 @@ pub(crate) struct CheckpointRequests {
 }
 
 impl CheckpointRequests {
-    pub(super) fn new(end: &Rc<Lifecycle>) -> CheckpointRequests {
+    pub(super) fn new(lifecycle: &Rc<Lifecycle>) -> CheckpointRequests {
         CheckpointRequests {
-            end: Rc::clone(end),
+            lifecycle: Rc::clone(lifecycle),
             is_due: Cell::new(false),
             work: Notify::new(),
             under_way: Semaphore::new(1),
@@ -55,10 +55,10 @@ impl CheckpointRequests {
     pub(crate) async fn force(&self) -> Result<(), LogFailure> {
         let next = self.begun.get() + 1;
         self.request();
-        select(self.durable.reached(next), pin!(self.end.wait_stopped())).await;
-        match self.end.failure() {
+        select(self.durable.reached(next), pin!(self.lifecycle.wait_stopped())).await;
+        match self.lifecycle.failure() {
             None if self.durable.current() >= next => Ok(()),
-            _ => Err(self.end.failure().unwrap_or_else(LogFailure::closed)),
+            _ => Err(self.lifecycle.failure().unwrap_or_else(LogFailure::closed)),
         }
     }
 
@@ -75,7 +75,7 @@ impl CheckpointRequests {
 
     /// Resolves when a checkpoint is requested or the logs have stopped.
     pub(crate) async fn due(&self) {
-        while !self.is_due.replace(false) && !self.end.is_stopped() {
+        while !self.is_due.replace(false) && !self.lifecycle.is_stopped() {
             self.work.notified().await;
         }
     }

@@ -34,7 +34,7 @@ pub(crate) enum ControlEntry {
 }
 
 pub(crate) struct CommitQueue {
-    end: Rc<Lifecycle>,
+    lifecycle: Rc<Lifecycle>,
     queue: RefCell<VecDeque<TopicPartition>>,
     /// Pending bytes of the queued logs. Overcounts deleted logs until the queue is empty.
     queued_bytes: Cell<usize>,
@@ -45,9 +45,9 @@ pub(crate) struct CommitQueue {
     /// Notified after each drain, once its group, if any, is placed.
     drained: Notify,
     /// A group is formed but not yet placed.
-    placing: Cell<bool>,
+    is_allocating: Cell<bool>,
     /// The sequence of the last placed group.
-    placed: Cell<u64>,
+    last_allocated: Cell<u64>,
     flushed: WaitFor<u64>,
     /// An fsync was requested up to this group, regardless of topic durability.
     fsync_requested: Cell<u64>,
@@ -58,17 +58,17 @@ pub(crate) struct CommitQueue {
 }
 
 impl CommitQueue {
-    pub(super) fn new(end: &Rc<Lifecycle>) -> CommitQueue {
+    pub(super) fn new(lifecycle: &Rc<Lifecycle>) -> CommitQueue {
         CommitQueue {
-            end: Rc::clone(end),
+            lifecycle: Rc::clone(lifecycle),
             queue: RefCell::default(),
             queued_bytes: Cell::new(0),
             has_written_durability: Cell::new(false),
             control_entries: RefCell::default(),
             work: Notify::new(),
             drained: Notify::new(),
-            placing: Cell::new(false),
-            placed: Cell::new(0),
+            is_allocating: Cell::new(false),
+            last_allocated: Cell::new(0),
             flushed: WaitFor::new(0),
             fsync_requested: Cell::new(0),
             flush_timer: Cell::new(None),
@@ -100,12 +100,12 @@ impl CommitQueue {
     /// # Errors
     /// The logs have stopped.
     pub(crate) async fn record_block(&self, block: ControlEntry) -> Result<(), LogFailure> {
-        self.end.check()?;
+        self.lifecycle.check_running()?;
         self.add(block);
         while self.has_control_entries() {
             self.next_drain().await?;
         }
-        self.flush_placed().await?;
+        self.flush_allocated().await?;
         Ok(())
     }
 
@@ -122,16 +122,16 @@ impl CommitQueue {
         log: TopicPartition,
         has_capacity: impl Fn() -> bool,
     ) -> Result<(), LogFailure> {
-        self.end.check()?;
+        self.lifecycle.check_running()?;
         self.add(ControlEntry::Deleted(log));
         // A group that is being placed may have bypass writes to the partition's segments.
-        while self.placing.get() || (self.has_control_entries() && has_capacity()) {
+        while self.is_allocating.get() || (self.has_control_entries() && has_capacity()) {
             // Poll, because there is no notification here when a checkpoint finds the disk full.
             if let Ok(drained) = timeout(DISK_FULL_POLL_INTERVAL, self.next_drain()).await {
                 drained?;
             }
         }
-        self.flush_placed().await?;
+        self.flush_allocated().await?;
         Ok(())
     }
 
@@ -142,17 +142,17 @@ impl CommitQueue {
 
     /// Whether any control entry may not be placed yet.
     fn has_control_entries(&self) -> bool {
-        !self.control_entries.borrow().is_empty() || self.placing.get()
+        !self.control_entries.borrow().is_empty() || self.is_allocating.get()
     }
 
     /// Waits until every placed group is fsynced, and returns the last sequence.
     ///
     /// # Errors
     /// The logs have stopped.
-    pub(crate) async fn flush_placed(&self) -> Result<u64, LogFailure> {
-        let placed = self.placed.get();
-        self.flush_through(placed).await?;
-        Ok(placed)
+    pub(crate) async fn flush_allocated(&self) -> Result<u64, LogFailure> {
+        let last_allocated = self.last_allocated.get();
+        self.flush_through(last_allocated).await?;
+        Ok(last_allocated)
     }
 
     /// Waits until everything appended before is fsynced.
@@ -160,10 +160,10 @@ impl CommitQueue {
     /// # Errors
     /// The logs have stopped.
     pub(crate) async fn flush_all(&self) -> Result<(), LogFailure> {
-        while self.has_work() || self.placing.get() {
+        while self.has_work() || self.is_allocating.get() {
             self.next_drain().await?;
         }
-        self.flush_placed().await?;
+        self.flush_allocated().await?;
         Ok(())
     }
 
@@ -172,7 +172,7 @@ impl CommitQueue {
     /// # Errors
     /// The logs have stopped.
     pub(crate) async fn next_drain(&self) -> Result<(), LogFailure> {
-        self.end.check()?;
+        self.lifecycle.check_running()?;
         self.drained.notified().await;
         Ok(())
     }
@@ -183,8 +183,8 @@ impl CommitQueue {
     /// The logs have stopped.
     pub(crate) async fn flush_through(&self, group: u64) -> Result<(), LogFailure> {
         self.request_fsync_of(group);
-        select(self.flushed.reached(group), pin!(self.end.wait_stopped())).await;
-        match self.end.failure() {
+        select(self.flushed.reached(group), pin!(self.lifecycle.wait_stopped())).await;
+        match self.lifecycle.failure() {
             None if self.flushed.current() >= group => Ok(()),
             failure => Err(failure.unwrap_or_else(LogFailure::closed)),
         }
@@ -211,26 +211,26 @@ impl CommitQueue {
             self.earlier_flush.notify_waiters();
             return;
         }
-        let commits = Rc::clone(self);
+        let commit_queue = Rc::clone(self);
         spawn(async move {
-            while let Some(deadline) = commits.flush_timer.get().filter(|it| *it > now()) {
-                let earlier = commits.earlier_flush.notified();
+            while let Some(deadline) = commit_queue.flush_timer.get().filter(|it| *it > now()) {
+                let earlier = commit_queue.earlier_flush.notified();
                 select(pin!(sleep_until(deadline)), pin!(earlier)).await;
             }
-            commits.flush_timer.set(None);
-            commits.request_fsync();
+            commit_queue.flush_timer.set(None);
+            commit_queue.request_fsync();
         })
         .detach();
     }
 
     /// The sequence of the last placed group.
-    pub(crate) fn placed(&self) -> u64 {
-        self.placed.get()
+    pub(crate) fn last_allocated(&self) -> u64 {
+        self.last_allocated.get()
     }
 
     /// The sequence of the last formed group, placed or not.
     pub(crate) fn formed(&self) -> u64 {
-        self.placed.get() + u64::from(self.placing.get())
+        self.last_allocated.get() + u64::from(self.is_allocating.get())
     }
 
     pub(crate) fn flushed(&self) -> u64 {
@@ -292,17 +292,17 @@ impl CommitQueue {
     }
 
     /// Records that a group is formed and about to be placed.
-    pub(crate) fn begin_placing(&self) {
-        debug_assert!(!self.placing.get(), "one group is placed at a time");
-        self.placing.set(true);
+    pub(crate) fn begin_slot_allocation(&self) {
+        debug_assert!(!self.is_allocating.get(), "one group is placed at a time");
+        self.is_allocating.set(true);
     }
 
     /// Records that `group` is placed.
-    pub(crate) fn mark_placed(&self, group: u64) {
-        debug_assert!(self.placing.get(), "the group was formed");
-        debug_assert!(group == self.placed.get() + 1, "sequences are consecutive");
-        self.placing.set(false);
-        self.placed.set(group);
+    pub(crate) fn mark_slot_allocated(&self, group: u64) {
+        debug_assert!(self.is_allocating.get(), "the group was formed");
+        debug_assert!(group == self.last_allocated.get() + 1, "sequences are consecutive");
+        self.is_allocating.set(false);
+        self.last_allocated.set(group);
         self.drained.notify_waiters();
     }
 
@@ -328,7 +328,7 @@ impl CommitQueue {
 
     /// Records that all groups up to `group` are fsynced.
     pub(crate) fn mark_flushed(&self, group: u64) {
-        debug_assert!(group <= self.placed.get(), "only placed groups are fsynced");
+        debug_assert!(group <= self.last_allocated.get(), "only placed groups are fsynced");
         self.flushed.advance(group);
         self.work.notify_waiters();
     }

@@ -41,7 +41,7 @@ const SCARCE_FILES: u64 = 1000;
 pub(crate) struct DiskSpace {
     storage: Storage,
     shard: ShardId,
-    end: Rc<Lifecycle>,
+    lifecycle: Rc<Lifecycle>,
     tasks: TaskTracker,
     /// The file for which an append could not allocate, until there is space again.
     append_blocked_on: RefCell<Option<PathBuf>>,
@@ -60,13 +60,13 @@ impl DiskSpace {
     pub(super) fn new(
         storage: &Storage,
         shard: ShardId,
-        end: &Rc<Lifecycle>,
+        lifecycle: &Rc<Lifecycle>,
         tasks: &TaskTracker,
     ) -> DiskSpace {
         DiskSpace {
             storage: storage.clone(),
             shard,
-            end: Rc::clone(end),
+            lifecycle: Rc::clone(lifecycle),
             tasks: tasks.clone(),
             append_blocked_on: RefCell::default(),
             checkpoint_blocked_on: RefCell::default(),
@@ -150,7 +150,7 @@ impl DiskSpace {
         let disk_space = Rc::clone(self);
         self.tasks.spawn(async move {
             if let Err(failure) = disk_space.hold_reserve().await {
-                disk_space.end.fail(failure);
+                disk_space.lifecycle.fail(failure);
             }
         });
     }
@@ -190,8 +190,8 @@ impl DiskSpace {
     async fn watch(&self) {
         let mut rejected = None;
         loop {
-            select(pin!(sleep(POLL_INTERVAL)), pin!(self.end.wait_stopped())).await;
-            if self.end.is_stopped() {
+            select(pin!(sleep(POLL_INTERVAL)), pin!(self.lifecycle.wait_stopped())).await;
+            if self.lifecycle.is_stopped() {
                 return;
             }
             let rejected_before = rejected.replace(self.rejected.get());
@@ -206,7 +206,7 @@ impl DiskSpace {
                     return;
                 }
                 Ok(_) => {}
-                Err(failure) => return self.end.fail(failure),
+                Err(failure) => return self.lifecycle.fail(failure),
             }
         }
     }

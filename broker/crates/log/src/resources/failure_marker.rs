@@ -33,9 +33,9 @@ pub(crate) async fn remove(storage: &Storage) -> io::Result<()> {
 
 /// Writes the marker if the logs stop because of a disk failure.
 pub(crate) async fn leave_at_failure(resources: Rc<Resources>) {
-    let end = &resources.end;
-    end.wait_stopped().await;
-    if end.failure().is_some() && !end.gave_up() {
+    let lifecycle = &resources.lifecycle;
+    lifecycle.wait_stopped().await;
+    if lifecycle.failure().is_some() && !lifecycle.gave_up() {
         leave(&resources.storage).await;
     }
 }

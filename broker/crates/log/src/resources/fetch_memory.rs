@@ -70,7 +70,7 @@ impl FetchMemory {
     /// Resizes a permit to the bytes actually read. Returns `None` if it cannot grow; the caller
     /// must then drop what it read before waiting.
     #[doc(hidden)]
-    pub fn fit(&self, mut fetch_permit: FetchPermit, bytes: usize) -> Option<FetchPermit> {
+    pub fn try_resize_permit(&self, mut fetch_permit: FetchPermit, bytes: usize) -> Option<FetchPermit> {
         let bytes = bytes.min(self.limit);
         match &mut fetch_permit.0 {
             _ if bytes == 0 => Some(FetchPermit::default()),
@@ -126,19 +126,19 @@ mod tests {
     fn a_permit_follows_what_was_read() {
         let fetch_memory = FetchMemory::new(100);
         let fetch_permit = fetch_memory
-            .fit(fetch_memory.try_acquire_bytes(50).unwrap(), 20)
+            .try_resize_permit(fetch_memory.try_acquire_bytes(50).unwrap(), 20)
             .unwrap();
         assert_eq!(fetch_memory.lent(), 20);
         let other = fetch_memory.try_acquire_bytes(70).unwrap();
         assert!(
-            fetch_memory.fit(fetch_permit, 40).is_none(),
+            fetch_memory.try_resize_permit(fetch_permit, 40).is_none(),
             "110 bytes are above 100"
         );
         assert_eq!(fetch_memory.lent(), 70, "what does not fit is given up");
         drop(other);
         assert_eq!(
             fetch_memory
-                .fit(FetchPermit::default(), 40)
+                .try_resize_permit(FetchPermit::default(), 40)
                 .unwrap()
                 .bytes(),
             40

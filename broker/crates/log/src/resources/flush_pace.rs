@@ -127,7 +127,7 @@ impl FlushPace {
 
     /// Whether writes must pause for a slow flush, which might never finish under continuous
     /// writes.
-    pub(crate) fn holds_writes_back(&self, now: Instant) -> bool {
+    pub(crate) fn pauses_writes(&self, now: Instant) -> bool {
         let state = self.state();
         let mut flushing = state.flushing.iter();
         flushing.any(|began| now - *began >= BLOCK_WRITES_AFTER)
@@ -290,19 +290,19 @@ mod tests {
     #[test]
     fn a_long_flush_has_the_disk_for_itself() {
         let mut rig = Rig::new();
-        assert!(!rig.pace.holds_writes_back(rig.now));
+        assert!(!rig.pace.pauses_writes(rig.now));
         let flush = rig.pace.begin_flush(MOST, true, rig.now);
-        assert!(!rig.pace.holds_writes_back(rig.now));
-        assert!(rig.pace.holds_writes_back(rig.now + BLOCK_WRITES_AFTER));
+        assert!(!rig.pace.pauses_writes(rig.now));
+        assert!(rig.pace.pauses_writes(rig.now + BLOCK_WRITES_AFTER));
         // Also when it fails.
         drop(flush);
         let mut last = rig.pace.begin_flush(MOST, true, rig.now);
         for _ in 0..10 {
             rig.now += BLOCK_WRITES_AFTER * 2 / 3;
             last = rig.pace.begin_flush(MOST, true, rig.now);
-            assert!(!rig.pace.holds_writes_back(rig.now), "each is short");
+            assert!(!rig.pace.pauses_writes(rig.now), "each is short");
         }
         last.end(rig.now);
-        assert!(!rig.pace.holds_writes_back(rig.now + BLOCK_WRITES_AFTER));
+        assert!(!rig.pace.pauses_writes(rig.now + BLOCK_WRITES_AFTER));
     }
 }

@@ -36,7 +36,7 @@ impl Lifecycle {
 
     /// # Errors
     /// The logs have failed or were closed.
-    pub(crate) fn check(&self) -> Result<(), LogFailure> {
+    pub(crate) fn check_running(&self) -> Result<(), LogFailure> {
         match self.is_stopped() {
             false => Ok(()),
             true => Err(self.failure().unwrap_or_else(LogFailure::closed)),

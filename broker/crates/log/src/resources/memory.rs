@@ -37,14 +37,14 @@ pub(crate) struct Memory {
     reservations: Semaphore,
     /// The number of waiters, by requested size.
     waiters: RefCell<BTreeMap<usize, usize>>,
-    end: Rc<Lifecycle>,
+    lifecycle: Rc<Lifecycle>,
     write_outs: Rc<WriteOutQueue>,
 }
 
 impl Memory {
     pub(super) fn new(
         budget: &BufferPool,
-        end: &Rc<Lifecycle>,
+        lifecycle: &Rc<Lifecycle>,
         write_outs: &Rc<WriteOutQueue>,
     ) -> Memory {
         Memory {
@@ -54,7 +54,7 @@ impl Memory {
             journal: BufferPool::new(JOURNAL_BYTES),
             reservations: Semaphore::new(budget.budget() / RESERVATIONS_SHARE),
             waiters: RefCell::default(),
-            end: Rc::clone(end),
+            lifecycle: Rc::clone(lifecycle),
             write_outs: Rc::clone(write_outs),
         }
     }
@@ -122,12 +122,12 @@ impl Memory {
         if let Ok(charge) = share.charge(bytes) {
             return Some(charge);
         }
-        if self.end.is_stopped() {
+        if self.lifecycle.is_stopped() {
             return None;
         }
         let charged = pin!(share.charge_wait(bytes));
         let _wanted = (self.write_outs.want_memory(), Waiter::new(self, bytes));
-        match select(charged, pin!(self.end.wait_stopped())).await {
+        match select(charged, pin!(self.lifecycle.wait_stopped())).await {
             Either::Left((charge, _)) => Some(charge),
             Either::Right(((), _)) => None,
         }

@@ -52,8 +52,8 @@ pub(crate) struct Resources {
     pub(crate) disk_space: Rc<DiskSpace>,
     pub(crate) memory: Memory,
     pub(crate) fetch_memory: FetchMemory,
-    pub(crate) end: Rc<Lifecycle>,
-    pub(crate) commits: Rc<CommitQueue>,
+    pub(crate) lifecycle: Rc<Lifecycle>,
+    pub(crate) commit_queue: Rc<CommitQueue>,
     pub(crate) write_outs: Rc<WriteOutQueue>,
     pub(crate) checkpoints: Rc<CheckpointRequests>,
     /// Tasks that use the logs or their files.
@@ -78,17 +78,17 @@ impl Resources {
         shard: ShardId,
         generation: Generation,
     ) -> Rc<Resources> {
-        let end = Rc::new(Lifecycle::new(shard));
+        let lifecycle = Rc::new(Lifecycle::new(shard));
         let tasks = TaskTracker::default();
         let write_outs = Rc::new(WriteOutQueue::default());
         Rc::new(Resources {
-            disk_space: Rc::new(DiskSpace::new(&storage, shard, &end, &tasks)),
-            memory: Memory::new(pool, &end, &write_outs),
+            disk_space: Rc::new(DiskSpace::new(&storage, shard, &lifecycle, &tasks)),
+            memory: Memory::new(pool, &lifecycle, &write_outs),
             fetch_memory: FetchMemory::new(options.lent_bytes),
-            commits: Rc::new(CommitQueue::new(&end)),
-            checkpoints: Rc::new(CheckpointRequests::new(&end)),
+            commit_queue: Rc::new(CommitQueue::new(&lifecycle)),
+            checkpoints: Rc::new(CheckpointRequests::new(&lifecycle)),
             write_outs,
-            end,
+            lifecycle,
             tasks,
             shard,
             generation,
@@ -106,13 +106,13 @@ impl Resources {
 
     /// # Errors
     /// The logs have failed or were closed.
-    pub(crate) fn check(&self) -> Result<(), LogFailure> {
-        self.end.check()
+    pub(crate) fn check_running(&self) -> Result<(), LogFailure> {
+        self.lifecycle.check_running()
     }
 
     /// Fails the log directory permanently.
     pub(crate) fn fail(&self, failure: LogFailure) {
-        self.end.fail(failure);
+        self.lifecycle.fail(failure);
     }
 
     pub(crate) fn stats(&self) -> LogStats {
@@ -127,7 +127,7 @@ impl Resources {
 
     /// Wakes all waiters after the logs have stopped.
     pub(crate) fn wake_all(&self) {
-        self.commits.wake_all();
+        self.commit_queue.wake_all();
         self.write_outs.wake_all();
         self.checkpoints.wake_all();
     }

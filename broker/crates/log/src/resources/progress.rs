@@ -11,7 +11,7 @@ pub(crate) struct AppendProgress {
 pub(crate) struct PendingAppend<'a>(&'a AppendProgress);
 
 impl AppendProgress {
-    pub(crate) fn pending(&self) -> PendingAppend<'_> {
+    pub(crate) fn track_pending_append(&self) -> PendingAppend<'_> {
         self.pending.update(|count| count + 1);
         PendingAppend(self)
     }

@@ -114,8 +114,8 @@ impl SegmentDeleter {
 
     /// Schedules the deletion of a segment that was removed from its log, and prevents its file
     /// from being reopened.
-    pub(crate) fn retire(&self, segment: Rc<Segment>, delay: Duration) {
-        segment.retire();
+    pub(crate) fn schedule_deletion(&self, segment: Rc<Segment>, delay: Duration) {
+        segment.forbid_reopening();
         self.retired
             .borrow_mut()
             .push_back(Retired { segment, delay });
@@ -132,7 +132,7 @@ impl SegmentDeleter {
     pub(crate) async fn empty(&self, file: File) -> io::Result<()> {
         let is_linked = file.links().await.map_or(true, |links| links > 0);
         let has_capacity = self.emptied.borrow().len() < self.most_emptied;
-        if is_linked || !has_capacity || self.is_expedited() || self.resources.end.is_stopped() {
+        if is_linked || !has_capacity || self.is_expedited() || self.resources.lifecycle.is_stopped() {
             return file.close().await;
         }
         self.emptied.borrow_mut().push_back(file);
@@ -193,11 +193,11 @@ impl SegmentDeleter {
 impl SegmentDeleter {
     /// Renames and removes, until the logs stop.
     pub(crate) async fn run(self: Rc<Self>) {
-        let end = &self.resources.end;
+        let lifecycle = &self.resources.lifecycle;
         let mut throttle = DeletionThrottle::default();
-        while !end.is_stopped() {
+        while !lifecycle.is_stopped() {
             let permit = self.pause_deletions().await;
-            if end.is_stopped() {
+            if lifecycle.is_stopped() {
                 break; // it happened while this task waited for the lock
             }
             let retired = self.retired.borrow_mut().pop_front();
@@ -257,7 +257,7 @@ impl SegmentDeleter {
     /// Renames a segment's files to `.deleted`, which frees their names for a new segment.
     pub(crate) async fn rename(&self, segment: &Rc<Segment>, remove_at: Instant) -> io::Result<()> {
         let storage = &self.resources.storage;
-        segment.retire();
+        segment.forbid_reopening();
         if let Err(error) = segment.close().await {
             tracing::warn!(path = %segment.path().display(), "close failed: {error}");
         }

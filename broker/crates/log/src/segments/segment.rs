@@ -287,7 +287,7 @@ impl Segment {
     }
 
     /// Marks the segment as removed from its log. Readers continue while its file is open.
-    pub(crate) fn retire(&self) {
+    pub(crate) fn forbid_reopening(&self) {
         self.retired.set(true);
     }
 
@@ -312,13 +312,13 @@ impl Segment {
     }
 
     /// Whether disk space is allocated up to `end`.
-    pub(crate) fn has_reserved(&self, end: u64) -> bool {
+    pub(crate) fn has_preallocated(&self, end: u64) -> bool {
         end <= self.allocated.get() && !self.may_have_holes.get()
     }
 
     /// Allocates disk space up to at least `end`.
-    pub(crate) async fn reserve(&self, storage: &Storage, end: u64, limit: u64) -> io::Result<()> {
-        if self.has_reserved(end) {
+    pub(crate) async fn preallocate(&self, storage: &Storage, end: u64, limit: u64) -> io::Result<()> {
+        if self.has_preallocated(end) {
             return Ok(());
         }
         let allocated = self.allocated.get();

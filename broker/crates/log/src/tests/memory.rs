@@ -200,11 +200,11 @@ fn a_direct_read_is_charged_for_as_long_as_its_bytes_live() {
         let second = log.read(Offset::new(1), end, 1).await.unwrap();
         let held = first.bytes + second.bytes;
         assert!(pool.in_use() >= idle + held, "{} bytes", pool.in_use());
-        assert!(rig.shard.lending().lent() >= held);
+        assert!(rig.shard.fetch_memory().lent() >= held);
         // A part keeps all that was read with it.
         let part = second.slices[0].clone();
         drop((first, second));
-        assert_eq!(rig.shard.lending().lent(), 0);
+        assert_eq!(rig.shard.fetch_memory().lent(), 0);
         assert!(pool.in_use() > idle);
         drop(part);
         // Read-ahead buffers are released under memory pressure.
@@ -281,7 +281,7 @@ fn readers_wait_for_each_other_at_their_bound_and_for_nobody_else() {
             }
         }
         assert!((1..8).contains(&held.len()), "{} reads", held.len());
-        assert!(rig.shard.lending().lent() <= lent_bytes);
+        assert!(rig.shard.fetch_memory().lent() <= lent_bytes);
         // A nonblocking read returns nothing, and appends continue.
         let log = &rig.logs[&7];
         let end = Offset::new(1);
@@ -433,7 +433,7 @@ fn more_partial_blocks_than_a_journal_file_holds_are_recorded_in_several_groups(
         let configs = [LogConfig::default()];
         let rig = start_with_pool(disk, options(), &configs, BufferPool::new(MEMORY)).await;
         let (commits, mut block) = (
-            &rig.shard.resources().commits,
+            &rig.shard.resources().commit_queue,
             AppendBuffer::unpooled(BLOCK),
         );
         block.pad_to(BLOCK - 1);

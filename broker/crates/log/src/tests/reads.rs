@@ -178,7 +178,7 @@ fn a_read_of_the_disk_goes_on_until_it_has_what_is_asked_for() {
             let read = log.read_portion(portion, from, end).await.unwrap();
             assert!((portion.min_bytes..=portion.max_bytes).contains(&read.bytes));
             assert!(
-                rig.shard.lending().lent() >= read.bytes,
+                rig.shard.fetch_memory().lent() >= read.bytes,
                 "it holds no more than it was lent"
             );
         }

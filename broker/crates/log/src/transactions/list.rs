@@ -74,7 +74,7 @@ impl TransactionIndex {
         self.held.borrow_mut().push(aborted);
     }
 
-    pub(super) fn retire(&self) {
+    pub(super) fn forbid_reopening(&self) {
         self.retired.set(true);
     }
 

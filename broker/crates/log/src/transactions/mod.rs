@@ -127,7 +127,7 @@ impl Transactions {
         let Some(list) = self.lists.remove(&base) else {
             return false;
         };
-        list.retire();
+        list.forbid_reopening();
         self.invalidations += 1;
         true
     }
@@ -145,7 +145,7 @@ impl Transactions {
         self.unflushed.clear();
         self.invalidations += 1;
         for list in self.lists.split_off(&base).values() {
-            list.retire();
+            list.forbid_reopening();
         }
         if !kept.is_empty() {
             let list = TransactionIndex::new(segment, Summary::default());

@@ -65,7 +65,7 @@ impl PartitionLog {
         let removal = &self.shard_segments.removal;
         let _lists = self.lock_txn_indexes().await;
         while let Some(segment) = self.state_mut().take_segment_below_start() {
-            removal.retire(segment, Duration::ZERO);
+            removal.schedule_deletion(segment, Duration::ZERO);
         }
         let _paused = removal.pause_deletions().await;
         if self.state().is_deleted() {

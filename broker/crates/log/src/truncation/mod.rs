@@ -68,7 +68,7 @@ impl PartitionLog {
             "the segment list is locked"
         );
         let resources = &self.resources;
-        resources.check()?;
+        resources.check_running()?;
         {
             let mut state = self.state_mut();
             let (log_start, log_end) = (state.log_start(), state.log_end());

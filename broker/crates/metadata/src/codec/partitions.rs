@@ -35,8 +35,8 @@ pub(super) fn version_of_partitions(partitions: &[PartitionImage]) -> u8 {
     let needs_3 = |it: &PartitionImage| {
         !it.unverified.is_empty()
             || !it.last_known_eligible.is_empty()
-            || !it.log_ends.is_empty()
-            || it.compared_since.is_some()
+            || !it.log_reports.is_empty()
+            || it.log_comparison_epoch.is_some()
     };
     if partitions.iter().any(needs_3) {
         return 3;
@@ -84,8 +84,8 @@ pub(super) fn write_partitions(partitions: &[PartitionImage], out: &mut Vec<u8>)
         }
         put_list(&partition.unverified, out);
         put_list(&partition.last_known_eligible, out);
-        write_reports(&partition.log_ends, out);
-        LeaderEpoch::to_sentinel(partition.compared_since).put(out);
+        write_reports(&partition.log_reports, out);
+        LeaderEpoch::to_sentinel(partition.log_comparison_epoch).put(out);
     }
 }
 
@@ -109,7 +109,7 @@ fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, 
         partition_epoch: body.get::<i32>("partition epoch")?,
         replicas: body.brokers("replicas")?,
         in_sync_replicas: body.brokers("in-sync replicas")?,
-        ..PartitionImage::on(&[])
+        ..PartitionImage::with_replicas(&[])
     };
     if version == 1 {
         return Ok(partition);
@@ -127,8 +127,8 @@ fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, 
     }
     partition.unverified = body.brokers("unverified replicas")?;
     partition.last_known_eligible = body.brokers("last known eligible replicas")?;
-    partition.log_ends = read_reports(body)?;
-    partition.compared_since =
+    partition.log_reports = read_reports(body)?;
+    partition.log_comparison_epoch =
         LeaderEpoch::from_sentinel(body.get::<i32>("epoch of the comparison")?);
     Ok(partition)
 }
@@ -189,7 +189,7 @@ fn fields(change: &PartitionChange) -> u16 {
         (LEADER_TRANSFERRED, change.is_leader_transferred),
         (UNVERIFIED, change.unverified.is_some()),
         (LAST_KNOWN_ELIGIBLE, change.last_known_eligible.is_some()),
-        (LOG_ENDS, change.log_ends.is_some()),
+        (LOG_ENDS, change.log_reports.is_some()),
         (COMPARED, change.is_compared.is_some()),
     ];
     let there = bits.into_iter().filter(|(_, is_there)| *is_there);
@@ -224,7 +224,7 @@ pub(super) fn write_changes(changes: &[PartitionChange], out: &mut Vec<u8>) {
         for brokers in change.unverified.iter().chain(&change.last_known_eligible) {
             put_list(brokers, out);
         }
-        if let Some(reports) = &change.log_ends {
+        if let Some(reports) = &change.log_reports {
             write_reports(reports, out);
         }
         if let Some(is_compared) = change.is_compared {
@@ -277,7 +277,7 @@ fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, Re
         is_leader_transferred: has(LEADER_TRANSFERRED),
         unverified: list(body, UNVERIFIED, "unverified replicas")?,
         last_known_eligible: list(body, LAST_KNOWN_ELIGIBLE, "last known eligible replicas")?,
-        log_ends: has(LOG_ENDS).then(|| read_reports(body)).transpose()?,
+        log_reports: has(LOG_ENDS).then(|| read_reports(body)).transpose()?,
         is_compared: (has(COMPARED).then(|| body.get("flag for a comparison"))).transpose()?,
     })
 }

@@ -5,7 +5,7 @@ use corelog_protocol::Offset;
 use super::*;
 
 fn plain() -> PartitionImage {
-    PartitionImage::on(&[1, 2, 3].map(BrokerId::new))
+    PartitionImage::with_replicas(&[1, 2, 3].map(BrokerId::new))
 }
 
 /// No partition has all of this at once.
@@ -27,8 +27,8 @@ fn with_every_field() -> PartitionImage {
         partition_epoch: 1,
         unverified: [BrokerId::new(2)][..].into(),
         last_known_eligible: [BrokerId::new(3)][..].into(),
-        log_ends: logs.map(report).into(),
-        compared_since: Some(LeaderEpoch::ZERO),
+        log_reports: logs.map(report).into(),
+        log_comparison_epoch: Some(LeaderEpoch::ZERO),
         ..plain()
     }
 }

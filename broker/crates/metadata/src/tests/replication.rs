@@ -26,7 +26,7 @@ fn with_every_field() -> PartitionImage {
 }
 
 fn plain() -> PartitionImage {
-    PartitionImage::on(&brokers(&[1, 2, 3]))
+    PartitionImage::with_replicas(&brokers(&[1, 2, 3]))
 }
 
 fn one_of_each_kind() -> Vec<(&'static str, MetadataRecord)> {

@@ -17,7 +17,7 @@ const MAX_RECORD_ERRORS: usize = 100;
 
 /// The rules of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AppendRules {
+pub(crate) struct LogValidator {
     /// `max.message.bytes`: the largest batch, in bytes.
     pub(crate) max_batch_bytes: usize,
     /// `message.timestamp.type`.
@@ -44,7 +44,7 @@ pub(crate) struct CheckedBatches {
     pub(crate) has_transactional: bool,
     /// The timestamp to set on each batch, if the topic uses `LogAppendTime`.
     pub(crate) append_time: Option<Timestamp>,
-    /// See [`AppendRules::rewrite`].
+    /// See [`LogValidator::rewrite`].
     pub(crate) rewriting: Rewriting,
 }
 
@@ -56,7 +56,7 @@ pub(crate) enum AppendOrigin {
     Coordinator,
 }
 
-impl AppendRules {
+impl LogValidator {
     /// Validates every batch of `payload`. One invalid batch rejects the whole produce.
     pub(crate) fn check(
         &self,

@@ -20,12 +20,12 @@ use super::replica::{Appended, DuplicateProduce, RoleGeneration};
 use super::reply::ProduceReply;
 use super::request::{ProduceCommand, Produced};
 use super::rewriting::{Rewriting, rewritten};
-use super::verification::{admit, check_unknown_producer};
-use super::{PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send};
+use super::verification::{verify_or_park, check_unknown_producer};
+use super::{PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send_completions};
 
-pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) {
+pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     let command = &produce.command;
-    let metrics = &shared.metrics;
+    let metrics = &inner.metrics;
     let origin = match produce.origin {
         Origin::Coordinator => AppendOrigin::Coordinator,
         _ => AppendOrigin::Client,
@@ -33,50 +33,50 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
     // acks=all does not wait for the lease: a deposed leader cannot get the ISR's acknowledgements.
     // It fails below only if the lease has expired and the metadata is outdated too.
     if command.acks != Acks::All
-        && let Err(rejection) = shared.wait_for_lease().await
+        && let Err(rejection) = inner.wait_for_lease().await
     {
-        return shared.reject(produce.reply, rejection);
+        return inner.reject(produce.reply, rejection);
     }
     let time = Timestamp::new(unix_millis());
     let checked = if command.deadline <= now() {
         Err(not_appended_in_time())
-    } else if let Some(failure) = shared.shard_log.failure() {
+    } else if let Some(failure) = inner.shard_log.failure() {
         Err(reject_failed(&failure))
-    } else if let Err(rejection) = shared.check_not_deposed() {
+    } else if let Err(rejection) = inner.check_not_deposed() {
         Err(rejection)
     } else {
-        let replica = shared.replica.borrow();
+        let replica = inner.replica.borrow();
         let (epoch, acks) = (command.leader_epoch, command.acks);
         replica.check_append(epoch, origin, acks, &command.batches, time)
     };
     let checked = match checked {
         Ok(checked) => checked,
-        Err(rejection) => return shared.reject(produce.reply, rejection),
+        Err(rejection) => return inner.reject(produce.reply, rejection),
     };
     let is_transactional = checked.has_transactional;
     let admitted = match is_transactional {
-        true => admit(shared, produce),
+        true => verify_or_park(inner, produce),
         false => Some(produce),
     };
     let Some(QueuedProduce { command, reply, .. }) = admitted else {
         return;
     };
-    let original = if checked.has_sequences {
+    let duplicates = if checked.has_sequences {
         if !is_transactional
-            && let Err(rejection) = check_unknown_producer(shared, &command.batches)
+            && let Err(rejection) = check_unknown_producer(inner, &command.batches)
         {
-            return shared.reject_for_producer_state(reply, rejection);
+            return inner.reject_for_producer_state(reply, rejection);
         }
         let check_sequences =
             |producers: &mut Producers| check_sequences(producers, &command.batches);
-        match shared.log.with_producers(check_sequences) {
-            Ok(original) => original,
-            Err(rejection) => return shared.reject_for_producer_state(reply, rejection),
+        match inner.log.with_producers(check_sequences) {
+            Ok(duplicates) => duplicates,
+            Err(rejection) => return inner.reject_for_producer_state(reply, rejection),
         }
     } else {
         Duplicates::Nothing
     };
-    let (mut batches, first) = match original {
+    let (mut batches, duplicate_prefix) = match duplicates {
         Duplicates::Nothing => (command.batches, None),
         Duplicates::Prefix {
             original,
@@ -86,27 +86,27 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
             (rest.into(), Some(original))
         }
         Duplicates::All(original) => {
-            return respond_to_retry(shared, &command, original, is_transactional, reply);
+            return respond_to_retry(inner, &command, original, is_transactional, reply);
         }
     };
-    let (leader_epoch, role_generation) = shared.leadership();
+    let (leader_epoch, role_generation) = inner.leadership();
     let _rewriting;
     if checked.rewriting != Rewriting::None {
         let received = batches.into_bytes();
-        let rewritten = rewrite(shared, checked.rewriting, received, time, command.deadline);
+        let rewritten = rewrite(inner, checked.rewriting, received, time, command.deadline);
         (_rewriting, batches) = match rewritten.await {
             Ok((permit, stored)) => (permit, Bytes::from(stored).into()),
-            Err(rejection) => return shared.reject(reply, rejection),
+            Err(rejection) => return inner.reject(reply, rejection),
         };
-        if let Some(rejection) = shared.deposed_since(role_generation) {
-            return shared.reject(reply, rejection);
+        if let Some(rejection) = inner.deposed_since(role_generation) {
+            return inner.reject(reply, rejection);
         }
     }
     let bytes = batches.len() as u64;
-    let base_offset = shared.log.log_end_offset();
+    let base_offset = inner.log.log_end_offset();
     let received = RevocableBatches::default();
     let mut appending = pin!(async {
-        let log = &shared.log;
+        let log = &inner.log;
         match (batches, checked.append_time) {
             (Batches::Reserved(reservation), None) => {
                 log.append_reservation(reservation, leader_epoch).await
@@ -131,27 +131,27 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
             if let Ok(appended) = timeout(wait, &mut appending).await {
                 break appended;
             }
-            shared.reject_waiting_if_replaced();
-            let rejection = (shared.deposed_since(role_generation))
-                .or_else(|| shared.check_not_deposed().err())
+            inner.reject_waiting_if_replaced();
+            let rejection = (inner.deposed_since(role_generation))
+                .or_else(|| inner.check_not_deposed().err())
                 .or_else(|| (command.deadline <= now()).then(still_appending));
             if let Some(rejection) = rejection
                 && let Some(reply) = reply.take_if(|_| has_deadline)
             {
                 received.revoke();
-                shared.reject(reply, rejection);
+                inner.reject(reply, rejection);
             }
         },
     };
     let reject = |reply: Option<ProduceReply>, rejection| {
         if let Some(reply) = reply {
-            shared.reject(reply, rejection);
+            inner.reject(reply, rejection);
         }
     };
-    if let Some(rejection) = shared.deposed_since(role_generation) {
+    if let Some(rejection) = inner.deposed_since(role_generation) {
         return reject(reply, rejection);
     }
-    let end_offset = shared.log.log_end_offset();
+    let end_offset = inner.log.log_end_offset();
     let produced = (end_offset > base_offset).then(|| Produced {
         base_offset,
         last_offset: Offset::new(end_offset.get() - 1),
@@ -161,12 +161,12 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
         (Ok(_), Some(produced)) => {
             let records = (end_offset.get() - base_offset.get()).unsigned_abs();
             metrics.produce_records.add(records);
-            shared.traffic.produce_records.add(records);
+            inner.traffic.produce_records.add(records);
             // The response starts at the batches that an earlier attempt already appended.
-            let produced = match first {
-                Some(first) => Produced {
+            let produced = match duplicate_prefix {
+                Some(duplicate_prefix) => Produced {
                     last_offset: produced.last_offset,
-                    ..first
+                    ..duplicate_prefix
                 },
                 None => produced,
             };
@@ -177,63 +177,63 @@ pub(super) async fn append(shared: &Rc<PartitionInner>, produce: QueuedProduce) 
             }
         }
         (Ok(_), None) => unreachable!("a checked produce holds records"),
-        (Err(error), part) => {
-            if let Some(produced) = part {
-                let part = Appended {
+        (Err(error), partial_append) => {
+            if let Some(produced) = partial_append {
+                let partial_append = Appended {
                     produced,
                     bytes,
                     is_transactional,
                 };
-                shared.replica.borrow_mut().appended_without_reply(part);
-                shared.advance();
+                inner.replica.borrow_mut().appended_without_reply(partial_append);
+                inner.advance();
             }
             return reject(reply, reject_append(&error));
         }
     };
     metrics.produce_bytes.add(bytes);
-    shared.traffic.produce_bytes.add(bytes);
+    inner.traffic.produce_bytes.add(bytes);
     let Some(reply) = reply else {
-        shared.replica.borrow_mut().appended_without_reply(appended);
-        return shared.advance();
+        inner.replica.borrow_mut().appended_without_reply(appended);
+        return inner.advance();
     };
     let mut completions = PartitionCompletions::default();
-    shared.replica.borrow_mut().appended(
+    inner.replica.borrow_mut().appended(
         appended,
         command.acks,
         command.deadline,
         reply,
         &mut completions,
     );
-    send(&mut completions);
+    send_completions(&mut completions);
 }
 
 /// Appends a transaction marker, unless there is no transaction for it to end. The topic's
 /// validation rules do not apply to markers.
 pub(super) async fn append_marker(
-    shared: &PartitionInner,
+    inner: &PartitionInner,
     marker: &Marker,
     command: ProduceCommand<Batches>,
     reply: ProduceReply,
 ) {
-    if let Some(failure) = shared.shard_log.failure() {
-        return shared.reject(reply, reject_failed(&failure));
+    if let Some(failure) = inner.shard_log.failure() {
+        return inner.reject(reply, reject_failed(&failure));
     }
-    let checked = shared.replica.borrow().check_marker(command.leader_epoch);
+    let checked = inner.replica.borrow().check_marker(command.leader_epoch);
     if let Err(rejection) = checked {
-        return shared.reject(reply, rejection);
+        return inner.reject(reply, rejection);
     }
     let mut completions = PartitionCompletions::default();
-    if shared.on_marker(marker) {
-        let offset = shared.log.log_end_offset();
-        let (leader_epoch, role_generation) = shared.leadership();
-        let append = shared
+    if inner.on_marker(marker) {
+        let offset = inner.log.log_end_offset();
+        let (leader_epoch, role_generation) = inner.leadership();
+        let append = inner
             .log
             .append(&command.batches, offset, leader_epoch, None);
         if let Err(error) = append.await {
-            return shared.reject(reply, reject_append(&error));
+            return inner.reject(reply, reject_append(&error));
         }
-        if let Some(rejection) = shared.deposed_since(role_generation) {
-            return shared.reject(reply, rejection);
+        if let Some(rejection) = inner.deposed_since(role_generation) {
+            return inner.reject(reply, rejection);
         }
         let appended = Appended {
             produced: Produced {
@@ -244,7 +244,7 @@ pub(super) async fn append_marker(
             bytes: command.batches.len() as u64,
             is_transactional: true,
         };
-        let mut replica = shared.replica.borrow_mut();
+        let mut replica = inner.replica.borrow_mut();
         replica.appended(
             appended,
             command.acks,
@@ -253,32 +253,32 @@ pub(super) async fn append_marker(
             &mut completions,
         );
     } else {
-        let mut replica = shared.replica.borrow_mut();
+        let mut replica = inner.replica.borrow_mut();
         replica.marker_not_needed(command.deadline, reply, &mut completions);
     }
-    send(&mut completions);
+    send_completions(&mut completions);
 }
 
 /// Returns the batches in their stored form. Recompression can greatly expand the input, so the
 /// shard allows one at a time; the caller holds the returned permit until the append is done.
 async fn rewrite(
-    shared: &PartitionInner,
+    inner: &PartitionInner,
     rewriting: Rewriting,
     batches: Bytes,
     time: Timestamp,
     deadline: Instant,
 ) -> Result<(Option<Permit>, Vec<u8>), ApiError> {
     if rewriting == Rewriting::SetMaxTimestamp {
-        let rules = shared.replica.borrow().rules().clone();
+        let rules = inner.replica.borrow().rules().clone();
         let stored = rewritten(&rules, &batches, time, batches.len())?;
         return Ok((None, stored));
     }
     let left = deadline.duration_since(now());
-    let permit = timeout(left, shared.shard_log.rewrites()).await;
+    let permit = timeout(left, inner.shard_log.acquire_rewrite_permit()).await;
     let permit = permit.map_err(|Elapsed| not_appended_in_time())?;
-    let rules = shared.replica.borrow().rules().clone();
-    let most = shared.shard_log.largest_append();
-    let stored = beside(move || rewritten(&rules, &batches, time, most));
+    let rules = inner.replica.borrow().rules().clone();
+    let max_bytes = inner.shard_log.largest_append();
+    let stored = beside(move || rewritten(&rules, &batches, time, max_bytes));
     let stored = stored.await.map_err(not_rewritten)??;
     // Do not append after the deadline: the producer has timed out and will retry.
     match deadline <= now() {
@@ -290,31 +290,31 @@ async fn rewrite(
 /// Acknowledges duplicate batches once the originals are as durable as a new append would have to
 /// be.
 fn respond_to_retry(
-    shared: &PartitionInner,
+    inner: &PartitionInner,
     command: &ProduceCommand<Batches>,
     original: Produced,
     is_transactional: bool,
     reply: ProduceReply,
 ) {
-    shared.metrics.produce_retries.add(1);
+    inner.metrics.produce_retries.add(1);
     let mut completions = PartitionCompletions::default();
     if is_transactional {
-        let mut replica = shared.replica.borrow_mut();
-        replica.retried_in_transaction(original, command.deadline, reply, &mut completions);
+        let mut replica = inner.replica.borrow_mut();
+        replica.acknowledge_transactional_duplicate(original, command.deadline, reply, &mut completions);
     } else {
-        let mut replica = shared.replica.borrow_mut();
-        let durable_end = shared.log.end_offset_at(replica.durability());
+        let mut replica = inner.replica.borrow_mut();
+        let durable_end = inner.log.end_offset_at(replica.durability());
         let retry = DuplicateProduce {
             original,
             durable_end,
             acks: command.acks,
             deadline: command.deadline,
         };
-        replica.retried(retry, reply, &mut completions);
+        replica.acknowledge_duplicate(retry, reply, &mut completions);
     }
-    send(&mut completions);
+    send_completions(&mut completions);
     // Wake the task so that it rearms its timer for this deadline.
-    shared.waker.wake();
+    inner.waker.wake();
 }
 
 impl PartitionInner {

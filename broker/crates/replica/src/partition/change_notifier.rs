@@ -35,7 +35,7 @@ struct Entry {
 
 /// Subscribes a change queue to a partition until it is dropped.
 pub(crate) struct ChangeSubscription {
-    shared: Rc<PartitionInner>,
+    inner: Rc<PartitionInner>,
     list: Rc<ChangeQueue>,
     entry: Rc<Entry>,
 }
@@ -47,10 +47,10 @@ impl Partition {
             number,
             is_listed: Cell::new(false),
         });
-        let mut watchers = self.shared.change_notifier.watchers.borrow_mut();
+        let mut watchers = self.inner.change_notifier.watchers.borrow_mut();
         watchers.push((Rc::clone(list), Rc::clone(&entry)));
         ChangeSubscription {
-            shared: Rc::clone(&self.shared),
+            inner: Rc::clone(&self.inner),
             list: Rc::clone(list),
             entry,
         }
@@ -120,7 +120,7 @@ impl ChangeSubscription {
 
 impl Drop for ChangeSubscription {
     fn drop(&mut self) {
-        let mut watchers = self.shared.change_notifier.watchers.borrow_mut();
+        let mut watchers = self.inner.change_notifier.watchers.borrow_mut();
         watchers.retain(|(_, entry)| !Rc::ptr_eq(entry, &self.entry));
     }
 }

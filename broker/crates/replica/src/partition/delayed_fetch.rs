@@ -7,10 +7,10 @@ use super::replica::{DelayedFetchId, FetchCondition};
 
 /// Waits until `more` is satisfied, the deadline passes or the partition closes. Returns
 /// immediately at the limit on delayed fetches. Cancel-safe.
-pub(super) async fn wait(shared: &PartitionInner, more: FetchCondition, deadline: Instant) {
+pub(super) async fn wait(inner: &PartitionInner, more: FetchCondition, deadline: Instant) {
     let (wake, woken) = oneshot::channel();
     let (ticket, timer_is_late) = {
-        let mut replica = shared.replica.borrow_mut();
+        let mut replica = inner.replica.borrow_mut();
         let timer_set_to = replica.earliest_deadline();
         let ticket = replica.wait_for(more, deadline, wake);
         (ticket, timer_set_to.is_none_or(|set_to| deadline < set_to))
@@ -19,10 +19,10 @@ pub(super) async fn wait(shared: &PartitionInner, more: FetchCondition, deadline
         return;
     };
     if timer_is_late {
-        shared.waker.wake();
+        inner.waker.wake();
     }
     let mut place = DelayedFetchGuard {
-        shared,
+        inner,
         ticket: Some(ticket),
     };
     // An error means that the replica was dropped, which also ends the wait.
@@ -31,14 +31,14 @@ pub(super) async fn wait(shared: &PartitionInner, more: FetchCondition, deadline
 }
 
 struct DelayedFetchGuard<'a> {
-    shared: &'a PartitionInner,
+    inner: &'a PartitionInner,
     ticket: Option<DelayedFetchId>,
 }
 
 impl Drop for DelayedFetchGuard<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
-            self.shared.replica.borrow_mut().forget_fetch(ticket);
+            self.inner.replica.borrow_mut().forget_fetch(ticket);
         }
     }
 }

@@ -25,7 +25,7 @@ impl Partition {
 
     async fn delete_records_unboxed(&self, command: DeleteRecordsCommand) -> DeleteRecordsOutcome {
         let (checked, offsets, is_single_replica) = {
-            let replica = self.shared.replica.borrow();
+            let replica = self.inner.replica.borrow();
             let checked = replica.check_deletion(command.leader_epoch, command.until);
             (checked, replica.offsets(), replica.is_single_replica())
         };
@@ -36,13 +36,13 @@ impl Partition {
                 return Outcome::ok((), offsets);
             }
             Ok(start) => start,
-            Err(rejection) => return self.shared.rejected(rejection),
+            Err(rejection) => return self.inner.rejected(rejection),
         };
         let left = command.deadline.duration_since(now());
         match timeout(left, self.delete_before(start)).await {
             Ok(Ok(())) => Outcome::ok((), self.offsets()),
-            Ok(Err(rejection)) => self.shared.rejected(rejection),
-            Err(Elapsed) => self.shared.rejected(ApiError::new(
+            Ok(Err(rejection)) => self.inner.rejected(rejection),
+            Err(Elapsed) => self.inner.rejected(ApiError::new(
                 ErrorCode::RequestTimedOut,
                 "the deletion is in progress and did not become durable in time",
             )),
@@ -50,21 +50,21 @@ impl Partition {
     }
 
     async fn delete_before(&self, start: Offset) -> Result<(), ApiError> {
-        let shared = Rc::clone(&self.shared);
-        let role_generation = shared.replica.borrow().role_generation();
-        let followers_have_it = || shared.propose_log_start(start) >= start;
-        shared
+        let inner = Rc::clone(&self.inner);
+        let role_generation = inner.replica.borrow().role_generation();
+        let followers_have_it = || inner.propose_log_start(start) >= start;
+        inner
             .wait_until(role_generation, followers_have_it)
             .await?;
         // Detached, so that the deletion completes even if the request times out.
         let (sender, moved) = oneshot::channel();
         spawn(async move {
-            let _ = sender.send(shared.move_log_start(start).await);
+            let _ = sender.send(inner.move_log_start(start).await);
         })
         .detach();
         match select(
             moved,
-            pin!(self.shared.wait_until(role_generation, || false)),
+            pin!(self.inner.wait_until(role_generation, || false)),
         )
         .await
         {

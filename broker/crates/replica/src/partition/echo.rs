@@ -11,11 +11,11 @@ use corelog_runtime::{Instant, Notified, Notify};
 use super::change_notifier::ChangeQueue;
 
 /// Shared by all partitions on one stream.
-pub(crate) type Echo = Rc<StreamEcho>;
+pub(crate) type SharedLeaseProbes = Rc<LeaseProbes>;
 
 /// The leader's echo state for one stream.
 #[derive(Default)]
-pub(crate) struct StreamEcho {
+pub(crate) struct LeaseProbes {
     /// Send time of the latest timestamp that was echoed.
     sent_at: Cell<Option<Instant>>,
     acknowledged: Notify,
@@ -26,8 +26,8 @@ pub(crate) struct StreamEcho {
     writer: Rc<ChangeQueue>,
 }
 
-impl StreamEcho {
-    pub(crate) fn new(writer: &Rc<ChangeQueue>) -> Echo {
+impl LeaseProbes {
+    pub(crate) fn new(writer: &Rc<ChangeQueue>) -> SharedLeaseProbes {
         Rc::new(Self {
             writer: Rc::clone(writer),
             ..Self::default()
@@ -69,7 +69,7 @@ impl StreamEcho {
     }
 }
 
-impl std::fmt::Debug for StreamEcho {
+impl std::fmt::Debug for LeaseProbes {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.sent_at.fmt(formatter)
     }

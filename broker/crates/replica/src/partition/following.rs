@@ -55,57 +55,57 @@ impl Partition {
         step: FollowerCommand<Batches>,
         charge: Option<ReceivePermits>,
     ) -> FollowerResponse {
-        let shared = &self.shared;
+        let inner = &self.inner;
         let (reply, response) = oneshot::channel();
-        if shared.closing.get() {
+        if inner.closing.get() {
             let _ = reply.send(Err(stopping()));
         } else {
-            shared.mailbox.push_step(QueuedFollowerCommand {
+            inner.mailbox.push_step(QueuedFollowerCommand {
                 step,
                 charge,
                 reply,
             });
-            shared.waker.wake();
+            inner.waker.wake();
         }
         response
     }
 
     /// Reserves `length` bytes of log memory in which to receive the next replica batch.
     pub(crate) fn reserve_for_replica_batch(&self, length: usize) -> Option<AppendReservation> {
-        let shared = &self.shared;
-        let ahead = shared.appending.get() + shared.mailbox.step_bytes();
-        shared.log.reservation(ahead, length)
+        let inner = &self.inner;
+        let ahead = inner.appending_bytes.get() + inner.mailbox.step_bytes();
+        inner.log.reservation(ahead, length)
     }
 
     /// Whether the replica stopped serving rather than truncate records that may be committed.
     pub(crate) fn has_rejected_truncation(&self) -> bool {
-        self.shared.has_rejected_truncation.get()
+        self.inner.has_rejected_truncation.get()
     }
 
     /// The offsets to report to the leader. `None` until the divergence check has passed.
     #[doc(hidden)]
     pub fn reached(&self) -> Option<FollowerOffsets> {
-        let shared = &self.shared;
-        let agrees = shared.replica.borrow_mut().follower().ok()?.agrees();
-        agrees.then(|| shared.position().reached)
+        let inner = &self.inner;
+        let agrees = inner.replica.borrow_mut().follower().ok()?.agrees();
+        agrees.then(|| inner.position().reached)
     }
 }
 
-pub(super) async fn run_follower_command(shared: &PartitionInner, queued: QueuedFollowerCommand) {
+pub(super) async fn run_follower_command(inner: &PartitionInner, queued: QueuedFollowerCommand) {
     let QueuedFollowerCommand {
         step,
         charge,
         reply,
     } = queued;
-    let role_generation = shared.replica.borrow().role_generation();
-    let taken = shared.take(step, role_generation).await;
+    let role_generation = inner.replica.borrow().role_generation();
+    let taken = inner.take(step, role_generation).await;
     drop(charge);
-    shared.advance();
-    let still_follows = shared
+    inner.advance();
+    let still_follows = inner
         .replica
         .borrow()
         .check_role_generation(role_generation);
-    let _ = reply.send(taken.and(still_follows).map(|()| shared.position()));
+    let _ = reply.send(taken.and(still_follows).map(|()| inner.position()));
 }
 
 impl PartitionInner {
@@ -218,7 +218,7 @@ impl PartitionInner {
             .note_dropped_tombstones(replica_batch.dropped_tombstones_end);
         let (replica_batch, batches) = (replica_batch.metadata(), replica_batch.batches);
         let was_behind = self.log.log_end_offset() < replica_batch.high_watermark;
-        self.appending.set(batches.len());
+        self.appending_bytes.set(batches.len());
         let appended = match batches {
             Batches::Reserved(reservation) => self.log.append_reservation_as_is(reservation).await,
             batches if batches.is_empty() => Ok(()),

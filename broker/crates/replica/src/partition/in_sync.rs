@@ -22,7 +22,7 @@ use corelog_runtime::Instant;
 
 use super::assignment::Assignment;
 use super::canary::{Canary, is_planted};
-pub(super) use super::echo::Echo;
+pub(super) use super::echo::SharedLeaseProbes;
 use super::replication::{FollowerOffsets, IsrChange};
 
 /// Far longer than the interval between echoes on a healthy stream.
@@ -61,7 +61,7 @@ struct FollowerState {
     /// The last durable end offset it reported. Survives a disconnect, for lag metrics.
     known_end: Option<Offset>,
     /// The echo of its replication stream in this epoch.
-    echo: Option<Echo>,
+    echo: Option<SharedLeaseProbes>,
     /// It reported that it cannot continue, so it leaves the ISR without waiting for the lag
     /// timeout.
     has_given_up: bool,
@@ -153,7 +153,7 @@ impl IsrTracker {
     }
 
     /// Records the stream on which a follower follows this epoch.
-    pub(super) fn set_echo(&mut self, broker: BrokerId, echo: &Echo) {
+    pub(super) fn set_echo(&mut self, broker: BrokerId, echo: &SharedLeaseProbes) {
         if let Some(follower) = self.followers.iter_mut().find(|it| it.broker == broker) {
             follower.echo = Some(Rc::clone(echo));
         }
@@ -184,7 +184,7 @@ impl IsrTracker {
     }
 
     /// The echo of the follower's replication stream in this epoch.
-    pub(super) fn echo_of(&self, broker: BrokerId) -> Option<&Echo> {
+    pub(super) fn echo_of(&self, broker: BrokerId) -> Option<&SharedLeaseProbes> {
         self.follower(broker)?.echo.as_ref()
     }
 
@@ -217,7 +217,7 @@ impl IsrTracker {
         self.followers.iter().find(|it| it.broker == broker)
     }
 
-    pub(super) fn joining(&self) -> impl Iterator<Item = BrokerId> {
+    pub(super) fn pending_isr_additions(&self) -> impl Iterator<Item = BrokerId> {
         let joining = self.followers.iter().filter(|it| it.is_joining);
         joining.map(|it| it.broker)
     }

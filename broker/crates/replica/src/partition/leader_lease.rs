@@ -24,16 +24,16 @@ use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ErrorCode, OffsetQuery};
 use corelog_runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
-use corelog_types::{ApiError, LEASE_DURATION, ReadIndex};
+use corelog_types::{ApiError, LEASE_DURATION, QuorumConfirmations};
 use futures_util::future::LocalBoxFuture;
 
 use super::canary::{Canary, is_planted};
-use super::echo::Echo;
+use super::echo::SharedLeaseProbes;
 use super::in_sync::IsrTracker;
 use super::replica::RoleGeneration;
 use super::reply::ProduceReply;
 use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec};
-use super::{Partition, PartitionCompletions, PartitionInner, send};
+use super::{Partition, PartitionCompletions, PartitionInner, send_completions};
 
 /// Long enough to outlast a lease when one clock runs 5 % slow and the other 5 % fast.
 const LEASE_WAIT: Duration = Duration::from_millis(1110);
@@ -49,7 +49,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The metadata that a replicated partition's lease depends on.
 pub struct LeaseInputs<'a> {
     /// Shared by all partitions of the shard.
-    pub read_index: &'a Rc<RefCell<ReadIndex>>,
+    pub quorum_confirmations: &'a Rc<RefCell<QuorumConfirmations>>,
     pub partition_epoch: i32,
     /// The other replicas that could be elected.
     pub electable_replicas: Vec<BrokerId>,
@@ -68,7 +68,7 @@ pub enum LeadershipOrigin {
 
 /// Lease state. Exists only for partitions with more than one replica.
 pub(super) struct LeaderLease {
-    read_index: Rc<RefCell<ReadIndex>>,
+    quorum_confirmations: Rc<RefCell<QuorumConfirmations>>,
     pub(super) partition_epoch: i32,
     electable_replicas: Vec<BrokerId>,
     lease_wait_until: Option<Instant>,
@@ -115,13 +115,13 @@ impl LeaderLease {
                 .electable_replicas
                 .iter()
                 .copied()
-                .chain(followers.joining());
+                .chain(followers.pending_isr_additions());
             let confirmed = electable_replicas.map(|electable| followers.confirmed_at(electable));
             confirmed.fold(Some(now), Option::min)
         });
-        let read_index = self.read_index.borrow();
-        let confirmed = by_electable.max(read_index.as_of());
-        confirmed.filter(|at| read_index.gives_lease(*at))
+        let quorum_confirmations = self.quorum_confirmations.borrow();
+        let confirmed = by_electable.max(quorum_confirmations.confirmed_at());
+        confirmed.filter(|at| quorum_confirmations.gives_lease(*at))
     }
 }
 
@@ -130,7 +130,7 @@ impl Partition {
     /// `None` means a single replica, which needs no lease.
     #[doc(hidden)]
     pub fn update_lease(&self, lease_inputs: Option<LeaseInputs<'_>>) {
-        let mut leader_lease = self.shared.leader_lease.borrow_mut();
+        let mut leader_lease = self.inner.leader_lease.borrow_mut();
         let before = leader_lease.take();
         *leader_lease = lease_inputs.map(|lease_inputs| {
             let before = before.filter(|_| lease_inputs.origin == LeadershipOrigin::Continued);
@@ -142,7 +142,7 @@ impl Partition {
             };
             let same = before.filter(|it| it.partition_epoch == lease_inputs.partition_epoch);
             Box::new(LeaderLease {
-                read_index: Rc::clone(lease_inputs.read_index),
+                quorum_confirmations: Rc::clone(lease_inputs.quorum_confirmations),
                 partition_epoch: lease_inputs.partition_epoch,
                 electable_replicas: lease_inputs.electable_replicas,
                 lease_wait_until,
@@ -155,13 +155,13 @@ impl Partition {
     /// Fails if the lease has expired.
     #[doc(hidden)]
     pub fn check_lease(&self) -> Result<(), ApiError> {
-        self.shared.check_lease()
+        self.inner.check_lease()
     }
 
     /// Like [`Partition::check_lease`], but waits for a renewal during the grace period.
     #[doc(hidden)]
     pub async fn wait_for_lease(&self) -> Result<(), ApiError> {
-        self.shared.wait_for_lease().await
+        self.inner.wait_for_lease().await
     }
 
     /// Like `Partition::list_offsets`, for a request that arrived at `asked`. A result that depends
@@ -178,27 +178,27 @@ impl Partition {
                 command.query,
                 OffsetSpec::EpochEnd(_) | OffsetSpec::Listed(OffsetQuery::Earliest)
             );
-            let role_generation = self.shared.replica.borrow().role_generation();
+            let role_generation = self.inner.replica.borrow().role_generation();
             let outcome = self.list_offsets(command).await;
             if depends_on_the_end
                 && outcome.result.is_ok()
                 && !is_planted(Canary::EndNotConfirmed)
-                && let Err(rejection) = self.shared.confirm(role_generation, asked).await
+                && let Err(rejection) = self.inner.confirm(role_generation, asked).await
             {
-                return self.shared.rejected(rejection);
+                return self.inner.rejected(rejection);
             }
             outcome
         })
     }
 
     pub(crate) fn reject_waiting_if_replaced(&self) {
-        self.shared.reject_waiting_if_replaced();
+        self.inner.reject_waiting_if_replaced();
     }
 
     /// Waits until the previous leader's lease has expired.
     #[doc(hidden)]
     pub async fn wait_for_previous_lease(&self) {
-        if let Some(until) = self.shared.lease_wait_until() {
+        if let Some(until) = self.inner.lease_wait_until() {
             sleep_until(until).await;
         }
     }
@@ -209,7 +209,7 @@ impl PartitionInner {
     pub(super) fn lease_state(&self) -> LeaseState {
         match &mut *self.leader_lease.borrow_mut() {
             Some(leader_lease) if !is_planted(Canary::LeaseNeverExpires) => {
-                leader_lease.lease_state(self.replica.borrow().in_sync(), now())
+                leader_lease.lease_state(self.replica.borrow().isr_tracker(), now())
             }
             _ => LeaseState::Valid,
         }
@@ -224,7 +224,7 @@ impl PartitionInner {
 
     /// Fails if the lease has expired and this broker would not learn of a new leader.
     pub(super) fn check_not_deposed(&self) -> Result<(), ApiError> {
-        let is_outdated = |it: &LeaderLease| it.read_index.borrow().is_outdated(now);
+        let is_outdated = |it: &LeaderLease| it.quorum_confirmations.borrow().is_outdated(now);
         let is_outdated = self
             .leader_lease
             .borrow()
@@ -242,7 +242,7 @@ impl PartitionInner {
         if let Err(rejection) = self.check_not_deposed() {
             let mut completions = PartitionCompletions::default();
             (self.replica.borrow_mut()).reject_waiting_produces(&rejection, &mut completions);
-            send(&mut completions);
+            send_completions(&mut completions);
             if self.is_writing.get() {
                 // An append that hangs on the disk would hold these until their timeout.
                 for produce in self.mailbox.take_all() {
@@ -288,10 +288,10 @@ impl PartitionInner {
         if rejection.code != ErrorCode::OutOfOrderSequenceNumber || self.has_led_at(asked) {
             return self.reject(reply, rejection);
         }
-        let (shared, role_generation) = (Rc::clone(self), self.replica.borrow().role_generation());
+        let (inner, role_generation) = (Rc::clone(self), self.replica.borrow().role_generation());
         spawn(async move {
-            let expiry = shared.confirm(role_generation, asked).await.err();
-            shared.reject(reply, expiry.unwrap_or(rejection));
+            let expiry = inner.confirm(role_generation, asked).await.err();
+            inner.reject(reply, expiry.unwrap_or(rejection));
         })
         .detach();
     }
@@ -321,12 +321,12 @@ impl PartitionInner {
 
     /// Requests an echo from each electable replica that has not confirmed since `time`. Returns
     /// one of them to wait on.
-    fn request_echoes(&self, time: Instant) -> Option<Echo> {
+    fn request_echoes(&self, time: Instant) -> Option<SharedLeaseProbes> {
         let (leader_lease, replica) = (self.leader_lease.borrow(), self.replica.borrow());
-        let followers = replica.in_sync()?;
+        let followers = replica.isr_tracker()?;
         let electable_replicas = leader_lease.as_ref()?.electable_replicas.iter().copied();
         let echoes = electable_replicas
-            .chain(followers.joining())
+            .chain(followers.pending_isr_additions())
             .filter_map(|it| followers.echo_of(it));
         let mut awaited = None;
         for echo in echoes.filter(|it| it.get() < Some(time)) {
@@ -340,7 +340,7 @@ impl PartitionInner {
     fn has_led_at(&self, time: Instant) -> bool {
         let (leader_lease, replica) = (self.leader_lease.borrow(), self.replica.borrow());
         let is_confirmed =
-            |it: &LeaderLease| it.confirmed_at(replica.in_sync(), now()) >= Some(time);
+            |it: &LeaderLease| it.confirmed_at(replica.isr_tracker(), now()) >= Some(time);
         leader_lease.as_deref().is_none_or(is_confirmed) || is_planted(Canary::LeaseNeverExpires)
     }
 

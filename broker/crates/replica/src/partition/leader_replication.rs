@@ -15,7 +15,7 @@ use corelog_types::ApiError;
 
 use super::canary::{Canary, is_planted};
 use super::follower::compare;
-use super::in_sync::{Agreed, Echo, IsrTracker, LeaderOffsets};
+use super::in_sync::{Agreed, SharedLeaseProbes, IsrTracker, LeaderOffsets};
 use super::reading::reject_read;
 use super::replication::{
     Divergence, DivergenceCheck, FollowerOffsets, FollowerPosition, IsrChange, ReplicaBatch,
@@ -32,12 +32,12 @@ impl Partition {
         broker_epoch: i64,
         position: &FollowerPosition,
     ) -> Result<DivergenceCheck, ApiError> {
-        let shared = &self.shared;
+        let inner = &self.inner;
         let reached = position.reached;
-        let dropped_tombstones_end = shared.log.dropped_tombstones_end();
+        let dropped_tombstones_end = inner.log.dropped_tombstones_end();
         let finding =
-            shared.with_leader_epochs(|own| compare(position, own, dropped_tombstones_end));
-        let finding = shared.with_followers(reached.leader_epoch, |in_sync| {
+            inner.with_leader_epochs(|own| compare(position, own, dropped_tombstones_end));
+        let finding = inner.with_followers(reached.leader_epoch, |in_sync| {
             let finding = finding.ok_or_else(|| future_epoch(follower))?;
             let agreed = Agreed {
                 broker_epoch,
@@ -51,11 +51,11 @@ impl Partition {
                 false => Err(no_replica(follower)),
             }
         })?;
-        shared.advance();
+        inner.advance();
         Ok(DivergenceCheck {
             leader_epoch: reached.leader_epoch,
             asked_end_offset: reached.log_end_offset,
-            log_start_offset: shared.log.log_start_offset(),
+            log_start_offset: inner.log.log_start_offset(),
             finding,
         })
     }
@@ -70,12 +70,12 @@ impl Partition {
         from: Offset,
         max_bytes: usize,
     ) -> Result<ReplicaBatch<ReadBatches>, ApiError> {
-        let (shared, log) = (&self.shared, &self.shared.log);
-        shared.with_followers(leader_epoch, |_| Ok(()))?;
+        let (inner, log) = (&self.inner, &self.inner.log);
+        inner.with_followers(leader_epoch, |_| Ok(()))?;
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
         let batch_metadata = self.batch_metadata(follower, leader_epoch, from)?;
         let read = read.map_err(|error| reject_read(&error));
-        let read = read.inspect_err(|rejection| shared.report_if_corrupt(rejection))?;
+        let read = read.inspect_err(|rejection| inner.report_if_corrupt(rejection))?;
         Ok(batch_metadata.map(|()| read))
     }
 
@@ -87,11 +87,11 @@ impl Partition {
         leader_epoch: LeaderEpoch,
         from: Offset,
     ) -> Result<ReplicaBatch<()>, ApiError> {
-        let (shared, log) = (&self.shared, &self.shared.log);
+        let (inner, log) = (&self.inner, &self.inner.log);
         let high_watermark = self.offsets().high_watermark;
-        let epoch_start = shared.replica.borrow().epoch_start();
-        let settled_start_offset = shared.replica.borrow().settled_start();
-        shared.with_followers(leader_epoch, |in_sync| {
+        let epoch_start = inner.replica.borrow().epoch_start();
+        let settled_start_offset = inner.replica.borrow().settled_start();
+        inner.with_followers(leader_epoch, |in_sync| {
             let agreed = in_sync
                 .agreed(follower)
                 .ok_or_else(|| not_compared(follower))?;
@@ -121,50 +121,50 @@ impl Partition {
     /// Reads batches for a follower if that needs no disk I/O and no wait. The caller must bound
     /// the memory that they pin.
     pub(crate) fn read_in_memory(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
-        self.shared.log.read_from_tail(from, max_bytes)
+        self.inner.log.read_from_tail(from, max_bytes)
     }
 
     /// Validates the log from offset `from` the way a follower validates what it receives.
     /// Corruption is reported through `take_corruption`.
     pub(crate) async fn check_log(&self, from: Offset, max_bytes: usize) {
-        let (shared, log) = (&self.shared, &self.shared.log);
-        let role_generation = shared.replica.borrow().role_generation();
+        let (inner, log) = (&self.inner, &self.inner.log);
+        let role_generation = inner.replica.borrow().role_generation();
         let read = log.read(from, log.log_end_offset(), max_bytes).await;
         let read = read.map_err(|error| reject_read(&error));
         // The log verifies batches read from disk, but not those served from the tail.
         let checked = read.and_then(|read| check_stored(&read.to_bytes()));
-        let still_leads = shared
+        let still_leads = inner
             .replica
             .borrow()
             .check_role_generation(role_generation);
         if let Err(rejection) = still_leads.and(checked) {
-            shared.report_if_corrupt(&rejection);
+            inner.report_if_corrupt(&rejection);
         }
     }
 
     /// Takes the corruption that a read or compaction has found since the last call. A finding
     /// triggers a change notification.
     pub(crate) fn take_corruption(&self) -> Option<String> {
-        let mut replica = self.shared.replica.borrow_mut();
+        let mut replica = self.inner.replica.borrow_mut();
         let of_leader = replica.isr_mut().and_then(|it| it.damage.take());
-        of_leader.or(self.shared.log.take_corruption())
+        of_leader.or(self.inner.log.take_corruption())
     }
 
     /// A read has met a corrupt batch since the log was opened.
     #[doc(hidden)]
     pub fn has_read_corruption(&self) -> bool {
-        self.shared.has_read_corruption.get()
+        self.inner.has_read_corruption.get()
     }
 
     #[doc(hidden)]
     pub fn log_end_offset(&self) -> Offset {
-        self.shared.log.log_end_offset()
+        self.inner.log.log_end_offset()
     }
 
     /// The lag in bytes of a follower whose log ends at `from`. An estimate if that offset is not
     /// in memory.
     pub(crate) fn bytes_from(&self, from: Offset) -> u64 {
-        self.shared.log.bytes_from(from)
+        self.inner.log.bytes_from(from)
     }
 
     /// Associates a follower, after its divergence check in this epoch, with its stream's echo.
@@ -172,9 +172,9 @@ impl Partition {
         &self,
         follower: BrokerId,
         leader_epoch: LeaderEpoch,
-        echo: &Echo,
+        echo: &SharedLeaseProbes,
     ) {
-        let _ = self.shared.with_followers(leader_epoch, |in_sync| {
+        let _ = self.inner.with_followers(leader_epoch, |in_sync| {
             in_sync.set_echo(follower, echo);
             Ok(())
         });
@@ -188,7 +188,7 @@ impl Partition {
         leader_epoch: LeaderEpoch,
         has_given_up: bool,
     ) {
-        let _ = self.shared.with_followers(leader_epoch, |in_sync| {
+        let _ = self.inner.with_followers(leader_epoch, |in_sync| {
             in_sync.disconnected(follower, has_given_up, now());
             Ok(())
         });
@@ -196,37 +196,37 @@ impl Partition {
 
     #[cfg(test)]
     pub(crate) fn confirmed_at(&self, follower: BrokerId) -> Option<Instant> {
-        self.shared
+        self.inner
             .replica
             .borrow()
-            .in_sync()?
+            .isr_tracker()?
             .confirmed_at(follower)
     }
 
     /// Whether the high watermark waits for this follower: it is in the ISR, or joining.
     pub(crate) fn waits_for(&self, follower: BrokerId) -> bool {
-        let replica = self.shared.replica.borrow();
-        replica.in_sync().is_some_and(|it| it.counts(follower))
+        let replica = self.inner.replica.borrow();
+        replica.isr_tracker().is_some_and(|it| it.counts(follower))
     }
 
     /// Whether the follower is in the ISR that the controller has committed.
     pub(crate) fn is_in_sync(&self, follower: BrokerId) -> bool {
-        let replica = self.shared.replica.borrow();
-        replica.in_sync().is_some_and(|it| it.is_member(follower))
+        let replica = self.inner.replica.borrow();
+        replica.isr_tracker().is_some_and(|it| it.is_member(follower))
     }
 
     /// Whether `review_in_sync` can be skipped until the next change notification or follower
     /// disconnect.
     pub(crate) fn isr_is_stable(&self) -> bool {
-        let replica = self.shared.replica.borrow();
-        replica.in_sync().is_none_or(IsrTracker::is_settled)
+        let replica = self.inner.replica.borrow();
+        replica.isr_tracker().is_none_or(IsrTracker::is_settled)
     }
 
     /// Adds each follower's lag. One that has not reported in this epoch is measured from the
     /// epoch's start offset.
     pub(crate) fn add_lags(&self, lags: &mut FollowerLags) {
-        let (replica, log) = (self.shared.replica.borrow(), &self.shared.log);
-        for (follower, end, since) in replica.in_sync().into_iter().flat_map(IsrTracker::lags) {
+        let (replica, log) = (self.inner.replica.borrow(), &self.inner.log);
+        for (follower, end, since) in replica.isr_tracker().into_iter().flat_map(IsrTracker::lags) {
             let bytes = end
                 .or(replica.epoch_start())
                 .map_or(0, |end| log.bytes_from(end));
@@ -246,14 +246,14 @@ impl Partition {
         follower: BrokerId,
         reached: FollowerOffsets,
     ) -> Result<(), ApiError> {
-        let shared = &self.shared;
-        let log_end = shared.log.log_end_offset();
-        shared.with_followers(reached.leader_epoch, |in_sync| {
+        let inner = &self.inner;
+        let log_end = inner.log.log_end_offset();
+        inner.with_followers(reached.leader_epoch, |in_sync| {
             let is_taken = reached.log_end_offset <= log_end
                 && in_sync.reached(follower, reached, log_end, now());
             is_taken.then_some(()).ok_or_else(|| not_compared(follower))
         })?;
-        shared.advance();
+        inner.advance();
         Ok(())
     }
 
@@ -269,14 +269,14 @@ impl Partition {
         lag_max: Duration,
         is_live: impl Fn(BrokerId, i64) -> bool,
     ) -> Option<IsrChange> {
-        let shared = &self.shared;
-        let mut replica = shared.replica.borrow_mut();
+        let inner = &self.inner;
+        let mut replica = inner.replica.borrow_mut();
         let leader = LeaderOffsets {
-            log_start: shared.log.log_start_offset(),
+            log_start: inner.log.log_start_offset(),
             epoch_start: replica.epoch_start()?,
             high_watermark: replica.offsets().high_watermark,
             transactions_end: replica.flushed_transactions_end(),
-            log_end: shared.log.log_end_offset(),
+            log_end: inner.log.log_end_offset(),
         };
         let in_sync = replica.isr_mut()?;
         let before = in_sync.ends();
@@ -285,7 +285,7 @@ impl Partition {
         let has_changed = in_sync.ends() != before;
         drop(replica);
         if has_changed {
-            shared.advance();
+            inner.advance();
         }
         change
     }
@@ -294,7 +294,7 @@ impl Partition {
     /// flight. A proposal with a stale epoch is cleared by the newer assignment instead.
     #[doc(hidden)]
     pub fn isr_change_rejected(&self, change: &IsrChange) {
-        if let Some(in_sync) = self.shared.replica.borrow_mut().isr_mut() {
+        if let Some(in_sync) = self.inner.replica.borrow_mut().isr_mut() {
             in_sync.rejected(change);
         }
     }

@@ -22,7 +22,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Pauses appends until it is dropped.
 pub struct TransferGuard {
-    shared: Rc<PartitionInner>,
+    inner: Rc<PartitionInner>,
     role_generation: RoleGeneration,
     successor: BrokerId,
     since: Instant,
@@ -41,30 +41,30 @@ impl Partition {
     /// succeed now.
     #[doc(hidden)]
     pub async fn begin_transfer(&self, successor: BrokerId) -> Option<TransferGuard> {
-        let shared = &self.shared;
+        let inner = &self.inner;
         // The successor skips the lease wait, so this leader must have finished its own.
-        shared.check_lease_wait_over().ok()?;
+        inner.check_lease_wait_over().ok()?;
         let role_generation = {
-            let replica = shared.replica.borrow();
+            let replica = inner.replica.borrow();
             replica.check_leads().ok()?;
-            let followers = replica.in_sync()?;
+            let followers = replica.isr_tracker()?;
             let is_confirmed = followers.confirmed_at(successor)?.elapsed() < LEASE_DURATION;
             let is_ready = followers.is_member(successor) && followers.agreed(successor).is_some();
             (is_confirmed && is_ready).then(|| replica.role_generation())?
         };
-        shared.produce_pauses.set(shared.produce_pauses.get() + 1);
+        inner.produce_pauses.set(inner.produce_pauses.get() + 1);
         let hold = TransferGuard {
-            shared: Rc::clone(shared),
+            inner: Rc::clone(inner),
             role_generation,
             successor,
             since: now(),
         };
         // Produces still pending at the role change would fail, and resend records that are already
         // in the log.
-        let is_settled = || hold.has_all() && !shared.replica.borrow().has_waiting_produces();
+        let is_settled = || hold.has_all() && !inner.replica.borrow().has_waiting_produces();
         let _ = timeout(
             CATCH_UP_TIMEOUT,
-            shared.wait_until(role_generation, is_settled),
+            inner.wait_until(role_generation, is_settled),
         )
         .await;
         Some(hold)
@@ -73,7 +73,7 @@ impl Partition {
     /// Withdraws an offer that the controller rejected. No duplicate of it may still be in flight.
     #[doc(hidden)]
     pub fn offer_rejected(&self, offer: TransferOffer) {
-        if let Some(leader_lease) = &mut *self.shared.leader_lease.borrow_mut()
+        if let Some(leader_lease) = &mut *self.inner.leader_lease.borrow_mut()
             && leader_lease.partition_epoch == offer.partition_epoch
         {
             leader_lease.pending_transfers = leader_lease.pending_transfers.saturating_sub(1);
@@ -91,10 +91,10 @@ impl TransferGuard {
     /// controller uses the successor recorded at that partition epoch.
     pub fn offer(&self, requested: BrokerId) -> Option<TransferOffer> {
         (requested == self.successor).then_some(())?;
-        let replica = self.shared.replica.borrow();
+        let replica = self.inner.replica.borrow();
         replica.check_role_generation(self.role_generation).ok()?;
         self.has_all().then_some(())?;
-        let mut leader_lease = self.shared.leader_lease.borrow_mut();
+        let mut leader_lease = self.inner.leader_lease.borrow_mut();
         let leader_lease = leader_lease.as_mut()?;
         leader_lease.pending_transfers = leader_lease.pending_transfers.saturating_add(1);
         Some(TransferOffer {
@@ -104,20 +104,20 @@ impl TransferGuard {
     }
 
     fn has_all(&self) -> bool {
-        let PartitionInner { log, replica, .. } = &*self.shared;
+        let PartitionInner { log, replica, .. } = &*self.inner;
         let replica = replica.borrow();
-        let followers = replica.in_sync();
+        let followers = replica.isr_tracker();
         let has = followers.and_then(|it| it.durable_end_of(self.successor));
-        !self.shared.is_writing.get() && has >= Some(log.log_end_offset())
+        !self.inner.is_writing.get() && has >= Some(log.log_end_offset())
             || is_planted(Canary::SuccessorNotAwaited)
     }
 }
 
 impl Drop for TransferGuard {
     fn drop(&mut self) {
-        self.shared
+        self.inner
             .produce_pauses
-            .set(self.shared.produce_pauses.get() - 1);
-        self.shared.waker.wake();
+            .set(self.inner.produce_pauses.get() - 1);
+        self.inner.waker.wake();
     }
 }

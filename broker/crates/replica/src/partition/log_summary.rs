@@ -26,12 +26,12 @@ impl Partition {
     #[doc(hidden)]
     pub fn log_summary(&self) -> LocalBoxFuture<'_, Result<LogSummary, ApiError>> {
         Box::pin(async move {
-            let shared = &self.shared;
-            let role_generation = shared.replica.borrow().role_generation();
-            shared
-                .wait_until(role_generation, || !shared.is_writing.get())
+            let inner = &self.inner;
+            let role_generation = inner.replica.borrow().role_generation();
+            inner
+                .wait_until(role_generation, || !inner.is_writing.get())
                 .await?;
-            Ok(shared.with_leader_epochs(|log| LogSummary {
+            Ok(inner.with_leader_epochs(|log| LogSummary {
                 leader_epoch: log.current,
                 log_end_offset: log.log_end,
                 epochs: log.written.to_vec(),

@@ -67,7 +67,7 @@ pub(crate) use batch_end::batch_end_of;
 pub use batch_end::{batch_end, next_offset};
 pub use batches::Batches;
 pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
-pub(crate) use echo::{Echo, StreamEcho};
+pub(crate) use echo::{SharedLeaseProbes, LeaseProbes};
 pub(crate) use following::{FollowerResponse, ReceivePermits};
 pub use leader_lease::{LeadershipOrigin, LeaseInputs};
 pub use leader_transfer::{TransferGuard, TransferOffer};
@@ -124,7 +124,7 @@ pub const SLOW_IO_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This broker's replica of a partition, on the shard that owns it.
 pub struct Partition {
-    shared: Rc<PartitionInner>,
+    inner: Rc<PartitionInner>,
     /// Dropping it cancels the partition's task.
     _task: Task<()>,
 }
@@ -138,7 +138,7 @@ struct PartitionInner {
     mailbox: Mailbox,
     verifications: RefCell<VerificationStates<verification::VerificationWaiter>>,
     /// Bytes of the produce that has left the mailbox and is not in the log yet.
-    appending: Cell<usize>,
+    appending_bytes: Cell<usize>,
     /// The task is executing a produce or a follower command.
     is_writing: Cell<bool>,
     /// A new leader epoch is waiting for that write to finish.
@@ -182,7 +182,7 @@ impl Partition {
         log: Rc<PartitionLog>,
         shard_log: ShardLog,
         metrics: Rc<ShardMetrics>,
-        mailbox_commands: usize,
+        mailbox_capacity: usize,
     ) -> Self {
         let assignment = Assignment::alone(leader_epoch);
         Self::open(
@@ -191,7 +191,7 @@ impl Partition {
             log,
             shard_log,
             metrics,
-            mailbox_commands,
+            mailbox_capacity,
         )
     }
 
@@ -203,20 +203,20 @@ impl Partition {
         log: Rc<PartitionLog>,
         shard_log: ShardLog,
         metrics: Rc<ShardMetrics>,
-        mailbox_commands: usize,
+        mailbox_capacity: usize,
     ) -> Self {
         let retention = RetentionRules::from(config);
         let config = ReplicaConfig::from(config);
         let marks = log_offsets(&log, config.durability);
         let replica = Replica::new(assignment, config, marks, log.high_watermark());
-        let shared = Rc::new(PartitionInner {
+        let inner = Rc::new(PartitionInner {
             replica: RefCell::new(replica),
             log,
             shard_log,
             retention: Cell::new(retention),
-            mailbox: Mailbox::new(mailbox_commands),
+            mailbox: Mailbox::new(mailbox_capacity),
             verifications: RefCell::default(),
-            appending: Cell::new(0),
+            appending_bytes: Cell::new(0),
             is_writing: Cell::new(false),
             epoch_start_pending: Cell::new(false),
             change_notifier: ChangeNotifier::default(),
@@ -233,10 +233,10 @@ impl Partition {
             traffic: TrafficStats::default(),
             metrics,
         });
-        shared.begin_epoch();
+        inner.begin_epoch();
         Self {
-            _task: spawn(task::run(Rc::clone(&shared))),
-            shared,
+            _task: spawn(task::run(Rc::clone(&inner))),
+            inner,
         }
     }
 
@@ -264,7 +264,7 @@ impl Partition {
             coordinator_epoch: LeaderEpoch::to_sentinel(marker.coordinator_epoch),
         };
         let command = ProduceCommand {
-            topic_partition: self.shared.log.id(),
+            topic_partition: self.inner.log.id(),
             leader_epoch: marker.leader_epoch,
             acks: Acks::All,
             batches: record.batch(Timestamp::new(unix_millis())).into(),
@@ -278,12 +278,12 @@ impl Partition {
     /// Reserves `length` bytes of log memory in which to receive the next produce.
     #[doc(hidden)]
     pub fn reservation(&self, length: usize) -> Option<AppendReservation> {
-        let shared = &self.shared;
-        if !shared.replica.borrow().leads() {
+        let inner = &self.inner;
+        if !inner.replica.borrow().leads() {
             return None;
         }
-        let ahead = shared.appending.get() + shared.mailbox.bytes();
-        shared.log.reservation(ahead, length)
+        let ahead = inner.appending_bytes.get() + inner.mailbox.bytes();
+        inner.log.reservation(ahead, length)
     }
 
     /// Like [`Partition::produce`], but also accepts append reservations.
@@ -297,7 +297,7 @@ impl Partition {
         let (sender, receiver) = oneshot::channel();
         self.submit(command, origin, ProduceReply::Local(sender));
         SubmittedProduce {
-            shared: Rc::clone(&self.shared),
+            inner: Rc::clone(&self.inner),
             response: receiver,
         }
     }
@@ -310,33 +310,33 @@ impl Partition {
         origin: Origin,
         reply: ProduceReply,
     ) {
-        if let Err(rejection) = self.shared.check_accepts_produces() {
-            return self.shared.reject(reply, rejection);
+        if let Err(rejection) = self.inner.check_accepts_produces() {
+            return self.inner.reject(reply, rejection);
         }
         // An append checks this too, but the one in progress may hang on the disk.
-        if self.shared.is_writing.get()
-            && let Err(rejection) = self.shared.check_not_deposed()
+        if self.inner.is_writing.get()
+            && let Err(rejection) = self.inner.check_not_deposed()
         {
-            return self.shared.reject(reply, rejection);
+            return self.inner.reject(reply, rejection);
         }
         let command = command.map(Into::into);
-        self.shared.metrics.produce_requests.add(1);
-        self.shared.mailbox.push(QueuedProduce {
+        self.inner.metrics.produce_requests.add(1);
+        self.inner.mailbox.push(QueuedProduce {
             command,
             reply,
             origin,
         });
-        self.shared.waker.wake();
+        self.inner.waker.wake();
     }
 
     #[doc(hidden)]
     pub fn describe(&self) -> DescribeOutcome {
-        if let Some(rejection) = self.shared.replica.borrow().not_leading() {
-            return self.shared.rejected(rejection);
+        if let Some(rejection) = self.inner.replica.borrow().not_leading() {
+            return self.inner.rejected(rejection);
         }
         let size = PartitionSize {
-            log_end_offset: self.shared.log.log_end_offset(),
-            size_bytes: self.shared.log.size_bytes(),
+            log_end_offset: self.inner.log.log_end_offset(),
+            size_bytes: self.inner.log.size_bytes(),
         };
         Outcome::ok(size, self.offsets())
     }
@@ -346,7 +346,7 @@ impl Partition {
     pub fn count_sent(&self, Sent { bytes, records }: Sent) {
         let PartitionInner {
             metrics, traffic, ..
-        } = &*self.shared;
+        } = &*self.inner;
         metrics.fetch_bytes.add(bytes);
         metrics.fetch_records.add(records);
         traffic.fetch_bytes.add(bytes);
@@ -355,14 +355,14 @@ impl Partition {
 
     #[doc(hidden)]
     pub fn last_written_epoch(&self) -> Option<LeaderEpoch> {
-        self.shared
+        self.inner
             .with_leader_epochs(|epochs| epochs.last_record_epoch())
     }
 
     /// The partition's offsets, size and traffic, for metrics and admin requests.
     #[doc(hidden)]
     pub fn stats(&self, partition: PartitionIndex) -> PartitionStats {
-        let PartitionInner { log, traffic, .. } = &*self.shared;
+        let PartitionInner { log, traffic, .. } = &*self.inner;
         PartitionStats {
             partition,
             log_start_offset: log.log_start_offset(),
@@ -378,9 +378,9 @@ impl Partition {
 
     #[doc(hidden)]
     pub fn describe_producers(&self, source: ReadFrom) -> DescribeProducersOutcome {
-        let not_leading = self.shared.replica.borrow().not_leading();
+        let not_leading = self.inner.replica.borrow().not_leading();
         if let Some(rejection) = not_leading.filter(|_| matches!(source, ReadFrom::Leader)) {
-            return self.shared.rejected(rejection);
+            return self.inner.rejected(rejection);
         }
         let describe = |producer: &Producer| ProducerDescription {
             id: producer.id(),
@@ -391,58 +391,58 @@ impl Partition {
             last_active_ms: producer.last_active_ms(),
         };
         let described = |producers: &mut Producers| producers.iter().map(describe).collect();
-        Outcome::ok(self.shared.log.with_producers(described), self.offsets())
+        Outcome::ok(self.inner.log.with_producers(described), self.offsets())
     }
 
     /// Rejects new requests and waits for the accepted ones to complete.
     #[doc(hidden)]
     pub async fn close(&self) {
-        self.shared.closing.set(true);
+        self.inner.closing.set(true);
         self.stop_waiting_for_others();
-        self.shared.waker.wake();
-        self.shared.finished.wait().await;
-        self.shared.reject_all_requests(stopping());
+        self.inner.waker.wake();
+        self.inner.finished.wait().await;
+        self.inner.reject_all_requests(stopping());
     }
 
     /// At shutdown, fails all requests of a replicated partition, since the other replicas may
     /// never respond.
     #[doc(hidden)]
     pub fn stop_waiting_for_others(&self) {
-        if !self.shared.replica.borrow().is_single_replica() {
-            self.shared.reject_all_requests(stopping());
+        if !self.inner.replica.borrow().is_single_replica() {
+            self.inner.reject_all_requests(stopping());
         }
     }
 
     /// Rejects pending and future requests because the topic was deleted.
     #[doc(hidden)]
     pub fn forget_deleted(&self) {
-        self.shared.closing.set(true);
-        self.shared.reject_all_requests(ApiError::new(
+        self.inner.closing.set(true);
+        self.inner.reject_all_requests(ApiError::new(
             ErrorCode::UnknownTopicOrPartition,
             "the topic was deleted",
         ));
-        self.shared.waker.wake();
+        self.inner.waker.wake();
     }
 
     /// Rejects pending and future requests because the replica was reassigned to another broker.
     #[doc(hidden)]
     pub fn forget_moved(&self, leader: Option<RouteHint>) {
-        self.shared.closing.set(true);
-        self.shared.replica.borrow_mut().step_down(leader);
-        self.shared.reject_all_requests(not_leader(leader));
-        self.shared.waker.wake();
+        self.inner.closing.set(true);
+        self.inner.replica.borrow_mut().step_down(leader);
+        self.inner.reject_all_requests(not_leader(leader));
+        self.inner.waker.wake();
     }
 
     #[doc(hidden)]
     #[inline]
     pub fn offsets(&self) -> PartitionOffsets {
-        self.shared.replica.borrow().offsets()
+        self.inner.replica.borrow().offsets()
     }
 
     /// Whether the partition's task is appending or truncating. A failed simulation prints it.
     #[doc(hidden)]
     pub fn is_writing(&self) -> bool {
-        self.shared.is_writing.get()
+        self.inner.is_writing.get()
     }
 }
 
@@ -479,7 +479,7 @@ impl PartitionInner {
     fn advance(&self) {
         let mut completions = PartitionCompletions::default();
         self.advance_with(&mut completions);
-        send(&mut completions);
+        send_completions(&mut completions);
     }
 
     fn advance_with(&self, completions: &mut PartitionCompletions) {
@@ -508,12 +508,12 @@ impl PartitionInner {
         self.replica
             .borrow_mut()
             .close(rejection.clone(), &mut completions);
-        send(&mut completions);
-        self.empty_mailbox(&rejection);
+        send_completions(&mut completions);
+        self.reject_queued_commands(&rejection);
     }
 
     /// Rejects the queued produces and follower commands, and cancels pending verifications.
-    fn empty_mailbox(&self, rejection: &ApiError) {
+    fn reject_queued_commands(&self, rejection: &ApiError) {
         for produce in self.mailbox.take_all() {
             self.reject(produce.reply, rejection.clone());
         }
@@ -532,7 +532,7 @@ fn wake_readers(completions: &mut PartitionCompletions) {
     }
 }
 
-fn send(completions: &mut PartitionCompletions) {
+fn send_completions(completions: &mut PartitionCompletions) {
     wake_readers(completions);
     for (reply, outcome) in completions.produces.drain(..) {
         reply.send(outcome);

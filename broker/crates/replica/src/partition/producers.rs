@@ -8,7 +8,7 @@
 //! This module only validates; the log updates the producer state on append. A produce is validated
 //! as a whole before any of it is appended, each batch against the log and the preceding batches.
 
-use corelog_log::{Producer, Producers, Run};
+use corelog_log::{Producer, Producers, SequenceRange};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 use corelog_types::ApiError;
@@ -52,7 +52,7 @@ pub(crate) fn check_sequences(
                         batch_info.check_sequence(preceding.epoch, preceding.next_sequence())?;
                         None
                     }
-                    None => batch_info.find(producers.get(batch_info.id))?,
+                    None => batch_info.find_duplicate(producers.get(batch_info.id))?,
                 };
                 if known.is_none() && !rest.is_empty() {
                     preceding.set(batch_info);
@@ -77,7 +77,7 @@ pub(crate) fn check_sequences(
     })
 }
 
-fn extended(original: Option<Produced>, by: &Run) -> Produced {
+fn extended(original: Option<Produced>, by: &SequenceRange) -> Produced {
     match original {
         None => Produced {
             base_offset: by.base_offset,
@@ -119,14 +119,14 @@ impl ProducerBatchInfo {
     }
 
     /// Returns the records that this batch duplicates, or `None` if it is new and may be appended.
-    fn find(&self, known: Option<&Producer>) -> Result<Option<Run>, ApiError> {
+    fn find_duplicate(&self, known: Option<&Producer>) -> Result<Option<SequenceRange>, ApiError> {
         let Some(known) = known else {
             return Ok(None);
         };
         if self.epoch == known.epoch() {
             let mut runs = known.runs().iter().rev();
             let repeated =
-                runs.find_map(|run| run.part(self.base_sequence, self.last_offset_delta));
+                runs.find_map(|run| run.subrange(self.base_sequence, self.last_offset_delta));
             if repeated.is_some() {
                 return Ok(repeated.filter(|_| !is_planted(Canary::DuplicateAppended)));
             }
@@ -200,7 +200,7 @@ impl PrecedingBatches {
 
 /// A duplicate after a new batch is invalid: the response could not describe their offsets as one
 /// range.
-fn duplicate_after_new_batch(known: &Run) -> ApiError {
+fn duplicate_after_new_batch(known: &SequenceRange) -> ApiError {
     ApiError::new(
         ErrorCode::InvalidRecord,
         format!(

@@ -53,27 +53,27 @@ impl Partition {
         command: FetchCommand,
         is_consumer: bool,
     ) -> FetchOutcome {
-        let shared = &self.shared;
-        shared.metrics.fetch_requests.add(1);
+        let inner = &self.inner;
+        inner.metrics.fetch_requests.add(1);
         let mut waited = false;
         loop {
             let (decision, marks, role_generation) = {
-                let replica = shared.replica.borrow();
+                let replica = inner.replica.borrow();
                 let request = ReadRequest {
                     leader_epoch: command.leader_epoch,
                     last_fetched_epoch: command.last_fetched_epoch,
                     fetch_offset: command.fetch_offset,
                     isolation: command.isolation,
                 };
-                let end_of = |epoch| shared.with_leader_epochs(|epochs| epochs.end_of(epoch));
+                let end_of = |epoch| inner.with_leader_epochs(|epochs| epochs.end_of(epoch));
                 let decision = match source {
                     ReadFrom::Leader => replica.check_read(request, end_of),
                     ReadFrom::AnyReplica => replica.check_follower_read(request, end_of),
                 };
                 (decision, replica.offsets(), replica.role_generation())
             };
-            let (until, more) = match shared.apply_lease(decision, command.fetch_offset) {
-                Err(rejection) => return shared.rejected(rejection),
+            let (until, more) = match inner.apply_lease(decision, command.fetch_offset) {
+                Err(rejection) => return inner.rejected(rejection),
                 Ok(ReadDecision::Diverged { epoch, end }) => {
                     let fetched = Fetched {
                         diverging_epoch: Some((epoch, end)),
@@ -84,32 +84,32 @@ impl Partition {
                 Ok(ReadDecision::Read { until, more }) => (until, more),
             };
             let read = {
-                let mut read = pin!(shared.read(&command, until));
+                let mut read = pin!(inner.read(&command, until));
                 loop {
                     if let Ok(read) = timeout(SLOW_IO_INTERVAL, read.as_mut()).await {
                         break read;
                     }
-                    if let Err(rejection) = shared.check_still_serves(role_generation) {
+                    if let Err(rejection) = inner.check_still_serves(role_generation) {
                         break Err(rejection);
                     }
                     if is_consumer
                         && now() >= command.deadline
-                        && shared.shard_log.is_out_of_memory()
+                        && inner.shard_log.is_out_of_memory()
                     {
                         break Ok((None, Vec::new()));
                     }
                 }
             };
             // If the role changed, the log may have been truncated during the read.
-            let still_leads = shared
+            let still_leads = inner
                 .replica
                 .borrow()
                 .check_role_generation(role_generation);
             let (read, aborted) = match still_leads.and(read) {
                 Ok(read) => read,
                 Err(rejection) => {
-                    shared.report_if_corrupt(&rejection);
-                    return shared.rejected(rejection);
+                    inner.report_if_corrupt(&rejection);
+                    return inner.rejected(rejection);
                 }
             };
             // A fetch waits at most once. Whatever ended the wait, return what is available.
@@ -128,19 +128,19 @@ impl Partition {
             }
             drop(data);
             let missing = command.min_bytes.saturating_sub(bytes) as u64;
-            delayed_fetch::wait(shared, more.bytes(missing), command.deadline).await;
+            delayed_fetch::wait(inner, more.bytes(missing), command.deadline).await;
             waited = true;
         }
     }
 
     pub(crate) async fn list_offsets(&self, command: ListOffsetsCommand) -> ListOffsetsOutcome {
-        let shared = &self.shared;
+        let inner = &self.inner;
         let marks = self.offsets();
         let until = {
-            let replica = shared.replica.borrow();
+            let replica = inner.replica.borrow();
             let until = replica.check_query(command.leader_epoch, command.isolation);
             until.and_then(|until| {
-                shared.check_lease()?;
+                inner.check_lease()?;
                 match command.query {
                     OffsetSpec::EpochEnd(_) => {}
                     OffsetSpec::Listed(OffsetQuery::Earliest) => {
@@ -148,7 +148,7 @@ impl Partition {
                     }
                     _ => {
                         replica.check_end_is_known()?;
-                        shared.check_lease_wait_over()?;
+                        inner.check_lease_wait_over()?;
                     }
                 }
                 Ok(until)
@@ -156,7 +156,7 @@ impl Partition {
         };
         let until = match until {
             Ok(until) => until,
-            Err(rejection) => return shared.rejected(rejection),
+            Err(rejection) => return inner.rejected(rejection),
         };
         let at = |offset, leader_epoch| ListedOffset {
             offset: Some(offset),
@@ -166,14 +166,14 @@ impl Partition {
         let listed = match command.query {
             OffsetSpec::Listed(OffsetQuery::Earliest) => {
                 let start = marks.log_start_offset;
-                at(start, shared.with_leader_epochs(|epochs| epochs.at(start)))
+                at(start, inner.with_leader_epochs(|epochs| epochs.at(start)))
             }
             OffsetSpec::Listed(OffsetQuery::Latest) => at(
                 until,
-                shared.with_leader_epochs(|epochs| epochs.next_record_epoch()),
+                inner.with_leader_epochs(|epochs| epochs.next_record_epoch()),
             ),
             OffsetSpec::EpochEnd(epoch) => {
-                let found = shared.with_leader_epochs(|epochs| epochs.end_of(epoch));
+                let found = inner.with_leader_epochs(|epochs| epochs.end_of(epoch));
                 ListedOffset {
                     offset: found.map(|(_, end)| end),
                     timestamp: None,
@@ -181,25 +181,25 @@ impl Partition {
                 }
             }
             OffsetSpec::Listed(OffsetQuery::Timestamp(timestamp)) => {
-                let search = pin!(shared.log.find_timestamp(timestamp, until));
-                match shared
+                let search = pin!(inner.log.find_timestamp(timestamp, until));
+                match inner
                     .unless_deposed(search)
                     .await
-                    .and_then(|it| shared.found(it))
+                    .and_then(|it| inner.found(it))
                 {
                     Ok(found) => found,
-                    Err(rejection) => return shared.rejected(rejection),
+                    Err(rejection) => return inner.rejected(rejection),
                 }
             }
             OffsetSpec::LargestTimestamp => {
-                let search = pin!(shared.log.find_largest_timestamp(until));
-                match shared
+                let search = pin!(inner.log.find_largest_timestamp(until));
+                match inner
                     .unless_deposed(search)
                     .await
-                    .and_then(|it| shared.found(it))
+                    .and_then(|it| inner.found(it))
                 {
                     Ok(found) => found,
-                    Err(rejection) => return shared.rejected(rejection),
+                    Err(rejection) => return inner.rejected(rejection),
                 }
             }
         };

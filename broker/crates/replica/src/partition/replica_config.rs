@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_config::{CompressionType, TopicConfig};
 use corelog_protocol::Compression;
 
-use super::append_rules::AppendRules;
+use super::append_rules::LogValidator;
 use super::replica::ReplicaConfig;
 use super::rewriting::Codec;
 
@@ -18,7 +18,7 @@ impl From<&TopicConfig> for ReplicaConfig {
         Self {
             durability: config.durability,
             deletes: config.cleanup_policy.delete,
-            rules: AppendRules {
+            rules: LogValidator {
                 max_batch_bytes: config.max_message_bytes.as_usize(),
                 timestamp_type: config.message_timestamp_type,
                 timestamp_before_max_ms: millis(config.message_timestamp_before_max_ms),

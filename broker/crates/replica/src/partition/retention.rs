@@ -12,7 +12,7 @@ impl Partition {
     /// Forgets the idempotent producers that were idle for longer than `producer.id.expiration.ms`.
     #[doc(hidden)]
     pub fn forget_idle_producers(&self) {
-        self.shared.log.expire_producers();
+        self.inner.log.expire_producers();
     }
 
     /// Rolls the active segment if it is due, and advances the log start offset past expired
@@ -25,12 +25,12 @@ impl Partition {
     #[doc(hidden)]
     pub fn enforce_retention(&self) -> LocalBoxFuture<'_, Result<bool, ApiError>> {
         Box::pin(async move {
-            let shared = &self.shared;
-            let log = &shared.log;
+            let inner = &self.inner;
+            let log = &inner.log;
             log.roll_if_due().await;
-            let is_single_replica = shared.replica.borrow().is_single_replica();
+            let is_single_replica = inner.replica.borrow().is_single_replica();
             let under_disk_pressure = !is_single_replica && log.is_disk_full().await;
-            if under_disk_pressure || shared.replica.borrow().decides_log_start() {
+            if under_disk_pressure || inner.replica.borrow().decides_log_start() {
                 self.delete_old_segments(under_disk_pressure).await?;
             }
             let start = log.log_start_offset();
@@ -42,8 +42,8 @@ impl Partition {
     }
 
     async fn delete_old_segments(&self, under_disk_pressure: bool) -> Result<(), ApiError> {
-        let shared = &self.shared;
-        let log = &shared.log;
+        let inner = &self.inner;
+        let log = &inner.log;
         // Ending a transaction needs disk space, so on a full disk an open one must not block
         // retention.
         let passes_transactions = log.first_unstable_offset().is_some() && log.is_disk_full().await;
@@ -61,7 +61,7 @@ impl Partition {
         let Retained {
             mut log_start,
             closes_active,
-        } = shared
+        } = inner
             .retention
             .get()
             .apply(extent, now, async |segment| {
@@ -79,10 +79,10 @@ impl Partition {
             }
         }
         // Whatever the followers have not deleted yet is left for the next retention check.
-        let confirmed = shared.propose_log_start(log_start);
+        let confirmed = inner.propose_log_start(log_start);
         // Until the leader's epoch has begun, a truncation may still be in progress.
         let is_beginning = {
-            let replica = shared.replica.borrow();
+            let replica = inner.replica.borrow();
             replica.decides_log_start() && replica.epoch_start().is_none()
         };
         let log_start = match under_disk_pressure && !is_beginning {
@@ -91,8 +91,8 @@ impl Partition {
         };
         if log_start > extent.log_start {
             // Settle it even if unconfirmed (full disk), so that consumers can reset to it.
-            shared.replica.borrow_mut().settle_start(log_start);
-            shared.move_log_start(log_start).await?;
+            inner.replica.borrow_mut().settle_start(log_start);
+            inner.move_log_start(log_start).await?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use corelog_protocol::record::{BatchView, patch_max_timestamp, recompress, split
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
 use corelog_types::ApiError;
 
-use super::append_rules::{AppendRules, reject_batch};
+use super::append_rules::{LogValidator, reject_batch};
 
 /// A topic's compression settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) enum Rewriting {
     Recompress,
 }
 
-impl AppendRules {
+impl LogValidator {
     pub(super) fn rewriting(&self, batch: &BatchView<'_>) -> Rewriting {
         let compression = batch.compression();
         let has_other_codec = self
@@ -79,7 +79,7 @@ impl AppendRules {
 
 /// Returns the stored form of all batches of a produce.
 pub(super) fn rewritten(
-    rules: &AppendRules,
+    rules: &LogValidator,
     batches: &[u8],
     now: Timestamp,
     most: usize,

@@ -10,7 +10,7 @@ use corelog_types::ApiError;
 
 use super::replica::{ReplicaConfig, RoleChange, RoleGeneration};
 use super::{
-    Assignment, Partition, PartitionCompletions, PartitionInner, log_offsets, reject_failed, send,
+    Assignment, Partition, PartitionCompletions, PartitionInner, log_offsets, reject_failed, send_completions,
 };
 
 impl Partition {
@@ -19,45 +19,45 @@ impl Partition {
     /// durability, and queued ones are validated by the new rules.
     #[doc(hidden)]
     pub fn assign(&self, assignment: &Assignment<'_>, config: &TopicConfig) {
-        let shared = &self.shared;
+        let inner = &self.inner;
         let log_config = LogConfig::from(config);
         // `set_config` requests an fsync and wakes the task, which is too slow to do for every
         // partition at startup.
-        if *shared.log.state().config() != log_config {
-            shared.fsync_before_config_change();
-            shared.log.set_config(log_config);
+        if *inner.log.state().config() != log_config {
+            inner.fsync_before_config_change();
+            inner.log.set_config(log_config);
         }
-        shared.retention.set(RetentionRules::from(config));
+        inner.retention.set(RetentionRules::from(config));
         let mut completions = PartitionCompletions::default();
         let change = {
-            let mut replica = shared.replica.borrow_mut();
+            let mut replica = inner.replica.borrow_mut();
             replica.configure(ReplicaConfig::from(config));
             replica.assign(assignment, &mut completions)
         };
-        send(&mut completions);
+        send_completions(&mut completions);
         if let RoleChange::Role(rejection) = &change {
-            shared.empty_mailbox(rejection);
+            inner.reject_queued_commands(rejection);
         }
         // Queued produces may have been blocked by followers that are now gone.
-        if change == RoleChange::Epoch && shared.mailbox.bytes() > 0 {
-            shared.waker.wake();
+        if change == RoleChange::Epoch && inner.mailbox.bytes() > 0 {
+            inner.waker.wake();
         }
         match change {
-            RoleChange::None => shared.advance(),
-            RoleChange::Epoch | RoleChange::Role(_) => shared.begin_epoch(),
+            RoleChange::None => inner.advance(),
+            RoleChange::Epoch | RoleChange::Role(_) => inner.begin_epoch(),
         }
     }
 
     /// Marks the partition as a coordinator's log, whose writes are tied to one leader epoch.
     #[doc(hidden)]
     pub fn become_coordinator_log(&self) {
-        self.shared.replica.borrow_mut().become_coordinator_log();
+        self.inner.replica.borrow_mut().become_coordinator_log();
     }
 
     /// The epoch in which this replica leads, if it does.
     #[doc(hidden)]
     pub fn epoch_if_leader(&self) -> Option<LeaderEpoch> {
-        let replica = self.shared.replica.borrow();
+        let replica = self.inner.replica.borrow();
         replica.leads().then(|| replica.leader_epoch())
     }
 
@@ -65,34 +65,34 @@ impl Partition {
     #[doc(hidden)]
     pub fn latest_epoch_in_log(&self) -> Option<LeaderEpoch> {
         let latest = |epochs: &[(LeaderEpoch, _)]| epochs.last().map(|(epoch, _)| *epoch);
-        self.shared.log.with_epochs(latest)
+        self.inner.log.with_epochs(latest)
     }
 
     /// Waits until the high watermark reaches the leader's current log end offset. A reader then
     /// sees everything that was acknowledged and nothing that can be truncated. Returns early if a
     /// single replica's log has failed, since nothing more will be committed.
     #[doc(hidden)]
-    pub async fn all_committed(&self) -> Result<(), ApiError> {
-        let shared = &self.shared;
-        let replica = || shared.replica.borrow();
+    pub async fn wait_for_high_watermark(&self) -> Result<(), ApiError> {
+        let inner = &self.inner;
+        let replica = || inner.replica.borrow();
         replica().check_leads()?;
         let role_generation = replica().role_generation();
         let mut end = None;
         let is_committed = || {
-            let has_failed = replica().is_single_replica() && shared.shard_log.failure().is_some();
+            let has_failed = replica().is_single_replica() && inner.shard_log.failure().is_some();
             let has_begun = replica().epoch_start().is_some();
             let high_watermark = replica().offsets().high_watermark;
             has_failed
-                || has_begun && *end.get_or_insert(shared.log.log_end_offset()) <= high_watermark
+                || has_begun && *end.get_or_insert(inner.log.log_end_offset()) <= high_watermark
         };
-        shared.wait_until(role_generation, is_committed).await
+        inner.wait_until(role_generation, is_committed).await
     }
 
     /// Resolves when the log grows, an offset moves or the role changes, and may wake spuriously.
     /// Covers changes from the time of the call, not from the first poll.
     #[doc(hidden)]
     pub fn changed(&self) -> impl Future<Output = ()> + '_ {
-        self.shared.change_notifier.notified()
+        self.inner.change_notifier.notified()
     }
 }
 

@@ -14,7 +14,7 @@ use super::request::{Outcome, ProduceOutcome};
 
 /// Resolves to the produce's response. Dropping it does not cancel the append.
 pub struct SubmittedProduce {
-    pub(super) shared: Rc<PartitionInner>,
+    pub(super) inner: Rc<PartitionInner>,
     pub(super) response: oneshot::Receiver<ProduceOutcome>,
 }
 
@@ -23,8 +23,8 @@ impl SubmittedProduce {
     #[doc(hidden)]
     #[inline]
     pub fn backpressure(&self) -> Option<FullMailbox> {
-        let is_full = self.shared.mailbox.is_full();
-        is_full.then(|| FullMailbox(Rc::clone(&self.shared)))
+        let is_full = self.inner.mailbox.is_full();
+        is_full.then(|| FullMailbox(Rc::clone(&self.inner)))
     }
 }
 

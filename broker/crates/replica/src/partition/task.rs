@@ -18,7 +18,7 @@ use super::following::run_follower_command;
 use super::mailbox::{Origin, QueuedFollowerCommand, QueuedProduce};
 use super::reply::ProduceReply;
 use super::request::Outcome;
-use super::{PartitionCompletions, PartitionInner, send, wake_readers};
+use super::{PartitionCompletions, PartitionInner, send_completions, wake_readers};
 
 /// Bytes appended before yielding to the shard's other tasks.
 const YIELD_BYTES: usize = 1 << 20;
@@ -47,46 +47,46 @@ impl TaskWaker {
     }
 }
 
-pub(super) async fn run(shared: Rc<PartitionInner>) {
+pub(super) async fn run(inner: Rc<PartitionInner>) {
     join(
-        append_in_order(&shared),
-        complete_delayed_operations(&shared),
+        append_in_order(&inner),
+        complete_delayed_operations(&inner),
     )
     .await;
-    shared.finished.set();
+    inner.finished.set();
 }
 
 /// Empties the mailbox, one append after the other. Ends when the partition is closing.
-async fn append_in_order(shared: &Rc<PartitionInner>) {
+async fn append_in_order(inner: &Rc<PartitionInner>) {
     let mut bytes_since_yield = 0;
-    while let Some(work) = next_work(shared).await {
-        shared.is_writing.set(true);
+    while let Some(work) = next_work(inner).await {
+        inner.is_writing.set(true);
         match work {
             Work::Produce(produce) => {
-                shared.appending.set(produce.command.batches.len());
+                inner.appending_bytes.set(produce.command.batches.len());
                 match produce.origin {
                     Origin::Marker(marker) => {
-                        append_marker(shared, &marker, produce.command, produce.reply).await;
+                        append_marker(inner, &marker, produce.command, produce.reply).await;
                     }
-                    _ => append(shared, produce).await,
+                    _ => append(inner, produce).await,
                 }
                 // Notify now, so that replication starts before the local fsync.
-                shared.change_notifier.notify_waiters();
+                inner.change_notifier.notify_waiters();
             }
             // Boxed, so that this future does not enlarge every partition's task.
-            Work::FollowerCommand(step) => Box::pin(run_follower_command(shared, *step)).await,
+            Work::FollowerCommand(command) => Box::pin(run_follower_command(inner, *command)).await,
         }
-        shared.is_writing.set(false);
-        if shared.epoch_start_pending.get() {
-            shared.begin_epoch();
+        inner.is_writing.set(false);
+        if inner.epoch_start_pending.get() {
+            inner.begin_epoch();
         }
-        bytes_since_yield += shared.appending.take();
+        bytes_since_yield += inner.appending_bytes.take();
         if bytes_since_yield >= YIELD_BYTES {
             bytes_since_yield = 0;
             yield_now().await;
         }
     }
-    shared.appends_ended.set(true);
+    inner.appends_ended.set(true);
 }
 
 /// An operation that modifies the log.
@@ -95,66 +95,66 @@ enum Work {
     FollowerCommand(Box<QueuedFollowerCommand>),
 }
 
-fn next_work(shared: &PartitionInner) -> impl Future<Output = Option<Work>> + '_ {
+fn next_work(inner: &PartitionInner) -> impl Future<Output = Option<Work>> + '_ {
     poll_fn(|context| {
-        if shared.produce_pauses.get() == 0
-            && !shared.replica.borrow().waits_for_followers()
-            && let Some(produce) = shared.mailbox.pop()
+        if inner.produce_pauses.get() == 0
+            && !inner.replica.borrow().waits_for_followers()
+            && let Some(produce) = inner.mailbox.pop()
         {
             return Poll::Ready(Some(Work::Produce(produce)));
         }
-        if let Some(step) = shared.mailbox.pop_follower_command() {
-            return Poll::Ready(Some(Work::FollowerCommand(Box::new(step))));
+        if let Some(command) = inner.mailbox.pop_follower_command() {
+            return Poll::Ready(Some(Work::FollowerCommand(Box::new(command))));
         }
-        if shared.closing.get() {
+        if inner.closing.get() {
             return Poll::Ready(None);
         }
-        shared.waker.register(context);
+        inner.waker.register(context);
         Poll::Pending
     })
 }
 
 /// Completes produces and wakes fetches as the log advances or they time out. Ends when the
 /// partition is closing and no produce is pending.
-async fn complete_delayed_operations(shared: &PartitionInner) {
+async fn complete_delayed_operations(inner: &PartitionInner) {
     let mut completions = PartitionCompletions::default();
     let mut alarm = Alarm::default();
     // On a failed log `changed` is always ready, so polling it would spin.
     let mut failed = false;
     loop {
         let event = {
-            let mut changed = pin!(shared.log.changed());
+            let mut changed = pin!(inner.log.changed());
             poll_fn(|context| {
                 if !failed && changed.as_mut().poll(context).is_ready() {
                     return Poll::Ready(Event::LogChanged);
                 }
                 if alarm
-                    .poll_until(context, shared.earliest_deadline())
+                    .poll_until(context, inner.earliest_deadline())
                     .is_ready()
                 {
                     return Poll::Ready(Event::DeadlineReached);
                 }
-                if shared.may_end() {
+                if inner.can_task_exit() {
                     return Poll::Ready(Event::Closed);
                 }
-                shared.waker.register(context);
+                inner.waker.register(context);
                 Poll::Pending
             })
             .await
         };
         match event {
             Event::LogChanged => {
-                failed = shared.shard_log.failure().is_some();
-                shared.advance_with(&mut completions);
+                failed = inner.shard_log.failure().is_some();
+                inner.advance_with(&mut completions);
                 if !completions.fetches.is_empty() && !completions.produces.is_empty() {
                     // Send records to consumers before the acknowledgements. Fetches need one more
                     // task hop, hence the yield.
                     wake_readers(&mut completions);
                     yield_to_ready_tasks().await;
                 }
-                send(&mut completions);
+                send_completions(&mut completions);
             }
-            Event::DeadlineReached => shared.expire(&mut completions),
+            Event::DeadlineReached => inner.expire(&mut completions),
             Event::Closed => return,
         }
         if completions.produces.capacity() > RETAINED_COMPLETIONS {
@@ -189,7 +189,7 @@ impl PartitionInner {
             replica.expire(now, completions);
             replica.offsets()
         };
-        send(completions);
+        send_completions(completions);
         for produce in self.mailbox.take_expired(now) {
             produce
                 .reply
@@ -197,7 +197,7 @@ impl PartitionInner {
         }
     }
 
-    fn may_end(&self) -> bool {
+    fn can_task_exit(&self) -> bool {
         self.appends_ended.get() && !self.replica.borrow().has_waiting_produces()
     }
 }

@@ -234,7 +234,7 @@ fn a_fetch_that_goes_away_leaves_no_wait_behind() {
             let wait = rig.partition.fetch(fetch(0, Duration::from_secs(60)));
             assert!(timeout(Duration::from_millis(1), wait).await.is_err());
         }
-        assert_eq!(rig.partition.shared.replica.borrow().waiting_fetches(), 0);
+        assert_eq!(rig.partition.inner.replica.borrow().waiting_fetches(), 0);
     });
 }
 
@@ -369,7 +369,7 @@ fn a_produce_that_waits_gets_a_response_at_the_new_durability() {
         assert!(outcome.result.is_ok());
         assert_eq!(outcome.marks.unwrap().durability, Durability::Sync);
         assert_eq!(rig.high_watermark(), 6);
-        let synced = rig.partition.shared.log.end_offset_at(Durability::Sync);
+        let synced = rig.partition.inner.log.end_offset_at(Durability::Sync);
         assert_eq!(synced.get(), 6, "and so is everything before it");
     });
 }
@@ -432,7 +432,7 @@ fn a_produce_that_waits_to_be_recompressed_until_its_deadline_is_not_appended() 
         let explicit = BTreeMap::from([("compression.type".to_owned(), "zstd".to_owned())]);
         let config = TopicConfig::default().with_explicit(&explicit).unwrap();
         rig.partition.update(LeaderEpoch::new(3), &config);
-        let others = rig.log.rewrites().await;
+        let others = rig.log.acquire_rewrite_permit().await;
         let outcome = rig.partition.produce(produce(1)).await;
         assert_eq!(outcome.error_code(), ErrorCode::RequestTimedOut);
         drop(others);

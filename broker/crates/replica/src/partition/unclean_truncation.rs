@@ -21,7 +21,7 @@ impl Partition {
     /// every [assignment](Partition::assign), without yielding in between.
     #[doc(hidden)]
     pub fn set_unproven_before(&self, epoch: Option<LeaderEpoch>) {
-        self.shared.unproven_before.set(epoch);
+        self.inner.unproven_before.set(epoch);
     }
 }
 

@@ -13,7 +13,7 @@ use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Acks, ErrorCode, Offset, Sequence};
 use corelog_runtime::{Notify, oneshot};
 use corelog_types::{
-    ApiError, Marker, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion,
+    ApiError, Marker, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion,
 };
 
 use super::canary::{Canary, is_planted};
@@ -30,14 +30,14 @@ pub(super) type VerificationWaiter = oneshot::Sender<Result<(), ApiError>>;
 #[derive(Default)]
 pub struct VerificationQueue {
     waiting: RefCell<Vec<Verification>>,
-    asked: Notify,
+    not_empty: Notify,
 }
 
 impl VerificationQueue {
     /// Waits until the queue is non-empty, then drains it.
     pub async fn take(&self) -> Vec<Verification> {
         while self.waiting.borrow().is_empty() {
-            self.asked.notified().await;
+            self.not_empty.notified().await;
         }
         self.waiting.take()
     }
@@ -48,25 +48,25 @@ impl VerificationQueue {
 pub struct Verification {
     pub topic_partition: TopicPartition,
     pub producer: ProducerIdAndEpoch,
-    pub sender: Sender,
-    number: u64,
+    pub txn_producer: TransactionalProducer,
+    request_id: u64,
     partition: Weak<PartitionInner>,
 }
 
 /// The sender of transactional batches, and the queue through which to verify them.
 pub struct TransactionContext {
-    pub sender: Sender,
+    pub txn_producer: TransactionalProducer,
     pub verification_queue: Rc<VerificationQueue>,
 }
 
 impl Verification {
     /// Delivers the coordinator's response, which resumes or rejects the parked produces.
     pub fn respond(self, response: &Result<(), ApiError>) {
-        let Some(shared) = self.partition.upgrade() else {
+        let Some(inner) = self.partition.upgrade() else {
             return;
         };
-        let mut verifications = shared.verifications.borrow_mut();
-        let Some(callers) = verifications.complete(self.producer, self.number, response.is_ok())
+        let mut verifications = inner.verifications.borrow_mut();
+        let Some(callers) = verifications.complete(self.producer, self.request_id, response.is_ok())
         else {
             return;
         };
@@ -75,18 +75,18 @@ impl Verification {
             let _ = caller.send(response.clone());
         }
         match response {
-            Ok(()) => shared.mailbox.unpark(self.producer),
+            Ok(()) => inner.mailbox.unpark(self.producer),
             Err(rejection) => {
                 let rejection = to_produce_error(rejection);
-                let offsets = Some(shared.replica.borrow().offsets());
-                for produce in shared.mailbox.take_parked(self.producer) {
+                let offsets = Some(inner.replica.borrow().offsets());
+                for produce in inner.mailbox.take_parked(self.producer) {
                     produce
                         .reply
                         .send(Outcome::rejected(rejection.clone(), offsets));
                 }
             }
         }
-        shared.waker.wake();
+        inner.waker.wake();
     }
 }
 
@@ -95,15 +95,15 @@ impl Partition {
     /// opened.
     #[doc(hidden)]
     pub fn is_verified(&self, producer: ProducerIdAndEpoch) -> bool {
-        self.shared.is_verified(producer)
-            && self.shared.check_can_open_transaction(producer).is_ok()
+        self.inner.is_verified(producer)
+            && self.inner.check_can_open_transaction(producer).is_ok()
     }
 
     /// The open transactions whose producers have not written since `before_ms`, each with its
     /// first offset. Empty on a follower.
     #[doc(hidden)]
     pub fn transactions_idle_since(&self, before_ms: i64) -> Vec<(ProducerIdAndEpoch, Offset)> {
-        let log = &self.shared.log;
+        let log = &self.inner.log;
         if log.first_unstable_offset().is_none() || self.epoch_if_leader().is_none() {
             return Vec::new();
         }
@@ -123,21 +123,21 @@ impl Partition {
         producer: ProducerIdAndEpoch,
         context: &TransactionContext,
     ) -> Result<(), ApiError> {
-        let shared = &self.shared;
-        let role_generation = shared.replica.borrow().role_generation();
-        shared.replica.borrow().check_leads()?;
-        while !shared.is_verified(producer) {
-            shared.check_accepts_produces()?;
+        let inner = &self.inner;
+        let role_generation = inner.replica.borrow().role_generation();
+        inner.replica.borrow().check_leads()?;
+        while !inner.is_verified(producer) {
+            inner.check_accepts_produces()?;
             let (caller, response) = oneshot::channel();
-            request_verification(shared, producer, context, Some(caller));
+            request_verification(inner, producer, context, Some(caller));
             // The sender is dropped when a marker or a role change invalidates the verification.
             response.await.unwrap_or(Ok(()))?;
-            shared
+            inner
                 .replica
                 .borrow()
                 .check_role_generation(role_generation)?;
         }
-        shared.check_can_open_transaction(producer)
+        inner.check_can_open_transaction(producer)
     }
 }
 
@@ -180,8 +180,8 @@ impl PartitionInner {
     /// Called when a marker reaches the head of the mailbox. Returns true if it may end a
     /// transaction and must be appended.
     pub(super) fn on_marker(&self, marker: &Marker) -> bool {
-        let voided = self.verifications.borrow_mut().on_marker(marker.producer);
-        for producer in voided {
+        let invalidated = self.verifications.borrow_mut().on_marker(marker.producer);
+        for producer in invalidated {
             self.mailbox.unpark(producer);
         }
         if let Some(open) = self.open_transaction(marker.producer) {
@@ -200,19 +200,19 @@ impl PartitionInner {
 
 /// Admits a validated transactional produce. Returns it if it can be appended now or is a
 /// duplicate. Otherwise parks it until verification, or rejects it.
-pub(super) fn admit(shared: &Rc<PartitionInner>, produce: QueuedProduce) -> Option<QueuedProduce> {
-    let awaited = match &produce.origin {
-        Origin::Transaction(context) => maybe_start_verification(shared, &produce, context),
-        Origin::Coordinator => check_all_verified(shared, &produce.command.batches).map(|()| None),
+pub(super) fn verify_or_park(inner: &Rc<PartitionInner>, produce: QueuedProduce) -> Option<QueuedProduce> {
+    let unverified_producer = match &produce.origin {
+        Origin::Transaction(context) => maybe_start_verification(inner, &produce, context),
+        Origin::Coordinator => check_all_verified(inner, &produce.command.batches).map(|()| None),
         Origin::Client | Origin::Marker(_) => Err(ApiError::new(
             ErrorCode::InvalidTxnState,
             "the batch belongs to a transaction, and its request names no transactional id",
         )),
     };
-    match awaited {
+    match unverified_producer {
         Ok(None) => return Some(produce),
-        Ok(Some(producer)) => shared.mailbox.park(producer, produce),
-        Err(rejection) => shared.reject_for_producer_state(produce.reply, rejection),
+        Ok(Some(producer)) => inner.mailbox.park(producer, produce),
+        Err(rejection) => inner.reject_for_producer_state(produce.reply, rejection),
     }
     None
 }
@@ -224,10 +224,10 @@ pub(super) fn admit(shared: &Rc<PartitionInner>, produce: QueuedProduce) -> Opti
 /// (KAFKA-15591); producers retry in order. Requiring sequence zero would be fatal to producers
 /// whose state has expired or whose topic was recreated.
 pub(super) fn check_unknown_producer(
-    shared: &PartitionInner,
+    inner: &PartitionInner,
     batches: &[u8],
 ) -> Result<(), ApiError> {
-    if shared.replica.borrow().is_single_replica() {
+    if inner.replica.borrow().is_single_replica() {
         return Ok(());
     }
     let first = split_batches(batches).flatten().next();
@@ -236,15 +236,15 @@ pub(super) fn check_unknown_producer(
     let Some((id, epoch, sequence)) = stamp else {
         return Ok(());
     };
-    if shared.log.with_producers(|all| all.get(id).is_some()) {
+    if inner.log.with_producers(|all| all.get(id).is_some()) {
         return Ok(());
     }
     let producer = ProducerIdAndEpoch { id, epoch };
-    let begun = shared
+    let checked = inner
         .verifications
         .borrow_mut()
         .check_first_sequence(producer, sequence);
-    begun.map_err(|lowest| {
+    checked.map_err(|lowest| {
         let code = match lowest == sequence {
             // Clients retry this error without refreshing their metadata.
             true => ErrorCode::NotEnoughReplicas,
@@ -261,7 +261,7 @@ pub(super) fn check_unknown_producer(
 /// Returns the producer whose verification this produce must wait for, if any, and starts that
 /// verification.
 fn maybe_start_verification(
-    shared: &Rc<PartitionInner>,
+    inner: &Rc<PartitionInner>,
     produce: &QueuedProduce,
     context: &TransactionContext,
 ) -> Result<Option<ProducerIdAndEpoch>, ApiError> {
@@ -273,28 +273,28 @@ fn maybe_start_verification(
         ));
     }
     let (producer, sequence) = only_producer(batches)?;
-    if shared.verifications.borrow().is_in_flight(producer) {
+    if inner.verifications.borrow().is_in_flight(producer) {
         return Ok(Some(producer));
     }
-    if shared.open_transaction(producer) == Some(producer) {
+    if inner.open_transaction(producer) == Some(producer) {
         return Ok(None);
     }
-    let (duplicates, is_known) = shared.log.with_producers(|producers| {
+    let (duplicates, is_known) = inner.log.with_producers(|producers| {
         let is_known = producers.get(producer.id).is_some();
         (check_sequences(producers, batches), is_known)
     });
     if let Duplicates::All(_) = duplicates? {
         return Ok(None);
     }
-    let first = match context.sender.protocol {
+    let first = match context.txn_producer.transaction_version {
         _ if is_known => sequence,
-        TransactionVersion::V1 => shared
+        TransactionVersion::V1 => inner
             .verifications
             .borrow_mut()
             .record_sequence(producer, sequence),
         TransactionVersion::V2 => Sequence::ZERO,
     };
-    if shared.is_verified(producer) || is_planted(Canary::VerificationSkipped) {
+    if inner.is_verified(producer) || is_planted(Canary::VerificationSkipped) {
         // Checked after verification, so that a fenced producer whose state has expired gets the
         // fencing error instead.
         if sequence != first {
@@ -306,22 +306,22 @@ fn maybe_start_verification(
                 ),
             ));
         }
-        return shared.check_can_open_transaction(producer).map(|()| None);
+        return inner.check_can_open_transaction(producer).map(|()| None);
     }
-    if shared.closing.get() {
+    if inner.closing.get() {
         return Err(stopping());
     }
-    request_verification(shared, producer, context, None);
+    request_verification(inner, producer, context, None);
     Ok(Some(producer))
 }
 
 fn request_verification(
-    shared: &Rc<PartitionInner>,
+    inner: &Rc<PartitionInner>,
     producer: ProducerIdAndEpoch,
     context: &TransactionContext,
     caller: Option<VerificationWaiter>,
 ) {
-    let Some(number) = shared
+    let Some(request_id) = inner
         .verifications
         .borrow_mut()
         .request_verification(producer, caller)
@@ -333,13 +333,13 @@ fn request_verification(
         .waiting
         .borrow_mut()
         .push(Verification {
-            topic_partition: shared.log.id(),
+            topic_partition: inner.log.id(),
             producer,
-            sender: context.sender.clone(),
-            number,
-            partition: Rc::downgrade(shared),
+            txn_producer: context.txn_producer.clone(),
+            request_id,
+            partition: Rc::downgrade(inner),
         });
-    context.verification_queue.asked.notify_waiters();
+    context.verification_queue.not_empty.notify_waiters();
 }
 
 fn open_transaction(producer: &Producer) -> Option<(ProducerIdAndEpoch, Offset)> {
@@ -370,16 +370,16 @@ fn only_producer(batches: &[u8]) -> Result<(ProducerIdAndEpoch, Sequence), ApiEr
     })
 }
 
-fn check_all_verified(shared: &PartitionInner, batches: &[u8]) -> Result<(), ApiError> {
+fn check_all_verified(inner: &PartitionInner, batches: &[u8]) -> Result<(), ApiError> {
     for producer in split_batches(batches).filter_map(|batch| transactional_producer(&batch.ok()?))
     {
-        if !shared.is_verified(producer) {
+        if !inner.is_verified(producer) {
             return Err(ApiError::new(
                 ErrorCode::InvalidTxnState,
                 format!("the transaction of {producer} has ended"),
             ));
         }
-        shared.check_can_open_transaction(producer)?;
+        inner.check_can_open_transaction(producer)?;
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use super::leading::LeaderPartitions;
 use super::messages::{
     FollowerFrameHeader, FollowerMessage, ITEMS_PER_FRAME, StreamError, StreamHandshake,
 };
-use crate::partition::{ChangeQueue, Echo, StreamEcho};
+use crate::partition::{ChangeQueue, SharedLeaseProbes, LeaseProbes};
 
 /// An idle stream sends an empty, timestamped frame at this interval.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
@@ -29,7 +29,7 @@ struct FollowerConnection {
     changed: Rc<ChangeQueue>,
     /// Frame timestamps are nanoseconds since this instant.
     began: Instant,
-    echo: Echo,
+    echo: SharedLeaseProbes,
     has_written: Notify,
 }
 
@@ -45,7 +45,7 @@ pub(super) async fn feed(leading: Rc<LeaderPartitions>, stream: Stream) {
         let opening =
             StreamHandshake::decode(&reader.next().await?).ok_or(StreamError::Unreadable)?;
         let changed = Rc::<ChangeQueue>::default();
-        let echo = StreamEcho::new(&changed);
+        let echo = LeaseProbes::new(&changed);
         let follower_connection = FollowerConnection {
             leading: Rc::clone(&leading),
             leader_sessions: RefCell::new(LeaderSessions::new(

@@ -20,7 +20,7 @@ pub(super) use frame::Frame;
 use super::leading::{LeaderPartition, LeaderPartitions, SessionId};
 use super::messages::{EndReason, FollowerMessage, LeaderMessage, Priority, StreamHandshake};
 use crate::partition::{
-    ChangeQueue, ChangeSubscription, Divergence, Echo, FollowerOffsets, FollowerPosition,
+    ChangeQueue, ChangeSubscription, Divergence, SharedLeaseProbes, FollowerOffsets, FollowerPosition,
 };
 use sending::{Read, Sending};
 
@@ -32,7 +32,7 @@ pub(super) struct LeaderSessions {
     follower: BrokerId,
     opening: StreamHandshake,
     changed: Rc<ChangeQueue>,
-    echo: Echo,
+    echo: SharedLeaseProbes,
     /// Flow control credit in bytes. Goes negative by at most one replica batch.
     credit: i64,
     /// By session id. The queues below may still hold the ids of ended sessions.
@@ -77,7 +77,7 @@ impl LeaderSessions {
         follower: BrokerId,
         opening: StreamHandshake,
         changed: &Rc<ChangeQueue>,
-        echo: &Echo,
+        echo: &SharedLeaseProbes,
     ) -> Self {
         leading.add_connection(changed);
         Self {

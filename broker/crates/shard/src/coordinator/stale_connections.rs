@@ -29,7 +29,7 @@ pub(super) struct NewestConnections {
 
 #[derive(Clone, Copy)]
 struct Newest {
-    connected: Instant,
+    accepted_at: Instant,
     used: Instant,
 }
 
@@ -42,17 +42,17 @@ impl NewestConnections {
         }
     }
 
-    /// Records a commit on a connection accepted at `connected`, or rejects it if that connection
+    /// Records a commit on a connection accepted at `accepted_at`, or rejects it if that connection
     /// is stale.
     pub(super) fn admit(
         &mut self,
         producer: ProducerIdAndEpoch,
-        connected: Instant,
+        accepted_at: Instant,
         now: Instant,
     ) -> Result<(), ApiError> {
         self.forget_silent(now);
         let newest = self.by_producer.get(&producer);
-        if newest.is_some_and(|newest| connected < newest.connected) {
+        if newest.is_some_and(|newest| accepted_at < newest.accepted_at) {
             return Err(ApiError::new(
                 ErrorCode::NotCoordinator,
                 format!(
@@ -61,7 +61,7 @@ impl NewestConnections {
                 ),
             ));
         }
-        self.note(producer, connected, now);
+        self.note(producer, accepted_at, now);
         Ok(())
     }
 
@@ -71,10 +71,10 @@ impl NewestConnections {
         self.note(producer, now, now);
     }
 
-    fn note(&mut self, producer: ProducerIdAndEpoch, connected: Instant, used: Instant) {
+    fn note(&mut self, producer: ProducerIdAndEpoch, accepted_at: Instant, used: Instant) {
         if let Some(before) = self
             .by_producer
-            .insert(producer, Newest { connected, used })
+            .insert(producer, Newest { accepted_at, used })
         {
             self.by_use.remove(&(before.used, producer));
         }
@@ -114,7 +114,7 @@ mod tests {
         let old = now();
         let new = old + SECOND;
         let mut admits =
-            |producer, connected, at| connections.admit(producer, connected, at).is_ok();
+            |producer, accepted_at, at| connections.admit(producer, accepted_at, at).is_ok();
         assert!(admits(producer(1, 0), old, new));
         assert!(admits(producer(1, 0), new, new));
         assert!(!admits(producer(1, 0), old, new));
@@ -132,7 +132,7 @@ mod tests {
         let old = now();
         let new = old + SECOND;
         let mut admits =
-            |id, connected, at| connections.admit(producer(id, 0), connected, at).is_ok();
+            |id, accepted_at, at| connections.admit(producer(id, 0), accepted_at, at).is_ok();
         assert!(admits(7, new, new));
         assert!((8..8 + PRODUCERS_MAX).all(|id| admits(id, new, new + SECOND)));
         assert!(!admits(8, old, new + SECOND));

@@ -69,7 +69,7 @@ impl Broker {
             data_dir: std::path::PathBuf::from("simulated"),
             metrics: Rc::<ShardMetrics>::default(),
             defaults: BrokerDefaults::default(),
-            mailbox_commands: 4,
+            mailbox_capacity: 4,
             mesh_messages: 16,
             coordinators: CoordinatorConfig::default(),
             offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),

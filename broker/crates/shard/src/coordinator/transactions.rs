@@ -15,7 +15,7 @@ use corelog_protocol::record::coordinator_batch;
 use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome};
 use corelog_replica::partition::SubmittedProduce;
 use corelog_runtime::now;
-use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
+use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
 
 use super::CoordinatorContext;
 use super::request::Reply;
@@ -51,7 +51,7 @@ impl TransactionAppends {
     pub(super) fn admit(
         &self,
         producer: ProducerIdAndEpoch,
-        sender: &Sender,
+        txn_producer: &TransactionalProducer,
         context: &CoordinatorContext,
     ) -> Result<(), ApiError> {
         if self.ending.contains(&producer.id) || !context.partition.is_verified(producer) {
@@ -61,10 +61,10 @@ impl TransactionAppends {
                 format!("a transaction of {producer} has just ended: try again"),
             ));
         }
-        match sender.protocol {
+        match txn_producer.transaction_version {
             TransactionVersion::V1 => {
                 let mut connections = context.connections.borrow_mut();
-                connections.admit(producer, sender.connected, now())
+                connections.admit(producer, txn_producer.accepted_at, now())
             }
             TransactionVersion::V2 => Ok(()),
         }

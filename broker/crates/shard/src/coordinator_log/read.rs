@@ -64,7 +64,7 @@ pub(crate) async fn replay<E: Display>(
     mut apply: impl FnMut(Entry<'_>) -> Result<(), E>,
 ) -> Result<u64, LoadError> {
     if !is_planted(Canary::GroupsLoadedShort) {
-        let committed = timeout(COMMIT_TIMEOUT, partition.all_committed()).await;
+        let committed = timeout(COMMIT_TIMEOUT, partition.wait_for_high_watermark()).await;
         committed
             .map_err(|Elapsed| LoadError::Uncommitted)?
             .map_err(LoadError::Read)?;

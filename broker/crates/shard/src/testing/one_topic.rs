@@ -43,7 +43,7 @@ impl OneTopic {
             replicas: vec![BROKER].into(),
             in_sync_replicas: vec![BROKER].into(),
             partition_epoch: 0,
-            ..PartitionImage::on(&[])
+            ..PartitionImage::with_replicas(&[])
         };
         let configs = self.configs.iter();
         let created = MetadataRecord::TopicCreated {

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use corelog_replica::partition::Verification;
 use corelog_runtime::spawn;
 use corelog_types::{
-    ApiError, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion, TransactionalId,
+    ApiError, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion, TransactionalId,
 };
 
 use super::calls::CoordinatorOperation;
 use crate::router::Router;
-use crate::serve::local;
+use crate::serve::local_partition;
 use crate::state::ShardState;
 
 /// Runs forever. Partitions that one produce request adds to a transaction are batched into one
@@ -21,10 +21,10 @@ pub(crate) async fn serve_verifications(router: Router) {
         let mut by_transaction: BTreeMap<(TransactionalId, ProducerIdAndEpoch), Vec<Verification>> =
             BTreeMap::new();
         for request in router.shard.coordinators.verification_queue().take().await {
-            match request.sender.protocol {
+            match request.txn_producer.transaction_version {
                 TransactionVersion::V1 => spawn(verify(router.clone(), request)).detach(),
                 TransactionVersion::V2 => {
-                    let id = request.sender.transactional_id.clone();
+                    let id = request.txn_producer.transactional_id.clone();
                     let requests = by_transaction.entry((id, request.producer)).or_default();
                     requests.push(request);
                 }
@@ -38,7 +38,7 @@ pub(crate) async fn serve_verifications(router: Router) {
 
 /// V1: checks that the producer has already added the partition to its transaction.
 async fn verify(router: Router, request: Verification) {
-    let id = request.sender.transactional_id.clone();
+    let id = request.txn_producer.transactional_id.clone();
     let operation = CoordinatorOperation::Verify(request.topic_partition);
     let response = router
         .call_coordinator(id, request.producer, operation)
@@ -66,11 +66,11 @@ impl ShardState {
         &self,
         partition: TopicPartition,
         producer: ProducerIdAndEpoch,
-        sender: Sender,
+        txn_producer: TransactionalProducer,
     ) -> Result<(), ApiError> {
-        let partition = local(self, partition)?;
+        let partition = local_partition(self, partition)?;
         partition
-            .add_to_transaction(producer, &self.coordinators.transaction_context(sender))
+            .add_to_transaction(producer, &self.coordinators.transaction_context(txn_producer))
             .await
     }
 }

@@ -7,12 +7,12 @@
 //! | `Verify`, [`ListOpenTransactions`] | read-only |
 //! | `AddPartitions` | V2 only, where EndTxn bumps the epoch: joins its own transaction or is fenced |
 //! | `Abort` | aborts a whole transaction and fences the producer, like a timeout |
-//! | [`WriteMarkers`] | could end the next V1 transaction, so it is fenced by its [`MarkerRound`] |
+//! | [`WriteMarkers`] | could end the next V1 transaction, so it is fenced by its [`MarkerFencingToken`] |
 
 use std::pin::pin;
 use std::time::Duration;
 
-use corelog_coordinator::transaction::{Command, Description, Scope};
+use corelog_coordinator::transaction::{Command, TransactionSummary, ListFilter};
 use corelog_metadata::MetadataImage;
 use corelog_peer::{Call, LinkError, Reply, Request};
 use corelog_protocol::{ErrorCode, RouteHint};
@@ -23,7 +23,7 @@ use corelog_types::{
 use futures_util::future::{Either, select};
 use serde::{Deserialize, Serialize};
 
-use super::rounds::{MarkerRound, partition_image};
+use super::marker_fencing::{MarkerFencingToken, partition_image};
 use crate::Router;
 use crate::coordinator_log::unavailable;
 
@@ -61,7 +61,8 @@ impl Call for CoordinatorRequest {
 pub(super) struct WriteMarkers {
     #[serde(rename = "ledger")]
     pub(super) coordinator_log: TopicPartition,
-    pub(super) round: MarkerRound,
+    #[serde(rename = "round")]
+    pub(super) fencing_token: MarkerFencingToken,
     pub(super) markers: Vec<(TopicPartition, Marker)>,
 }
 
@@ -80,7 +81,7 @@ pub(super) struct ListOpenTransactions {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Open {
     /// Their partition lists are left empty.
-    pub(super) ids: Vec<Description>,
+    pub(super) ids: Vec<TransactionSummary>,
     /// The `__transaction_state` partitions whose coordinators responded.
     #[serde(rename = "ledgers")]
     pub(super) coordinator_logs: Vec<TopicPartition>,
@@ -119,15 +120,15 @@ impl CoordinatorOperation {
             Self::AddPartitions(partitions) => Command::AddPartitions {
                 producer,
                 partitions,
-                protocol: TransactionVersion::V2,
+                transaction_version: TransactionVersion::V2,
                 // Only V1 uses it.
-                connected: now(),
+                accepted_at: now(),
             },
             Self::Verify(partition) => Command::Verify {
                 producer,
                 partition,
             },
-            Self::Abort => Command::Abort { producer },
+            Self::Abort => Command::ForceAbort { producer },
         }
     }
 }
@@ -209,8 +210,8 @@ pub(crate) async fn handle_call(router: Router, request: Request) -> Reply {
         }
         WriteMarkers::KIND => {
             let handler = async |call: WriteMarkers| {
-                let rounds = &shard.coordinators.transactions().rounds;
-                let _writing = rounds.admit(call.coordinator_log, call.round, &shard.image())?;
+                let marker_fencing = &shard.coordinators.transactions().marker_fencing;
+                let _writing = marker_fencing.admit(call.coordinator_log, call.fencing_token, &shard.image())?;
                 let written = shard.write_markers(call.markers).await.into_iter();
                 Ok(written.map(|it| it.map_err(RemoteError::from)).collect())
             };
@@ -218,7 +219,7 @@ pub(crate) async fn handle_call(router: Router, request: Request) -> Reply {
         }
         ListOpenTransactions::KIND => {
             let handler = async |call: ListOpenTransactions| {
-                let mut listing = shard.list_transactions(Scope::Open).await;
+                let mut listing = shard.list_transactions(ListFilter::Open).await;
                 let ids = &mut listing.ids;
                 ids.retain_mut(|it| std::mem::take(&mut it.partitions).contains(&call.partition));
                 Open {
@@ -269,9 +270,9 @@ mod tests {
             "producer": producer, "epoch_after": 6, "outcome": 1,
             "coordinator_epoch": 7, "leader_epoch": 8
         }));
-        let round = json!({"epoch": 7, "number": 8});
+        let fencing_token = json!({"epoch": 7, "number": 8});
         assert_kept::<WriteMarkers>(
-            json!({"ledger": partition, "round": round, "markers": [[partition, marker]]}),
+            json!({"ledger": partition, "round": fencing_token, "markers": [[partition, marker]]}),
         );
         let rejected = json!({"Err": {"code": 6, "message": "words"}});
         assert_kept::<<WriteMarkers as Call>::Answer>(json!({"Ok": [{"Ok": null}, rejected]}));

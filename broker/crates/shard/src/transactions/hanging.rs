@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use corelog_coordinator::transaction::Description;
+use corelog_coordinator::transaction::TransactionSummary;
 use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
 use corelog_replica::partition::Partition;
@@ -134,7 +134,7 @@ impl Router {
 fn owner(
     known: &TransactionListing,
     producer: ProducerIdAndEpoch,
-) -> Result<Option<&Description>, ApiError> {
+) -> Result<Option<&TransactionSummary>, ApiError> {
     let found = known.ids.iter().find(|it| match it.state {
         TransactionState::Ongoing => it.producer == producer,
         // Preparing the commit or abort may have bumped the epoch.

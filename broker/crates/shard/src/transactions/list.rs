@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use corelog_coordinator::transaction::{Description, Scope};
+use corelog_coordinator::transaction::{TransactionSummary, ListFilter};
 use corelog_metadata::TRANSACTIONS_TOPIC;
 use corelog_protocol::{RouteHint, ShardId};
 use corelog_runtime::yield_now;
@@ -11,7 +11,7 @@ use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::join_all;
 
 use super::calls::ListOpenTransactions;
-use super::serve::Request;
+use super::event_loop::Request;
 use super::stopping;
 use crate::coordinator_log::{no_lease, unavailable};
 use crate::message::ShardMessage;
@@ -24,7 +24,7 @@ const IDS_PER_YIELD: u64 = 256;
 /// The merged responses of several coordinators.
 #[derive(Debug, Default)]
 pub struct TransactionListing {
-    pub(super) ids: Vec<Description>,
+    pub(super) ids: Vec<TransactionSummary>,
     /// The `__transaction_state` partitions whose coordinators responded.
     pub(super) coordinator_logs: Vec<TopicPartition>,
     /// The error of a coordinator that did not respond. If set, `ids` may be incomplete.
@@ -33,7 +33,7 @@ pub struct TransactionListing {
 
 impl ShardState {
     /// The transactional ids that are coordinated on this shard.
-    pub(crate) async fn list_transactions(&self, scope: Scope) -> TransactionListing {
+    pub(crate) async fn list_transactions(&self, scope: ListFilter) -> TransactionListing {
         let mut listing = TransactionListing::default();
         for coordinator_log in self.transaction_log_partitions(&self.image()) {
             let request = |reply| Request::List(scope, reply);
@@ -59,9 +59,9 @@ impl Router {
     /// return a partial list.
     pub async fn list_transactions(
         &self,
-        passes: impl Fn(&Description) -> bool,
-    ) -> Result<Vec<Description>, ApiError> {
-        let TransactionListing { mut ids, gap, .. } = self.listing(Scope::All, passes).await;
+        passes: impl Fn(&TransactionSummary) -> bool,
+    ) -> Result<Vec<TransactionSummary>, ApiError> {
+        let TransactionListing { mut ids, gap, .. } = self.listing(ListFilter::All, passes).await;
         if let Some(rejection) = gap {
             return Err(rejection);
         }
@@ -72,8 +72,8 @@ impl Router {
     /// The unfinished transactions that include `partition`, from all coordinators in the cluster.
     /// Shards may have different images, so completeness is judged by which coordinators responded.
     pub(super) async fn open_in(&self, partition: TopicPartition) -> TransactionListing {
-        let passes = |it: &Description| it.partitions.contains(&partition);
-        let mut listing = self.listing(Scope::Open, passes).await;
+        let passes = |it: &TransactionSummary| it.partitions.contains(&partition);
+        let mut listing = self.listing(ListFilter::Open, passes).await;
         let image = self.image();
         let Some(topic) = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal) else {
             return listing;
@@ -118,8 +118,8 @@ impl Router {
     /// Queries this broker's shards one at a time, filtering each response by `passes`.
     async fn listing(
         &self,
-        scope: Scope,
-        passes: impl Fn(&Description) -> bool,
+        scope: ListFilter,
+        passes: impl Fn(&TransactionSummary) -> bool,
     ) -> TransactionListing {
         let _guard = self
             .shard
@@ -149,7 +149,7 @@ impl Router {
         listing
     }
 
-    async fn listing_of(&self, shard: ShardId, scope: Scope) -> TransactionListing {
+    async fn listing_of(&self, shard: ShardId, scope: ListFilter) -> TransactionListing {
         if shard == self.shard_id() {
             return self.shard.list_transactions(scope).await;
         }

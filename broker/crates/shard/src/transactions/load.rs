@@ -8,7 +8,7 @@ use corelog_protocol::kafka::{TransactionRecord, TransactionValue};
 use corelog_runtime::now;
 use corelog_types::{ApiError, TransactionalId};
 
-use super::serve::StateMachine;
+use super::event_loop::StateMachine;
 use super::{CoordinatorContext, request_context};
 use crate::coordinator_log::{Entry, LoadError, replay};
 
@@ -48,7 +48,7 @@ pub(super) async fn load(
         tracing::info!(
             partition = %id,
             "loaded {} transactional ids, {} with an open transaction, from {records} records in {:?}",
-            machine.ids(),
+            machine.transactional_id_count(),
             machine.open_transactions(),
             started.elapsed()
         );

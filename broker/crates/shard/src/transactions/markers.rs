@@ -4,13 +4,13 @@
 //! An iteration's markers for one shard, local or remote, go in one message and share an fsync. No
 //! marker may be written after its transaction is complete: it could end the next one, which under
 //! V1 has the same epoch. Within this broker a marker is resent only after it has failed. For other
-//! brokers and for coordinator failover, see [`rounds`](super::rounds).
+//! brokers and for coordinator failover, see [`marker_fencing`](super::marker_fencing).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use corelog_coordinator::transaction::DecidedTransaction;
+use corelog_coordinator::transaction::PreparedTransaction;
 use corelog_metadata::{MetadataImage, shard_of};
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint, ShardId};
 use corelog_runtime::{Instant, Task, now, spawn};
@@ -18,7 +18,7 @@ use corelog_types::{ApiError, Marker, TopicPartition, TransactionalId};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::rounds::partition_image;
+use super::marker_fencing::partition_image;
 use crate::Router;
 use crate::state::ShardState;
 
@@ -50,9 +50,9 @@ struct PendingMarker {
     partition: TopicPartition,
     marker: Marker,
     /// The backoff after its next failure.
-    pause: Duration,
+    backoff: Duration,
     /// Total backoff so far; `None` once the warning has been logged.
-    waited: Option<Duration>,
+    total_backoff: Option<Duration>,
 }
 
 type Attempt = (PendingMarker, Result<(), ApiError>);
@@ -69,7 +69,7 @@ enum Destination {
 impl MarkerSender {
     pub(super) fn new(coordinator_log: (TopicPartition, LeaderEpoch), shard: &ShardState) -> Self {
         // The previous coordinator may still have calls in flight.
-        shard.coordinators.transactions().rounds.begin_next();
+        shard.coordinators.transactions().marker_fencing.begin_next();
         Self {
             coordinator_log,
             in_flight: FuturesUnordered::new(),
@@ -79,31 +79,31 @@ impl MarkerSender {
     }
 
     /// Sends the markers of newly decided transactions, and the retries that are due.
-    pub(super) fn send(&mut self, decided_transactions: Vec<DecidedTransaction>, router: &Router) {
+    pub(super) fn send(&mut self, prepared_transactions: Vec<PreparedTransaction>, router: &Router) {
         let image = router.image();
-        let mut together = BTreeMap::<Destination, Vec<PendingMarker>>::new();
+        let mut by_destination = BTreeMap::<Destination, Vec<PendingMarker>>::new();
         let mut add = |mut pending: PendingMarker| {
             let state = partition_image(pending.partition, &image);
             let is_replicated = state.filter(|it| it.replicas.len() > 1);
             pending.marker.leader_epoch = is_replicated.map(|it| it.leader_epoch);
             let to = destination(pending.partition, &image, &router.shard);
-            together.entry(to).or_default().push(pending);
+            by_destination.entry(to).or_default().push(pending);
         };
-        for ending in decided_transactions {
-            for partition in ending.partitions {
+        for prepared in prepared_transactions {
+            for partition in prepared.partitions {
                 add(PendingMarker {
-                    id: ending.id.clone(),
+                    id: prepared.id.clone(),
                     partition,
-                    marker: ending.marker,
-                    pause: INITIAL_BACKOFF,
-                    waited: Some(Duration::ZERO),
+                    marker: prepared.marker,
+                    backoff: INITIAL_BACKOFF,
+                    total_backoff: Some(Duration::ZERO),
                 });
             }
         }
         while let Some(due) = self.retries.first_entry().filter(|it| *it.key() <= now()) {
             due.remove().into_iter().for_each(&mut add);
         }
-        for (to, mut pending_markers) in together {
+        for (to, mut pending_markers) in by_destination {
             let begin = |pending_markers| {
                 let attempt = attempt(router.clone(), self.coordinator_log, to, pending_markers);
                 self.in_flight.push(spawn(attempt));
@@ -148,10 +148,10 @@ impl MarkerSender {
     }
 
     fn schedule_retry(&mut self, mut pending: PendingMarker, rejection: &ApiError, now: Instant) {
-        let pause = pending.pause;
-        pending.pause = (pause * 2).min(MAX_BACKOFF);
+        let backoff = pending.backoff;
+        pending.backoff = (backoff * 2).min(MAX_BACKOFF);
         // Warn once, and only if the failure persists for a few seconds.
-        if pending.waited.take_if(|it| *it >= LONG_WAIT).is_some() {
+        if pending.total_backoff.take_if(|it| *it >= LONG_WAIT).is_some() {
             tracing::warn!(
                 transactional_id = %pending.id,
                 partition = %pending.partition,
@@ -160,7 +160,7 @@ impl MarkerSender {
                 rejection.message
             );
         }
-        let pause = match rejection.code {
+        let backoff = match rejection.code {
             ErrorCode::NotLeaderOrFollower
             | ErrorCode::FencedLeaderEpoch
             | ErrorCode::UnknownLeaderEpoch
@@ -172,11 +172,11 @@ impl MarkerSender {
             | ErrorCode::ConcurrentTransactions
             | ErrorCode::TransactionCoordinatorFenced
             | ErrorCode::UnknownTopicId
-            | ErrorCode::NetworkException => pause / FAILOVER_BACKOFF_DIVISOR,
-            _ => pause,
+            | ErrorCode::NetworkException => backoff / FAILOVER_BACKOFF_DIVISOR,
+            _ => backoff,
         };
-        pending.waited = pending.waited.map(|it| it + pause);
-        self.retries.entry(now + pause).or_default().push(pending);
+        pending.total_backoff = pending.total_backoff.map(|it| it + backoff);
+        self.retries.entry(now + backoff).or_default().push(pending);
     }
 }
 
@@ -206,18 +206,18 @@ async fn attempt(
             let (id, epoch) = coordinator_log;
             let is_replicated =
                 partition_image(id, &router.image()).is_some_and(|it| it.replicas.len() > 1);
-            let round = is_replicated.then(|| {
+            let fencing_token = is_replicated.then(|| {
                 (
                     id,
                     router
                         .shard
                         .coordinators
                         .transactions()
-                        .rounds
+                        .marker_fencing
                         .current(epoch),
                 )
             });
-            Ok(router.write_txn_markers_local(round, shard, markers).await)
+            Ok(router.write_txn_markers_local(fencing_token, shard, markers).await)
         }
         Destination::Remote(broker, shard) => {
             let to = RouteHint { broker, shard };

@@ -7,25 +7,25 @@
 //! | file | contents |
 //! |---|---|
 //! | `load` | rebuilds the state machine from the log |
-//! | `serve` | the event loop |
+//! | `event_loop` | the event loop |
 //! | `markers` | sends and retries a coordinator's markers |
 //! | `write_markers` | writes markers on the partitions' shards |
 //! | `add_to_transaction` | verification requests from partitions |
 //! | `calls` | RPCs between brokers |
-//! | `rounds` | fences delayed markers |
-//! | `id_limit_log` | warnings about evicted or rejected ids |
+//! | `marker_fencing` | fences delayed markers |
+//! | `id_limit_warnings` | warnings about evicted or rejected ids |
 //! | `list` | ListTransactions |
 //! | `hanging` | aborts hanging transactions |
 
 mod add_to_transaction;
 mod calls;
 mod hanging;
-mod id_limit_log;
+mod id_limit_warnings;
 mod list;
 mod load;
 mod markers;
-mod rounds;
-mod serve;
+mod marker_fencing;
+mod event_loop;
 #[cfg(test)]
 mod tests;
 mod write_markers;
@@ -45,7 +45,7 @@ use futures_util::future::LocalBoxFuture;
 pub(super) use add_to_transaction::serve_verifications;
 pub(super) use calls::handle_call;
 pub(super) use list::TransactionListing;
-pub(super) use rounds::MarkerRound;
+pub(super) use marker_fencing::MarkerFencingToken;
 
 use super::coordinator_log::{
     CoordinatorLocation, EventQueue, KeyPartitioning, compacted_topic, no_lease, unavailable,
@@ -54,9 +54,9 @@ use super::coordinators::Coordinators;
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
-use id_limit_log::IdLimitLog;
-use rounds::MarkerRounds;
-use serve::Request;
+use id_limit_warnings::IdLimitWarnings;
+use marker_fencing::MarkerFencing;
+use event_loop::Request;
 
 /// The transaction coordinators of one shard.
 pub(super) struct TransactionCoordinators {
@@ -66,8 +66,8 @@ pub(super) struct TransactionCoordinators {
     shard_started: Instant,
     /// Allows one listing at a time, because each copies the ids of whole shards.
     listing: Semaphore,
-    rounds: MarkerRounds,
-    id_limit_log: IdLimitLog,
+    marker_fencing: MarkerFencing,
+    id_limit_warnings: IdLimitWarnings,
 }
 
 /// The response to a transaction command.
@@ -84,7 +84,7 @@ pub(super) struct CoordinatorStats {
     pub(super) ids: u64,
     pub(super) open: u64,
     /// When the oldest transaction that still awaits markers was decided.
-    pub(super) ending_since: Option<Instant>,
+    pub(super) oldest_prepare_at: Option<Instant>,
 }
 
 /// The handle to a transaction coordinator's task.
@@ -116,8 +116,8 @@ impl TransactionCoordinators {
             has_stopped_any: Cell::new(false),
             shard_started: now(),
             listing: Semaphore::new(1),
-            rounds: MarkerRounds::default(),
-            id_limit_log: IdLimitLog::default(),
+            marker_fencing: MarkerFencing::default(),
+            id_limit_warnings: IdLimitWarnings::default(),
         }
     }
 
@@ -133,14 +133,14 @@ impl TransactionCoordinators {
                 CoordinatorStats {
                     ids: all.ids + one.ids,
                     open: all.open + one.open,
-                    ending_since: all.ending_since.into_iter().chain(one.ending_since).min(),
+                    oldest_prepare_at: all.oldest_prepare_at.into_iter().chain(one.oldest_prepare_at).min(),
                 }
             })
     }
 
     /// Stops a partition's coordinator after its leader epoch has ended or the partition has left
     /// this shard.
-    pub(super) async fn end(&self, id: TopicPartition) {
+    pub(super) async fn unload(&self, id: TopicPartition) {
         let coordinator = self.registry.remove(id);
         if let Some(coordinator) = coordinator {
             self.has_stopped_any.set(true);
@@ -193,7 +193,7 @@ impl ShardState {
                         partition: Rc::clone(&partition),
                         stats: Rc::clone(&stats),
                     };
-                    let event_queue = EventQueue::start(|requests| serve::run(context, requests));
+                    let event_queue = EventQueue::start(|requests| event_loop::run(context, requests));
                     TransactionCoordinator {
                         event_queue,
                         partition,

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_coordinator::transaction::canary::{Canary, plant};
-use corelog_coordinator::transaction::{Command, Description, Response, TransactionConfig};
+use corelog_coordinator::transaction::{Command, TransactionSummary, Response, TransactionConfig};
 use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
 use corelog_metadata::command::ProducerIdBlock;
 use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, TRANSACTIONS_TOPIC};
@@ -34,14 +34,14 @@ use corelog_runtime::{
     BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, now, sleep, unix_millis,
 };
 use corelog_types::{
-    ApiError, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion, TransactionalId,
+    ApiError, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion, TransactionalId,
 };
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::coordinator_log::{Entry, append_of, replay};
-use crate::serve::local;
+use crate::serve::local_partition;
 use crate::testing::one_topic::{BROKER, INCARNATION, OneTopic};
 use crate::{OffsetsTopicOptions, Router, Shard, ShardParts};
 
@@ -142,7 +142,7 @@ impl Broker {
             data_dir: "simulated".into(),
             metrics: Rc::default(),
             defaults: BrokerDefaults::default(),
-            mailbox_commands: 64,
+            mailbox_capacity: 64,
             mesh_messages: 16,
             coordinators: Default::default(),
             offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
@@ -184,7 +184,7 @@ impl Broker {
         let init = Command::Init {
             current: None,
             timeout_ms: TIMEOUT.as_millis() as i32,
-            connected: now(),
+            accepted_at: now(),
         };
         self.ask_for_producer(id, init).await
     }
@@ -197,8 +197,8 @@ impl Broker {
         let add_to_transaction = Command::AddPartitions {
             producer,
             partitions: BOTH.to_vec(),
-            protocol: TransactionVersion::V2,
-            connected: now(),
+            transaction_version: TransactionVersion::V2,
+            accepted_at: now(),
         };
         self.ask(id, add_to_transaction).await
     }
@@ -206,13 +206,13 @@ impl Broker {
     /// Writes a record with that key to both partitions.
     async fn write(&self, id: &str, producer: ProducerIdAndEpoch, key: &str) {
         let produces = BOTH.map(|partition| {
-            let sender = Sender {
+            let txn_producer = TransactionalProducer {
                 transactional_id: TransactionalId::try_from(id).unwrap(),
-                protocol: TransactionVersion::V2,
-                connected: now(),
+                transaction_version: TransactionVersion::V2,
+                accepted_at: now(),
             };
             let command = append_of(partition, None, batch_of(key, Some(producer)));
-            self.router.produce(command, Some(sender))
+            self.router.produce(command, Some(txn_producer))
         });
         for outcome in join_all(produces).await {
             outcome.result.unwrap();
@@ -228,14 +228,14 @@ impl Broker {
         let end = Command::End {
             producer,
             outcome,
-            protocol: TransactionVersion::V2,
-            connected: now(),
+            transaction_version: TransactionVersion::V2,
+            accepted_at: now(),
         };
         self.ask_for_producer(id, end).await
     }
 
     /// Waits until the only id is in that state.
-    async fn reaches(&self, state: TransactionState) -> Description {
+    async fn reaches(&self, state: TransactionState) -> TransactionSummary {
         let until = now() + TIMEOUT * 2;
         loop {
             let listed = self.router.list_transactions(|_| true).await;
@@ -251,7 +251,7 @@ impl Broker {
     async fn committed(&self, id: TopicPartition) -> BTreeSet<String> {
         let mut open = BTreeMap::<ProducerId, Vec<String>>::new();
         let mut committed = BTreeSet::new();
-        let partition = local(&self.shard.0, id).unwrap();
+        let partition = local_partition(&self.shard.0, id).unwrap();
         let read = replay(id, &partition, |entry| {
             match entry {
                 Entry::Record {
@@ -273,7 +273,7 @@ impl Broker {
     }
 
     fn records_in_coordinator_log(&self) -> i64 {
-        let coordinator_log = local(&self.shard.0, COORDINATOR_LOG).unwrap();
+        let coordinator_log = local_partition(&self.shard.0, COORDINATOR_LOG).unwrap();
         coordinator_log.offsets().high_watermark.get()
     }
 

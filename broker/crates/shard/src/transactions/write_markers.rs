@@ -8,10 +8,10 @@ use corelog_types::{ApiError, Marker, TopicPartition};
 use futures_util::future::join_all;
 
 use super::calls::WriteMarkers;
-use super::rounds::MarkerRound;
+use super::marker_fencing::MarkerFencingToken;
 use crate::message::ShardMessage;
 use crate::router::Router;
-use crate::serve::local;
+use crate::serve::local_partition;
 use crate::state::ShardState;
 
 impl Router {
@@ -25,22 +25,22 @@ impl Router {
         self.write_txn_markers_local(None, shard, markers).await
     }
 
-    /// Like [`Router::write_txn_markers`]. `round` fences the markers if their coordinator can move
+    /// Like [`Router::write_txn_markers`]. `fencing_token` fences the markers if their coordinator can move
     /// to another broker.
     pub(super) async fn write_txn_markers_local(
         &self,
-        round: Option<(TopicPartition, MarkerRound)>,
+        fencing_token: Option<(TopicPartition, MarkerFencingToken)>,
         shard: ShardId,
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), ApiError>> {
         if shard == self.shard_id() {
-            return self.shard.write_fenced_markers(round, markers).await;
+            return self.shard.write_fenced_markers(fencing_token, markers).await;
         }
         let count = markers.len();
         // Unbounded, because produces that wait for these markers may hold all the regular slots.
         let forwarder = self.shard.mesh.forwarders().unbounded(shard);
         let response = forwarder.send(|reply| ShardMessage::WriteTxnMarkers {
-            round,
+            fencing_token,
             markers,
             reply,
         });
@@ -52,7 +52,7 @@ impl Router {
 
     /// Like [`Router::write_txn_markers`], for a shard of another broker. A marker may still be
     /// written there after this has failed, but never after its retry: see
-    /// [`rounds`](super::rounds).
+    /// [`marker_fencing`](super::marker_fencing).
     pub(super) async fn write_txn_markers_remote(
         &self,
         to: RouteHint,
@@ -63,16 +63,16 @@ impl Router {
             let text = format!("broker {} has not confirmed it: {what}", to.broker);
             ApiError::new(ErrorCode::NetworkException, text)
         };
-        let rounds = &self.shard.coordinators.transactions().rounds;
+        let marker_fencing = &self.shard.coordinators.transactions().marker_fencing;
         let call = WriteMarkers {
             coordinator_log,
-            round: rounds.current(epoch),
+            fencing_token: marker_fencing.current(epoch),
             markers,
         };
         let partitions: Vec<_> = call.markers.iter().map(|(id, _)| *id).collect();
         let response = self.call_leader(to, &partitions, &call).await;
         if response.as_ref().is_err_and(LinkError::may_have_arrived) {
-            rounds.begin_next();
+            marker_fencing.begin_next();
         }
         let written = response.map_err(|error| rejection(&error))??.into_iter();
         match written.len() == call.markers.len() {
@@ -87,16 +87,16 @@ impl Router {
 impl ShardState {
     pub(crate) async fn write_fenced_markers(
         &self,
-        round: Option<(TopicPartition, MarkerRound)>,
+        fencing_token: Option<(TopicPartition, MarkerFencingToken)>,
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), ApiError>> {
-        let admit = |(coordinator_log, round)| {
+        let admit = |(coordinator_log, fencing_token)| {
             self.coordinators
                 .transactions()
-                .rounds
-                .admit(coordinator_log, round, &self.image())
+                .marker_fencing
+                .admit(coordinator_log, fencing_token, &self.image())
         };
-        match round.map(admit).transpose() {
+        match fencing_token.map(admit).transpose() {
             Ok(_writing) => self.write_markers(markers).await,
             Err(rejection) => vec![Err(rejection); markers.len()],
         }
@@ -112,7 +112,7 @@ impl ShardState {
     }
 
     async fn write_marker(&self, id: TopicPartition, marker: Marker) -> Result<(), ApiError> {
-        let written = match local(self, id) {
+        let written = match local_partition(self, id) {
             // Go through the group coordinator, which must see the marker in order with its offset
             // commits.
             Ok(_) if self.coordinators.groups().is_offsets_topic(id.topic_id) => {

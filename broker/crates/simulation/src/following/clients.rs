@@ -14,7 +14,7 @@ use corelog_replica::partition::{
     Batches, DeleteRecordsCommand, Origin, ProduceCommand, ProduceOutcome, TransactionContext,
 };
 use corelog_runtime::{now, unix_millis};
-use corelog_types::{Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
+use corelog_types::{Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
 
 use super::broker::BrokerProcess;
 use super::model::{Coverage, Record};
@@ -148,15 +148,15 @@ async fn attempt(
             batches: Batches::from(batches),
             deadline: now() + Duration::from_millis(pick(&[10, 200])),
         };
-        let sender = Sender {
+        let txn_producer = TransactionalProducer {
             transactional_id: "id".try_into().unwrap(),
-            protocol: TransactionVersion::V1,
-            connected: now(),
+            transaction_version: TransactionVersion::V1,
+            accepted_at: now(),
         };
         let verification_queue = Rc::clone(&process.verification_queue);
         let origin = match is_transactional {
             true => Origin::Transaction(Box::new(TransactionContext {
-                sender,
+                txn_producer,
                 verification_queue,
             })),
             false => Origin::Client,

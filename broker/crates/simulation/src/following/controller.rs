@@ -68,7 +68,7 @@ impl Metadata {
     }
 
     /// The ISR and the ELR.
-    pub(super) fn complete_replicas(&self) -> impl Iterator<Item = BrokerId> {
+    pub(super) fn isr_and_elr(&self) -> impl Iterator<Item = BrokerId> {
         self.in_sync.iter().chain(&self.eligible).copied()
     }
 

@@ -239,7 +239,7 @@ impl Cluster {
     pub(super) fn check_holders(&self) {
         let metadata = self.metadata.borrow();
         for process in metadata
-            .complete_replicas()
+            .isr_and_elr()
             .filter_map(|id| self.process(id))
         {
             let start = process.log.log_start_offset().get();

@@ -144,7 +144,7 @@ fn crash(cluster: &Cluster, id: BrokerId, mut crash: Crash) {
         let is_the_last = cluster
             .metadata
             .borrow()
-            .complete_replicas()
+            .isr_and_elr()
             .all(|it| it == id);
         match is_the_last {
             true => crash = Crash::Kill,

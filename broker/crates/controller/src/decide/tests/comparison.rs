@@ -45,7 +45,7 @@ fn a_complete_log_leads_whichever_disk_is_bad_and_whoever_starts_first() {
                 "{order:?} {bad}: {state}"
             );
             assert_eq!(it.recovering_since, None, "{state}");
-            assert_eq!(it.compared_since, Some(it.leader_epoch), "{state}");
+            assert_eq!(it.log_comparison_epoch, Some(it.leader_epoch), "{state}");
         }
     }
 }
@@ -59,7 +59,7 @@ fn the_election_waits_for_an_absent_eligible_replica_until_the_operator_gives_it
         fixture.state(),
         "nobody leads [1,2,3] eligible [2,3] unverified [2]"
     );
-    assert_eq!(fixture.partition().awaited().collect::<Vec<_>>(), ids(&[3]));
+    assert_eq!(fixture.partition().missing_log_reporters().collect::<Vec<_>>(), ids(&[3]));
 
     let mut by_setting = fixture.clone();
     by_setting.set("unclean.leader.election.enable", Some("true"));
@@ -83,7 +83,7 @@ fn a_clean_stop_needs_no_comparison_unless_a_crash_came_before_it() {
         fixture.state(),
         "3 leads [1,2,3] sync [3] eligible [2] unverified [2]"
     );
-    assert_eq!(fixture.partition().compared_since, None);
+    assert_eq!(fixture.partition().log_comparison_epoch, None);
     fixture.join(2);
     assert_eq!(fixture.state(), "3 leads [1,2,3] sync [3,2]");
 }
@@ -181,7 +181,7 @@ fn below_level_3_nothing_is_compared() {
         .for_each(|broker| fixture.fence(broker));
     returns(&mut fixture, 1, 600);
     assert_eq!(fixture.state(), "nobody leads [1,2,3] eligible [3]");
-    assert_eq!(fixture.partition().log_ends, []);
+    assert_eq!(fixture.partition().log_reports, []);
     fixture.restart(3, ShutdownKind::Killed);
     assert_eq!(fixture.state(), "3 leads [1,2,3] sync [3]");
 }

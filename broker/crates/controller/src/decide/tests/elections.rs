@@ -1,6 +1,6 @@
 //! ISR and ELR changes, and leader elections after failures.
 
-use corelog_metadata::{Incarnation, LastRun, ShutdownKind};
+use corelog_metadata::{Incarnation, PreviousShutdown, ShutdownKind};
 
 use super::fixture::{Fixture, id};
 use super::*;
@@ -149,7 +149,7 @@ fn a_report_on_another_incarnation_counts_as_a_power_cut() {
         incarnation: Incarnation::new(9),
         ..fixture.image.brokers[&id(1)].clone()
     };
-    let stale = LastRun {
+    let stale = PreviousShutdown {
         incarnation: Incarnation::new(8),
         end: ShutdownKind::Stopped,
     };
@@ -320,7 +320,7 @@ fn a_broker_that_is_left_alone_leads_what_it_holds_whole() {
 #[expect(clippy::disallowed_methods, reason = "prints the real duration")]
 fn a_failover_of_thousands_of_leaders_is_one_record_of_few_bytes() {
     let mut fixture = Fixture::of(3);
-    let round = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|it| PartitionImage::on(&it.map(id)));
+    let round = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|it| PartitionImage::with_replicas(&it.map(id)));
     fixture.apply(&[MetadataRecord::TopicCreated {
         id: TopicId::from_bytes([1; 16]),
         name: "t".to_owned(),

@@ -6,7 +6,7 @@ use corelog_metadata::command::{
     Reassignment, ReplicaLogInfo,
 };
 use corelog_metadata::{
-    COMPARISON_LEVEL, DirectoryId, Incarnation, LastRun, LogSummary, REPLICATION_LEVEL,
+    COMPARISON_LEVEL, DirectoryId, Incarnation, PreviousShutdown, LogSummary, REPLICATION_LEVEL,
     ShutdownKind,
 };
 use corelog_protocol::{Offset, PartitionIndex};
@@ -175,7 +175,7 @@ impl Fixture {
         if end.is_none() {
             next.directory = DirectoryId::from_bytes((self.image.offset as u128 + 1).to_le_bytes());
         }
-        let last_run = end.map(|end| LastRun { incarnation, end });
+        let last_run = end.map(|end| PreviousShutdown { incarnation, end });
         self.apply(&register(&self.image, next, last_run)?);
         Ok(())
     }

@@ -52,7 +52,7 @@ impl Model {
         let fixture = &mut self.fixture;
         let is_last = fixture
             .partition()
-            .complete_replicas()
+            .isr_and_elr()
             .all(|it| it == id(broker));
         match self.random.random_range(0..28) {
             0..=2 => fixture.fence(broker),
@@ -140,7 +140,7 @@ impl Model {
             self.has.clear();
         }
         let state = self.fixture.state();
-        for holder in partition.complete_replicas() {
+        for holder in partition.isr_and_elr() {
             let has = self.has.get(&holder).copied().unwrap_or(0);
             assert_eq!(has, self.committed, "{holder} lacks records: {state}");
         }
@@ -201,16 +201,16 @@ fn some_brokers(random: &mut StdRng) -> Vec<i32> {
 
 fn check_shape(fixture: &Fixture, minimum: usize) {
     let (it, state) = (fixture.partition(), fixture.state());
-    let complete_replicas: Vec<_> = it.complete_replicas().collect();
+    let isr_and_elr: Vec<_> = it.isr_and_elr().collect();
     let is_electable =
         |broker: &BrokerId| fixture.image.is_live(*broker) && !it.unverified.contains(broker);
     for list in [
         &it.replicas[..],
-        &complete_replicas,
+        &isr_and_elr,
         &it.adding,
         &it.removing,
         &it.unverified,
-        &[&complete_replicas[..], &it.last_known_eligible].concat(),
+        &[&isr_and_elr[..], &it.last_known_eligible].concat(),
         it.last_known_leader.as_slice(),
     ] {
         let fits = |at: usize| it.replicas.contains(&list[at]) && !list[..at].contains(&list[at]);
@@ -231,11 +231,11 @@ fn check_shape(fixture: &Fixture, minimum: usize) {
         "{state}"
     );
     assert!(
-        it.leader.is_some() || !complete_replicas.iter().any(is_electable),
+        it.leader.is_some() || !isr_and_elr.iter().any(is_electable),
         "{state}"
     );
     assert!(
-        !complete_replicas.is_empty() || it.last_known_leader.is_some(),
+        !isr_and_elr.is_empty() || it.last_known_leader.is_some(),
         "nobody will lead: {state}"
     );
 }

@@ -5,7 +5,7 @@ use corelog_metadata::DirectoryId;
 use super::*;
 
 fn nodes(numbers: &[u64]) -> Nodes {
-    numbers.iter().copied().map(NodeNumber).collect()
+    numbers.iter().copied().map(RaftNodeId).collect()
 }
 
 fn member(broker: i32, directory: u128, wants_vote: bool) -> Member {
@@ -20,20 +20,20 @@ fn member(broker: i32, directory: u128, wants_vote: bool) -> Member {
 fn members(count: u64, voters: &[u64]) -> Members {
     let node = |n: u64| {
         (
-            NodeNumber(n),
+            RaftNodeId(n),
             member(n as i32, n.into(), voters.contains(&n)),
         )
     };
     Members {
         voters: vec![nodes(voters)],
         nodes: (1..=count).map(node).collect(),
-        next_number: NodeNumber(count + 1),
+        next_number: RaftNodeId(count + 1),
     }
 }
 
 fn progress(caught_up: &[u64]) -> MemberProgress {
     MemberProgress {
-        leader: NodeNumber(1),
+        leader: RaftNodeId(1),
         caught_up: nodes(caught_up),
         begun: nodes(caught_up),
     }
@@ -48,7 +48,7 @@ fn a_node_that_asks_again_gets_its_number_until_it_has_used_it() {
     let (members, again) = (members(4, &[1, 2, 3]), member(4, 4, false));
     assert_eq!(
         admit(&members, &progress(&[1]), again).unwrap(),
-        (NodeNumber(4), None)
+        (RaftNodeId(4), None)
     );
     assert!(message(admit(&members, &progress(&[1, 4]), again)).contains("metadata is now gone"));
     assert!(
@@ -71,14 +71,14 @@ fn the_highest_number_is_not_given_again_when_its_node_was_removed() {
     let members = remove_member(&members(2, &[1]), &progress, member(2, 2, false))
         .unwrap()
         .unwrap();
-    assert!(is_removed(&members, NodeNumber(2)));
+    assert!(is_removed(&members, RaftNodeId(2)));
     assert_eq!(
         remove_member(&members, &progress, member(2, 2, false)).unwrap(),
         None
     );
     assert_eq!(
         admit(&members, &progress, member(2, 2, false)).unwrap().0,
-        NodeNumber(3)
+        RaftNodeId(3)
     );
 }
 
@@ -117,7 +117,7 @@ fn a_new_disk_takes_the_old_one_s_vote_in_one_change_once_it_has_caught_up() {
     assert!(are_valid(&joint));
     let done = next_step(&joint, &progress).unwrap();
     assert_eq!(done.voters, [nodes(&[1, 2, 4])]);
-    assert!(is_removed(&done, NodeNumber(3)));
+    assert!(is_removed(&done, RaftNodeId(3)));
     assert_eq!(next_step(&done, &progress), None);
 }
 

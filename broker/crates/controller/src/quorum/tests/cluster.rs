@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::{ProposeError, Quorum, QuorumOptions, Role};
 use super::model::Model;
-use crate::store::{EmptyStore, Member, MetadataStore, NodeNumber, Opened};
+use crate::store::{EmptyStore, Member, MetadataStore, RaftNodeId, Opened};
 
 pub(super) const CLUSTER_ID: &str = "test-cluster";
 const PORT: u16 = 9190;
@@ -33,7 +33,7 @@ struct Join(Member);
 
 impl Call for Join {
     const KIND: u16 = 20;
-    type Answer = Option<NodeNumber>;
+    type Answer = Option<RaftNodeId>;
 }
 
 /// Broker ids start at 1. The first bootstraps the cluster, and the first three want to vote.
@@ -280,7 +280,7 @@ pub(super) fn topic(number: usize, partitions: usize) -> MetadataRecord {
         name: topic_name(number),
         internal: false,
         configs: BTreeMap::new(),
-        partitions: vec![PartitionImage::on(&[BrokerId::new(1)]); partitions],
+        partitions: vec![PartitionImage::with_replicas(&[BrokerId::new(1)]); partitions],
     }
 }
 

@@ -11,7 +11,7 @@ use corelog_runtime::testing::seeds;
 use super::super::calls::{AppendEntries, Envelope, RequestVote, RpcError};
 use super::cluster::{CLUSTER_ID, Cluster};
 use super::remove_member;
-use crate::store::{Entry, EntryId, EntryKind, NodeNumber, Vote};
+use crate::store::{Entry, EntryId, EntryKind, RaftNodeId, Vote};
 
 async fn set_wants_vote(cluster: &Cluster, broker: i32, wants_vote: bool) {
     let (leader, _) = cluster.leader().await;
@@ -53,7 +53,7 @@ fn a_replaced_disk_votes_under_a_new_number_and_the_old_one_goes() {
             cluster.replace_disk(broker);
             cluster.start(broker);
             cluster.settle().await;
-            assert_eq!(cluster.quorum(broker).unwrap().node(), NodeNumber(number));
+            assert_eq!(cluster.quorum(broker).unwrap().node(), RaftNodeId(number));
             assert_eq!(cluster.quorum(3).unwrap().members().nodes.len(), 3);
         }
     });
@@ -130,7 +130,7 @@ fn a_cluster_shrinks_to_one_node_which_then_sleeps() {
         cluster
             .until("a learner", async || cluster.quorum(first)?.committed())
             .await;
-        assert_eq!(cluster.quorum(first).unwrap().node(), NodeNumber(4));
+        assert_eq!(cluster.quorum(first).unwrap().node(), RaftNodeId(4));
     });
 }
 
@@ -184,7 +184,7 @@ fn calls_of_non_members_and_calls_that_do_not_fit_change_nothing() {
                 RpcError::OtherCluster(CLUSTER_ID.to_owned()),
             ),
             (
-                envelope(CLUSTER_ID, member, NodeNumber(9)),
+                envelope(CLUSTER_ID, member, RaftNodeId(9)),
                 vec![],
                 RpcError::OtherNode(to),
             ),
@@ -206,8 +206,8 @@ fn calls_of_non_members_and_calls_that_do_not_fit_change_nothing() {
             ),
         ];
         let unknown = RequestVote {
-            envelope: envelope(CLUSTER_ID, NodeNumber(99), to),
-            vote: vote(NodeNumber(99), false),
+            envelope: envelope(CLUSTER_ID, RaftNodeId(99), to),
+            vote: vote(RaftNodeId(99), false),
             last: None,
             is_pre_vote: false,
             is_leader_transfer: false,

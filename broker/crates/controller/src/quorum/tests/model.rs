@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use corelog_metadata::DirectoryId;
 
 use super::super::{Quorum, Role};
-use crate::store::{EntryId, Members, MetadataStore, NodeNumber, Vote};
+use crate::store::{EntryId, Members, MetadataStore, RaftNodeId, Vote};
 
 #[derive(Default)]
 pub(super) struct Model {
-    pub(super) leaders: BTreeMap<u64, NodeNumber>,
+    pub(super) leaders: BTreeMap<u64, RaftNodeId>,
     /// By index: the entry, the digest of the image, and the members.
     pub(super) committed: BTreeMap<u64, (EntryId, u32, Members)>,
     /// Each node's last published entry, and the term of the last vote that it reported as durable.
-    pub(super) promised: BTreeMap<NodeNumber, (Option<EntryId>, u64)>,
-    pub(super) owners: BTreeMap<NodeNumber, DirectoryId>,
+    pub(super) promised: BTreeMap<RaftNodeId, (Option<EntryId>, u64)>,
+    pub(super) owners: BTreeMap<RaftNodeId, DirectoryId>,
     /// The result of each proposed topic: created, rejected or unknown.
     pub(super) topics: Vec<Option<bool>>,
     /// Data loss detected at startup, or the error that stopped a node. The node stays down.

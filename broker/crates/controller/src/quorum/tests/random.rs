@@ -12,7 +12,7 @@ use super::super::members;
 use super::cluster::Cluster;
 use super::remove_member;
 use crate::canary::{self, Canary};
-use crate::store::{NodeNumber, Vote};
+use crate::store::{RaftNodeId, Vote};
 
 const STEPS: usize = 150;
 
@@ -28,7 +28,7 @@ struct Scenario {
     cluster: Cluster,
     /// A node whose disk was replaced. While it is a member, the loss of another could cost the
     /// majority.
-    wiped: Option<NodeNumber>,
+    wiped: Option<RaftNodeId>,
 }
 
 fn below(bound: u64) -> u64 {

@@ -154,7 +154,7 @@ fn a_directory_that_joined_names_its_cluster_and_is_rejected_without_metadata() 
         disk.put(Path::new(META), b"node.id=2\n").unwrap();
         let joined = simulator.run_steps(steps, open_second(&disk)).is_some();
         simulator.crash();
-        assert_eq!(simulator.run(open_second(&disk)).node(), NodeNumber(2));
+        assert_eq!(simulator.run(open_second(&disk)).node(), RaftNodeId(2));
         simulator.crash();
         let meta = String::from_utf8(disk.contents(Path::new(META)).unwrap()).unwrap();
         assert!(

@@ -104,7 +104,7 @@ fn partitions_of_other_brokers_need_no_space_on_this_disk() {
         append(&mut store, &[created(0, 1)]).await.unwrap();
         disk.leave_room(Some(100 << 10));
         let spread = |here: usize| {
-            let mut partitions = vec![PartitionImage::on(&[BrokerId::new(2)]); 100];
+            let mut partitions = vec![PartitionImage::with_replicas(&[BrokerId::new(2)]); 100];
             partitions.extend(on_broker_1(here));
             let (id, first) = (topic_id(0), PartitionIndex::new(1));
             [MetadataRecord::PartitionsAdded {

@@ -52,7 +52,7 @@ fn a_node_that_joined_has_a_number_and_nothing_else() {
     let mut simulator = Simulator::new(1);
     restart(&mut simulator);
     let store = restart(&mut simulator);
-    assert_eq!((store.node(), store.cluster_id()), (NodeNumber(2), CLUSTER));
+    assert_eq!((store.node(), store.cluster_id()), (RaftNodeId(2), CLUSTER));
     assert_eq!((store.vote(), store.snapshot_id()), (None, None));
     assert_eq!(store.state().members, Members::default());
     assert_eq!(store.image().offset, -1);
@@ -156,7 +156,7 @@ fn an_installed_snapshot_leaves_only_entries_that_go_on_from_it() {
         assert_eq!((store.state(), store.entries()), (&sent, kept));
         assert_eq!(
             (store.node(), store.vote()),
-            (NodeNumber(2), Some(vote(1, 1)))
+            (RaftNodeId(2), Some(vote(1, 1)))
         );
     }
 }

@@ -75,7 +75,7 @@ fn a_recovered_copy_leads_alone_beyond_all_that_was_given_out() {
     assert_eq!(store.state().id, Some(id(7 + gap, 4 + gap, 4 + gap)));
     assert_eq!(
         store.state().members,
-        Members::alone(NodeNumber(4 + gap), member(1))
+        Members::alone(RaftNodeId(4 + gap), member(1))
     );
     assert_eq!((store.cluster_id(), topic_count(&image)), (CLUSTER, 2));
     assert_eq!(image.offset, 3 + i64::from(RECOVERY_GAP));

@@ -18,7 +18,7 @@ fn no_power_cut_loses_the_damaged_metadata_or_lets_the_directory_pass_for_its_ol
         let replace = async {
             let empty = EmptyStore::replacing(storage(&disk), member(2), defaults, NEVER);
             assert_ne!(empty.directory(), member(2).directory);
-            empty.join(CLUSTER, NodeNumber(4)).await.unwrap();
+            empty.join(CLUSTER, RaftNodeId(4)).await.unwrap();
         };
         let is_done = simulator.run_steps(steps, replace).is_some();
         simulator.crash();
@@ -28,7 +28,7 @@ fn no_power_cut_loses_the_damaged_metadata_or_lets_the_directory_pass_for_its_ol
             .find(|(path, _)| disk.contents(path) == damaged);
         let (kept, _) = kept.unwrap_or_else(|| panic!("after {steps} steps: {files:?}"));
         match simulator.run(open_as(2, &disk, NEVER)) {
-            Ok(Opened::Store(store)) => assert_eq!(store.node(), NodeNumber(4)),
+            Ok(Opened::Store(store)) => assert_eq!(store.node(), RaftNodeId(4)),
             Ok(Opened::Empty(_)) => assert!(!is_done),
             Err(error) => assert!(!is_done && error.damage().is_some(), "{error}"),
         }

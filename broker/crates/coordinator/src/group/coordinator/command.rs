@@ -5,11 +5,11 @@ use std::fmt;
 
 use corelog_protocol::{LeaderEpoch, PartitionIndex, TopicId};
 use corelog_runtime::Instant;
-use corelog_types::{GroupId, MemberId, ProducerIdAndEpoch, Sender};
+use corelog_types::{GroupId, MemberId, ProducerIdAndEpoch, TransactionalProducer};
 use uuid::Uuid;
 
 use super::CoordinatorError;
-use super::offsets::Committed;
+use super::offsets::OffsetAndMetadata;
 use crate::group::consumer::{Heartbeat, HeartbeatReply, Topics};
 use crate::group::{classic, consumer};
 
@@ -42,7 +42,7 @@ pub enum Command {
         commits: Vec<Commit>,
         producer: ProducerIdAndEpoch,
         /// Used by the shard to ensure that the transaction is open.
-        sender: Sender,
+        txn_producer: TransactionalProducer,
     },
     FetchOffsets {
         by: MemberIdentity,
@@ -117,7 +117,7 @@ pub enum Response {
 #[derive(Clone, Debug, PartialEq)]
 pub struct CommittedTopic {
     pub topic: String,
-    pub partitions: Vec<(PartitionIndex, Option<Committed>)>,
+    pub partitions: Vec<(PartitionIndex, Option<OffsetAndMetadata>)>,
     /// Partitions that get UNSTABLE_OFFSET_COMMIT: `require_stable` is set and a transactional
     /// commit is pending.
     pub unstable: BTreeSet<PartitionIndex>,

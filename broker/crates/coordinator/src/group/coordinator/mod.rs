@@ -43,7 +43,7 @@ pub use command::{
 };
 pub use config::CoordinatorConfig;
 pub use error::CoordinatorError;
-pub use offsets::Committed;
+pub use offsets::OffsetAndMetadata;
 pub use records::group_of;
 
 use std::collections::{BTreeMap, BTreeSet};

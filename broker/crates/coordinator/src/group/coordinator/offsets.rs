@@ -15,7 +15,7 @@ use crate::group::consumer::{Topic, Topics};
 
 /// A committed offset and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
+pub struct OffsetAndMetadata {
     /// Stored as sent, even if negative.
     pub offset: i64,
     pub leader_epoch: Option<LeaderEpoch>,
@@ -26,7 +26,7 @@ pub struct Committed {
     pub expires_at: Option<Timestamp>,
 }
 
-impl From<&OffsetCommit> for Committed {
+impl From<&OffsetCommit> for OffsetAndMetadata {
     fn from(commit: &OffsetCommit) -> Self {
         Self {
             offset: commit.offset,
@@ -48,7 +48,7 @@ pub(super) struct Offsets {
 struct TopicOffsets {
     /// `None` after replay, because the log stores only topic names.
     topic_id: Option<TopicId>,
-    partitions: BTreeMap<PartitionIndex, Committed>,
+    partitions: BTreeMap<PartitionIndex, OffsetAndMetadata>,
     pending: Pending,
 }
 
@@ -253,7 +253,7 @@ impl Offsets {
     pub(super) fn delete_expired(
         &mut self,
         group_id: &GroupId,
-        has_expired: impl Fn(&str, &Committed) -> bool,
+        has_expired: impl Fn(&str, &OffsetAndMetadata) -> bool,
         most: usize,
         records: &mut Vec<GroupRecord>,
     ) -> bool {
@@ -340,7 +340,7 @@ impl Offsets {
     pub(super) fn current(
         &self,
         topics: &Topics,
-    ) -> impl Iterator<Item = (&str, PartitionIndex, &Committed)> {
+    ) -> impl Iterator<Item = (&str, PartitionIndex, &OffsetAndMetadata)> {
         self.of_current(topics).flat_map(|(topic, known)| {
             let partitions = known.partitions.iter();
             partitions.map(move |(partition, committed)| (topic.as_str(), *partition, committed))

@@ -11,13 +11,13 @@ use corelog_protocol::{PartitionIndex, ProducerEpoch, ProducerId, TransactionOut
 use corelog_types::{GroupId, Marker, ProducerIdAndEpoch};
 
 use super::group::Group;
-use super::offsets::Committed;
+use super::offsets::OffsetAndMetadata;
 use super::{Coordinator, group_of};
 
 /// One group's pending offsets for one topic. Each partition's list is non-empty, in log order, and
 /// newer than the committed offset.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Pending(BTreeMap<PartitionIndex, Vec<(ProducerId, Committed)>>);
+pub(super) struct Pending(BTreeMap<PartitionIndex, Vec<(ProducerId, OffsetAndMetadata)>>);
 
 impl Pending {
     pub(super) fn is_empty(&self) -> bool {
@@ -28,11 +28,11 @@ impl Pending {
         self.0.keys().copied()
     }
 
-    pub(super) fn last(&self, partition: PartitionIndex) -> Option<&Committed> {
+    pub(super) fn last(&self, partition: PartitionIndex) -> Option<&OffsetAndMetadata> {
         self.0.get(&partition)?.last().map(|(_, offset)| offset)
     }
 
-    pub(super) fn add(&mut self, partition: PartitionIndex, by: ProducerId, offset: Committed) {
+    pub(super) fn add(&mut self, partition: PartitionIndex, by: ProducerId, offset: OffsetAndMetadata) {
         let pending = self.0.entry(partition).or_default();
         pending.retain(|(producer, _)| *producer != by);
         pending.push((by, offset));
@@ -49,7 +49,7 @@ impl Pending {
         partition: PartitionIndex,
         by: ProducerId,
         outcome: TransactionOutcome,
-    ) -> Option<Committed> {
+    ) -> Option<OffsetAndMetadata> {
         let pending = self.0.get_mut(&partition)?;
         let position = pending.iter().position(|(producer, _)| *producer == by)?;
         let (_, offset) = pending.remove(position);
@@ -83,7 +83,7 @@ impl OpenTransactions {
         self.offsets
     }
 
-    fn note(
+    fn add(
         &mut self,
         by: ProducerIdAndEpoch,
         group_id: GroupId,
@@ -119,7 +119,7 @@ impl Coordinator {
         let group = self.groups.entry(group_id.clone());
         let offsets = &mut group.or_insert_with(Group::new).offsets;
         offsets.apply_pending(topic, *partition, by.id, value);
-        self.open.note(by, group_id, topic, *partition);
+        self.open.add(by, group_id, topic, *partition);
     }
 
     /// Applies a marker from the log. Returns the affected groups.

@@ -8,7 +8,7 @@ use corelog_types::TransactionVersion::{V1, V2};
 
 use super::fixture::{A0, A1, B0, COORDINATOR_EPOCH, Fixture, identity, partition, the_id};
 use crate::transaction::pending_records::COMPLETE_LINGER;
-use crate::transaction::{Command, DecidedTransaction, Response};
+use crate::transaction::{Command, PreparedTransaction, Response};
 
 #[test]
 fn partitions_are_recorded_once_and_those_of_one_iteration_together() {
@@ -53,12 +53,12 @@ fn a_partition_is_verified_only_while_it_is_part_of_an_open_transaction() {
 
 #[test]
 fn an_end_gets_a_response_before_its_markers_and_again_whenever_it_is_repeated() {
-    for (protocol, epoch_after) in [(V1, 0), (V2, 1)] {
+    for (transaction_version, epoch_after) in [(V1, 0), (V2, 1)] {
         for (outcome, other) in [(Commit, Abort), (Abort, Commit)] {
-            let (mut fixture, producer) = Fixture::ongoing(protocol);
+            let (mut fixture, producer) = Fixture::ongoing(transaction_version);
             let after = identity(100, epoch_after);
-            assert_eq!(fixture.end(producer, outcome, protocol), Ok(after));
-            let ending = DecidedTransaction {
+            assert_eq!(fixture.end(producer, outcome, transaction_version), Ok(after));
+            let ending = PreparedTransaction {
                 id: the_id(),
                 marker: Marker {
                     producer,
@@ -69,13 +69,13 @@ fn an_end_gets_a_response_before_its_markers_and_again_whenever_it_is_repeated()
                 },
                 partitions: vec![A0],
             };
-            let rejection = match (protocol, other) {
+            let rejection = match (transaction_version, other) {
                 (V2, Commit) => TransactionAbortable,
                 _ => InvalidTxnState,
             };
             for markers in [vec![ending], vec![]] {
-                assert_eq!(fixture.end(producer, outcome, protocol), Ok(after));
-                assert_eq!(fixture.end(producer, other, protocol), Err(rejection));
+                assert_eq!(fixture.end(producer, outcome, transaction_version), Ok(after));
+                assert_eq!(fixture.end(producer, other, transaction_version), Err(rejection));
                 assert_eq!(fixture.write_markers(), markers);
             }
         }
@@ -93,19 +93,19 @@ fn a_transaction_is_complete_with_its_last_marker() {
     let described = fixture.describe();
     assert_eq!(described.state, TransactionState::PrepareCommit);
     assert_eq!(described.partitions, [B0]);
-    assert_eq!(fixture.machine.ending_since(), Some(fixture.now));
+    assert_eq!(fixture.machine.oldest_prepare_at(), Some(fixture.now));
     fixture.mark(&the_id(), B0);
     assert_eq!(fixture.state(), TransactionState::CompleteCommit);
-    assert_eq!(fixture.machine.ending_since(), None);
+    assert_eq!(fixture.machine.oldest_prepare_at(), None);
     assert_eq!(fixture.machine.take_stats().commits, 1);
 }
 
 #[test]
 fn the_next_transaction_waits_for_the_markers_and_for_no_record_of_complete() {
-    for protocol in [V1, V2] {
-        let (mut fixture, producer) = Fixture::ongoing(protocol);
-        let producer = fixture.end(producer, Commit, protocol).unwrap();
-        let next = fixture.waits(fixture.add_partitions_of(producer, &[B0], protocol));
+    for transaction_version in [V1, V2] {
+        let (mut fixture, producer) = Fixture::ongoing(transaction_version);
+        let producer = fixture.end(producer, Commit, transaction_version).unwrap();
+        let next = fixture.waits(fixture.add_partitions_of(producer, &[B0], transaction_version));
         let before = fixture.records;
         fixture.write_markers();
         assert_eq!(fixture.responses[&next], Ok(Response::Done));
@@ -158,7 +158,7 @@ fn in_v2_an_empty_transaction_can_be_aborted_and_not_committed() {
     fixture.write_markers();
     let after = identity(100, 2);
     assert_eq!(fixture.responses[&empty], Ok(Response::Producer(after)));
-    assert_eq!(fixture.decided_transactions, []);
+    assert_eq!(fixture.prepared_transactions, []);
     assert_eq!(fixture.end(producer, Abort, V2), Ok(after));
     assert_eq!(fixture.end(after, Commit, V2), Err(InvalidTxnState));
 
@@ -189,7 +189,7 @@ fn in_v2_nothing_of_an_ended_transaction_touches_the_next() {
 #[test]
 fn an_operator_aborts_exactly_the_open_transaction_and_its_producer_may_go_on() {
     let (mut fixture, producer) = Fixture::ongoing(V2);
-    let abort = |producer| Command::Abort { producer };
+    let abort = |producer| Command::ForceAbort { producer };
     assert_eq!(fixture.ask(abort(identity(100, 1))), Err(ProducerFenced));
     let tickets = [
         fixture.waits(abort(producer)),
@@ -211,14 +211,14 @@ fn an_operator_aborts_neither_a_commit_nor_the_transaction_after_an_abort() {
     let (mut fixture, producer) = Fixture::ongoing(V1);
     fixture.end(producer, Commit, V1).unwrap();
     assert_eq!(
-        fixture.ask(Command::Abort { producer }),
+        fixture.ask(Command::ForceAbort { producer }),
         Err(InvalidTxnState)
     );
 
     let (mut fixture, producer) = Fixture::ongoing(V1);
     fixture.end(producer, Abort, V1).unwrap();
     fixture.waits(fixture.add_partitions_of(producer, &[B0], V1));
-    let abort = fixture.waits(Command::Abort { producer });
+    let abort = fixture.waits(Command::ForceAbort { producer });
     fixture.write_markers();
     assert_eq!(fixture.responses[&abort], Ok(Response::Done));
     assert_eq!(fixture.state(), TransactionState::Ongoing);

@@ -14,7 +14,7 @@ use corelog_runtime::{Instant, now};
 use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId};
 
 use crate::transaction::{
-    Command, Coordinator, DecidedTransaction, Description, LoadedState, RequestContext, Response,
+    Command, Coordinator, PreparedTransaction, TransactionSummary, LoadedState, RequestContext, Response,
     TransactionConfig,
 };
 
@@ -39,9 +39,9 @@ pub(super) struct Fixture {
     pub records: usize,
     pub responses: BTreeMap<Ticket, CommandResult>,
     /// Transactions whose markers are not written yet.
-    pub decided_transactions: Vec<DecidedTransaction>,
+    pub prepared_transactions: Vec<PreparedTransaction>,
     /// When the connection was accepted over which commands come.
-    pub connected: Instant,
+    pub accepted_at: Instant,
     pub has_producer_ids: bool,
     next_producer_id: i64,
     tickets: Ticket,
@@ -74,7 +74,7 @@ pub(super) fn image_of(topics: &[(u8, &str, usize)]) -> MetadataImage {
         replicas: smallvec::SmallVec::new(),
         in_sync_replicas: smallvec::SmallVec::new(),
         partition_epoch: 0,
-        ..PartitionImage::on(&[])
+        ..PartitionImage::with_replicas(&[])
     };
     let created = topics.iter();
     let created = created.map(|&(id, name, partitions)| MetadataRecord::TopicCreated {
@@ -111,8 +111,8 @@ impl Fixture {
             log: BTreeMap::new(),
             records: 0,
             responses: BTreeMap::new(),
-            decided_transactions: Vec::new(),
-            connected: now,
+            prepared_transactions: Vec::new(),
+            accepted_at: now,
             has_producer_ids: true,
             next_producer_id: 100,
             tickets: 0,
@@ -120,10 +120,10 @@ impl Fixture {
     }
 
     /// A fixture whose producer has added [`A0`] to its transaction.
-    pub(super) fn ongoing(protocol: TransactionVersion) -> (Self, ProducerIdAndEpoch) {
+    pub(super) fn ongoing(transaction_version: TransactionVersion) -> (Self, ProducerIdAndEpoch) {
         let mut fixture = Self::new();
         let producer = fixture.init(None).unwrap();
-        fixture.add_partitions(producer, &[A0], protocol).unwrap();
+        fixture.add_partitions(producer, &[A0], transaction_version).unwrap();
         (fixture, producer)
     }
 
@@ -170,8 +170,8 @@ impl Fixture {
                 "answered twice"
             );
         }
-        self.decided_transactions
-            .extend(self.machine.take_decided_transactions());
+        self.prepared_transactions
+            .extend(self.machine.take_prepared_transactions());
         self.assert_the_log_brings_it_back();
     }
 
@@ -180,7 +180,7 @@ impl Fixture {
     fn assert_the_log_brings_it_back(&self) {
         let mut loaded = self.load(false, self.now);
         let context = context(self.now, self.began, &self.image);
-        for DecidedTransaction { id, partitions, .. } in loaded.take_decided_transactions() {
+        for PreparedTransaction { id, partitions, .. } in loaded.take_prepared_transactions() {
             let lacking = &self.machine.entries[&id].partitions;
             for marker_written in partitions.into_iter().filter(|&it| !lacking.contains(it)) {
                 loaded.marker_written(&id, marker_written, context);
@@ -224,7 +224,7 @@ impl Fixture {
             let unavailable = Err(ErrorCode::CoordinatorNotAvailable);
             self.responses.insert(ticket, unavailable);
         }
-        self.decided_transactions.clear();
+        self.prepared_transactions.clear();
         self.run_iteration();
     }
 
@@ -240,18 +240,18 @@ impl Fixture {
     /// Switches to a new connection. Returns the old one's accept time.
     pub(super) fn reconnect(&mut self) -> Instant {
         self.now += Duration::from_millis(1);
-        std::mem::replace(&mut self.connected, self.now)
+        std::mem::replace(&mut self.accepted_at, self.now)
     }
 
-    pub(super) fn write_markers(&mut self) -> Vec<DecidedTransaction> {
-        let decided_transactions = std::mem::take(&mut self.decided_transactions);
-        for ending in &decided_transactions {
+    pub(super) fn write_markers(&mut self) -> Vec<PreparedTransaction> {
+        let prepared_transactions = std::mem::take(&mut self.prepared_transactions);
+        for ending in &prepared_transactions {
             for &partition in &ending.partitions {
                 self.mark(&ending.id, partition);
             }
         }
         self.run_iteration();
-        decided_transactions
+        prepared_transactions
     }
 
     /// Runs a command in its own batch, and asserts that it is delayed.
@@ -275,7 +275,7 @@ impl Fixture {
         Command::Init {
             current,
             timeout_ms: TIMEOUT.as_millis() as i32,
-            connected: self.connected,
+            accepted_at: self.accepted_at,
         }
     }
 
@@ -283,13 +283,13 @@ impl Fixture {
         &self,
         producer: ProducerIdAndEpoch,
         partitions: &[TopicPartition],
-        protocol: TransactionVersion,
+        transaction_version: TransactionVersion,
     ) -> Command {
         Command::AddPartitions {
             producer,
             partitions: partitions.to_vec(),
-            protocol,
-            connected: self.connected,
+            transaction_version,
+            accepted_at: self.accepted_at,
         }
     }
 
@@ -297,13 +297,13 @@ impl Fixture {
         &self,
         producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
-        protocol: TransactionVersion,
+        transaction_version: TransactionVersion,
     ) -> Command {
         Command::End {
             producer,
             outcome,
-            protocol,
-            connected: self.connected,
+            transaction_version,
+            accepted_at: self.accepted_at,
         }
     }
 
@@ -320,9 +320,9 @@ impl Fixture {
         &mut self,
         producer: ProducerIdAndEpoch,
         partitions: &[TopicPartition],
-        protocol: TransactionVersion,
+        transaction_version: TransactionVersion,
     ) -> Result<(), ErrorCode> {
-        let result = self.ask(self.add_partitions_of(producer, partitions, protocol));
+        let result = self.ask(self.add_partitions_of(producer, partitions, transaction_version));
         result.map(|response| assert_eq!(response, Response::Done))
     }
 
@@ -344,13 +344,13 @@ impl Fixture {
         &mut self,
         producer: ProducerIdAndEpoch,
         outcome: TransactionOutcome,
-        protocol: TransactionVersion,
+        transaction_version: TransactionVersion,
     ) -> Result<ProducerIdAndEpoch, ErrorCode> {
-        let result = self.ask(self.end_of(producer, outcome, protocol));
+        let result = self.ask(self.end_of(producer, outcome, transaction_version));
         result.map(producer_of)
     }
 
-    pub(super) fn describe(&mut self) -> Description {
+    pub(super) fn describe(&mut self) -> TransactionSummary {
         match self.ask(Command::Describe) {
             Ok(Response::Described(description)) => description,
             other => panic!("a description was asked for: {other:?}"),

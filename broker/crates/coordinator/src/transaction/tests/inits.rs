@@ -16,12 +16,12 @@ fn each_new_producer_gets_the_next_epoch_and_fences_the_one_before() {
     assert_eq!(fixture.init(None), Ok(identity(100, 1)));
     assert_eq!(fixture.state(), TransactionState::Empty);
     assert_eq!(fixture.init(Some(first)), Err(ProducerFenced));
-    for protocol in [V1, V2] {
+    for transaction_version in [V1, V2] {
         assert_eq!(
-            fixture.add_partitions(first, &[A0], protocol),
+            fixture.add_partitions(first, &[A0], transaction_version),
             Err(ProducerFenced)
         );
-        assert_eq!(fixture.end(first, Abort, protocol), Err(ProducerFenced));
+        assert_eq!(fixture.end(first, Abort, transaction_version), Err(ProducerFenced));
     }
     assert_eq!(fixture.verify(first, A0), Err(ProducerFenced));
 }
@@ -58,18 +58,18 @@ fn only_an_init_makes_an_id_known() {
     );
     let described = fixture.ask(Command::Describe);
     assert_eq!(described, Err(ErrorCode::TransactionalIdNotFound));
-    assert_eq!((fixture.machine.ids(), fixture.records), (0, 0));
+    assert_eq!((fixture.machine.transactional_id_count(), fixture.records), (0, 0));
     assert_eq!(fixture.init(Some(nobody)), Ok(identity(100, 0)));
 }
 
 #[test]
 fn a_new_producer_aborts_what_is_open_and_gets_a_response_when_the_markers_are_written() {
-    for protocol in [V1, V2] {
-        let (mut fixture, zombie) = Fixture::ongoing(protocol);
+    for transaction_version in [V1, V2] {
+        let (mut fixture, zombie) = Fixture::ongoing(transaction_version);
         let new_owner = fixture.waits(fixture.init_of(None));
         assert_eq!(fixture.state(), TransactionState::PrepareAbort);
-        assert_eq!(fixture.end(zombie, Commit, protocol), Err(ProducerFenced));
-        assert_eq!(fixture.end(zombie, Abort, protocol), Err(ProducerFenced));
+        assert_eq!(fixture.end(zombie, Commit, transaction_version), Err(ProducerFenced));
+        assert_eq!(fixture.end(zombie, Abort, transaction_version), Err(ProducerFenced));
         assert_eq!(fixture.init(Some(zombie)), Err(ProducerFenced));
 
         let marker = fixture.write_markers()[0].marker;
@@ -144,12 +144,12 @@ fn a_producer_that_asks_for_a_new_epoch_aborts_its_own_transaction() {
 fn a_timeout_must_be_positive_and_at_most_the_brokers() {
     let mut fixture = Fixture::new();
     let mut init = |timeout_ms| {
-        let connected = fixture.connected;
+        let accepted_at = fixture.accepted_at;
         let current = None;
         fixture.ask(Command::Init {
             current,
             timeout_ms,
-            connected,
+            accepted_at,
         })
     };
     for epoch in 0..2 {

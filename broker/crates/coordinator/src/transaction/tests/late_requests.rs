@@ -41,12 +41,12 @@ fn a_standby_that_connected_long_ago_takes_over_and_works() {
     fixture.add_partitions(active, &[A0], V1).unwrap();
     fixture.end(active, Commit, V1).unwrap();
     fixture.write_markers();
-    fixture.connected = standby;
+    fixture.accepted_at = standby;
     let new_owner = fixture.init(None).unwrap();
     // Nor does the new connection of a zombie count.
     fixture.reconnect();
     fixture.add_partitions(active, &[A0], V1).unwrap_err();
-    fixture.connected = standby;
+    fixture.accepted_at = standby;
     assert_eq!(fixture.add_partitions(new_owner, &[A0], V1), Ok(()));
 }
 
@@ -82,6 +82,6 @@ fn v2_may_use_any_connection() {
     let (mut fixture, producer) = Fixture::ongoing(V2);
     let old = fixture.reconnect();
     fixture.add_partitions(producer, &[B0], V2).unwrap();
-    fixture.connected = old;
+    fixture.accepted_at = old;
     assert!(fixture.end(producer, Commit, V2).is_ok());
 }

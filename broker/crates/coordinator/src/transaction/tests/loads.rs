@@ -8,21 +8,21 @@ use corelog_protocol::{Timestamp, TransactionState};
 use corelog_types::TransactionVersion::{V1, V2};
 
 use super::fixture::{A0, B0, Fixture, TIMEOUT, image_of, partition, the_id};
-use crate::transaction::Scope;
+use crate::transaction::ListFilter;
 use crate::transaction::coordinator::{RELOAD_BACKOFF, TIMEOUT_GRACE};
 
 /// The broker is killed when a commit is durable and one of its two markers is written.
 #[test]
 fn a_decided_transaction_gets_all_its_markers_again_and_its_end_the_same_response() {
-    for protocol in [V1, V2] {
-        let (mut fixture, producer) = Fixture::ongoing(protocol);
-        fixture.add_partitions(producer, &[B0], protocol).unwrap();
-        let response = fixture.end(producer, Commit, protocol);
-        let decided_transactions = fixture.decided_transactions.clone();
+    for transaction_version in [V1, V2] {
+        let (mut fixture, producer) = Fixture::ongoing(transaction_version);
+        fixture.add_partitions(producer, &[B0], transaction_version).unwrap();
+        let response = fixture.end(producer, Commit, transaction_version);
+        let prepared_transactions = fixture.prepared_transactions.clone();
         fixture.mark(&the_id(), A0);
         fixture.restart();
-        assert_eq!(fixture.decided_transactions, decided_transactions);
-        assert_eq!(fixture.end(producer, Commit, protocol), response);
+        assert_eq!(fixture.prepared_transactions, prepared_transactions);
+        assert_eq!(fixture.end(producer, Commit, transaction_version), response);
     }
 }
 
@@ -33,7 +33,7 @@ fn an_end_that_was_not_recorded_is_decided_when_it_is_repeated() {
     fixture.submit(&the_id(), fixture.end_of(producer, Commit, V2));
     fixture.restart();
     assert_eq!(fixture.state(), TransactionState::Ongoing);
-    assert_eq!(fixture.decided_transactions, []);
+    assert_eq!(fixture.prepared_transactions, []);
     assert!(fixture.end(producer, Commit, V2).is_ok());
 }
 
@@ -87,7 +87,7 @@ fn topics_that_are_gone_need_no_markers() {
     fixture.image = image_of(&[(3, "b", 1)]);
     fixture.restart();
     assert_eq!(
-        fixture.decided_transactions[0].partitions,
+        fixture.prepared_transactions[0].partitions,
         [partition(3, 0)]
     );
     fixture.image = image_of(&[]);
@@ -114,9 +114,9 @@ fn after_a_reload_the_record_of_complete_waits_for_the_grace_period() {
     let (mut fixture, producer) = Fixture::ongoing(V2);
     fixture.end(producer, Commit, V2).unwrap();
     fixture.replace(true);
-    assert_eq!(fixture.machine.list(Scope::Open).len(), 1);
+    assert_eq!(fixture.machine.list(ListFilter::Open).len(), 1);
     fixture.write_markers();
-    assert_eq!(fixture.machine.list(Scope::Open), []);
+    assert_eq!(fixture.machine.list(ListFilter::Open), []);
     assert_eq!(
         fixture.machine.next_deadline(),
         Some(fixture.now + RELOAD_BACKOFF)

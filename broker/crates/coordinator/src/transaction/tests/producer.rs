@@ -14,9 +14,9 @@ pub(super) const TIMEOUT_MS: i32 = 20_000;
 
 pub(super) struct Producer {
     pub id: TransactionalId,
-    protocol: TransactionVersion,
+    transaction_version: TransactionVersion,
     identity: Option<ProducerIdAndEpoch>,
-    pub connected: Instant,
+    pub accepted_at: Instant,
     pub next_request: NextRequest,
     /// Counts its transactions.
     pub transaction: usize,
@@ -41,14 +41,14 @@ pub(super) enum NextRequest {
 impl Producer {
     pub(super) fn new(
         id: TransactionalId,
-        protocol: TransactionVersion,
-        connected: Instant,
+        transaction_version: TransactionVersion,
+        accepted_at: Instant,
     ) -> Self {
         Self {
             id,
-            protocol,
+            transaction_version,
             identity: None,
-            connected,
+            accepted_at,
             next_request: NextRequest::Init,
             transaction: 0,
             request: 0,
@@ -62,13 +62,13 @@ impl Producer {
         if self.is_waiting {
             return None;
         }
-        let (protocol, connected) = (self.protocol, self.connected);
-        let command = match (self.next_request, protocol) {
+        let (transaction_version, accepted_at) = (self.transaction_version, self.accepted_at);
+        let command = match (self.next_request, transaction_version) {
             (NextRequest::Nothing, _) => return None,
             (NextRequest::Init, _) => Command::Init {
                 current: self.identity,
                 timeout_ms: TIMEOUT_MS,
-                connected,
+                accepted_at,
             },
             (NextRequest::Write(partition), TransactionVersion::V1) => Command::Verify {
                 producer: self.identity?,
@@ -78,15 +78,15 @@ impl Producer {
                 Command::AddPartitions {
                     producer: self.identity?,
                     partitions: vec![partition],
-                    protocol,
-                    connected,
+                    transaction_version,
+                    accepted_at,
                 }
             }
             (NextRequest::End(outcome), _) => Command::End {
                 producer: self.identity?,
                 outcome,
-                protocol,
-                connected,
+                transaction_version,
+                accepted_at,
             },
         };
         self.is_waiting = true;
@@ -95,7 +95,7 @@ impl Producer {
 
     /// Abandons the connection and any request in flight on it.
     pub(super) fn reconnect(&mut self, now: Instant, random: &mut StdRng) {
-        self.connected = now;
+        self.accepted_at = now;
         self.request += 1;
         self.is_waiting = false;
         if matches!(
@@ -116,7 +116,7 @@ impl Producer {
         self.request += 1;
         self.is_waiting = false;
         let partition = [A0, A1, B0][random.random_range(0..3)];
-        let write = match self.protocol {
+        let write = match self.transaction_version {
             TransactionVersion::V1 => NextRequest::Add(partition),
             TransactionVersion::V2 => NextRequest::Write(partition),
         };
@@ -139,7 +139,7 @@ impl Producer {
                 next_request,
             ) => next_request,
             (Err(ErrorCode::NotCoordinator), next_request) => {
-                self.connected = now;
+                self.accepted_at = now;
                 next_request
             }
             (Err(ErrorCode::TransactionAbortable), next_request)
@@ -162,7 +162,7 @@ impl Producer {
 
     /// How the producer aborts a transaction whose state is uncertain.
     fn way_out(&self) -> NextRequest {
-        match self.protocol {
+        match self.transaction_version {
             TransactionVersion::V1 => NextRequest::Init,
             TransactionVersion::V2 => NextRequest::End(Abort),
         }

@@ -24,7 +24,7 @@ use super::fixture::{CommandResult, Fixture, Ticket};
 use super::producer::{NextRequest, Producer, TIMEOUT_MS};
 use crate::transaction::canary::{Canary, plant};
 use crate::transaction::purgatory::MAX_DELAY;
-use crate::transaction::{Command, Response, Scope, TransactionConfig};
+use crate::transaction::{Command, Response, ListFilter, TransactionConfig};
 
 const IDS: [&str; 2] = ["one", "two"];
 const STEPS: usize = 1500;
@@ -83,11 +83,11 @@ impl World {
             }
             2..5 => self.replace_coordinator(),
             5 => {
-                let open = self.fixture.machine.list(Scope::All).into_iter().next();
+                let open = self.fixture.machine.list(ListFilter::All).into_iter().next();
                 if let Some(it) = open {
                     let producer = it.producer;
                     self.fixture
-                        .submit(&it.transactional_id, Command::Abort { producer });
+                        .submit(&it.transactional_id, Command::ForceAbort { producer });
                 }
             }
             6 => self.fixture.has_producer_ids = self.random.random_bool(0.7),
@@ -97,11 +97,11 @@ impl World {
     }
 
     fn start_producer(&mut self, id: &str) {
-        let protocol =
+        let transaction_version =
             [TransactionVersion::V1, TransactionVersion::V2][self.random.random_range(0..2)];
         // A standby has connected long ago.
-        let connected = self.fixture.now - TIMEOUT.mul_f64(self.random.random());
-        let producer = Producer::new(id.try_into().unwrap(), protocol, connected);
+        let accepted_at = self.fixture.now - TIMEOUT.mul_f64(self.random.random());
+        let producer = Producer::new(id.try_into().unwrap(), transaction_version, accepted_at);
         self.producers.push(producer);
     }
 
@@ -194,7 +194,7 @@ impl World {
                 .values()
                 .all(|(_, since)| now - *since < MAX_DELAY)
         );
-        for ending in std::mem::take(&mut self.fixture.decided_transactions) {
+        for ending in std::mem::take(&mut self.fixture.prepared_transactions) {
             let each = ending.partitions.iter();
             self.markers
                 .extend(each.map(|&it| (ending.id.clone(), it, ending.marker)));
@@ -329,7 +329,7 @@ fn run(seed: u64, first_epoch: i16) -> usize {
     world.fixture.now += TIMEOUT;
     world.step_until("nothing is open", |it| {
         let machine = &it.fixture.machine;
-        machine.open_transactions() == 0 && machine.ending_since().is_none()
+        machine.open_transactions() == 0 && machine.oldest_prepare_at().is_none()
     });
     assert_eq!(world.open, BTreeMap::new(), "transactions hang");
     world.outcomes.values().filter(|&&it| it == Commit).count()

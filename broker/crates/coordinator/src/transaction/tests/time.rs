@@ -85,7 +85,7 @@ fn an_id_expires_between_two_transactions_and_its_producer_is_rejected() {
     let producer = fixture.end(producer, Commit, V2).unwrap();
     fixture.write_markers();
     fixture.pass(fixture.config.id_expiration - MOMENT);
-    assert_eq!(fixture.machine.ids(), 1);
+    assert_eq!(fixture.machine.transactional_id_count(), 1);
     fixture.pass(MOMENT);
     assert!(fixture.log.is_empty());
     assert_eq!(fixture.machine.next_deadline(), None);

@@ -8,12 +8,12 @@ use corelog_protocol::kafka::messages::{
 };
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
 /// The most users per request.
 const NAMES_MAX: usize = 2000;
 
-pub(in crate::kafka) fn describe_users(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn describe_users(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeUserScramCredentialsRequest<'_> = call.decode()?;
     let users = request.users.unwrap_or_default();
     if users.len() > NAMES_MAX {
@@ -36,7 +36,7 @@ pub(in crate::kafka) fn describe_users(call: &Call) -> Result<Response, CloseRea
     }))
 }
 
-pub(in crate::kafka) fn describe_quotas(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn describe_quotas(call: &RequestContext) -> Result<Response, CloseReason> {
     let _: DescribeClientQuotasRequest<'_> = call.decode()?;
     Ok(call.reply(&DescribeClientQuotasResponse {
         entries: Some(Vec::new()),

@@ -9,11 +9,11 @@ use corelog_protocol::kafka::messages::{
 };
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
 const WHY: Option<&str> = Some("this broker has no accounts: everybody may do everything");
 
-pub(in crate::kafka) fn describe(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn describe(call: &RequestContext) -> Result<Response, CloseReason> {
     let _: DescribeAclsRequest<'_> = call.decode()?;
     Ok(call.reply(&DescribeAclsResponse {
         error_code: call.record_error(ErrorCode::SecurityDisabled),
@@ -22,7 +22,7 @@ pub(in crate::kafka) fn describe(call: &Call) -> Result<Response, CloseReason> {
     }))
 }
 
-pub(in crate::kafka) fn create(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn create(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: CreateAclsRequest<'_> = call.decode()?;
     let rejected = |_| AclCreationResult {
         error_code: call.record_error(ErrorCode::SecurityDisabled),
@@ -34,7 +34,7 @@ pub(in crate::kafka) fn create(call: &Call) -> Result<Response, CloseReason> {
     }))
 }
 
-pub(in crate::kafka) fn delete(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn delete(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DeleteAclsRequest<'_> = call.decode()?;
     let rejected = |_| DeleteAclsFilterResult {
         error_code: call.record_error(ErrorCode::SecurityDisabled),

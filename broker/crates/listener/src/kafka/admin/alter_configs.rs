@@ -16,7 +16,7 @@ use corelog_types::ApiError;
 use super::rejection;
 use super::settings::{self, Resource};
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics::wrong_outcome;
 
@@ -33,7 +33,7 @@ enum Alteration {
     Levels(Vec<ConfigChange>),
 }
 
-pub(in crate::kafka) async fn replace(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn replace(call: &RequestContext) -> Result<Response, CloseReason> {
     use alter_configs::AlterConfigsResourceResponse;
     let request: AlterConfigsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
@@ -70,7 +70,7 @@ pub(in crate::kafka) async fn replace(call: &Call) -> Result<Response, CloseReas
     }))
 }
 
-pub(in crate::kafka) async fn incrementally(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn incrementally(call: &RequestContext) -> Result<Response, CloseReason> {
     use incremental_alter_configs::AlterConfigsResourceResponse;
     let request: IncrementalAlterConfigsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
@@ -130,7 +130,7 @@ fn alteration(
 
 /// Applies the changes. Returns each resource's error, if any.
 async fn alter(
-    call: &Call,
+    call: &RequestContext,
     alterations: Vec<Result<Alteration, ApiError>>,
     validate_only: bool,
 ) -> Vec<Option<ApiError>> {
@@ -167,7 +167,7 @@ async fn alter(
 
 /// Sends the command to the controller and stores its errors in `results` at the indexes `positions`.
 async fn execute(
-    call: &Call,
+    call: &RequestContext,
     command: Command,
     positions: &[usize],
     results: &mut [Option<ApiError>],
@@ -205,7 +205,7 @@ fn set_levels(levels: &[ConfigChange], validate_only: bool) -> Result<(), ApiErr
     .map_err(reject)
 }
 
-fn code(call: &Call, rejection: &Option<ApiError>) -> i16 {
+fn code(call: &RequestContext, rejection: &Option<ApiError>) -> i16 {
     let code = rejection.as_ref().map_or(ErrorCode::None, |it| it.code);
     call.record_error(code)
 }

@@ -9,9 +9,9 @@ use corelog_protocol::kafka::messages::{AlterReplicaLogDirsRequest, AlterReplica
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: AlterReplicaLogDirsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();

@@ -3,13 +3,13 @@
 use corelog_config::{Allowed, ConfigDescription, MIN_IN_SYNC, ValueSource};
 use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 
-use crate::kafka::call::Call;
+use crate::kafka::call::RequestContext;
 
 const DOCUMENTATION: &[&str] = &["As Kafka calls it; follows from Corelog's own settings."];
 const ALWAYS: &[&str] = &["Always so here."];
 
 /// Derives Kafka's configs from the broker's own `settings`.
-pub(super) fn describe(call: &Call, settings: &[ConfigDescription]) -> Vec<ConfigDescription> {
+pub(super) fn describe(call: &RequestContext, settings: &[ConfigDescription]) -> Vec<ConfigDescription> {
     let server = call.server();
     let (config, image) = (&*server.config, server.router.image());
     let node = call.nodes(&image).of_broker(config.broker_id).next();

@@ -11,10 +11,10 @@ use corelog_types::ApiError;
 use super::assignment::brokers_of;
 use super::execute_valid;
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: CreatePartitionsRequest<'_> = call.decode()?;
     let items = request.topics.iter().map(|topic| more(call, topic));
     let router = &call.server().router;
@@ -44,7 +44,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
     }))
 }
 
-fn more(call: &Call, asked: &CreatePartitionsTopic<'_>) -> Result<MorePartitions, ApiError> {
+fn more(call: &RequestContext, asked: &CreatePartitionsTopic<'_>) -> Result<MorePartitions, ApiError> {
     let image = call.server().router.image();
     let assignment = asked.assignments.as_ref().map(|assignments| {
         let brokers = assignments

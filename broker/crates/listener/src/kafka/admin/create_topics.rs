@@ -14,14 +14,14 @@ use corelog_types::ApiError;
 use super::assignment::brokers_of;
 use super::{execute_valid, settings};
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics;
 
 /// Use the broker's default, or the count implied by the assignments.
 const UNSET: i32 = -1;
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: CreateTopicsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();

@@ -12,7 +12,7 @@ use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::deadlines::Deadlines;
 
 /// Partitions are handled concurrently, so that they share journal fsyncs.
@@ -20,7 +20,7 @@ const CONCURRENT_PARTITIONS: usize = 256;
 /// Delete up to the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DeleteRecordsRequest<'_> = call.decode()?;
     let deadlines = Deadlines::new(corelog_runtime::now(), request.timeout_ms);
     let image = call.server().router.image();
@@ -54,7 +54,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
 
 /// Returns the new log start offset.
 async fn delete(
-    call: &Call,
+    call: &RequestContext,
     topic: Option<&TopicImage>,
     asked: &DeleteRecordsPartition,
     deadlines: Deadlines,

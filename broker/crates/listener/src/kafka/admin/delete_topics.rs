@@ -8,10 +8,10 @@ use corelog_types::ApiError;
 
 use super::execute_valid;
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DeleteTopicsRequest<'_> = call.decode()?;
     let named = request.topic_names.iter().map(|name| DeleteTopicState {
         name: Some(name),

@@ -5,14 +5,14 @@ use corelog_protocol::kafka::messages::describe_cluster::DescribeClusterBroker;
 use corelog_protocol::kafka::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::operations;
 
 /// Endpoint types (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(in crate::kafka) fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeClusterRequest = call.decode()?;
     let (error, message) = match request.endpoint_type {
         BROKERS => (ErrorCode::None, None),

@@ -17,7 +17,7 @@ use corelog_types::ApiError;
 use super::broker_names;
 use super::settings::{self, Resource};
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
 /// The most resources per request. With documentation, that is a response of about 20 MB.
 const RESOURCES_MAX: usize = 2000;
@@ -35,7 +35,7 @@ enum Described {
     Levels(Vec<(String, &'static str)>),
 }
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeConfigsRequest<'_> = call.decode()?;
     let mut described = Vec::with_capacity(request.resources.len());
     for (number, resource) in request.resources.iter().enumerate() {
@@ -75,7 +75,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
 }
 
 fn describe(
-    call: &Call,
+    call: &RequestContext,
     resource: &DescribeConfigsResource<'_>,
     with_documentation: bool,
 ) -> Result<Described, ApiError> {

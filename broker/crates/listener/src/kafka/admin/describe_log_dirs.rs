@@ -12,9 +12,9 @@ use corelog_shard::ReplicaLogs;
 use corelog_types::TopicPartition;
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeLogDirsRequest<'_> = call.decode()?;
     let server = call.server();
     let image = server.router.image();
@@ -67,7 +67,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
 /// Describes the partitions on the queried node. Omits those of unknown size: still opening, or in
 /// a failed log directory.
 fn describe<'a>(
-    call: &Call,
+    call: &RequestContext,
     image: &MetadataImage,
     logs: &ReplicaLogs,
     topic: &'a TopicImage,

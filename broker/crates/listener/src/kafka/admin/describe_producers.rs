@@ -12,9 +12,9 @@ use corelog_replica::partition::{ProducerDescription, ReadFrom};
 use corelog_types::{ApiError, TopicPartition};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeProducersRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut described = Vec::new();
@@ -48,7 +48,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
 }
 
 async fn describe(
-    call: &Call,
+    call: &RequestContext,
     topic: Option<&TopicImage>,
     partition: i32,
 ) -> Result<Vec<ProducerDescription>, ApiError> {
@@ -70,7 +70,7 @@ async fn describe(
 }
 
 fn response<'a>(
-    call: &Call,
+    call: &RequestContext,
     partition: i32,
     described: &'a Result<Vec<ProducerDescription>, ApiError>,
 ) -> PartitionResponse<'a> {

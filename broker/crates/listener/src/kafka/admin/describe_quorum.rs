@@ -10,13 +10,13 @@ use corelog_runtime::unix_millis;
 
 use crate::close::CloseReason;
 use crate::duplicates;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::nodes::NodeMap;
 
 /// Kafka's name for the log of the metadata.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let mut request: DescribeQuorumRequest<'_> = call.decode()?;
     duplicates::limit(&mut request.topics, |topic| topic.topic_name);
     for topic in &mut request.topics {

@@ -13,13 +13,13 @@ use corelog_protocol::kafka::messages::{
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::operations;
 
 /// `max.request.partition.size.limit` of Kafka.
 const PARTITIONS_MAX: usize = 2000;
 
-pub(in crate::kafka) fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeTopicPartitionsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let all = || image.topics().map(|topic| &*topic.name).collect();
@@ -85,7 +85,7 @@ pub(in crate::kafka) fn handle(call: &Call) -> Result<Response, CloseReason> {
     }))
 }
 
-fn missing<'a>(call: &Call, name: &'a str) -> DescribeTopicPartitionsResponseTopic<'a> {
+fn missing<'a>(call: &RequestContext, name: &'a str) -> DescribeTopicPartitionsResponseTopic<'a> {
     let code = match check_name(name) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::InvalidTopicException,
@@ -99,7 +99,7 @@ fn missing<'a>(call: &Call, name: &'a str) -> DescribeTopicPartitionsResponseTop
 }
 
 fn describe(
-    call: &Call,
+    call: &RequestContext,
     image: &MetadataImage,
     topic: &TopicImage,
     (index, partition): (PartitionIndex, &PartitionImage),

@@ -19,7 +19,7 @@ use corelog_types::ApiError;
 use super::{execute_valid, named_partition, rejection};
 use crate::MAX_TIMEOUT;
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::topics::wrong_outcome;
 
 /// Kafka's `ElectionType`.
@@ -29,7 +29,7 @@ const UNCLEAN: i8 = 1;
 /// A topic name, and the election result for each partition.
 type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, ApiError>)>);
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: ElectLeadersRequest<'_> = call.decode()?;
     let deadline = corelog_runtime::now() + max_wait(request.timeout_ms);
     let router = &call.server().router;

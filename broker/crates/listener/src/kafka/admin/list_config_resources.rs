@@ -7,11 +7,11 @@ use corelog_protocol::kafka::messages::{ListConfigResourcesRequest, ListConfigRe
 
 use super::settings::{BROKER, CLIENT_METRICS, GROUP, LOGGERS, TOPIC};
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
 const ALL: &[i8] = &[TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 
-pub(in crate::kafka) fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: ListConfigResourcesRequest = call.decode()?;
     let image = call.server().router.image();
     let nodes = call.nodes(&image);

@@ -19,12 +19,12 @@ use corelog_protocol::{ErrorCode, PartitionIndex};
 use super::assignment::brokers_of;
 use super::{execute_valid, named_partition};
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics::wrong_outcome;
 
 /// Lists ongoing reassignments. Unknown topics and partitions are ignored.
-pub(in crate::kafka) fn list(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) fn list(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: ListPartitionReassignmentsRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -70,7 +70,7 @@ fn ongoing(
     }
 }
 
-pub(in crate::kafka) async fn alter(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn alter(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: AlterPartitionReassignmentsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let image = router.image();

@@ -7,7 +7,7 @@ use corelog_metadata::{MetadataImage, SettingsOwner, TopicImage};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_types::ApiError;
 
-use crate::kafka::call::Call;
+use crate::kafka::call::RequestContext;
 
 /// Kafka's `ConfigResource`.
 #[derive(Clone, Copy)]
@@ -33,7 +33,7 @@ pub(super) const GROUP: i8 = 32;
 impl<'a> Resource<'a> {
     /// # Errors
     /// INVALID_REQUEST if the resource type or name is invalid on this broker.
-    pub(super) fn new(call: &Call, kind: i8, name: &'a str) -> Result<Self, ApiError> {
+    pub(super) fn new(call: &RequestContext, kind: i8, name: &'a str) -> Result<Self, ApiError> {
         let reject = |message| Err(ApiError::new(ErrorCode::InvalidRequest, message));
         match (kind, name) {
             (TOPIC, name) => Ok(Self::Topic(name)),
@@ -85,7 +85,7 @@ pub(super) fn find<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a Topic
 
 /// A topic's effective configs, with broker ids mapped to node ids.
 pub(super) fn of_topic(
-    call: &Call,
+    call: &RequestContext,
     image: &MetadataImage,
     topic: &TopicImage,
 ) -> Vec<ConfigDescription> {
@@ -100,7 +100,7 @@ pub(super) fn of_topic(
 
 /// A broker's effective configs, or the cluster-wide defaults.
 pub(super) fn of_broker(
-    call: &Call,
+    call: &RequestContext,
     image: &MetadataImage,
     asked: Resource<'_>,
 ) -> Vec<ConfigDescription> {

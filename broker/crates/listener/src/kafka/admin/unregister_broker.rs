@@ -8,10 +8,10 @@ use corelog_types::ApiError;
 
 use super::rejection;
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: UnregisterBrokerRequest = call.decode()?;
     let rejection = unregister(call, request.broker_id).await.err();
     Ok(call.reply(&UnregisterBrokerResponse {
@@ -21,7 +21,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
     }))
 }
 
-async fn unregister(call: &Call, node: i32) -> Result<(), ApiError> {
+async fn unregister(call: &RequestContext, node: i32) -> Result<(), ApiError> {
     let router = &call.server().router;
     let Some(id) = call.nodes(&router.image()).member(node) else {
         let message = format!("there is no broker {node}");

@@ -12,9 +12,9 @@ use corelog_protocol::{ErrorCode, TopicId};
 use corelog_types::ApiError;
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn add(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn add(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: AddRaftVoterRequest<'_> = call.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
     let rejection = change(call, request.cluster_id, voter, true).await.err();
@@ -25,7 +25,7 @@ pub(in crate::kafka) async fn add(call: &Call) -> Result<Response, CloseReason> 
     }))
 }
 
-pub(in crate::kafka) async fn remove(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn remove(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: RemoveRaftVoterRequest<'_> = call.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
     let rejection = change(call, request.cluster_id, voter, false).await.err();
@@ -37,7 +37,7 @@ pub(in crate::kafka) async fn remove(call: &Call) -> Result<Response, CloseReaso
 }
 
 async fn change(
-    call: &Call,
+    call: &RequestContext,
     cluster_id: Option<&str>,
     (id, directory): (i32, TopicId),
     votes: bool,

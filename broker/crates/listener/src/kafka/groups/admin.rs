@@ -16,10 +16,10 @@ use futures_util::{StreamExt, stream};
 use crate::close::CloseReason;
 use crate::duplicates;
 use crate::groups::{self, CONCURRENT_GROUPS};
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::operations;
 
-pub(in crate::kafka) async fn list(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn list(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: ListGroupsRequest<'_> = call.decode()?;
     let listed = match call.server().router.list_groups().await {
         Ok(listed) => listed,
@@ -60,7 +60,7 @@ fn kind_name(kind: GroupKind) -> &'static str {
 }
 
 /// Only groups of the classic protocol are described here, as in Kafka; the others by ConsumerGroupDescribe.
-pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn describe(call: &RequestContext) -> Result<Response, CloseReason> {
     let mut request: DescribeGroupsRequest<'_> = call.decode()?;
     duplicates::limit(&mut request.groups, |group| *group);
     let router = &call.server().router;
@@ -116,7 +116,7 @@ fn classic(group: &str, described: coordinator::Response) -> Result<GroupDescrip
 }
 
 fn described_group<'a>(
-    call: &Call,
+    call: &RequestContext,
     group: &'a str,
     described: &'a Result<GroupDescription, ApiError>,
 ) -> DescribedGroup<'a> {
@@ -158,7 +158,7 @@ fn described_group<'a>(
     }
 }
 
-pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn delete(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DeleteGroupsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     let results: Vec<_> = stream::iter(&request.groups_names)

@@ -22,10 +22,10 @@ use super::{call_coordinator, client_host, new_uuid};
 use crate::close::CloseReason;
 use crate::duplicates;
 use crate::groups::{self, CONCURRENT_GROUPS, check_text, group_id, member_id};
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::operations;
 
-pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn heartbeat(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: ConsumerGroupHeartbeatRequest<'_> = call.decode()?;
     let result = match parse_request(call, &request) {
         Ok((group, heartbeat)) => {
@@ -45,7 +45,7 @@ pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, CloseRe
 }
 
 fn parse_request(
-    call: &Call,
+    call: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest<'_>,
 ) -> Result<(GroupId, Heartbeat), ApiError> {
     /// In version 0 the coordinator generates the member id.
@@ -137,7 +137,7 @@ fn by_topic(
     topics.into_iter()
 }
 
-pub(in crate::kafka) async fn describe(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn describe(call: &RequestContext) -> Result<Response, CloseReason> {
     let mut request: ConsumerGroupDescribeRequest<'_> = call.decode()?;
     duplicates::limit(&mut request.group_ids, |group| *group);
     let router = &call.server().router;

@@ -7,7 +7,7 @@ use corelog_types::{ApiError, TopicPartition, TransactionalId};
 
 use crate::close::CloseReason;
 use crate::groups::group_id_or_none;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::nodes::{Node, NodeMap};
 
 /// Kinds of keys (`FindCoordinatorRequest.CoordinatorType`).
@@ -17,7 +17,7 @@ const TRANSACTION: i8 = 1;
 /// From this version on one request names several keys.
 const FIRST_WITH_MANY: i16 = 4;
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: FindCoordinatorRequest<'_> = call.decode()?;
     let keys = match call.version {
         FIRST_WITH_MANY.. => &request.coordinator_keys[..],
@@ -72,7 +72,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
 
 /// Returns the leader and the partition of the coordinator's log for `key`.
 async fn find(
-    call: &Call,
+    call: &RequestContext,
     key_type: i8,
     key: &str,
 ) -> Result<(BrokerId, TopicPartition), ApiError> {

@@ -17,9 +17,9 @@ use corelog_types::{ApiError, GroupId, MemberId};
 use super::{call_coordinator, client_host, new_uuid, optional_member};
 use crate::close::CloseReason;
 use crate::groups::{check_text, group_id, member_id};
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn join(mut call: Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn join(mut call: RequestContext) -> Result<Response, CloseReason> {
     /// The first version with MEMBER_ID_REQUIRED (KIP-394).
     const FIRST_WITH_ID_FIRST: i16 = 4;
     /// The first version in which an absent protocol name is null instead of empty.
@@ -81,7 +81,7 @@ pub(in crate::kafka) async fn join(mut call: Call) -> Result<Response, CloseReas
 }
 
 fn parse_join(
-    call: &Call,
+    call: &RequestContext,
     request: &JoinGroupRequest<'_>,
 ) -> Result<(GroupId, classic::JoinRequest), ApiError> {
     check_text("client id", &call.client_id)?;
@@ -114,7 +114,7 @@ fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 
-pub(in crate::kafka) async fn sync(mut call: Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn sync(mut call: RequestContext) -> Result<Response, CloseReason> {
     let request: SyncGroupRequest<'_> = call.decode()?;
     let parsed = parse_sync(&request);
     drop(request);
@@ -159,7 +159,7 @@ fn parse_sync(request: &SyncGroupRequest<'_>) -> Result<(GroupId, classic::SyncR
     Ok((group_id(request.group_id)?, sync))
 }
 
-pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn heartbeat(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: HeartbeatRequest<'_> = call.decode()?;
     let parsed = group_id(request.group_id).and_then(|group| {
         let heartbeat = classic::HeartbeatRequest {
@@ -183,7 +183,7 @@ pub(in crate::kafka) async fn heartbeat(call: &Call) -> Result<Response, CloseRe
     }))
 }
 
-pub(in crate::kafka) async fn leave(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn leave(call: &RequestContext) -> Result<Response, CloseReason> {
     /// The first version with a batch of members, each with its own result.
     const FIRST_WITH_MANY: i16 = 3;
     let request: LeaveGroupRequest<'_> = call.decode()?;

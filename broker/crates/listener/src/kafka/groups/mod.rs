@@ -24,14 +24,14 @@ use corelog_runtime::random_u64;
 use corelog_types::{ApiError, GroupId, MemberId};
 use uuid::Uuid;
 
-use super::call::Call;
+use super::call::RequestContext;
 
 /// The generation or member epoch that non-members send.
 const NO_EPOCH: i32 = -1;
 
 /// Sends a command to the group's coordinator.
 async fn call_coordinator(
-    call: &Call,
+    call: &RequestContext,
     group: GroupId,
     command: Command,
 ) -> Result<Response, ApiError> {
@@ -40,7 +40,7 @@ async fn call_coordinator(
 }
 
 /// The client's address in Kafka's format.
-fn client_host(call: &Call) -> String {
+fn client_host(call: &RequestContext) -> String {
     format!("/{}", call.connection.peer.ip())
 }
 

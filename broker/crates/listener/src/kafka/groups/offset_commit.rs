@@ -18,14 +18,14 @@ use corelog_types::ApiError;
 use super::{call_coordinator, claim};
 use crate::close::CloseReason;
 use crate::groups::{check_commit_bytes, check_named_once, commit_of, group_id_or_none};
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
 /// Older versions get ILLEGAL_GENERATION for an unknown group.
 const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 10;
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: OffsetCommitRequest<'_> = call.decode()?;
     let (offered, own_errors) =
         ValidatedOffsets::check(call, &request.topics, call.version >= FIRST_WITH_IDS);
@@ -74,7 +74,7 @@ pub(in crate::kafka) struct ValidatedOffsets(Result<Vec<Commit>, ApiError>);
 impl ValidatedOffsets {
     /// Validates the offsets. Also returns each partition's error, in request order.
     pub(in crate::kafka) fn check(
-        call: &Call,
+        call: &RequestContext,
         topics: &[OffsetCommitRequestTopic<'_>],
         by_id: bool,
     ) -> (Self, Vec<Vec<Option<ErrorCode>>>) {
@@ -105,7 +105,7 @@ impl ValidatedOffsets {
     /// Builds a command from the offsets and sends it to the group's coordinator.
     pub(in crate::kafka) async fn commit(
         self,
-        call: &Call,
+        call: &RequestContext,
         group: &str,
         command: impl FnOnce(Vec<Commit>) -> Result<Command, ApiError>,
     ) -> Result<(), ApiError> {
@@ -133,7 +133,7 @@ fn check_each_is_named_once(topics: &[OffsetCommitRequestTopic<'_>]) -> Result<(
 }
 
 fn check_commit(
-    call: &Call,
+    call: &RequestContext,
     topic: &TopicImage,
     asked: &OffsetCommitRequestPartition<'_>,
 ) -> Result<Commit, ErrorCode> {

@@ -20,7 +20,7 @@ use super::{NO_EPOCH, call_coordinator, claim};
 use crate::close::CloseReason;
 use crate::duplicates;
 use crate::groups::{CONCURRENT_GROUPS, check_deletion, check_named_once, group_id_or_none};
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
 /// From this version on OffsetFetch names topics by their ids.
 const FIRST_WITH_IDS: i16 = 10;
@@ -46,7 +46,7 @@ struct FetchedOffset {
     metadata: String,
 }
 
-pub(in crate::kafka) async fn fetch(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn fetch(call: &RequestContext) -> Result<Response, CloseReason> {
     /// From this version on one request is about several groups.
     const FIRST_WITH_MANY: i16 = 8;
     let mut request: OffsetFetchRequest<'_> = call.decode()?;
@@ -147,7 +147,7 @@ fn name_of<'a>(
     }
 }
 
-async fn fetch_of_group(call: &Call, asked: &GroupQuery<'_>) -> Fetched {
+async fn fetch_of_group(call: &RequestContext, asked: &GroupQuery<'_>) -> Fetched {
     let command = group_id_or_none(asked.group).and_then(|group| {
         let topics = asked.topics.as_ref().map(|topics| {
             let topics = topics.iter().map(|(name, partitions)| {
@@ -222,7 +222,7 @@ fn in_order_of(asked: &[i32], found: CommittedTopic) -> (String, Vec<FetchedOffs
     (topic, offsets.collect())
 }
 
-fn fetched(partition: i32, committed: Option<coordinator::Committed>) -> FetchedOffset {
+fn fetched(partition: i32, committed: Option<coordinator::OffsetAndMetadata>) -> FetchedOffset {
     const NO_OFFSET: i64 = -1;
     let offset = committed.as_ref().map(|committed| committed.offset);
     let epoch = committed.as_ref().and_then(|it| it.leader_epoch);
@@ -237,7 +237,7 @@ fn fetched(partition: i32, committed: Option<coordinator::Committed>) -> Fetched
 
 /// Builds the response for single-group versions. The oldest has no top-level error code, so each
 /// partition repeats the error.
-fn reply_of_one(call: &Call, asked: &GroupQuery<'_>, fetched: &Fetched) -> Response {
+fn reply_of_one(call: &RequestContext, asked: &GroupQuery<'_>, fetched: &Fetched) -> Response {
     let partition = |it: &'_ FetchedOffset| OffsetFetchResponsePartition {
         partition_index: it.partition,
         committed_offset: it.offset,
@@ -281,7 +281,7 @@ fn reply_of_one(call: &Call, asked: &GroupQuery<'_>, fetched: &Fetched) -> Respo
     })
 }
 
-pub(in crate::kafka) async fn delete(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn delete(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: OffsetDeleteRequest<'_> = call.decode()?;
     let outcome = match parse_deletion(&request) {
         Ok((group, command)) => call_coordinator(call, group, command).await,

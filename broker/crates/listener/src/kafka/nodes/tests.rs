@@ -115,7 +115,7 @@ fn a_replica_is_offline_if_its_broker_is_fenced_or_does_not_speak_kafkas_protoco
     assert_eq!(nodes.live().map(|it| it.id).collect::<Vec<_>>(), [2]);
     assert_eq!(nodes.controller(), 2);
     for (id, leader, offline) in [(1, None, vec![1]), (2, Some(2), vec![]), (3, None, vec![3])] {
-        let partition = PartitionImage::on(&[BrokerId::new(id)]);
+        let partition = PartitionImage::with_replicas(&[BrokerId::new(id)]);
         let advertised = nodes.of_partition(TOPIC, PartitionIndex::ZERO, &partition);
         assert_eq!(
             (advertised.leader, advertised.replicas, advertised.offline),

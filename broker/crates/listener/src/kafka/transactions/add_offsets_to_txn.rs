@@ -10,9 +10,9 @@ use super::{
 };
 use crate::close::CloseReason;
 use crate::groups::group_id_or_none;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: AddOffsetsToTxnRequest<'_> = call.decode()?;
     let error = error_of(&add(call, &request).await);
     let response = AddOffsetsToTxnResponse {
@@ -22,7 +22,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
     Ok(reply_or_disconnect(call, error, &response))
 }
 
-async fn add(call: &Call, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), ApiError> {
+async fn add(call: &RequestContext, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), ApiError> {
     let producer = producer_id_and_epoch(request.producer_id, request.producer_epoch)?;
     let group = group_id_or_none(request.group_id)?;
     let location = call.server().router.coordinator(&group).await?;

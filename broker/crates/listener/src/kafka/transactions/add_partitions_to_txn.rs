@@ -15,10 +15,10 @@ use super::{
     reply_or_disconnect,
 };
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
 /// Adds all partitions or none. The response has only per-partition error codes.
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: AddPartitionsToTxnRequest<'_> = call.decode()?;
     let image = call.server().router.image();
     let named = request.topics.iter().flat_map(|topic| {
@@ -59,7 +59,7 @@ fn writable(image: &MetadataImage, topic: &str, index: i32) -> Result<TopicParti
 }
 
 async fn add(
-    call: &Call,
+    call: &RequestContext,
     request: &AddPartitionsToTxnRequest<'_>,
     partitions: BTreeSet<TopicPartition>,
 ) -> Result<(), ApiError> {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use corelog_coordinator::transaction::Description;
+use corelog_coordinator::transaction::TransactionSummary;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::describe_transactions::{TopicData, TransactionState};
 use corelog_protocol::kafka::messages::{
@@ -11,10 +11,10 @@ use corelog_protocol::kafka::messages::{
 use futures_util::{StreamExt, stream};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe};
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeTransactionsRequest<'_> = call.decode()?;
     let router = &call.server().router;
     // The response has no top-level error, so excess ids are dropped. Duplicates are too: one id
@@ -42,7 +42,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
     }))
 }
 
-fn state<'a>(image: &'a MetadataImage, description: &'a Description) -> TransactionState<'a> {
+fn state<'a>(image: &'a MetadataImage, description: &'a TransactionSummary) -> TransactionState<'a> {
     let topics = by_topic(image, &description.partitions).map(|(topic, partitions)| TopicData {
         topic: &topic.name,
         partitions: partitions.iter().map(|it| it.get()).collect(),

@@ -7,13 +7,13 @@ use corelog_protocol::kafka::messages::{EndTxnRequest, EndTxnResponse};
 use corelog_types::{ApiError, ProducerIdAndEpoch};
 
 use super::{
-    error_code_for_version, error_of, producer_id_and_epoch, protocol, reply_or_disconnect,
+    error_code_for_version, error_of, producer_id_and_epoch, transaction_version, reply_or_disconnect,
 };
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::transactions::{call_coordinator, producer_of};
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: EndTxnRequest<'_> = call.decode()?;
     let ended = end(call, &request).await;
     let error = error_of(&ended);
@@ -29,15 +29,15 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
 }
 
 /// Returns the producer id and epoch for the next transaction.
-async fn end(call: &Call, request: &EndTxnRequest<'_>) -> Result<ProducerIdAndEpoch, ApiError> {
+async fn end(call: &RequestContext, request: &EndTxnRequest<'_>) -> Result<ProducerIdAndEpoch, ApiError> {
     let command = Command::End {
         producer: producer_id_and_epoch(request.producer_id, request.producer_epoch)?,
         outcome: match request.committed {
             true => TransactionOutcome::Commit,
             false => TransactionOutcome::Abort,
         },
-        protocol: protocol(call),
-        connected: call.connection.accepted,
+        transaction_version: transaction_version(call),
+        accepted_at: call.connection.accepted_at,
     };
     let response = call_coordinator(&call.server().router, request.transactional_id, command).await;
     response.map(producer_of)

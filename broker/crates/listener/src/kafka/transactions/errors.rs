@@ -5,10 +5,10 @@
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::KafkaApi;
 
-use crate::kafka::call::Call;
+use crate::kafka::call::RequestContext;
 
 /// Maps the error for the request's version, counts it, and returns its wire code.
-pub(in crate::kafka) fn error_code_for_version(call: &Call, error: ErrorCode) -> i16 {
+pub(in crate::kafka) fn error_code_for_version(call: &RequestContext, error: ErrorCode) -> i16 {
     call.record_error(in_version(call.api, call.version, error))
 }
 

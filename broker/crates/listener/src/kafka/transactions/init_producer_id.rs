@@ -8,10 +8,10 @@ use corelog_types::{ApiError, ProducerIdAndEpoch};
 
 use super::error_code_for_version;
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::transactions::{call_coordinator, producer_of};
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: InitProducerIdRequest<'_> = call.decode()?;
     let response = match init(call, &request).await {
         Ok(producer) => InitProducerIdResponse {
@@ -29,7 +29,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
 }
 
 async fn init(
-    call: &Call,
+    call: &RequestContext,
     request: &InitProducerIdRequest<'_>,
 ) -> Result<ProducerIdAndEpoch, ApiError> {
     let router = &call.server().router;
@@ -42,7 +42,7 @@ async fn init(
     let command = Command::Init {
         current,
         timeout_ms: request.transaction_timeout_ms,
-        connected: call.connection.accepted,
+        accepted_at: call.connection.accepted_at,
     };
     let response = call_coordinator(router, transactional_id, command).await;
     response.map(producer_of)

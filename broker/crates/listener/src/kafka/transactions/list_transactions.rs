@@ -1,19 +1,19 @@
 //! ListTransactions (KIP-664), by state, producer, age (KIP-994) and pattern (KIP-1152).
 
-use corelog_coordinator::transaction::Description;
+use corelog_coordinator::transaction::TransactionSummary;
 use corelog_protocol::TransactionState;
 use corelog_protocol::kafka::messages::list_transactions::TransactionState as Listed;
 use corelog_protocol::kafka::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use corelog_types::ApiError;
 
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::transactions::{Filter, list};
 
 /// Transient Kafka states that are valid filters but never occur here.
 const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: ListTransactionsRequest<'_> = call.decode()?;
     let found = match of_node(call, &request).await {
         Ok(found) => found,
@@ -44,9 +44,9 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
 /// Lists only the ids that the queried node coordinates: clients query every node and merge the
 /// results.
 async fn of_node(
-    call: &Call,
+    call: &RequestContext,
     request: &ListTransactionsRequest<'_>,
-) -> Result<Vec<Description>, ApiError> {
+) -> Result<Vec<TransactionSummary>, ApiError> {
     let filter = Filter {
         states: request.state_filters.iter().copied().collect(),
         producers: request.producer_id_filters.iter().copied().collect(),

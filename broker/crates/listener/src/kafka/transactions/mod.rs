@@ -28,15 +28,15 @@ use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use corelog_types::{
-    ApiError, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion, TransactionalId,
+    ApiError, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion, TransactionalId,
 };
 
-use super::call::{Call, Response};
+use super::call::{RequestContext, Response};
 use crate::close::CloseReason;
 use crate::transactions::call_coordinator;
 
 /// The transaction protocol implied by the request's version.
-fn protocol(call: &Call) -> TransactionVersion {
+fn transaction_version(call: &RequestContext) -> TransactionVersion {
     match (call.api, call.version) {
         (KafkaApi::Produce, 12..) | (KafkaApi::EndTxn | KafkaApi::TxnOffsetCommit, 5..) => {
             TransactionVersion::V2
@@ -46,11 +46,11 @@ fn protocol(call: &Call) -> TransactionVersion {
 }
 
 /// Identifies the sender of a transactional produce or offset commit.
-pub(super) fn sender(call: &Call, transactional_id: &str) -> Result<Sender, ApiError> {
-    Ok(Sender {
+pub(super) fn txn_producer(call: &RequestContext, transactional_id: &str) -> Result<TransactionalProducer, ApiError> {
+    Ok(TransactionalProducer {
         transactional_id: TransactionalId::try_from(transactional_id)?,
-        protocol: protocol(call),
-        connected: call.connection.accepted,
+        transaction_version: transaction_version(call),
+        accepted_at: call.connection.accepted_at,
     })
 }
 
@@ -85,7 +85,7 @@ fn partition(image: &MetadataImage, topic: &str, index: i32) -> Option<TopicPart
 
 /// Adds partitions to the producer's transaction at its explicit request.
 async fn add_to_transaction(
-    call: &Call,
+    call: &RequestContext,
     transactional_id: &str,
     producer: ProducerIdAndEpoch,
     partitions: Vec<TopicPartition>,
@@ -93,8 +93,8 @@ async fn add_to_transaction(
     let command = Command::AddPartitions {
         producer,
         partitions,
-        protocol: protocol(call),
-        connected: call.connection.accepted,
+        transaction_version: transaction_version(call),
+        accepted_at: call.connection.accepted_at,
     };
     call_coordinator(&call.server().router, transactional_id, command).await?;
     Ok(())
@@ -110,11 +110,11 @@ fn error_of<T>(outcome: &Result<T, ApiError>) -> ErrorCode {
 /// NOT_COORDINATOR. The client would rediscover the coordinator and retry on the same connection
 /// forever, so it is closed.
 fn reply_or_disconnect<'a>(
-    call: &Call,
+    call: &RequestContext,
     error: ErrorCode,
     response: &impl KafkaMessage<'a>,
 ) -> Response {
-    match (call.reply(response), error, protocol(call)) {
+    match (call.reply(response), error, transaction_version(call)) {
         (Response::Reply(reply), ErrorCode::NotCoordinator, TransactionVersion::V1) => {
             Response::Last(
                 reply,

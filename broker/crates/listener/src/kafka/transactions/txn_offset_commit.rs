@@ -10,15 +10,15 @@ use corelog_protocol::kafka::messages::txn_offset_commit::{
 };
 use corelog_protocol::kafka::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::{error_code_for_version, error_of, producer_id_and_epoch, reply_or_disconnect, sender};
+use super::{error_code_for_version, error_of, producer_id_and_epoch, reply_or_disconnect, txn_producer};
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::groups::{ValidatedOffsets, claim};
 
 /// From this version on topics are named by their ids (KIP-1319).
 const FIRST_WITH_IDS: i16 = 6;
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: TxnOffsetCommitRequest<'_> = call.decode()?;
     let topics: Vec<_> = request.topics.iter().map(as_in_offset_commit).collect();
     let (offered, own_errors) =
@@ -32,7 +32,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
             )?,
             commits,
             producer: producer_id_and_epoch(request.producer_id, request.producer_epoch)?,
-            sender: sender(call, request.transactional_id)?,
+            txn_producer: txn_producer(call, request.transactional_id)?,
         })
     };
     let whole = error_of(&offered.commit(call, request.group_id, command).await);

@@ -12,12 +12,12 @@ use corelog_protocol::kafka::messages::{WriteTxnMarkersRequest, WriteTxnMarkersR
 
 use super::{error_of, partition, producer_id_and_epoch};
 use crate::close::CloseReason;
-use crate::kafka::call::{Call, Response};
+use crate::kafka::call::{RequestContext, Response};
 
 /// The most markers per request. Each one queries a partition and every coordinator.
 const MARKERS_MAX: usize = 2000;
 
-pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
     let request: WriteTxnMarkersRequest<'_> = call.decode()?;
     let mut asked = 0;
     let mut markers = Vec::with_capacity(request.markers.len());
@@ -49,7 +49,7 @@ pub(in crate::kafka) async fn handle(call: &Call) -> Result<Response, CloseReaso
     Ok(call.reply(&WriteTxnMarkersResponse { markers }))
 }
 
-async fn abort(call: &Call, marker: &WritableTxnMarker<'_>, topic: &str, index: i32) -> ErrorCode {
+async fn abort(call: &RequestContext, marker: &WritableTxnMarker<'_>, topic: &str, index: i32) -> ErrorCode {
     if marker.transaction_result {
         // Kafka's error for a client without the CLUSTER_ACTION permission.
         return ErrorCode::ClusterAuthorizationFailed;

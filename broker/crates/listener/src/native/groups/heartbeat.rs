@@ -17,14 +17,14 @@ use super::error_parts;
 use crate::groups::{check_text, group_id, member_id};
 
 /// Member details that come from the connection instead of the request.
-pub(in crate::native) struct Sender {
+pub(in crate::native) struct ClientInfo {
     pub(in crate::native) client_id: String,
     pub(in crate::native) client_host: String,
 }
 
 pub(in crate::native) async fn heartbeat(
     server: Rc<Server>,
-    sender: Sender,
+    sender: ClientInfo,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     let max_wait = Duration::from_millis(request.wait_ms.into());
@@ -50,7 +50,7 @@ pub(in crate::native) async fn heartbeat(
 }
 
 fn parse_request(
-    sender: Sender,
+    sender: ClientInfo,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<(GroupId, Heartbeat), ApiError> {
     check_text("client id", &sender.client_id)?;

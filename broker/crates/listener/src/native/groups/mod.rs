@@ -8,7 +8,7 @@ mod heartbeat;
 mod offsets;
 
 pub(super) use admin::{delete, describe, find_coordinators, list};
-pub(super) use heartbeat::{Sender, heartbeat};
+pub(super) use heartbeat::{ClientInfo, heartbeat};
 pub(super) use offsets::{commit, commit_in_transaction, delete_offsets, fetch, fetch_stable};
 
 use corelog_coordinator::group::coordinator::MemberIdentity;

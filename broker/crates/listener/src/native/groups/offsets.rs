@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{
-    Command, Commit, Committed, CommittedTopic, CoordinatorError, MemberIdentity, Response,
+    Command, Commit, OffsetAndMetadata, CommittedTopic, CoordinatorError, MemberIdentity, Response,
 };
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::native::messages::{
@@ -20,7 +20,7 @@ use corelog_runtime::Instant;
 use corelog_types::{ApiError, GroupId, ProducerIdAndEpoch};
 
 use super::super::server::Server;
-use super::super::transactions::sender;
+use super::super::transactions::txn_producer;
 use super::{claim, error_parts};
 use crate::groups::{self, check_named_once, group_id};
 
@@ -32,10 +32,10 @@ pub(in crate::native) async fn commit(
     commit_as(&server, request, command).await
 }
 
-/// `connected`: when the request's connection was accepted.
+/// `accepted_at`: when the request's connection was accepted.
 pub(in crate::native) async fn commit_in_transaction(
     server: Rc<Server>,
-    connected: Instant,
+    accepted_at: Instant,
     request: TransactionOffsetCommitRequest,
 ) -> TransactionOffsetCommitResponse {
     let offsets = OffsetCommitRequest {
@@ -51,7 +51,7 @@ pub(in crate::native) async fn commit_in_transaction(
                 id: request.producer_id,
                 epoch: request.producer_epoch,
             },
-            sender: sender(&request.transactional_id, connected)?,
+            txn_producer: txn_producer(&request.transactional_id, accepted_at)?,
         })
     };
     TransactionOffsetCommitResponse(commit_as(&server, offsets, command).await)
@@ -291,7 +291,7 @@ fn topic_response(topic_id: TopicId, committed: CommittedTopic) -> OffsetFetchTo
 
 fn partition_response(
     partition: PartitionIndex,
-    committed: Option<Committed>,
+    committed: Option<OffsetAndMetadata>,
 ) -> OffsetFetchPartitionResponse {
     let (offset, leader_epoch, metadata) = match committed {
         Some(committed) => (

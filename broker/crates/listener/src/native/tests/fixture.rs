@@ -83,7 +83,7 @@ impl Broker {
             data_dir: std::path::PathBuf::from("simulated"),
             metrics: Rc::clone(&metrics),
             defaults: BrokerDefaults::default(),
-            mailbox_commands: 4,
+            mailbox_capacity: 4,
             mesh_messages: 16,
             coordinators: CoordinatorConfig::default(),
             offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
@@ -109,11 +109,11 @@ impl Broker {
     }
 
     pub(super) fn fetch_memory_in_use(&self) -> usize {
-        self.log.lending().lent()
+        self.log.fetch_memory().lent()
     }
 
     pub(super) fn fetch_memory_limit(&self) -> usize {
-        self.log.lending().limit()
+        self.log.fetch_memory().limit()
     }
 
     /// The first step of shutdown.

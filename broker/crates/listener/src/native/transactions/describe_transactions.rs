@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
-use corelog_coordinator::transaction::Description;
+use corelog_coordinator::transaction::TransactionSummary;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::native::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TransactionDescription,
@@ -43,7 +43,7 @@ pub(in crate::native) async fn handle(
     }
 }
 
-fn described(image: &MetadataImage, description: &Description) -> TransactionDescription {
+fn described(image: &MetadataImage, description: &TransactionSummary) -> TransactionDescription {
     let topics = by_topic(image, &description.partitions);
     let topics = topics.map(|(topic, partitions)| TransactionTopic {
         name: topic.name.to_string(),

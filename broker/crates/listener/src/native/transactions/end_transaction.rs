@@ -14,7 +14,7 @@ use crate::native::server::Server;
 
 pub(in crate::native) async fn handle(
     server: Rc<Server>,
-    connected: Instant,
+    accepted_at: Instant,
     request: EndTransactionRequest,
 ) -> EndTransactionResponse {
     let command = Command::End {
@@ -23,8 +23,8 @@ pub(in crate::native) async fn handle(
             epoch: request.producer_epoch,
         },
         outcome: request.outcome,
-        protocol: TransactionVersion::V2,
-        connected,
+        transaction_version: TransactionVersion::V2,
+        accepted_at,
     };
     let (outcome, hint) = next_producer_epoch(&server, &request.transactional_id, command).await;
     let (producer, error, error_message) = parts(&server, outcome);

@@ -13,7 +13,7 @@ use crate::native::server::Server;
 
 pub(in crate::native) async fn handle(
     server: Rc<Server>,
-    connected: Instant,
+    accepted_at: Instant,
     request: InitTransactionsRequest,
 ) -> InitTransactionsResponse {
     let command = Command::Init {
@@ -21,7 +21,7 @@ pub(in crate::native) async fn handle(
             .current
             .map(|(id, epoch)| ProducerIdAndEpoch { id, epoch }),
         timeout_ms: i32::try_from(request.timeout_ms).unwrap_or(i32::MAX),
-        connected,
+        accepted_at,
     };
     let (outcome, hint) = next_producer_epoch(&server, &request.transactional_id, command).await;
     let (producer, error, error_message) = parts(&server, outcome);

@@ -22,18 +22,18 @@ pub(super) use list_transactions::handle as list;
 use corelog_coordinator::transaction::Command;
 use corelog_protocol::{ErrorCode, RouteHint};
 use corelog_runtime::Instant;
-use corelog_types::{ApiError, ProducerIdAndEpoch, Sender, TransactionVersion, TransactionalId};
+use corelog_types::{ApiError, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion, TransactionalId};
 
 use super::server::Server;
 use crate::transactions::producer_of;
 
-/// Identifies the sender of a transactional produce or offset commit. `connected` is its
+/// Identifies the sender of a transactional produce or offset commit. `accepted_at` is its
 /// connection's accept time.
-pub(super) fn sender(transactional_id: &str, connected: Instant) -> Result<Sender, ApiError> {
-    Ok(Sender {
+pub(super) fn txn_producer(transactional_id: &str, accepted_at: Instant) -> Result<TransactionalProducer, ApiError> {
+    Ok(TransactionalProducer {
         transactional_id: TransactionalId::try_from(transactional_id)?,
-        protocol: TransactionVersion::V2,
-        connected,
+        transaction_version: TransactionVersion::V2,
+        accepted_at,
     })
 }
 

@@ -10,7 +10,7 @@ use super::LogState;
 use crate::AppendError;
 use crate::canary::{Canary, is_planted};
 use crate::partition::reservation::AppendReservation;
-use crate::partition::tail::{BatchLocation, Plan};
+use crate::partition::tail::{BatchLocation, MemoryPlan};
 use crate::segments::MAX_SEGMENT_BYTES;
 use crate::transactions::ending;
 
@@ -44,7 +44,7 @@ fn is_too_far(batch: &BatchView<'_>, base: Offset) -> bool {
 }
 
 /// A run of batches while it is appended.
-struct Run {
+struct AppendInProgress {
     offset_assignment: OffsetAssignment,
     max_timestamp: Timestamp,
     new_producers: usize,
@@ -70,7 +70,7 @@ impl LogState {
 
     /// Returns how many bytes of whole batches go to one segment, and whether the log must roll
     /// first. `now_ms` is wall-clock time.
-    pub(crate) fn run_for_one_segment(
+    pub(crate) fn prefix_for_one_segment(
         &self,
         batches: &[u8],
         offset_assignment: OffsetAssignment,
@@ -106,7 +106,7 @@ impl LogState {
     }
 
     /// Plans the chunks for `bytes` more.
-    pub(crate) fn plan_memory(&mut self, bytes: usize, largest_chunk: usize) -> Plan {
+    pub(crate) fn plan_memory(&mut self, bytes: usize, largest_chunk: usize) -> MemoryPlan {
         self.tail.plan(bytes, largest_chunk)
     }
 
@@ -135,12 +135,12 @@ impl LogState {
         Ok(self.end_run(&run))
     }
 
-    /// Like [`LogState::append`], for a reservation that is aligned with the tail. `small` is a
+    /// Like [`LogState::append`], for a reservation that is aligned with the tail. `trailing_block` is a
     /// one-block buffer for its trailing bytes.
-    pub(crate) fn adopt(
+    pub(crate) fn link_reservation(
         &mut self,
         mut reservation: AppendReservation,
-        small: AppendBuffer,
+        trailing_block: AppendBuffer,
         offset_assignment: OffsetAssignment,
         clock: impl Fn() -> i64,
     ) -> Appended {
@@ -154,11 +154,11 @@ impl LogState {
             rest[..BATCH_HEADER_BYTES].copy_from_slice(&header);
             rest = &mut rest[size..];
         }
-        self.tail.adopt(reservation, small, &segment, position);
+        self.tail.link_reservation(reservation, trailing_block, &segment, position);
         self.end_run(&run)
     }
 
-    fn begin_run(&mut self, offset_assignment: OffsetAssignment, clock: impl Fn() -> i64) -> Run {
+    fn begin_run(&mut self, offset_assignment: OffsetAssignment, clock: impl Fn() -> i64) -> AppendInProgress {
         let offset_assignment = match offset_assignment {
             OffsetAssignment::Next(epoch) => {
                 OffsetAssignment::Next(self.assign_leader_epoch(epoch))
@@ -167,7 +167,7 @@ impl LogState {
         };
         let first_append = &self.active().first_append_ms;
         first_append.set(first_append.get().or_else(|| Some(clock())));
-        Run {
+        AppendInProgress {
             offset_assignment,
             max_timestamp: Timestamp::new(-1),
             new_producers: 0,
@@ -181,7 +181,7 @@ impl LogState {
     fn note_batch(
         &mut self,
         batches: &[u8],
-        run: &mut Run,
+        run: &mut AppendInProgress,
         clock: impl Fn() -> i64,
     ) -> Result<([u8; BATCH_HEADER_BYTES], usize), AppendError> {
         let (batch, _) =
@@ -251,7 +251,7 @@ impl LogState {
         batch: &BatchView<'_>,
         base_offset: Offset,
         now_ms: i64,
-        run: &mut Run,
+        run: &mut AppendInProgress,
     ) {
         let producers = &mut self.producers;
         let (known, open) = (producers.len(), producers.open_transactions().len());
@@ -267,7 +267,7 @@ impl LogState {
         }
     }
 
-    fn end_run(&self, run: &Run) -> Appended {
+    fn end_run(&self, run: &AppendInProgress) -> Appended {
         Appended {
             max_timestamp: run.max_timestamp,
             new_producers: run.new_producers,

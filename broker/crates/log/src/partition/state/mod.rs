@@ -242,8 +242,8 @@ impl LogState {
     }
 
     /// The position up to which the log is in journal groups.
-    pub(crate) fn grouped(&self) -> &JournalPosition {
-        self.positions.grouped()
+    pub(crate) fn journaled(&self) -> &JournalPosition {
+        self.positions.journaled()
     }
 
     pub(super) fn request_log_start(&mut self, log_start: Offset) {

@@ -66,7 +66,7 @@ impl JournalPosition {
 
 pub(super) struct LogPositions {
     log_end: Offset,
-    grouped: JournalPosition,
+    journaled: JournalPosition,
     written: JournalPosition,
     flushed_end: Offset,
     /// Becomes `log_start`, and visible to readers, once its journal entry is fsynced.
@@ -82,7 +82,7 @@ impl LogPositions {
             flushed_end: all.end_offset,
             requested_log_start: all.log_start,
             log_start: all.log_start,
-            grouped: all.clone(),
+            journaled: all.clone(),
             written: all,
         }
     }
@@ -99,8 +99,8 @@ impl LogPositions {
         self.requested_log_start
     }
 
-    pub(super) fn grouped(&self) -> &JournalPosition {
-        &self.grouped
+    pub(super) fn journaled(&self) -> &JournalPosition {
+        &self.journaled
     }
 
     pub(super) fn written(&self) -> &JournalPosition {
@@ -126,15 +126,15 @@ impl LogPositions {
     }
 
     pub(super) fn take_into_group(&mut self, to: JournalPosition) {
-        assert_follows(&self.grouped, &to);
+        assert_follows(&self.journaled, &to);
         assert!(to.end_offset <= self.log_end, "a group takes what there is");
-        self.grouped = to;
+        self.journaled = to;
     }
 
     pub(super) fn write_group(&mut self, to: &JournalPosition) {
         assert_follows(&self.written, to);
         assert!(
-            to.group <= self.grouped.group,
+            to.group <= self.journaled.group,
             "a group is formed before it is written"
         );
         self.written.clone_from(to);
@@ -154,7 +154,7 @@ impl LogPositions {
 
     /// Moves all positions to a new log end. No write may be in flight.
     pub(super) fn reset_end(&mut self, cursor: u64, end_offset: Offset, segment: &Rc<Segment>) {
-        for mark in [&mut self.grouped, &mut self.written] {
+        for mark in [&mut self.journaled, &mut self.written] {
             mark.cursor = cursor;
             mark.end_offset = end_offset;
             mark.segment = Rc::clone(segment);
@@ -165,7 +165,7 @@ impl LogPositions {
 
     /// Moves all positions to a new log start offset. No write may be in flight.
     pub(super) fn reset_start(&mut self, log_start: Offset) {
-        self.grouped.log_start = log_start;
+        self.journaled.log_start = log_start;
         self.written.log_start = log_start;
         self.requested_log_start = log_start;
         self.log_start = log_start;

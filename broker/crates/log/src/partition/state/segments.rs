@@ -68,7 +68,7 @@ impl LogState {
     pub(crate) fn replace_segments(&mut self, these: &[Rc<Segment>], by: &Rc<Segment>) {
         assert!(by.is_sealed(), "a cleaned segment is closed");
         for segment in these {
-            segment.retire();
+            segment.forbid_reopening();
             self.segments.remove(&segment.base_offset());
             if !is_planted(Canary::StaleTxnIndexKept) {
                 self.transactions.drop_txn_index(segment.base_offset());

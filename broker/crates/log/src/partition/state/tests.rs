@@ -69,7 +69,7 @@ impl Rig {
 
     /// Forms a group from all pending data.
     fn group(&mut self, number: u64) -> JournalPosition {
-        let mut mark = self.state.grouped().clone();
+        let mut mark = self.state.journaled().clone();
         mark.take_up_to(self.state.tail().end(), self.state.log_end());
         mark.end_with(number);
         self.state.take_into_group(mark.clone(), std::iter::empty());
@@ -104,7 +104,7 @@ fn the_log_starts_later_once_a_group_that_says_so_is_flushed() {
     let mut rig = Rig::new();
     rig.append();
     rig.state.request_log_start(Offset::new(1));
-    let mut mark = rig.state.grouped().clone();
+    let mut mark = rig.state.journaled().clone();
     mark.take_up_to(rig.state.tail().end(), rig.state.log_end());
     mark.start_at(rig.state.requested_log_start());
     mark.end_with(1);

@@ -6,13 +6,13 @@ use corelog_protocol::record::{
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
 use corelog_types::ApiError;
 
-use super::{AppendOrigin, AppendRules};
+use super::{AppendOrigin, LogValidator};
 use crate::partition::rewriting::{Codec, Rewriting};
 
 pub(crate) const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 
-pub(crate) fn rules() -> AppendRules {
-    AppendRules {
+pub(crate) fn rules() -> LogValidator {
+    LogValidator {
         max_batch_bytes: 1000,
         timestamp_type: TimestampType::CreateTime,
         timestamp_before_max_ms: i64::MAX,
@@ -34,7 +34,7 @@ pub(crate) fn batch() -> Vec<u8> {
     batch_at(NOW, Some(b"key"))
 }
 
-fn rejected(rules: &AppendRules, batches: &[u8]) -> ErrorCode {
+fn rejected(rules: &LogValidator, batches: &[u8]) -> ErrorCode {
     rules
         .check(AppendOrigin::Client, batches, NOW)
         .unwrap_err()
@@ -47,7 +47,7 @@ fn good_batches_are_counted_and_keep_their_timestamps() {
     let checked = rules().check(AppendOrigin::Client, &two, NOW).unwrap();
     assert_eq!(checked.records, 4);
     assert_eq!(checked.append_time, None);
-    let stamping = AppendRules {
+    let stamping = LogValidator {
         timestamp_type: TimestampType::LogAppendTime,
         ..rules()
     };
@@ -67,12 +67,12 @@ fn bad_batches_are_rejected_for_what_they_are() {
     assert_eq!(rejected(&rules, cut), ErrorCode::CorruptMessage);
     let second_bad = [batch(), flipped].concat();
     assert_eq!(rejected(&rules, &second_bad), ErrorCode::CorruptMessage);
-    let small = AppendRules {
+    let small = LogValidator {
         max_batch_bytes: batch().len() - 1,
         ..rules.clone()
     };
     assert_eq!(rejected(&small, &batch()), ErrorCode::MessageTooLarge);
-    let exact = AppendRules {
+    let exact = LogValidator {
         max_batch_bytes: batch().len(),
         ..rules
     };
@@ -110,7 +110,7 @@ fn transactions_and_sequences_are_reported() {
 
 #[test]
 fn timestamps_outside_the_topics_range_are_rejected() {
-    let rules = AppendRules {
+    let rules = LogValidator {
         timestamp_before_max_ms: 1000,
         timestamp_after_max_ms: 2000,
         ..rules()
@@ -128,7 +128,7 @@ fn timestamps_outside_the_topics_range_are_rejected() {
 /// shows in neither.
 #[test]
 fn the_timestamp_of_every_record_counts() {
-    let rules = AppendRules {
+    let rules = LogValidator {
         timestamp_before_max_ms: 1000,
         ..rules()
     };
@@ -171,7 +171,7 @@ fn the_timestamp_of_every_record_counts() {
 
 #[test]
 fn a_compacted_topic_wants_a_key_on_every_record() {
-    let compacted = AppendRules {
+    let compacted = LogValidator {
         compacted: true,
         ..rules()
     };
@@ -205,7 +205,7 @@ fn records_that_do_not_fill_their_batch_are_rejected_under_a_right_crc() {
 }
 
 /// The batches as a topic with these rules stores them.
-fn stored(rules: &AppendRules, batches: &[u8]) -> Result<Vec<u8>, ApiError> {
+fn stored(rules: &LogValidator, batches: &[u8]) -> Result<Vec<u8>, ApiError> {
     let mut out = Vec::new();
     for batch in split_batches(batches) {
         rules.rewrite(&batch.unwrap(), NOW, &mut out)?;
@@ -247,14 +247,14 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
         };
         assert_eq!(rewriting(&both), expected);
         // The computed timestamp is validated like one that the producer sent.
-        let strict = AppendRules {
+        let strict = LogValidator {
             timestamp_after_max_ms: -1,
             timestamp_before_max_ms: 5000,
             ..rules()
         };
         let rejected = stored(&strict, &wrong).unwrap_err();
         assert_eq!(rejected.code, ErrorCode::InvalidTimestamp);
-        let stamping = AppendRules {
+        let stamping = LogValidator {
             timestamp_type: TimestampType::LogAppendTime,
             ..rules()
         };
@@ -277,7 +277,7 @@ fn a_topic_with_a_codec_stores_every_batch_in_it() {
     };
     for &compression in Compression::ALL {
         let level = None;
-        let rules = AppendRules {
+        let rules = LogValidator {
             codec: Some(Codec { compression, level }),
             ..rules()
         };
@@ -300,7 +300,7 @@ fn a_topic_with_a_codec_stores_every_batch_in_it() {
             }
         }
         // Recompression can push a batch over the size limit.
-        let small = AppendRules {
+        let small = LogValidator {
             max_batch_bytes: 400,
             ..rules
         };

@@ -355,7 +355,7 @@ fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
     });
     let mut completions = Completions::default();
     replica.advance(log(150), &mut completions);
-    replica.retried_in_transaction(part, now() + LAG_MAX, 1, &mut completions);
+    replica.acknowledge_transactional_duplicate(part, now() + LAG_MAX, 1, &mut completions);
     assert_eq!(completions.produces.len(), 1);
     assert!(completions.produces[0].1.result.is_ok());
 

@@ -43,7 +43,7 @@ pub(crate) use produces::{Appended, DuplicateProduce};
 pub(crate) use reads::{DelayedFetchId, FetchCondition, ReadDecision, ReadRequest};
 pub(crate) use role::{RoleChange, RoleGeneration};
 
-use super::append_rules::AppendRules;
+use super::append_rules::LogValidator;
 use super::assignment::Assignment;
 use super::request::{Outcome, PartitionOffsets, ProduceOutcome, Produced};
 use ended::EndedTransactions;
@@ -84,7 +84,7 @@ pub(crate) struct Replica<P, F> {
     /// The last append that was, or may have been, transactional.
     last_transactional: Option<Produced>,
     /// Everything below is fsynced on the whole ISR.
-    flushed_end_offset: Offset,
+    isr_flushed_end_offset: Offset,
     fetches: Vec<DelayedFetch<F>>,
     next_ticket: u64,
     /// A lower bound on the deadlines of pending requests. Completing a request does not update it,
@@ -100,7 +100,7 @@ pub(crate) struct ReplicaConfig {
     pub(crate) durability: Durability,
     /// `cleanup.policy` holds `delete`: old records may be deleted.
     pub(crate) deletes: bool,
-    pub(crate) rules: AppendRules,
+    pub(crate) rules: LogValidator,
 }
 
 /// The local log's offsets.
@@ -163,7 +163,7 @@ impl<P, F> Replica<P, F> {
             retries: Vec::new(),
             fsync_waiters: FsyncWaiters::default(),
             last_transactional: None,
-            flushed_end_offset: Offset::ZERO,
+            isr_flushed_end_offset: Offset::ZERO,
             fetches: Vec::new(),
             next_ticket: 0,
             earliest_deadline: None,
@@ -191,7 +191,7 @@ impl<P, F> Replica<P, F> {
         self.config.durability
     }
 
-    pub(crate) fn rules(&self) -> &AppendRules {
+    pub(crate) fn rules(&self) -> &LogValidator {
         &self.config.rules
     }
 
@@ -229,7 +229,7 @@ impl<P, F> Replica<P, F> {
         // After the durability is raised, the new level's end offset may be below the high
         // watermark. The high watermark stays, and produces wait for the new level.
         self.high_watermark = shown.max(durable_end.min(elsewhere.durable));
-        self.flushed_end_offset = (self.flushed_end_offset).max(flushed_end.min(elsewhere.flushed));
+        self.isr_flushed_end_offset = (self.isr_flushed_end_offset).max(flushed_end.min(elsewhere.flushed));
         self.raise_last_stable_offset(log);
         debug_assert!(
             self.last_stable_offset <= self.high_watermark,

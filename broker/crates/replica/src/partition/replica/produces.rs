@@ -147,7 +147,7 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Acknowledges a duplicate produce once the original has reached the topic's durability.
-    pub(crate) fn retried(
+    pub(crate) fn acknowledge_duplicate(
         &mut self,
         retry: DuplicateProduce,
         reply: P,
@@ -189,7 +189,7 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Acknowledges a duplicate transactional produce once the original is fsynced on the ISR.
-    pub(crate) fn retried_in_transaction(
+    pub(crate) fn acknowledge_transactional_duplicate(
         &mut self,
         original: Produced,
         deadline: Instant,
@@ -199,7 +199,7 @@ impl<P, F> Replica<P, F> {
         let offsets = self.offsets();
         let outcome = if let Some(closed) = &self.closed {
             Outcome::rejected(closed.clone(), Some(offsets))
-        } else if original.last_offset < self.flushed_end_offset {
+        } else if original.last_offset < self.isr_flushed_end_offset {
             Outcome::ok(original, offsets)
         } else if self.fsync_waiters.len() >= MAX_WAITING_RETRIES {
             Outcome::rejected(too_many_retries(original), Some(offsets))
@@ -213,7 +213,7 @@ impl<P, F> Replica<P, F> {
     /// The end of the transactional batches and markers that may have been acknowledged as fsynced.
     pub(crate) fn flushed_transactions_end(&self) -> Offset {
         self.last_transactional.map_or(Offset::ZERO, |last| {
-            next_offset(last.last_offset).min(self.flushed_end_offset)
+            next_offset(last.last_offset).min(self.isr_flushed_end_offset)
         })
     }
 
@@ -226,7 +226,7 @@ impl<P, F> Replica<P, F> {
         completions: &mut Completions<P, F>,
     ) {
         if let Some(last) = self.last_transactional {
-            return self.retried_in_transaction(last, deadline, reply, completions);
+            return self.acknowledge_transactional_duplicate(last, deadline, reply, completions);
         }
         let nothing = Produced {
             base_offset: self.log_end_offset,
@@ -290,7 +290,7 @@ impl<P, F> Replica<P, F> {
             };
             (retry.original.last_offset < end).then(|| Outcome::ok(retry.original, offsets))
         });
-        while let Some((produced, reply)) = self.fsync_waiters.pop_flushed(self.flushed_end_offset)
+        while let Some((produced, reply)) = self.fsync_waiters.pop_flushed(self.isr_flushed_end_offset)
         {
             completions
                 .produces
@@ -395,7 +395,7 @@ impl<P, F> Replica<P, F> {
         self.locally_durable_count = 0;
         self.readable_bytes = self.appended_bytes;
         self.last_transactional = None;
-        self.flushed_end_offset = Offset::ZERO;
+        self.isr_flushed_end_offset = Offset::ZERO;
     }
 
     /// Whether any produce is still waiting for its response.
@@ -410,7 +410,7 @@ impl<P, F> Replica<P, F> {
 
     /// Fails fast below `min.insync.replicas`, where the high watermark cannot advance.
     fn check_min_isr(&self) -> Result<(), ApiError> {
-        match self.in_sync().and_then(|in_sync| in_sync.under_min_isr()) {
+        match self.isr_tracker().and_then(|in_sync| in_sync.under_min_isr()) {
             None => Ok(()),
             Some((in_sync, minimum)) => Err(ApiError::new(
                 ErrorCode::NotEnoughReplicas,

@@ -223,7 +223,7 @@ impl<P, F> Replica<P, F> {
     }
 
     /// The ISR state, on the leader of a replicated partition.
-    pub(in crate::partition) fn in_sync(&self) -> Option<&IsrTracker> {
+    pub(in crate::partition) fn isr_tracker(&self) -> Option<&IsrTracker> {
         match &self.role {
             Role::Leader(leadership) => leadership.in_sync.as_deref(),
             Role::Follower(_) => None,

@@ -22,7 +22,7 @@ impl<P, F> Replica<P, F> {
     }
 
     pub(super) fn settle_start_by_followers(&mut self) {
-        let lowest = match self.in_sync() {
+        let lowest = match self.isr_tracker() {
             _ if self.is_single_replica => self.log_start_offset,
             Some(in_sync) => in_sync.lowest_log_start().min(self.log_start_offset),
             None => return,

@@ -42,7 +42,7 @@ fn offsets(outcome: &ProduceOutcome) -> (i64, i64) {
 }
 
 fn log_end(rig: &Rig) -> i64 {
-    rig.partition.shared.log.log_end_offset().get()
+    rig.partition.inner.log.log_end_offset().get()
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_retry_of_a_batch_that_is_not_durable_yet_waits_for_it() {
             rig.disk.counters().syncs > syncs,
             "answered before the sync"
         );
-        let synced = rig.partition.shared.log.end_offset_at(Durability::Sync);
+        let synced = rig.partition.inner.log.end_offset_at(Durability::Sync);
         assert_eq!(synced.get(), 5);
         assert_eq!(log_end(&rig), 5, "one copy");
         assert_eq!(rig.metrics.produce_retries.get(), 1);
@@ -138,7 +138,7 @@ fn a_retry_waits_for_the_durability_of_the_topic_as_it_is_then() {
         rig.partition.produce(command.clone()).await.result.unwrap();
         let synced = || {
             rig.partition
-                .shared
+                .inner
                 .log
                 .end_offset_at(Durability::Sync)
                 .get()

@@ -3,7 +3,7 @@
 use corelog_protocol::{
     BrokerId, DeleteUntil, ProducerEpoch, ProducerId, RouteHint, TransactionOutcome,
 };
-use corelog_types::{Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
+use corelog_types::{Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
 
 use super::*;
 use crate::partition::{DeleteRecordsCommand, Leader, TransactionContext};
@@ -25,7 +25,7 @@ impl Rig {
     fn epochs(&self) -> Vec<(i32, i64)> {
         let plain = |(epoch, first): &(LeaderEpoch, Offset)| (epoch.get(), first.get());
         self.partition
-            .shared
+            .inner
             .log
             .with_epochs(|epochs| epochs.iter().map(plain).collect())
     }
@@ -61,16 +61,16 @@ fn a_demoted_leader_sends_everybody_to_the_next() {
                 id: ProducerId::new(1),
                 epoch: ProducerEpoch::ZERO,
             };
-            let sender = Sender {
+            let txn_producer = TransactionalProducer {
                 transactional_id: "id".try_into().unwrap(),
-                protocol: TransactionVersion::V2,
-                connected: now(),
+                transaction_version: TransactionVersion::V2,
+                accepted_at: now(),
             };
             partition
                 .add_to_transaction(
                     producer,
                     &TransactionContext {
-                        sender,
+                        txn_producer,
                         verification_queue: Rc::default(),
                     },
                 )
@@ -142,7 +142,7 @@ fn an_epoch_begins_behind_the_append_that_is_in_flight() {
         rig.disk.stall();
         let in_flight = rig.partition.produce(produce(5));
         sleep(Duration::from_millis(10)).await;
-        assert!(rig.partition.shared.is_writing.get());
+        assert!(rig.partition.inner.is_writing.get());
         rig.assign(Leader::Nobody, 4);
         rig.assign(Leader::This, 5);
         let next = rig.partition.produce(produce(1));

@@ -4,7 +4,7 @@ use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::{ProducerStamp, coordinator_batch};
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, TransactionOutcome};
 use corelog_types::{
-    ApiError, Marker, ProducerIdAndEpoch, Sender, TransactionVersion, TransactionalId,
+    ApiError, Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion, TransactionalId,
 };
 
 use super::*;
@@ -45,12 +45,12 @@ impl TransactionFixture {
         self.submit_by(TransactionVersion::V2, command)
     }
 
-    fn submit_by(&self, protocol: TransactionVersion, command: ProduceCommand) -> SubmittedProduce {
+    fn submit_by(&self, transaction_version: TransactionVersion, command: ProduceCommand) -> SubmittedProduce {
         let context = TransactionContext {
-            sender: Sender {
+            txn_producer: TransactionalProducer {
                 transactional_id: TransactionalId::try_from("id").unwrap(),
-                protocol,
-                connected: now(),
+                transaction_version,
+                accepted_at: now(),
             },
             verification_queue: Rc::clone(&self.verification_queue),
         };
@@ -177,10 +177,10 @@ fn a_coordinator_s_rejection_reaches_all_that_waited_as_clients_expect_it() {
 #[test]
 fn a_second_batch_does_not_take_the_place_of_a_first_that_was_sent_away() {
     simulate_asking(|it| async move {
-        for (id, protocol) in [(1, TransactionVersion::V1), (2, TransactionVersion::V2)] {
+        for (id, transaction_version) in [(1, TransactionVersion::V1), (2, TransactionVersion::V2)] {
             let send = |sequence| {
                 it.submit_by(
-                    protocol,
+                    transaction_version,
                     produce_bytes(one_record(producer(id, 0), sequence, true)),
                 )
             };
@@ -250,7 +250,7 @@ fn what_belongs_to_a_transaction_is_acknowledged_when_it_is_flushed() {
         let flushed = || {
             it.rig
                 .partition
-                .shared
+                .inner
                 .log
                 .end_offset_at(Durability::Sync)
                 .get()
@@ -366,7 +366,7 @@ fn retention_passes_an_open_transaction_only_while_the_disk_is_full() {
         sleep(LONG).await;
         let log_start = async || {
             partition.enforce_retention().await.unwrap();
-            partition.shared.log.log_start_offset().get()
+            partition.inner.log.log_start_offset().get()
         };
         assert_eq!(log_start().await, 0);
         it.rig.disk.leave_room(Some(0));

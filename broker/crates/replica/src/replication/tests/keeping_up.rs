@@ -131,10 +131,10 @@ fn concurrent_end_offset_requests_share_one_round_trip() {
         let frames = || follower.shard.metrics.replication_frames.get();
         let before = frames();
         let list = async |it: &Shard| {
-            let (read_index, asked) = (Rc::default(), now());
+            let (quorum_confirmations, asked) = (Rc::default(), now());
             let ends = it.partitions.iter().enumerate().map(|(index, partition)| {
                 partition.update_lease(Some(LeaseInputs {
-                    read_index: &read_index,
+                    quorum_confirmations: &quorum_confirmations,
                     partition_epoch: 0,
                     electable_replicas: vec![TWO],
                     origin: LeadershipOrigin::Uncontested,

@@ -111,7 +111,7 @@ pub(super) async fn start(
         name: "topic".to_owned(),
         internal: false,
         configs: owned(settings),
-        partitions: vec![PartitionImage::on(BOTH); partitions],
+        partitions: vec![PartitionImage::with_replicas(BOTH); partitions],
     };
     let records: Vec<_> = registered.chain([level, topic]).collect();
     let image = MetadataImage::empty(BrokerDefaults::default()).apply(&records);

@@ -2,7 +2,7 @@
 
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome};
 use corelog_runtime::{Instant, spawn};
-use corelog_types::{Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
+use corelog_types::{Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
 use futures_util::future::join;
 
 use super::*;
@@ -32,7 +32,7 @@ fn producer(id: usize) -> ProducerIdAndEpoch {
 /// Commits an offset for group 0 in a V1 transaction.
 async fn send_over(
     router: &Router,
-    connected: Instant,
+    accepted_at: Instant,
     id: usize,
     offset: i64,
 ) -> Result<(), ErrorCode> {
@@ -47,10 +47,10 @@ async fn send_over(
             metadata: String::new(),
         }],
         producer: producer(id),
-        sender: Sender {
+        txn_producer: TransactionalProducer {
             transactional_id: "job".try_into().unwrap(),
-            protocol: TransactionVersion::V1,
-            connected,
+            transaction_version: TransactionVersion::V1,
+            accepted_at,
         },
     };
     let outcome = router.group(group(0), command, Duration::ZERO).await;

@@ -20,7 +20,7 @@ fn image() -> MetadataImage {
         if let MetadataRecord::TopicCreated { id, partitions, .. } = record
             && *id == DATA.id
         {
-            partitions[1] = PartitionImage::on(&[OTHER]);
+            partitions[1] = PartitionImage::with_replicas(&[OTHER]);
         }
     }
     records.retain(|it| matches!(it, MetadataRecord::TopicCreated { .. }));
@@ -78,14 +78,14 @@ impl Node {
     async fn write(
         &self,
         to: TopicPartition,
-        (producer, protocol): (ProducerIdAndEpoch, TransactionVersion),
+        (producer, transaction_version): (ProducerIdAndEpoch, TransactionVersion),
         number: i32,
     ) -> Result<(), ErrorCode> {
         let write = async move |broker: &Broker| {
             let sender = Sender {
                 transactional_id: "a".try_into().unwrap(),
-                protocol,
-                connected: now(),
+                transaction_version,
+                accepted_at: now(),
             };
             let batch = batch_at(&number.to_string(), Some(producer), Sequence::new(number));
             let outcome = broker
@@ -103,8 +103,8 @@ impl Node {
             let add_to_transaction = Command::AddPartitions {
                 producer,
                 partitions: vec![FAR],
-                protocol: TransactionVersion::V1,
-                connected: now(),
+                transaction_version: TransactionVersion::V1,
+                accepted_at: now(),
             };
             broker.ask("a", add_to_transaction).await.unwrap();
         };
@@ -113,22 +113,22 @@ impl Node {
 
     async fn end(
         &self,
-        (producer, protocol): (ProducerIdAndEpoch, TransactionVersion),
+        (producer, transaction_version): (ProducerIdAndEpoch, TransactionVersion),
         outcome: TransactionOutcome,
     ) {
         let end = async move |broker: &Broker| {
             let end = Command::End {
                 producer,
                 outcome,
-                protocol,
-                connected: now(),
+                transaction_version,
+                accepted_at: now(),
             };
             broker.ask("a", end).await.unwrap();
         };
         self.run(end).await;
     }
 
-    async fn reaches(&self, state: TransactionState) -> Description {
+    async fn reaches(&self, state: TransactionState) -> TransactionSummary {
         self.run(async move |it| it.reaches(state).await).await
     }
 

@@ -17,13 +17,13 @@ impl Broker {
         let claim = TransactionContext {
             sender: Sender {
                 transactional_id: "lost".try_into().unwrap(),
-                protocol: TransactionVersion::V2,
-                connected: now(),
+                transaction_version: TransactionVersion::V2,
+                accepted_at: now(),
             },
             verification_queue: Rc::<VerificationQueue>::default(),
         };
         for id in BOTH {
-            let partition = local(&self.shard.0, id).unwrap();
+            let partition = local_partition(&self.shard.0, id).unwrap();
             let agree = async {
                 claim
                     .verification_queue
@@ -41,7 +41,7 @@ impl Broker {
 
     /// The producers with an open transaction in a partition, sorted.
     fn open(&self, id: TopicPartition) -> Vec<ProducerIdAndEpoch> {
-        let partition = local(&self.shard.0, id).unwrap();
+        let partition = local_partition(&self.shard.0, id).unwrap();
         let open = partition.transactions_idle_since(i64::MAX).into_iter();
         let mut open: Vec<_> = open.map(|(producer, _)| producer).collect();
         open.sort_unstable();
@@ -63,7 +63,7 @@ fn housekeeping_aborts_an_old_transaction_that_nobody_knows_and_no_other() {
         let init = Command::Init {
             current: None,
             timeout_ms: 15 * 60_000,
-            connected: now(),
+            accepted_at: now(),
         };
         let known = broker.ask_for_producer("a", init).await.unwrap();
         broker.write("a", known, "slow").await;

@@ -13,7 +13,7 @@ use corelog_protocol::{Acks, Compression, ErrorCode, Sequence, TransactionOutcom
 use corelog_replica::partition::ProduceCommand;
 use corelog_runtime::{Instant, now};
 use corelog_types::{
-    ApiError, GroupId, ProducerIdAndEpoch, Sender, TopicPartition, TransactionVersion,
+    ApiError, GroupId, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion,
     TransactionalId,
 };
 use futures_util::future::join_all;
@@ -104,7 +104,7 @@ pub(super) struct Producer {
     workload: Rc<Workload>,
     connection: DirectConnection,
     id: TransactionalId,
-    protocol: TransactionVersion,
+    transaction_version: TransactionVersion,
     timeout_ms: i32,
     identity: ProducerIdAndEpoch,
     sequences: RefCell<BTreeMap<PartitionId, Sequence>>,
@@ -122,17 +122,17 @@ impl Producer {
         } else {
             500
         };
-        let init = |connected| Command::Init {
+        let init = |accepted_at| Command::Init {
             current: None,
             timeout_ms,
-            connected,
+            accepted_at,
         };
         let response = call_coordinator(workload, &connection, &id, &init).await?;
         Ok(Self {
             workload: Rc::clone(workload),
             connection,
             id,
-            protocol: pick(&[TransactionVersion::V1, TransactionVersion::V2]),
+            transaction_version: pick(&[TransactionVersion::V1, TransactionVersion::V2]),
             timeout_ms,
             identity: identity(response),
             sequences: RefCell::default(),
@@ -188,12 +188,12 @@ impl Producer {
             base_sequence,
             transactional: true,
         }));
-        let sent = self.connection.call(|router, connected| {
-            let (command, sender) = (
+        let sent = self.connection.call(|router, accepted_at| {
+            let (command, txn_producer) = (
                 produce(workload.id(partition_id), batch.clone()),
-                self.sender(connected),
+                self.txn_producer(accepted_at),
             );
-            async move { router.produce(command, Some(sender)).await.result }
+            async move { router.produce(command, Some(txn_producer)).await.result }
         });
         let produced = expected(workload, "a produce", sent.await)?;
         for (value, offset) in values.into_iter().zip(produced.base_offset.get()..) {
@@ -210,12 +210,12 @@ impl Producer {
     ) -> Result<(), ApiError> {
         self.add_partitions(vec![self.workload.offsets_partition])
             .await?;
-        let sent = self.connection.call(|router, connected| {
+        let sent = self.connection.call(|router, accepted_at| {
             let command = coordinator::Command::CommitInTransaction {
                 by: by.clone(),
                 commits: commits.clone(),
                 producer: self.identity,
-                sender: self.sender(connected),
+                txn_producer: self.txn_producer(accepted_at),
             };
             let group = group.clone();
             async move { router.group(group, command, Duration::ZERO).await.result }
@@ -251,14 +251,14 @@ impl Producer {
                 Err(error) => return Err(error),
             }
         }
-        if is_intact || self.protocol == TransactionVersion::V2 {
+        if is_intact || self.transaction_version == TransactionVersion::V2 {
             self.send_end(TransactionOutcome::Abort).await?;
         } else {
             // The sequences may have gaps, so bump the epoch, which also aborts (KIP-360).
-            let init = |connected| Command::Init {
+            let init = |accepted_at| Command::Init {
                 current: Some(self.identity),
                 timeout_ms: self.timeout_ms,
-                connected,
+                accepted_at,
             };
             let response = call_coordinator(&workload, &self.connection, &self.id, &init).await?;
             self.continue_as(identity(response));
@@ -270,14 +270,14 @@ impl Producer {
     }
 
     async fn send_end(&mut self, outcome: TransactionOutcome) -> Result<(), ApiError> {
-        let end = |connected| Command::End {
+        let end = |accepted_at| Command::End {
             producer: self.identity,
             outcome,
-            protocol: self.protocol,
-            connected,
+            transaction_version: self.transaction_version,
+            accepted_at,
         };
         let response = call_coordinator(&self.workload, &self.connection, &self.id, &end).await?;
-        if self.protocol == TransactionVersion::V2 {
+        if self.transaction_version == TransactionVersion::V2 {
             self.continue_as(identity(response));
         }
         Ok(())
@@ -293,25 +293,25 @@ impl Producer {
 
     /// AddPartitionsToTxn, which only V1 producers send.
     async fn add_partitions(&self, partitions: Vec<TopicPartition>) -> Result<(), ApiError> {
-        if self.protocol == TransactionVersion::V2 || partitions.is_empty() {
+        if self.transaction_version == TransactionVersion::V2 || partitions.is_empty() {
             return Ok(());
         }
-        let add_partitions = |connected| Command::AddPartitions {
+        let add_partitions = |accepted_at| Command::AddPartitions {
             producer: self.identity,
             partitions: partitions.clone(),
-            protocol: TransactionVersion::V1,
-            connected,
+            transaction_version: TransactionVersion::V1,
+            accepted_at,
         };
         call_coordinator(&self.workload, &self.connection, &self.id, &add_partitions)
             .await
             .map(drop)
     }
 
-    fn sender(&self, connected: Instant) -> Sender {
-        Sender {
+    fn txn_producer(&self, accepted_at: Instant) -> TransactionalProducer {
+        TransactionalProducer {
             transactional_id: self.id.clone(),
-            protocol: self.protocol,
-            connected,
+            transaction_version: self.transaction_version,
+            accepted_at,
         }
     }
 }
@@ -322,8 +322,8 @@ async fn call_coordinator(
     id: &TransactionalId,
     command: &dyn Fn(Instant) -> Command,
 ) -> Result<Response, ApiError> {
-    let response = connection.call(|router, connected| {
-        let (id, command) = (id.clone(), command(connected));
+    let response = connection.call(|router, accepted_at| {
+        let (id, command) = (id.clone(), command(accepted_at));
         async move { router.transaction(id, command).await.result }
     });
     expected(workload, "a command", response.await)

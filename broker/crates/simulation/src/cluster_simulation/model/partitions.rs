@@ -70,10 +70,10 @@ impl Partitions {
 impl Partition {
     fn learn(&mut self, topic: &TopicImage, state: &PartitionImage) {
         let config = &topic.config;
-        let complete_replicas = topic.min_in_sync(state);
+        let isr_and_elr = topic.min_in_sync(state);
         self.fewest_holders = match self.hosts.is_empty() {
-            true => complete_replicas.min(state.in_sync_replicas.len()),
-            false => complete_replicas.min(self.fewest_holders),
+            true => isr_and_elr.min(state.in_sync_replicas.len()),
+            false => isr_and_elr.min(self.fewest_holders),
         };
         self.hosts
             .extend(state.replicas.iter().copied().map(node_of));
@@ -150,7 +150,7 @@ impl Model {
         );
         ensure!(
             state
-                .complete_replicas()
+                .isr_and_elr()
                 .all(|it| state.replicas.contains(&it))
                 && !state.eligible.iter().any(is_in_sync),
             "has sets that do not fit its replicas"

@@ -212,7 +212,7 @@ impl Model {
         let is_before_loss_point = partition.awaits_loss_point(epoch)
             || state.recovering_since.is_some()
                 && !partition.history.leaderships.contains_key(&epoch);
-        if !state.complete_replicas().any(|it| it == broker)
+        if !state.isr_and_elr().any(|it| it == broker)
             || !is_vouched_for
             || is_before_loss_point
             // Checked once it leads: until then it may be unaware of the corruption.

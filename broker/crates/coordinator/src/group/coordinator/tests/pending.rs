@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit as Committed};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
-use corelog_types::{Marker, ProducerIdAndEpoch, Sender, TransactionVersion};
+use corelog_types::{Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
 
 use super::classic_client::ClassicClient;
 use super::fixture::{Entry, Fixture, commit, join, member, partition};
@@ -42,10 +42,10 @@ impl Fixture {
             by,
             commits: commits.to_vec(),
             producer,
-            sender: Sender {
+            txn_producer: TransactionalProducer {
                 transactional_id: "job".try_into().unwrap(),
-                protocol: TransactionVersion::V2,
-                connected: self.now,
+                transaction_version: TransactionVersion::V2,
+                accepted_at: self.now,
             },
         };
         let response = self.ask(group, command).map_err(|error| error.code())?;

@@ -92,12 +92,12 @@ fn acks_1_waits_for_this_disk_and_acks_all_for_both() {
     fixture.append(2, 5, Acks::Leader);
     assert_eq!(completed(&fixture.synced_to(110)), [(2, DONE)]);
     let (mut completions, deadline) = (Completions::default(), fixture.after(1000));
-    fixture.replica.retried(
+    fixture.replica.acknowledge_duplicate(
         retry_of(100, 104, 110, Acks::All, deadline),
         11,
         &mut completions,
     );
-    fixture.replica.retried(
+    fixture.replica.acknowledge_duplicate(
         retry_of(105, 109, 110, Acks::Leader, deadline),
         12,
         &mut completions,
@@ -158,7 +158,7 @@ fn a_change_of_role_first_rejects_all_waiters() {
         let retry = retry_of(100, 104, 100, Acks::All, fixture.after(1000));
         fixture
             .replica
-            .retried(retry, 2, &mut Completions::default());
+            .acknowledge_duplicate(retry, 2, &mut Completions::default());
         fixture.wait_at(100, 7);
         let role_generation = fixture.replica.role_generation();
         let completions = fixture.assign(&of_two(leader, 8));

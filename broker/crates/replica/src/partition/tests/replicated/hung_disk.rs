@@ -46,7 +46,7 @@ fn produces_behind_a_hung_append_are_redirected_once_the_broker_is_fenced() {
         sleep(SLOW_IO_INTERVAL).await;
         assert_eq!(error_of(&mut queued), None, "not fenced yet");
 
-        led.read_index.borrow_mut().outdated_until = Some(now() + LONG);
+        led.quorum_confirmations.borrow_mut().outdated_until = Some(now() + LONG);
         assert_eq!(error_of(&mut led.send(Acks::All)), Some(NOT_LEADER));
         sleep(SLOW_IO_INTERVAL).await;
         assert_eq!(error_of(&mut hung), Some(NOT_LEADER));
@@ -78,9 +78,9 @@ fn without_memory_a_consumers_fetch_ends_empty_and_a_coordinators_waits() {
         led.commit(produce_bytes(batch(1, 1000))).await;
         let (partition, command) = (led.partition(), fetch(0, Duration::ZERO));
         let all = partition
-            .shared
+            .inner
             .shard_log
-            .lending()
+            .fetch_memory()
             .acquire_bytes(usize::MAX)
             .await;
         let consumers = Box::pin(async {

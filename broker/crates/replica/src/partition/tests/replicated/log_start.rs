@@ -10,7 +10,7 @@ fn a_log_start_is_reported_only_when_all_electable_replicas_have_it() {
         let start = Offset::new(1);
         fixture
             .partition()
-            .shared
+            .inner
             .move_log_start(start)
             .await
             .unwrap();
@@ -52,14 +52,14 @@ fn on_a_full_disk_retention_waits_neither_for_followers_nor_for_a_leader() {
                 retention_ms: Some(Duration::from_secs(1)),
                 ..config("sync")
             };
-            let shared = &fixture.partition().shared;
-            shared.retention.set((&brief).into());
+            let inner = &fixture.partition().inner;
+            inner.retention.set((&brief).into());
             sleep(Duration::from_secs(60)).await;
             fixture.partition().enforce_retention().await.unwrap();
-            assert_eq!(shared.log.log_start_offset().get(), 0);
+            assert_eq!(inner.log.log_start_offset().get(), 0);
             fixture.rig.disk.leave_room(Some(0));
             fixture.partition().enforce_retention().await.unwrap();
-            assert_eq!(shared.log.log_start_offset().get(), 1);
+            assert_eq!(inner.log.log_start_offset().get(), 1);
         });
     }
 }

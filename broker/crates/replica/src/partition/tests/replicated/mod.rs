@@ -6,11 +6,11 @@ use corelog_protocol::record::ProducerStamp;
 use corelog_protocol::{
     BrokerId, OffsetQuery, ProducerEpoch, ProducerId, RouteHint, Sequence, TransactionOutcome,
 };
-use corelog_types::{LEASE_DURATION, Marker, ProducerIdAndEpoch, ReadIndex};
+use corelog_types::{LEASE_DURATION, Marker, ProducerIdAndEpoch, QuorumConfirmations};
 
 use super::*;
 use crate::partition::{
-    Divergence, DivergenceCheck, Echo, FollowerCommand, FollowerOffsets, FollowerPosition, Leader,
+    Divergence, DivergenceCheck, SharedLeaseProbes, FollowerCommand, FollowerOffsets, FollowerPosition, Leader,
     LeadershipOrigin, LeaseInputs, ListOffsetsCommand, OffsetSpec, ReadFrom, ReplicaBatch,
     SubmittedProduce,
 };
@@ -33,8 +33,8 @@ const MOMENT: Duration = Duration::from_millis(100);
 
 struct LeaderFixture {
     rig: Rig,
-    read_index: Rc<RefCell<ReadIndex>>,
-    echoes: [Echo; 2],
+    quorum_confirmations: Rc<RefCell<QuorumConfirmations>>,
+    echoes: [SharedLeaseProbes; 2],
 }
 
 impl LeaderFixture {
@@ -42,10 +42,10 @@ impl LeaderFixture {
     fn new(rig: Rig, origin: LeadershipOrigin) -> Self {
         let fixture = Self {
             rig,
-            read_index: Rc::default(),
+            quorum_confirmations: Rc::default(),
             echoes: Default::default(),
         };
-        fixture.read_index.borrow_mut().reach(0);
+        fixture.quorum_confirmations.borrow_mut().reach(0);
         fixture.assign(Leader::This, &ALL, 1, origin);
         for (follower, echo) in [FIRST, SECOND].into_iter().zip(&fixture.echoes) {
             let position = FollowerPosition {
@@ -79,7 +79,7 @@ impl LeaderFixture {
         };
         self.partition().assign(&assignment, &config("sync"));
         self.partition().update_lease(Some(LeaseInputs {
-            read_index: &self.read_index,
+            quorum_confirmations: &self.quorum_confirmations,
             partition_epoch: epoch,
             electable_replicas: vec![FIRST, SECOND],
             origin,
@@ -87,7 +87,7 @@ impl LeaderFixture {
     }
 
     fn voters_confirm(&self) {
-        self.read_index.borrow_mut().add_confirmation(now(), 0);
+        self.quorum_confirmations.borrow_mut().add_confirmation(now(), 0);
     }
 
     fn followers_confirm(&self) {

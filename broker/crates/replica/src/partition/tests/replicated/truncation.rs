@@ -91,7 +91,7 @@ fn a_long_end_is_copied_in_several_segments_up_to_the_limit() {
             let produced = rig.partition.produce(produce_bytes(batch(1, 400_000)));
             produced.await.result.unwrap();
         }
-        let (log, from) = (&rig.partition.shared.log, Offset::new(1));
+        let (log, from) = (&rig.partition.inner.log, Offset::new(1));
         assert!(log.copy_to_quarantine(from, 1 << 20).await.is_err());
         assert!(rig.log.quarantined().await.unwrap().is_empty());
         let path = log.copy_to_quarantine(from, 2 << 20).await.unwrap();

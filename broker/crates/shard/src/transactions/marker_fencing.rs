@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 /// A fencing token for markers, ordered by epoch and then by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct MarkerRound {
+pub struct MarkerFencingToken {
     /// The coordinator epoch.
     epoch: LeaderEpoch,
     number: u64,
@@ -34,24 +34,24 @@ pub struct MarkerRound {
 
 /// The rounds of one shard.
 #[derive(Default)]
-pub(super) struct MarkerRounds {
+pub(super) struct MarkerFencing {
     /// The round in which this shard's coordinators send.
     number: Cell<u64>,
     /// The latest round received, at most one per `__transaction_state` partition.
-    seen: RefCell<BTreeMap<TopicPartition, ReceivedRounds>>,
+    seen: RefCell<BTreeMap<TopicPartition, ReceivedTokens>>,
 }
 
-struct ReceivedRounds {
-    latest: MarkerRound,
+struct ReceivedTokens {
+    latest: MarkerFencingToken,
     /// The round being written. Each call in progress holds a clone.
-    writing: Rc<MarkerRound>,
+    writing: Rc<MarkerFencingToken>,
 }
 
-impl MarkerRounds {
+impl MarkerFencing {
     /// The current round for a coordinator in `epoch`.
-    pub(super) fn current(&self, epoch: LeaderEpoch) -> MarkerRound {
+    pub(super) fn current(&self, epoch: LeaderEpoch) -> MarkerFencingToken {
         let number = self.number.get();
-        MarkerRound { epoch, number }
+        MarkerFencingToken { epoch, number }
     }
 
     /// Must be called before resending a marker whose outcome is unknown.
@@ -63,14 +63,14 @@ impl MarkerRounds {
     pub(super) fn admit(
         &self,
         coordinator_log: TopicPartition,
-        round: MarkerRound,
+        fencing_token: MarkerFencingToken,
         image: &MetadataImage,
-    ) -> Result<Rc<MarkerRound>, ApiError> {
+    ) -> Result<Rc<MarkerFencingToken>, ApiError> {
         let reject = |code, text| Err(ApiError::new(code, text));
         // A lagging image is harmless: it is never older than any coordinator epoch that this
         // broker saw before a restart.
         match partition_image(coordinator_log, image).map(|it| it.leader_epoch) {
-            Some(epoch) if epoch <= round.epoch => self.admit_in_order(coordinator_log, round),
+            Some(epoch) if epoch <= fencing_token.epoch => self.admit_in_order(coordinator_log, fencing_token),
             Some(_) => reject(
                 ErrorCode::TransactionCoordinatorFenced,
                 "the coordinator has a later epoch by now",
@@ -85,26 +85,26 @@ impl MarkerRounds {
     fn admit_in_order(
         &self,
         coordinator_log: TopicPartition,
-        round: MarkerRound,
-    ) -> Result<Rc<MarkerRound>, ApiError> {
+        fencing_token: MarkerFencingToken,
+    ) -> Result<Rc<MarkerFencingToken>, ApiError> {
         let mut seen = self.seen.borrow_mut();
         let seen = seen
             .entry(coordinator_log)
-            .or_insert_with(|| ReceivedRounds {
-                latest: round,
-                writing: Rc::new(round),
+            .or_insert_with(|| ReceivedTokens {
+                latest: fencing_token,
+                writing: Rc::new(fencing_token),
             });
-        if round < seen.latest && !is_planted(Canary::LateMarkerTaken) {
+        if fencing_token < seen.latest && !is_planted(Canary::LateMarkerTaken) {
             let late = "the coordinator has sent later markers meanwhile";
             return Err(ApiError::new(ErrorCode::TransactionCoordinatorFenced, late));
         }
-        seen.latest = round;
-        if *seen.writing != round {
+        seen.latest = fencing_token;
+        if *seen.writing != fencing_token {
             if Rc::strong_count(&seen.writing) > 1 {
                 let busy = "the partition's broker still writes markers that were sent before";
                 return Err(ApiError::new(ErrorCode::ConcurrentTransactions, busy));
             }
-            seen.writing = Rc::new(round);
+            seen.writing = Rc::new(fencing_token);
         }
         Ok(Rc::clone(&seen.writing))
     }
@@ -124,42 +124,42 @@ mod tests {
     use super::*;
 
     fn admit(
-        rounds: &MarkerRounds,
+        marker_fencing: &MarkerFencing,
         coordinator_log: i32,
         (epoch, number): (i32, u64),
-    ) -> Result<Rc<MarkerRound>, ErrorCode> {
+    ) -> Result<Rc<MarkerFencingToken>, ErrorCode> {
         let coordinator_log = TopicPartition {
             topic_id: TopicId::ZERO,
             partition: PartitionIndex::new(coordinator_log),
         };
         let epoch = LeaderEpoch::new(epoch);
-        let admitted = rounds.admit_in_order(coordinator_log, MarkerRound { epoch, number });
+        let admitted = marker_fencing.admit_in_order(coordinator_log, MarkerFencingToken { epoch, number });
         admitted.map_err(|rejection| rejection.code)
     }
 
-    const LATE: Result<Rc<MarkerRound>, ErrorCode> = Err(ErrorCode::TransactionCoordinatorFenced);
+    const LATE: Result<Rc<MarkerFencingToken>, ErrorCode> = Err(ErrorCode::TransactionCoordinatorFenced);
 
     #[test]
     fn an_earlier_round_of_the_same_coordinator_is_rejected() {
-        let rounds = MarkerRounds::default();
-        assert!(admit(&rounds, 0, (3, 8)).is_ok());
-        assert_eq!(admit(&rounds, 0, (3, 7)), LATE);
-        assert!(admit(&rounds, 1, (3, 7)).is_ok(), "another coordinator");
-        assert!(admit(&rounds, 0, (4, 0)).is_ok(), "its next process");
-        assert_eq!(admit(&rounds, 0, (3, 9)), LATE);
+        let marker_fencing = MarkerFencing::default();
+        assert!(admit(&marker_fencing, 0, (3, 8)).is_ok());
+        assert_eq!(admit(&marker_fencing, 0, (3, 7)), LATE);
+        assert!(admit(&marker_fencing, 1, (3, 7)).is_ok(), "another coordinator");
+        assert!(admit(&marker_fencing, 0, (4, 0)).is_ok(), "its next process");
+        assert_eq!(admit(&marker_fencing, 0, (3, 9)), LATE);
     }
 
     #[test]
     fn a_later_round_closes_the_earlier_and_begins_when_that_is_written() {
-        let rounds = MarkerRounds::default();
-        let writing = [admit(&rounds, 0, (0, 1)), admit(&rounds, 0, (0, 1))];
+        let marker_fencing = MarkerFencing::default();
+        let writing = [admit(&marker_fencing, 0, (0, 1)), admit(&marker_fencing, 0, (0, 1))];
         assert!(writing.iter().all(Result::is_ok));
         assert_eq!(
-            admit(&rounds, 0, (0, 2)),
+            admit(&marker_fencing, 0, (0, 2)),
             Err(ErrorCode::ConcurrentTransactions)
         );
-        assert_eq!(admit(&rounds, 0, (0, 1)), LATE);
+        assert_eq!(admit(&marker_fencing, 0, (0, 1)), LATE);
         drop(writing);
-        assert!(admit(&rounds, 0, (0, 2)).is_ok());
+        assert!(admit(&marker_fencing, 0, (0, 2)).is_ok());
     }
 }

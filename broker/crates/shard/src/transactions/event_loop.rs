@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use corelog_coordinator::transaction::canary::{Canary, is_planted};
 use corelog_coordinator::transaction::{
-    Command, Coordinator, Description, RequestContext, Response, Scope, TransactionError,
+    Command, Coordinator, TransactionSummary, RequestContext, Response, ListFilter, TransactionError,
     TransactionStats,
 };
 use corelog_protocol::ProducerId;
@@ -37,13 +37,13 @@ pub(super) type StateMachine = Coordinator<Reply<Response>>;
 /// A request to the coordinator's task.
 pub(super) enum Request {
     Command(TransactionalId, Command, Reply<Response>),
-    List(Scope, Reply<Vec<Description>>),
+    List(ListFilter, Reply<Vec<TransactionSummary>>),
 }
 
 /// A response that is withheld until the current batch is durable.
 enum DeferredResponse {
     Command(Reply<Response>, Result<Response, TransactionError>),
-    List(Reply<Vec<Description>>, Vec<Description>),
+    List(Reply<Vec<TransactionSummary>>, Vec<TransactionSummary>),
 }
 
 /// The trigger of an event loop iteration.
@@ -101,7 +101,7 @@ impl EventLoop<'_> {
         // append may fail.
         if let Some(shard) = self.context.shard.upgrade() {
             self.markers
-                .send(self.machine.take_decided_transactions(), &Router { shard });
+                .send(self.machine.take_prepared_transactions(), &Router { shard });
         }
         let mut event = Event::Progress;
         loop {
@@ -124,8 +124,8 @@ impl EventLoop<'_> {
         poll_fn(|cx| {
             // Always collect written markers, whichever event starts the iteration.
             let written = self.markers.poll_written(cx);
-            if let Some(asking) = &mut self.producer_id_request
-                && let Poll::Ready(id) = Pin::new(asking).poll(cx)
+            if let Some(id_request) = &mut self.producer_id_request
+                && let Poll::Ready(id) = Pin::new(id_request).poll(cx)
             {
                 self.producer_id_request = None;
                 return Poll::Ready(Event::ProducerId(id));
@@ -159,13 +159,13 @@ impl EventLoop<'_> {
         self.write(&records)?;
         if is_planted(Canary::MarkersBeforePrepareIsDurable) {
             self.markers
-                .send(self.machine.take_decided_transactions(), &router);
+                .send(self.machine.take_prepared_transactions(), &router);
             // Let the markers overtake the append, as they would on a slow disk.
             sleep(Duration::from_millis(1)).await;
         }
         self.writer.submit().await?;
         self.markers
-            .send(self.machine.take_decided_transactions(), &router);
+            .send(self.machine.take_prepared_transactions(), &router);
         self.update_metrics(&router.shard);
         Ok(())
     }
@@ -236,7 +236,7 @@ impl EventLoop<'_> {
         shard
             .coordinators
             .transactions()
-            .id_limit_log
+            .id_limit_warnings
             .note(evicted_ids, rejected_ids);
         let metrics = &shard.metrics;
         metrics.transactions_committed.add(commits);
@@ -244,15 +244,15 @@ impl EventLoop<'_> {
         metrics.transactions_timed_out.add(timeouts);
         metrics.transactions_fenced.add(fenced);
         self.context.stats.set(CoordinatorStats {
-            ids: self.machine.ids() as u64,
+            ids: self.machine.transactional_id_count() as u64,
             open: self.machine.open_transactions() as u64,
-            ending_since: self.machine.ending_since(),
+            oldest_prepare_at: self.machine.oldest_prepare_at(),
         });
     }
 
     /// Persists completed transactions, so that the next load need not resend their markers.
     async fn close(mut self) {
-        let records = self.machine.take_last_records(now());
+        let records = self.machine.take_records_on_close(now());
         if self.write(&records).is_ok() {
             // Best effort: on failure the markers are merely resent.
             let _ = self.writer.submit().await;

@@ -11,7 +11,7 @@ use corelog_runtime::{Instant, now};
 const INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub(super) struct IdLimitLog {
+pub(super) struct IdLimitWarnings {
     evicted: Unlogged,
     rejected: Unlogged,
 }
@@ -22,7 +22,7 @@ struct Unlogged {
     next_line: Cell<Option<Instant>>,
 }
 
-impl IdLimitLog {
+impl IdLimitWarnings {
     pub(super) fn note(&self, evicted: u64, rejected: u64) {
         let now = now();
         if let Some(count) = self.evicted.add(evicted, now) {

@@ -23,7 +23,7 @@ const SLOW: Duration = Duration::from_millis(1);
 /// After a slow copy, copying is suspended for this multiple of its duration.
 const BACKOFF_FACTOR: u32 = 100;
 
-pub(super) struct EarlyCopies {
+pub(super) struct PageCacheCopies {
     /// `None` if the file could not be created, for example on a full disk.
     file: Option<CachedFile>,
     end: Cell<usize>,
@@ -31,8 +31,8 @@ pub(super) struct EarlyCopies {
     has_failed: Cell<bool>,
 }
 
-impl EarlyCopies {
-    pub(super) async fn open(storage: &Storage, shard: ShardId) -> EarlyCopies {
+impl PageCacheCopies {
+    pub(super) async fn open(storage: &Storage, shard: ShardId) -> PageCacheCopies {
         let path = ShardFile::EARLY_COPIES.path(shard);
         let opened = async {
             let file = storage.open_cached(&path, FILE_BYTES).await?;
@@ -40,7 +40,7 @@ impl EarlyCopies {
             Ok(file)
         };
         let opened = opened.await.inspect_err(|error| report(shard, error));
-        EarlyCopies {
+        PageCacheCopies {
             file: opened.ok(),
             end: Cell::new(0),
             backoff_until: Cell::new(None),
@@ -63,7 +63,7 @@ impl EarlyCopies {
     }
 
     /// Copies an encoded group if possible. Returns whether it did.
-    pub(super) fn take(&self, group: &[u8], shard: ShardId) -> bool {
+    pub(super) fn try_write(&self, group: &[u8], shard: ShardId) -> bool {
         let Some(file) = self
             .file
             .as_ref()

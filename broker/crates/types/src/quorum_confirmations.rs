@@ -8,13 +8,13 @@ use std::collections::VecDeque;
 use corelog_runtime::Instant;
 
 /// Limit on confirmations waiting for the node to catch up. Dropping the oldest is safe: it only
-/// delays `as_of`.
+/// delays `confirmed_at`.
 const WAITING_MAX: usize = 16;
 
 #[derive(Debug, Default)]
-pub struct ReadIndex {
+pub struct QuorumConfirmations {
     reached: Option<i64>,
-    as_of: Option<Instant>,
+    confirmed_at: Option<Instant>,
     waiting: VecDeque<(Instant, i64)>,
     /// Until this time the node reports a fault and asks to be fenced.
     faulty_until: Option<Instant>,
@@ -22,11 +22,11 @@ pub struct ReadIndex {
     pub outdated_until: Option<Instant>,
 }
 
-impl ReadIndex {
+impl QuorumConfirmations {
     /// Records that nothing beyond `end` was committed at time `at`.
     pub fn add_confirmation(&mut self, at: Instant, end: i64) {
         if Some(end) <= self.reached {
-            self.as_of = self.as_of.max(Some(at));
+            self.confirmed_at = self.confirmed_at.max(Some(at));
             return;
         }
         if self.waiting.len() == WAITING_MAX {
@@ -40,7 +40,7 @@ impl ReadIndex {
     pub fn reach(&mut self, point: i64) {
         self.reached = Some(point);
         let met = self.waiting.iter().filter(|(_, end)| *end <= point);
-        self.as_of = self.as_of.max(met.map(|(at, _)| *at).max());
+        self.confirmed_at = self.confirmed_at.max(met.map(|(at, _)| *at).max());
         self.waiting.retain(|(_, end)| *end > point);
     }
 
@@ -61,8 +61,8 @@ impl ReadIndex {
     }
 
     /// The node has applied everything that was committed before this time.
-    pub fn as_of(&self) -> Option<Instant> {
-        self.as_of
+    pub fn confirmed_at(&self) -> Option<Instant> {
+        self.confirmed_at
     }
 }
 
@@ -76,29 +76,29 @@ mod tests {
 
     #[test]
     fn a_confirmation_counts_once_the_node_has_come_so_far() {
-        let (mut read_index, start) = (ReadIndex::default(), now());
+        let (mut quorum_confirmations, start) = (QuorumConfirmations::default(), now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        read_index.reach(5);
-        read_index.add_confirmation(at(1), 5);
+        quorum_confirmations.reach(5);
+        quorum_confirmations.add_confirmation(at(1), 5);
         // The second confirmation refers to an entry that is never committed.
         for (seconds, end) in [(2, 6), (3, 9), (4, 7)] {
-            read_index.add_confirmation(at(seconds), end);
+            quorum_confirmations.add_confirmation(at(seconds), end);
         }
-        assert_eq!(read_index.as_of(), Some(at(1)));
-        read_index.reach(6);
-        assert_eq!(read_index.as_of(), Some(at(2)));
-        read_index.reach(7);
-        assert_eq!(read_index.as_of(), Some(at(4)));
-        read_index.reach(9);
-        assert_eq!(read_index.as_of(), Some(at(4)), "it never goes back");
+        assert_eq!(quorum_confirmations.confirmed_at(), Some(at(1)));
+        quorum_confirmations.reach(6);
+        assert_eq!(quorum_confirmations.confirmed_at(), Some(at(2)));
+        quorum_confirmations.reach(7);
+        assert_eq!(quorum_confirmations.confirmed_at(), Some(at(4)));
+        quorum_confirmations.reach(9);
+        assert_eq!(quorum_confirmations.confirmed_at(), Some(at(4)), "it never goes back");
     }
 
     #[test]
     fn a_node_that_stands_still_keeps_only_the_newest_confirmations() {
-        let (mut read_index, at) = (ReadIndex::default(), now());
-        (0..100).for_each(|end| read_index.add_confirmation(at, end));
-        assert_eq!(read_index.waiting.len(), WAITING_MAX);
-        read_index.reach(99);
-        assert_eq!(read_index.as_of(), Some(at));
+        let (mut quorum_confirmations, at) = (QuorumConfirmations::default(), now());
+        (0..100).for_each(|end| quorum_confirmations.add_confirmation(at, end));
+        assert_eq!(quorum_confirmations.waiting.len(), WAITING_MAX);
+        quorum_confirmations.reach(99);
+        assert_eq!(quorum_confirmations.confirmed_at(), Some(at));
     }
 }
