@@ -72,6 +72,7 @@ pub(super) struct Register {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Heartbeat {
     pub broker: BrokerId,
+    /// Its Raft id. Kafka's `node.id` is `broker`.
     pub node: RaftNodeId,
     pub incarnation: Incarnation,
     pub address: ListenAddress,

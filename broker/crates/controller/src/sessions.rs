@@ -210,7 +210,7 @@ impl Sessions {
             .collect()
     }
 
-    /// Why the controller `controller_id` should resign in favour of another voter, although a majority
+    /// Why the controller should resign in favour of another voter, although a majority
     /// follows it.
     pub(super) fn reason_to_resign(
         &self,

@@ -107,7 +107,7 @@ pub struct RememberedProducer {
 pub struct ProducerTransactions {
     /// The epoch of the coordinator that wrote its last marker.
     pub coordinator_epoch: Option<i32>,
-    /// The first offset of its open transaction.
+    /// The first offset of its open transaction: Kafka's `currentTxnFirstOffset`.
     pub open_since: Option<Offset>,
 }
 

@@ -80,6 +80,7 @@ impl fmt::Display for Incarnation {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PreviousShutdown {
     pub incarnation: Incarnation,
+    /// Whether its shutdown was clean, and otherwise what failed.
     pub end: ShutdownKind,
 }
 

@@ -139,8 +139,8 @@ impl PartitionImage {
         replicas.copied().chain(last_leader)
     }
 
-    /// Those of the [compared](Self::required_log_reporters) replicas that have not reported, if the partition
-    /// has no leader.
+    /// Those of the [required](Self::required_log_reporters) replicas that have not reported, if
+    /// the partition has no leader.
     pub fn missing_log_reporters(&self) -> impl Iterator<Item = BrokerId> + Clone {
         let compared = self.required_log_reporters();
         compared.filter(|it| self.leader.is_none() && self.report_of(*it).is_none())

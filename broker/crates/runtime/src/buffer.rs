@@ -552,7 +552,7 @@ impl AsRef<[u8]> for BufferSlice {
     }
 }
 
-/// Budget reserved for memory allocated outside the pool. Released on drop.
+/// A memory permit: budget reserved for memory allocated outside the pool. Released on drop.
 #[derive(Debug)]
 pub struct Charge(BudgetPermit);
 

@@ -71,6 +71,8 @@ pub async fn yield_now() {
 
 /// Runs long work on a new thread that shares the executor's core. The caller must bound the number
 /// of such threads. Dropping the future does not cancel the work.
+///
+/// The counterpart of Tokio's `spawn_blocking`.
 pub async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     if let Backend::Simulated(_) = backend::expect_current() {
         yield_to_ready_tasks().await;

@@ -58,7 +58,7 @@ pub enum ShardMessage {
     },
     /// Transaction markers for the receiver's partitions. The results are in the same order.
     WriteTxnMarkers {
-        /// The coordinator's partition and marker round, if that partition is replicated.
+        /// The coordinator's partition and fencing token, if that partition is replicated.
         fencing_token: Option<(TopicPartition, MarkerFencingToken)>,
         markers: Vec<(TopicPartition, Marker)>,
         reply: remote::ReplySender<Vec<Result<(), ApiError>>>,

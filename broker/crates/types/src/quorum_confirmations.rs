@@ -11,6 +11,7 @@ use corelog_runtime::Instant;
 /// delays `confirmed_at`.
 const WAITING_MAX: usize = 16;
 
+/// The controller quorum's confirmations that a node's metadata is current. They renew leader leases.
 #[derive(Debug, Default)]
 pub struct QuorumConfirmations {
     reached: Option<i64>,

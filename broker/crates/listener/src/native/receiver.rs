@@ -17,6 +17,7 @@ use crate::server::ProtocolConnection;
 /// A request frame, with its shares of the receive budget and the in-flight limits.
 pub(super) struct Request {
     pub(super) header: FrameHeader,
+    /// The frame's metadata section: the request's fields, without its record batches.
     pub(super) metadata: Bytes,
     pub(super) payload: Bytes,
     /// See [`Frame::partition_batches`].

@@ -124,7 +124,7 @@ impl Checkpointer {
         })
     }
 
-    /// Writes a checkpoint that covers every group placed so far, and recycles their journal files.
+    /// Writes a checkpoint that covers every group allocated so far, and recycles their journal files.
     /// The caller holds the checkpoint lock.
     async fn write(&self, scope: Scope) -> Result<(), CheckpointError> {
         let resources = &*self.resources;

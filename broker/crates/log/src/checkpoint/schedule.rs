@@ -91,7 +91,7 @@ impl Checkpointer {
     /// Shuts down without the final checkpoint because the disk is full. The journal is kept.
     async fn give_up(&self, path: &Path, error: &io::Error) {
         let resources = &self.resources;
-        // Groups that are already placed need no more space. No caller is left to handle a failure.
+        // Groups that are already allocated need no more space. No caller is left to handle a failure.
         let _ended = resources.commit_queue.flush_allocated().await;
         if resources.lifecycle.is_stopped() {
             return;

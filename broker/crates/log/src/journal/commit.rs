@@ -26,17 +26,17 @@ use crate::canary::{Canary, is_planted};
 use crate::partition::OpenLogs;
 use crate::resources::{Flush, Resources};
 
-/// The most concurrent group writes. Groups with an early copy may exceed it.
+/// The most concurrent group writes. Groups with a page cache copy may exceed it.
 const GROUPS_IN_FLIGHT: usize = 4;
 /// While a write is in flight, the next group starts only with this many bytes queued or if it can
-/// be copied early. Otherwise it waits, to batch more.
+/// be copied to the page cache. Otherwise it waits, to batch more.
 const EAGER_BYTES: usize = 256 << 10;
 /// With this many bytes unsynced, fsync as soon as the disk has been idle for `IDLE_DELAY`.
 const IDLE_FSYNC_BYTES: u64 = 64 << 20;
 const IDLE_DELAY: Duration = Duration::from_millis(200);
 /// How often a blocked shard checks whether other shards' fsyncs have completed.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The minimum interval between early-copied groups once `GROUPS_IN_FLIGHT` is reached.
+/// The minimum interval between page cache copies once `GROUPS_IN_FLIGHT` is reached.
 const PAGE_CACHE_COPY_INTERVAL: Duration = Duration::from_micros(500);
 
 /// A group that was formed and is not yet fsynced.
@@ -44,7 +44,7 @@ struct Group {
     sequence: u64,
     /// When its write began.
     began: Instant,
-    /// The group survives a process crash: it was written, or has an early copy in the page cache.
+    /// The group survives a process crash: it was written, or has a copy in the page cache.
     survives_process_crash: bool,
     is_written: bool,
     has_fsync_waiters: bool,
@@ -75,8 +75,9 @@ pub(crate) struct GroupCommitter {
     last_began: Cell<Option<Instant>>,
     /// When the running fsync started.
     flush_began: Cell<Option<Instant>>,
-    /// The last sequence up to which all groups are safe, and up to which all are written.
+    /// The last sequence up to which all groups survive a process crash.
     process_crash_safe: Cell<u64>,
+    /// The last sequence up to which all groups are written.
     written: Cell<u64>,
     /// Whether an `fsync_when_idle` task is running.
     awaits_idle: Cell<bool>,

@@ -57,7 +57,7 @@ impl Producer {
         self.epoch
     }
 
-    /// The first offset of its open transaction.
+    /// The first offset of its open transaction: Kafka's `currentTxnFirstOffset`.
     pub fn open_since(&self) -> Option<Offset> {
         Offset::from_sentinel(self.open_since)
     }

@@ -89,6 +89,7 @@ pub enum MemoryWait {
 /// The size limits of a read.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadLimits {
+    /// Whether to wait when the shard's fetch memory is exhausted.
     pub room: MemoryWait,
     /// Keep reading until this many bytes, if available.
     pub min_bytes: usize,

@@ -42,11 +42,11 @@ pub(crate) struct CommitQueue {
     has_written_durability: Cell<bool>,
     control_entries: RefCell<VecDeque<ControlEntry>>,
     work: Notify,
-    /// Notified after each drain, once its group, if any, is placed.
+    /// Notified after each drain, once its group, if any, is allocated.
     drained: Notify,
-    /// A group is formed but not yet placed.
+    /// A group is formed but not yet allocated: given its slot in a journal file.
     is_allocating: Cell<bool>,
-    /// The sequence of the last placed group.
+    /// The sequence of the last allocated group.
     last_allocated: Cell<u64>,
     flushed: WaitFor<u64>,
     /// An fsync was requested up to this group, regardless of topic durability.
@@ -124,7 +124,7 @@ impl CommitQueue {
     ) -> Result<(), LogFailure> {
         self.lifecycle.check_running()?;
         self.add(ControlEntry::Deleted(log));
-        // A group that is being placed may have bypass writes to the partition's segments.
+        // A group that is being allocated may have bypass writes to the partition's segments.
         while self.is_allocating.get() || (self.has_control_entries() && has_capacity()) {
             // Poll, because there is no notification here when a checkpoint finds the disk full.
             if let Ok(drained) = timeout(DISK_FULL_POLL_INTERVAL, self.next_drain()).await {
@@ -140,12 +140,12 @@ impl CommitQueue {
         self.work.notify_waiters();
     }
 
-    /// Whether any control entry may not be placed yet.
+    /// Whether any control entry may not be allocated yet.
     fn has_control_entries(&self) -> bool {
         !self.control_entries.borrow().is_empty() || self.is_allocating.get()
     }
 
-    /// Waits until every placed group is fsynced, and returns the last sequence.
+    /// Waits until every allocated group is fsynced, and returns the last sequence.
     ///
     /// # Errors
     /// The logs have stopped.
@@ -223,12 +223,12 @@ impl CommitQueue {
         .detach();
     }
 
-    /// The sequence of the last placed group.
+    /// The sequence of the last allocated group.
     pub(crate) fn last_allocated(&self) -> u64 {
         self.last_allocated.get()
     }
 
-    /// The sequence of the last formed group, placed or not.
+    /// The sequence of the last formed group, allocated or not.
     pub(crate) fn formed(&self) -> u64 {
         self.last_allocated.get() + u64::from(self.is_allocating.get())
     }
@@ -291,13 +291,13 @@ impl CommitQueue {
         self.drained.notify_waiters();
     }
 
-    /// Records that a group is formed and about to be placed.
+    /// Records that a group is formed and about to be allocated.
     pub(crate) fn begin_slot_allocation(&self) {
-        debug_assert!(!self.is_allocating.get(), "one group is placed at a time");
+        debug_assert!(!self.is_allocating.get(), "one group is allocated at a time");
         self.is_allocating.set(true);
     }
 
-    /// Records that `group` is placed.
+    /// Records that `group` is allocated.
     pub(crate) fn mark_slot_allocated(&self, group: u64) {
         debug_assert!(self.is_allocating.get(), "the group was formed");
         debug_assert!(group == self.last_allocated.get() + 1, "sequences are consecutive");
@@ -328,7 +328,7 @@ impl CommitQueue {
 
     /// Records that all groups up to `group` are fsynced.
     pub(crate) fn mark_flushed(&self, group: u64) {
-        debug_assert!(group <= self.last_allocated.get(), "only placed groups are fsynced");
+        debug_assert!(group <= self.last_allocated.get(), "only allocated groups are fsynced");
         self.flushed.advance(group);
         self.work.notify_waiters();
     }

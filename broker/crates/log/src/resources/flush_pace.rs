@@ -26,7 +26,7 @@ const FIRST_BURST: u64 = 2 << 30;
 const LEAST: u64 = 8 << 20;
 const BLOCK_WRITES_AFTER: Duration = Duration::from_millis(20);
 
-/// The background flush policy of one disk.
+/// The background fsync policy of one disk: when to fsync, and when writes pause for a slow fsync.
 #[derive(Debug, Default)]
 pub struct FlushPace(Mutex<State>);
 

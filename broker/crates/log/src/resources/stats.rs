@@ -17,8 +17,9 @@ pub struct LogStats {
     pub segment_bytes: u64,
     /// Bytes that bypassed the journal.
     pub bypass_bytes: u64,
-    /// Append reservations that joined the tail without a copy, and those that had to be copied.
+    /// Append reservations (receive buffers for large batches) that joined the tail without a copy.
     pub berths_adopted: u64,
+    /// Append reservations that had to be copied into the tail.
     pub berths_copied: u64,
     /// Checkpoints written.
     pub checkpoints: u64,

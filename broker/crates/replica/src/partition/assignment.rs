@@ -3,7 +3,7 @@
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, RouteHint};
 use corelog_types::ApiError;
 
-/// The replicas, ISR and leader of a partition.
+/// The replicas, ISR and leader of a partition, as in Kafka's LeaderAndIsr.
 ///
 /// A replica may skip assignments, and other brokers may have led in between. Changes must
 /// therefore be detected by comparing epochs.

@@ -107,6 +107,7 @@ pub struct PartitionOffsets {
 #[derive(Clone, Debug)]
 pub struct Outcome<T> {
     pub result: Result<T, ApiError>,
+    /// The partition's offsets, such as the log start offset and the high watermark.
     /// `None` if no local replica can report them.
     pub marks: Option<PartitionOffsets>,
     /// Where to send the next such request: set when this one reached the wrong shard.
@@ -272,7 +273,7 @@ pub struct ProducerDescription {
     pub epoch: ProducerEpoch,
     /// The sequence of its last record; `None` if it has written none in this epoch.
     pub last_sequence: Option<Sequence>,
-    /// The first offset of its open transaction.
+    /// The first offset of its open transaction: Kafka's `currentTxnFirstOffset`.
     pub open_since: Option<Offset>,
     /// The coordinator epoch of its last marker.
     pub coordinator_epoch: Option<i32>,

@@ -4,13 +4,13 @@
 //! transaction. Within a broker no marker is in flight once its transaction is complete. Between
 //! brokers, one whose call timed out may be.
 //!
-//! Each call therefore carries a *round*, which is a fencing token. The sender starts a new round
-//! whenever a call's outcome is unknown, and resends the markers in it. The receiver rejects a
-//! coordinator's older rounds once it has seen a newer one, and rejects the newer one while it is
+//! Each call therefore carries a fencing token (`round` on the wire). The sender takes a new token
+//! whenever a call's outcome is unknown, and resends the markers with it. The receiver rejects a
+//! coordinator's older tokens once it has seen a newer one, and rejects the newer one while it is
 //! still writing an older one. A transaction completes only when the retry is acknowledged, and by
 //! then the first attempt has either taken effect or never will.
 //!
-//! Rounds are neither persisted nor replicated. A marker carries its partition's leader epoch, so a
+//! Tokens are neither persisted nor replicated. A marker carries its partition's leader epoch, so a
 //! leader change fences it, and a new coordinator has a higher epoch. Decisions 24 and 26 have the
 //! rationale.
 
@@ -32,23 +32,23 @@ pub struct MarkerFencingToken {
     number: u64,
 }
 
-/// The rounds of one shard.
+/// The tokens of one shard.
 #[derive(Default)]
 pub(super) struct MarkerFencing {
-    /// The round in which this shard's coordinators send.
+    /// The token number with which this shard's coordinators send.
     number: Cell<u64>,
-    /// The latest round received, at most one per `__transaction_state` partition.
+    /// The latest token received, at most one per `__transaction_state` partition.
     seen: RefCell<BTreeMap<TopicPartition, ReceivedTokens>>,
 }
 
 struct ReceivedTokens {
     latest: MarkerFencingToken,
-    /// The round being written. Each call in progress holds a clone.
+    /// The token being written under. Each call in progress holds a clone.
     writing: Rc<MarkerFencingToken>,
 }
 
 impl MarkerFencing {
-    /// The current round for a coordinator in `epoch`.
+    /// The current token for a coordinator in `epoch`.
     pub(super) fn current(&self, epoch: LeaderEpoch) -> MarkerFencingToken {
         let number = self.number.get();
         MarkerFencingToken { epoch, number }
