@@ -28,7 +28,7 @@ RELEASE = Path(__file__).resolve().parent.parent / "target/release"
 PARTITIONS = 10_000
 IDLE_SECONDS = 3
 
-# None of them uses transactions. The first is bound by the disk; in the second the broker's own work counts.
+# No load uses transactions. The first is disk-bound; the second exposes the broker's CPU cost.
 LOADS = {
     "1 MiB batches, `written`": "--workload produce --durability written",
     "16 KiB batches, `written`": "--workload produce --durability written --batch-size 16KiB --record-size 100",
@@ -39,7 +39,7 @@ LOADS = {
 
 
 def cpu_seconds(process):
-    """Of all its threads, to the nanosecond: the first field of schedstat (proc_pid_schedstat)."""
+    """CPU time of all threads, from the first field of schedstat (proc_pid_schedstat)."""
     threads = Path(f"/proc/{process.pid}/task").glob("*/schedstat")
     return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
 
@@ -68,7 +68,7 @@ def running(binary, folder, cores):
 
 
 def measure_starts(chosen, binary):
-    """The figures of three starts on two cores and one folder, and of a broker that nobody uses."""
+    """Measures three startups on two cores and one data directory, and an idle broker."""
     cores, figures = sorted(os.sched_getaffinity(0))[:2], {}
     with tempfile.TemporaryDirectory(prefix="corelog-builds-", dir=chosen.folder) as folder:
         for number, what in enumerate(("a new folder", "no topics", f"{PARTITIONS:,} partitions")):

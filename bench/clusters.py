@@ -1,5 +1,4 @@
-"""Brokers as processes on this machine, for replicated.py and upgrade.py. Corelog and Kafka are asked the same questions,
-in Kafka's protocol."""
+"""Local broker processes for replicated.py and upgrade.py. Corelog and Kafka get the same Kafka requests."""
 
 import io
 import os
@@ -15,18 +14,18 @@ from typing import NamedTuple
 from peers import START, STOP, Broker, Failed, free_ports, last_line, run, started
 
 METADATA, DESCRIBE_QUORUM = 3, 55
-# Seconds that one answer may take.
+# Response timeout, in seconds.
 ANSWER = 5
 
 
 def end_by_signals():
-    """Any of these ends the script's processes with it, even where a shell has it ignore Ctrl-C."""
+    """Makes termination signals stop the child processes too, even if the shell ignores SIGINT."""
     for one in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(one, lambda *_: sys.exit("ended by a signal"))
 
 
 def until(what, look, patience=START, step=0.05):
-    """Looks again and again until something is found. A broker that does not answer counts as nothing."""
+    """Polls until there is a result. An unresponsive broker counts as no result."""
     deadline = time.monotonic() + patience
     while time.monotonic() < deadline:
         try:
@@ -70,7 +69,7 @@ def ask(port, api, version, body):
 
 
 class Cluster(ExitStack):
-    """Brokers 1 to `size`, which end with its block. A subclass says how one is started, and what it logs when it serves."""
+    """A context manager for brokers 1 to `size`. Subclasses define the command and the readiness log line."""
 
     def __init__(self, folder, size):
         super().__init__()
@@ -83,7 +82,7 @@ class Cluster(ExitStack):
         return self.folder / f"broker-{id}.log"
 
     def start(self, *ids):
-        """Starts these side by side, and waits until all serve."""
+        """Starts these brokers concurrently, and waits until all are ready."""
         logged = {}
         for id in ids:
             with self.log(id).open("a") as log:
@@ -119,7 +118,7 @@ class Cluster(ExitStack):
         return "kafka://" + ",".join(f"127.0.0.1:{port}" for port in self.kafka.values())
 
     def partitions(self, asked=None):
-        """Of all topics, as one broker knows them."""
+        """The metadata of all topics, from one broker."""
         answer = ask(self.kafka[asked or min(self.processes)], METADATA, 4, struct.pack(">i?", -1, False))
         answer.take("i")
         answer.array(lambda: (answer.take("i"), answer.string(), answer.take("i"), answer.string()))
@@ -152,7 +151,7 @@ class Cluster(ExitStack):
 
 
 class Corelog(Cluster):
-    """Each broker has one core; they take the machine's in turn. `programs` says which build each is started from."""
+    """Each broker gets one core, round-robin. `programs` gives each broker's build."""
 
     ready = "http 127.0.0.1"
 
@@ -188,7 +187,7 @@ class Kafka(Cluster):
 
     def __init__(self, folder, size, jars):
         super().__init__(folder, size)
-        # As Kafka's own start script has them.
+        # The JVM options of Kafka's start script.
         java = "java -Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35"
         self.java = [*java.split(), "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true", "-cp", f"{jars}/*"]
         voters = ",".join(f"{id}@127.0.0.1:{port}" for id, port in self.own.items())
@@ -203,7 +202,7 @@ class Kafka(Cluster):
                 log.dirs={self.folder}/broker-{id}
                 default.replication.factor=3
                 min.insync.replicas=2
-                # So that a deleted topic takes the disk from no later figure.
+                # Delete at once, so that deletions do not disturb later measurements.
                 log.segment.delete.delay.ms=0
                 log.initial.task.delay.ms=0
                 """

@@ -34,10 +34,10 @@ from results import spread
 ROOT = Path(__file__).resolve().parent.parent
 BROKER_CORE, CLIENT_CORE = "0", "1"
 
-# Seconds that something may take before it is given up.
+# Timeouts, in seconds.
 INSTALL, START, STOP, FLUSH = 1800, 180, 60, 300
 
-# The workloads of corelog-bench, by the name of their reports. The rounds take the place of slices.
+# corelog-bench workloads, by report name. Rounds replace slices.
 LOADS = {
     "large": {"kind": "produce", "batch-size": "1MiB", "slices": 1, "warm-up": 0.3},
     "small": {"kind": "produce", "batch-size": "64KiB", "slices": 1, "warm-up": 0.3},
@@ -55,7 +55,7 @@ class Failed(Exception):
 
 @contextmanager
 def started(command, log):
-    """A process that ends with this block, together with those that it has started."""
+    """A context manager that stops a process and its children on exit."""
     try:
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True
@@ -71,7 +71,7 @@ def started(command, log):
 
 
 def run(command, patience):
-    """What a command prints, which must succeed in so many seconds."""
+    """Returns the output of a command, which must succeed within the timeout."""
     name = Path(command[0]).name
     with tempfile.TemporaryFile("w+") as log, started(command, log) as process:
         try:
@@ -90,7 +90,7 @@ def last_line(text):
 
 
 def wait_until_ready(peer, process, log):
-    """Waits for what a broker logs when it serves."""
+    """Waits for a broker's readiness log line."""
     deadline = time.monotonic() + START
     while peer.ready not in log.read_text(errors="replace"):
         if process.poll() is not None:
@@ -101,7 +101,7 @@ def wait_until_ready(peer, process, log):
 
 
 def free_ports(count):
-    """Ports of 127.0.0.1 that nobody listens on. All are taken before one is given back, so that they differ."""
+    """Free ports on 127.0.0.1. All are bound at once, so that they are distinct."""
     with ExitStack() as taken:
         sockets = [taken.enter_context(socket.socket()) for _ in range(count)]
         for one in sockets:
@@ -113,7 +113,7 @@ def free_ports(count):
 
 
 def kept(folder, fill):
-    """A folder of the cache that `fill` fills once. A failure leaves nothing."""
+    """A cache directory that `fill` populates once. A failure leaves nothing behind."""
     if not folder.exists():
         folder.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=folder.parent) as draft:
@@ -199,17 +199,17 @@ def start_kafka(jars, folder, _):
         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
         log.dirs={folder}/data
         offsets.topic.replication.factor=1
-        # So that a deleted topic takes the disk from nobody who is measured later.
+        # Delete at once, so that deletions do not disturb later measurements.
         log.segment.delete.delay.ms=0
         log.initial.task.delay.ms=0
-        # Else it flushes the disk twice a second while it is idle, and whoever writes then stands still.
+        # Otherwise an idle Kafka fsyncs twice a second, which stalls other writers.
         metadata.max.idle.interval.ms=0
         replica.high.watermark.checkpoint.interval.ms=3600000
         log.flush.offset.checkpoint.interval.ms=3600000
         log.flush.start.offset.checkpoint.interval.ms=3600000
         """
     )
-    # As Kafka's own start script has them.
+    # The JVM options of Kafka's start script.
     java = "java -Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35"
     java = [*java.split(), "-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true", "-cp", f"{jars}/*"]
     run([*java, "kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", settings], START)
@@ -234,7 +234,7 @@ def start_corelog(program, folder, scheme):
     ports = {"listen": native, "kafka-listen": kafka, "http-listen": http}
     listen = [f"--{name}=127.0.0.1:{port}" for name, port in ports.items()]
     port = kafka if scheme else native
-    # As Kafka's above.
+    # Delete at once, as for Kafka above.
     deletes_at_once = ["--set", "log.segment.delete.step.bytes=2GiB"]
     return [*program, "--data-dir", folder / "data", *listen, *deletes_at_once], f"{scheme}127.0.0.1:{port}"
 
@@ -254,7 +254,7 @@ class Peer(NamedTuple):
     name: str
     install: Callable
     start: Callable
-    # It logs this when it serves.
+    # The log line that signals readiness.
     ready: str
     # The default, and the safest.
     settings: list
@@ -285,7 +285,7 @@ def corelog(name, program, scheme="", loads=tuple(LOADS)):
     return Peer(name, lambda _: (program, ""), start_corelog, "http 127.0.0.1", settings, loads)
 
 
-# Those that no registry has, or that corelog-bench has no client for.
+# Brokers that are in no package registry, or for which corelog-bench has no client.
 NOT_MEASURED = {
     "Redpanda": "no package registry has it, only its makers' own",
     "Apache Iggy": "crates.io has its client and not its server",
@@ -295,7 +295,7 @@ NOT_MEASURED = {
 
 
 class Broker(NamedTuple):
-    """One that serves."""
+    """A running broker."""
 
     address: str
     process: subprocess.Popen
@@ -306,14 +306,14 @@ class Broker(NamedTuple):
         return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
 
     def peak_memory(self):
-        """Bytes that were resident at most."""
+        """Peak resident memory, in bytes."""
         status = Path(f"/proc/{self.process.pid}/status").read_text()
         return int(re.search(r"VmHWM:\s+(\d+) kB", status)[1]) * 1024
 
 
 @contextmanager
 def serving(peer, installed, value, folder):
-    """A broker with its data in a folder of its own, which goes with it."""
+    """A broker with a temporary data directory."""
     with tempfile.TemporaryDirectory(prefix="data-", dir=folder) as data:
         command, address = peer.start(installed, Path(data), value)
         log = Path(data, "log")
@@ -323,7 +323,7 @@ def serving(peer, installed, value, folder):
 
 
 def measure(bench, broker, durability, load, seconds, report):
-    # What the last one has left in the page cache is not for this one to wait for.
+    # Flush the previous broker's dirty pages, so that they do not slow this one.
     run(["sync"], FLUSH)
     workload = report.with_name("workload.toml")
     settings = {**load, "record-size": "1KiB", "duration": seconds}
@@ -385,7 +385,7 @@ def compare(peers, is_safest, options):
 
 
 def cpu_per_gb(report):
-    """Of all records that were written and read back, those for warming up among them."""
+    """Covers all records written and read back, including the warm-up."""
     sent = report["verdict"]["sent"] * report["workloads"][0]["settings"]["record_bytes"]
     return report["broker_process"]["cpu_s"] / (sent / 1e9)
 
@@ -398,7 +398,7 @@ def read_from(where):
     return lambda report: next(it["mb_per_s"] for it in report["throughput"] if where in it["what"])
 
 
-# The head of each, its load, and its figure of a report.
+# Each column's title, load, and value in a report.
 COLUMNS = [
     ("1 MiB batches, MB/s", "large", first("throughput", "mb_per_s")),
     ("64 KiB batches, MB/s", "small", first("throughput", "mb_per_s")),
@@ -447,7 +447,7 @@ def parse_arguments():
 
 
 def main():
-    # Any of these ends its processes with it, even where a shell has it ignore Ctrl-C.
+    # These signals also stop the child processes, even if the shell ignores SIGINT.
     for one in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(one, lambda *_: sys.exit("ended by a signal"))
     options = parse_arguments()

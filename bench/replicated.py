@@ -48,7 +48,7 @@ def running(options, kind, size, *arguments):
 
 
 def corelog(options, size):
-    # Deleted topics go at once, as Kafka's do here.
+    # Delete topics without delay, as Kafka is configured to here.
     return running(options, Corelog, size, options.binaries, ["log.segment.delete.step.bytes=2GiB"])
 
 
@@ -78,7 +78,7 @@ def speed(options, cluster, servers, durability):
 
 
 def outage(options, cluster, servers, is_controller, is_silent):
-    """Milliseconds from the end of a leader until a record is acknowledged that was sent to its partition after that."""
+    """Milliseconds from a leader's failure until a record sent to its partition afterwards is acknowledged."""
     out = cluster.folder / "probe"
     command = [options.bench, "--probe", "--brokers", servers, "--partitions", "3", "--duration", "600"]
     with out.open("w") as log, started(command, log) as probe:
@@ -101,7 +101,7 @@ def outage(options, cluster, servers, is_controller, is_silent):
         ended = time.time()
 
         def first():
-            # The record that was under way counts if it had to wait.
+            # Include the in-flight record if it was delayed.
             ours = (it for it in records() if it[1] == leaders[victim])
             return next((back for *_, sent, back in ours if sent > ended or back > ended + 0.005), None)
 
@@ -202,7 +202,7 @@ def many(options):
     with corelog(options, 3) as cluster:
         cluster.corelog("topic", "create", "many", "--partitions", str(options.partitions))
         cluster.wait_until_in_sync()
-        # Until the new folders are flushed and the streams have settled.
+        # Wait until the new directories are fsynced and replication is idle.
         time.sleep(IDLE_SECONDS)
         cpu, sent = cluster.cpu_seconds(), sent_bytes(cluster)
         time.sleep(IDLE_SECONDS)

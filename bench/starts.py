@@ -21,7 +21,7 @@ import time
 from pathlib import Path
 
 STEPS = ["create", "start after kill -9", "stop", "start after a stop", "idle stop"]
-# Records for each partition, on average: by their keys, so that hardly any gets none.
+# Average records per partition. They are keyed, so that almost every partition gets some.
 RECORDS = 10
 
 
@@ -58,7 +58,7 @@ def create(binaries, broker, partitions):
     begun = time.monotonic()
     command = [binaries / "corelog", "--brokers", broker.address, "topic", "create", "many"]
     command += ["--partitions", str(partitions), "--if-not-exists"]
-    # The command may lose patience; asked again, it waits for the same creation.
+    # The command may time out. A retry waits for the same topic creation.
     while subprocess.run(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL).returncode:
         if broker.process.poll() is not None:
             sys.exit("the broker ended")

@@ -116,7 +116,7 @@ def expect_no_replica_set_aside(cluster: Corelog) -> None:
     """A replica that a build cannot read is copied anew, which no client notices."""
     for id in cluster.ids:
         folder = cluster.data_dir(id)
-        # What a follower cuts after a kill is kept there too.
+        # The quarantine also holds the records that a follower truncates after a kill.
         found = [it for it in folder.glob("quarantine/*") if (it / "partition.metadata").exists()]
         if found := [*found, *folder.glob("journal/set-aside-*")]:
             raise Failed(f"broker {id} has set {found[0]} aside")

@@ -46,7 +46,7 @@ pub(crate) struct Options {
     pub(crate) port: u16,
     /// Enables the Kafka listener.
     pub(crate) serves_kafka: bool,
-    /// The port that clients are told to connect to; 0: its own.
+    /// The advertised port, or 0 for the listening port.
     pub(crate) advertised_port: u16,
     /// Overrides the group session timeout.
     pub(crate) session: Option<Duration>,

@@ -94,7 +94,7 @@ fn field_of(path: &str, name: &str) -> Option<String> {
 
 /// The counters of `/proc/stat` at one moment.
 pub(crate) struct CpuTimes {
-    /// Of all cores together, then of each; in ticks.
+    /// CPU ticks summed over all cores.
     all: Ticks,
     cores: Vec<(usize, Ticks)>,
     /// Ticks that this process ran.

@@ -22,7 +22,7 @@ pub(crate) struct Scratch {
 }
 
 impl Scratch {
-    /// Creates the directory below `parent`, if there is room.
+    /// Creates the directory under `parent`, if there is enough free space.
     pub(crate) fn create(parent: &Path) -> Result<Self> {
         ensure_free_space(free_space(parent)?, parent)?;
         let folder = tempfile::Builder::new()

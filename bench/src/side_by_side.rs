@@ -125,7 +125,7 @@ impl Side {
         })
     }
 
-    /// Rejects what cannot be measured there.
+    /// Rejects measurements that this target does not support.
     fn check(&self) -> Result<()> {
         let checked = Suite::new(&self.plan, self.servers.clone(), None).check();
         checked.with_context(|| format!("nothing was measured: {}", self.name))

@@ -1,5 +1,4 @@
-//! `--verify --cluster` as its users run it. The runs are short: each disturbance happens once or
-//! twice.
+//! End-to-end tests of `--verify --cluster`. The runs are short: each fault occurs once or twice.
 
 use std::process::Command;
 

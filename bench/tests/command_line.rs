@@ -182,9 +182,9 @@ fn the_knee_lies_below_a_rate_that_was_not_sustained() {
         steps.map(|it| it["rate"].as_u64().unwrap())
     };
     assert_eq!(rates(true).max(), Some(highest), "{knee}");
-    // What failed once may have been sustained when it was tried again.
+    // A failed rate may have been sustained on its retry.
     assert!(rates(false).any(|rate| rate > highest), "{knee}");
-    // What was too much for the broker came back all the same.
+    // Records sent during overload are read back too.
     assert_eq!(report["verdict"]["read_back"], report["verdict"]["sent"]);
 }
 

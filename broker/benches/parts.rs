@@ -1,5 +1,4 @@
-//! What single parts of the broker cost: an index lookup, a group of the journal, a hop from core
-//! to core.
+//! Microbenchmarks: an index lookup, a journal group, and a cross-shard hop.
 //!
 //! `cargo bench -p corelog-broker --bench parts [-- NAME]`. Those of the codecs:
 //! `corelog-protocol`'s `codec`.

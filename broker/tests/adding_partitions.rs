@@ -1,4 +1,4 @@
-//! Clients that run while partitions are added continue, and find the new ones.
+//! Running clients keep working when partitions are added, and discover the new ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

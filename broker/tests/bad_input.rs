@@ -14,7 +14,7 @@ use crate::harness::{
     BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, raw_frame, until,
 };
 
-/// Where the fields stand in a frame's header.
+/// Field positions in the frame header.
 const MAGIC: usize = 4;
 const VERSION: usize = 6;
 const KIND: usize = 7;
@@ -292,7 +292,7 @@ fn payload_lengths_that_do_not_add_up_are_rejected_and_append_nothing() {
     assert!(broker.stop().success());
 }
 
-/// A batch with these bytes put in, and a CRC that is right again unless they lie before it.
+/// Overwrites bytes of a batch, and recomputes the CRC unless they precede it.
 fn altered_batch(position: usize, bytes: &[u8]) -> Vec<u8> {
     let mut batch = batch_of(["one", "two", "three"]).to_vec();
     batch[position..position + bytes.len()].copy_from_slice(bytes);

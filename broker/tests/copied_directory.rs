@@ -29,7 +29,7 @@ fn held(dir: &Path) -> (usize, usize) {
         .filter(|entry| holds_space(&entry.file_name().to_string_lossy()))
         .map(|entry| entry.metadata().unwrap())
         .collect();
-    // One that has no length yet is still being filled.
+    // An empty file is still being preallocated.
     let is_filled = |it: &Metadata| it.len() > 0 && it.blocks() * 512 >= it.len();
     let with_holes = found.iter().filter(|it| !is_filled(it));
     (found.len(), with_holes.count())

@@ -169,7 +169,7 @@ fn a_damaged_header_in_a_closed_segment_is_reported_to_whoever_reads_it() {
             message.contains(name) && message.contains("corrupt at byte"),
             "{message}"
         );
-        // What lies behind the damage is served as well.
+        // Records after the corruption are served too.
         let (behind, _) = connection.fetch(topic, HARMED, Offset::new(199), Duration::ZERO);
         assert_eq!(behind.error, ErrorCode::None, "{:?}", behind.error_message);
     });
@@ -322,7 +322,7 @@ fn unknown_files_are_left_alone() {
     }
 }
 
-/// Of format 127, and of generation 0.
+/// A checkpoint with format version 127 and generation 0.
 fn newer_checkpoint() -> String {
     format!("CLCP\u{7f}{}", "\0".repeat(60))
 }

@@ -212,7 +212,7 @@ fn thousands_of_damaged_requests_harm_nobody() {
     let mut bystander = broker.connect();
     let mine = bystander.create_topic(NewTopicBuilder::new("mine", 1));
     for round in 0..CONNECTIONS {
-        // It is among what the damaged requests delete.
+        // A mutated request may have deleted this topic.
         let victim = match bystander.topic("victim") {
             topic if topic.error == ErrorCode::None => topic.id,
             _ => bystander.create_topic(NewTopicBuilder::new("victim", 1)),

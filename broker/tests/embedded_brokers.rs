@@ -1,4 +1,4 @@
-//! A broker can live in another program, beside others, and start again on the same directory.
+//! Several brokers can be embedded in one process, and restarted on the same directories.
 
 use std::path::Path;
 

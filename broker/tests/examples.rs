@@ -109,7 +109,7 @@ async fn what_one_example_sends_the_others_read_and_commit() {
     assert_eq!(shown.into_inner(), LINES);
     assert_eq!(committed(&admin, "showing").await, LINES);
 
-    // It says nothing but what it commits, every thousand records and when it leaves.
+    // The example's progress shows only in its commits: every thousand records, and on leaving.
     let most_is_committed = async {
         while committed(&admin, "counting").await < LINES - 1_000 {
             tokio::task::yield_now().await;

@@ -45,7 +45,7 @@ struct Acknowledged {
 }
 
 impl Acknowledged {
-    /// Sends one record; tells the rejection.
+    /// Sends one record, and returns the error if it is rejected.
     fn produce(&mut self, connection: &mut Connection, topic: TopicId) -> Result<(), String> {
         let partition = (self.next_number % PARTITIONS as u64) as i32;
         self.produce_to(connection, topic, partition)
@@ -72,7 +72,7 @@ impl Acknowledged {
         }
         let message = response.error_message.unwrap_or_default();
         if response.error == ErrorCode::RequestTimedOut {
-            // Appended a moment before the disk was full: it becomes durable when there is room.
+            // Appended just before the disk filled up. It becomes durable once space is freed.
             return Err(message);
         }
         assert_eq!(response.error, ErrorCode::KafkaStorageError, "{message}");
@@ -114,7 +114,7 @@ fn produce_until_accepted(
     connection: &mut Connection,
     topic: TopicId,
 ) {
-    // Files are removed one after the other, so room comes back bit by bit.
+    // Files are removed one at a time, so space is freed gradually.
     for _ in 0..20 {
         until(|| acknowledged.produce(connection, topic).is_ok());
     }
@@ -135,7 +135,7 @@ fn a_full_disk_rejects_produces_serves_reads_and_recovers_by_itself() {
     for kibibytes_left in [0, 100, 1000, 5000] {
         disk.fill_but(kibibytes_left);
         produce_until_rejected(&mut acknowledged, &mut connection, topic);
-        // Some partitions have room in their segments for a while; soon none has.
+        // Some segments still have preallocated space, which soon runs out.
         for _ in 0..200 {
             let _refused = acknowledged.produce(&mut connection, topic);
         }

@@ -1,4 +1,4 @@
-//! Groups over the native protocol: members, offsets, administration, and what survives a death.
+//! Groups over the native protocol: membership, offsets, administration and crash recovery.
 
 use corelog_protocol::native::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, CreateTopicsRequest,

@@ -28,7 +28,7 @@ fn partition(dir: &Path, topic_id: &str, batch: &[u8]) {
     fs::write(dir.join("partition.metadata"), metadata).unwrap();
 }
 
-/// What lies in `log.dirs` beside the partitions.
+/// Writes the non-partition files that Kafka keeps in `log.dirs`.
 fn kafkas_own_files(dir: &Path) {
     partition(&dir.join("__cluster_metadata-0"), THEIR_ID, b"not ours");
     fs::write(dir.join("meta.properties"), "version=1\ncluster.id=x\n").unwrap();
@@ -75,7 +75,8 @@ fn commit(base: i64, offset: i64, producer: Option<i64>) -> Vec<u8> {
 fn end_of_transaction(base: i64, producer: i64, is_committed: bool) -> Vec<u8> {
     let key = [0, 0, 0, u8::from(is_committed)];
     let mut batch = batch_at(base, &key, Some(&[0; 6]), Some(producer));
-    // The attributes' low byte: bit 5 says control. The CRC covers what begins with them.
+    // Bit 5 of the attributes marks a control batch. The CRC covers the attributes and all that
+    // follows.
     batch[22] |= 1 << 5;
     let crc = crc32c::crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());

@@ -31,7 +31,7 @@ use crate::harness::{BrokerProcess, until};
 
 const TOPIC: &str = "killed";
 const PARTITIONS: i32 = 6;
-/// What a slow disk may take for deliveries, for reading everything, or for background work.
+/// The timeout for deliveries, full reads and background work, sized for a slow disk.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// One wait for records.
 const POLL: Duration = Duration::from_millis(500);
@@ -379,7 +379,8 @@ async fn verify(config: &ClientConfig, expected: &mut [Expected], mode: &Mode, c
             for record in records {
                 let offset = record.offset.get();
                 if mode.deletes && offset > next {
-                    // Retention continues while this reads; the start tells whether it was that.
+                    // Retention runs during this read. The log start offset shows whether it was
+                    // the cause.
                     let begins = consumer
                         .beginning_offsets(std::slice::from_ref(&partition))
                         .await

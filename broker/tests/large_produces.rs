@@ -48,8 +48,7 @@ fn values(connection: &mut Connection, topic: TopicId, partition: usize) -> Vec<
     records.into_iter().map(|(_, value)| value).collect()
 }
 
-/// Of the four partitions some are the other core's, and in each request another one has a small
-/// share.
+/// The four partitions span both shards. In each request, a different one gets a small payload.
 #[test]
 fn shares_of_every_size_come_back_whole_also_after_a_kill() {
     let dir = TempDir::new().unwrap();

@@ -111,7 +111,7 @@ fn at_the_bound_of_requests_in_flight_the_connection_is_read_no_further() {
     let third = client.send(&MetadataRequest { topics: None }, &[]);
     let mut other = broker.connect();
     other.produce(topic_id, 1, &batch_of(["room"]));
-    // Metadata needs no waiting, yet it comes after the fetch that made room for it.
+    // Metadata never waits, but it follows the fetch that freed its in-flight slot.
     let order = [client.receive().unwrap(), client.receive().unwrap()]
         .map(|frame| frame.header.correlation_id);
     assert_eq!(order, [waiting[1], third]);

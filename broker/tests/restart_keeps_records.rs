@@ -1,4 +1,4 @@
-//! What was acknowledged is there after the next startup, however the broker ended.
+//! Acknowledged records survive both clean and unclean shutdowns.
 
 use corelog_protocol::{ErrorCode, Offset, TopicId};
 use tempfile::TempDir;

@@ -111,8 +111,8 @@ fn retention_ms_drops_what_is_old_and_an_idle_log_empties() {
     let read = connection.read_from_start(topic, 0);
     assert_eq!(read.len() as i64, 150 - start.get());
 
-    // Nobody writes any more: the last segment is closed and goes as well, and the log continues
-    // behind it.
+    // With no more writes, the last segment is rolled and deleted too. The log keeps its end
+    // offset.
     let idle = connection
         .create_topic(small_segments("idle").config("retention.ms", &(2 * hour).to_string()));
     fill_aged(&mut connection, idle, 3, 3 * hour);
@@ -174,8 +174,8 @@ fn a_changed_retention_counts_at_once_and_a_compacted_topic_has_none() {
     assert!(broker.stop().success());
 }
 
-/// Kafka closes an idle segment only when the next record comes; here it is closed when its time is
-/// up, which a crash does not undo: what comes afterwards goes to a new segment.
+/// Kafka rolls an idle segment only on the next append. Corelog rolls it on time, and the roll
+/// survives a crash.
 #[test]
 fn an_idle_segment_is_closed_when_its_time_is_up() {
     let dir = TempDir::new().unwrap();

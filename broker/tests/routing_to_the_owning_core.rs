@@ -1,5 +1,5 @@
-//! A client that knows the owner of a partition talks straight to the owning core; one that does
-//! not is served all the same, at the price of a hop.
+//! Requests sent to a partition's shard are served directly. Misrouted ones cost one cross-shard
+//! hop.
 
 use std::time::Duration;
 

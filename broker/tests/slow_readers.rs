@@ -21,8 +21,8 @@ const BATCH_BYTES: usize = 512 << 10;
 const PARTITIONS: i32 = 60;
 /// Batches of one partition.
 const BATCHES: usize = 6;
-/// Far below the 10 s that the broker gives a produce, and the 30 s it gives a reader that is in
-/// nobody's way; far above what an append takes beside other tests.
+/// Far below the broker's timeouts for a produce (10 s) and for a slow reader that blocks no one
+/// (30 s), but far above append latency under test load.
 const A_MOMENT: Duration = Duration::from_secs(5);
 
 fn value(number: usize) -> String {

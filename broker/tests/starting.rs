@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::harness::{BrokerProcess, Health, until};
 
-/// A port that nobody uses now, of a loopback address that no other test takes ports of.
+/// A free port on a loopback address that no other test uses.
 fn free_address() -> SocketAddr {
     let listener = TcpListener::bind("127.83.7.1:0").unwrap();
     listener.local_addr().unwrap()

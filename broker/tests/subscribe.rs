@@ -183,7 +183,7 @@ fn pushes_stop_at_the_credit_and_go_on_when_more_is_granted() {
         producer.produce(topic_id, 0, &batch);
     }
     let mut reader = broker.connect();
-    // Room for two batches and a half.
+    // Credit for two and a half batches.
     let size = batch.len() as u64;
     let id = subscribe(&mut reader, size * 5 / 2, vec![position(topic_id, 0, 0)]);
     // Two fit. The third does not, but it cannot be cut and there is credit left: it goes out and

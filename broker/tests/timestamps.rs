@@ -104,7 +104,7 @@ fn log_append_time_is_the_leaders_whatever_the_producer_says() {
     assert!((before..=now()).contains(&time), "{time}");
     let expected = [(time, TimestampType::LogAppendTime); 3];
     assert_eq!(stored(&mut connection, topic), expected);
-    // The stamp is what time lookups go by, also after a restart.
+    // Timestamp lookups use the append time, also after a restart.
     assert!(broker.stop().success());
     let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();

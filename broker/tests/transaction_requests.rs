@@ -1,5 +1,4 @@
-//! Transactions over the native protocol, request by request: hints, bad input, and what operators
-//! are told.
+//! Native transaction requests: route hints, bad input and the admin APIs.
 
 use corelog_protocol::native::FrameKind;
 use corelog_protocol::native::messages::{

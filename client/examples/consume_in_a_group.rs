@@ -1,11 +1,11 @@
-//! Reads a topic together with every other process that runs this with the same group.
+//! Consumes a topic as a member of a consumer group.
 //!
 //! ```text
 //! cargo run -p corelog-client --example consume_in_a_group -- 127.0.0.1:9190 billing orders
 //! ```
 //!
-//! Positions are committed by themselves: what was printed when `poll` is called again counts as processed. Ctrl-C leaves
-//! the group, so that the others take over at once.
+//! Offsets are auto-committed: records count as processed at the next `poll`. Ctrl-C leaves the
+//! group, so that the other members take over at once.
 
 use std::future::Future;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use corelog_client::{
     RebalanceListener, TopicPartition,
 };
 
-/// Says which partitions come and go.
+/// Prints assignment changes.
 struct Announce;
 
 impl RebalanceListener for Announce {
@@ -65,13 +65,13 @@ async fn main() -> anyhow::Result<()> {
         );
     };
     let pressed = async {
-        // Without a handler for it, Ctrl-C would have ended the program.
+        // Handle Ctrl-C, which would otherwise kill the process without a clean close.
         let _ = tokio::signal::ctrl_c().await;
     };
     consume(servers, group, topic, print, pressed).await
 }
 
-/// Shows every record that this member gets, until it is told to leave.
+/// Prints this member's records until shutdown.
 pub(crate) async fn consume(
     servers: &str,
     group: &str,
@@ -94,7 +94,7 @@ pub(crate) async fn consume(
     Ok(())
 }
 
-/// Goes on until something goes wrong for good.
+/// Runs until a non-retriable error.
 async fn show_records(
     consumer: &mut GroupConsumer,
     show: &mut impl FnMut(&ConsumerRecord),

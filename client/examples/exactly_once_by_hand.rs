@@ -1,5 +1,5 @@
-//! Writes the sum of the numbers of each poll, exactly once. One output stands for many records here, so the program has a
-//! loop of its own instead of a `Transform`.
+//! Writes the sum of each poll's numbers, exactly once. Many records produce one output, so the
+//! program uses its own loop instead of a `Transform`.
 //!
 //! ```text
 //! cargo run -p corelog-client --example exactly_once_by_hand -- 127.0.0.1:9190 numbers sums summing-1
@@ -21,13 +21,13 @@ async fn main() -> anyhow::Result<()> {
         );
     };
     let pressed = async {
-        // Without a handler for it, Ctrl-C would have ended the program.
+        // Handle Ctrl-C, which would otherwise kill the process without a clean close.
         let _ = tokio::signal::ctrl_c().await;
     };
     sum(servers, from, to, name, pressed).await
 }
 
-/// Sums until it is told to leave.
+/// Sums until shutdown.
 pub(crate) async fn sum(
     servers: &str,
     from: &str,
@@ -46,7 +46,7 @@ pub(crate) async fn sum(
     consumer.subscribe([from])?;
     let mut until = pin!(until);
     loop {
-        // Partitions come and go within `poll`, where no transaction is open.
+        // Rebalances happen inside `poll`, while no transaction is open.
         let records = tokio::select! {
             records = consumer.poll(Duration::from_secs(1)) => records?,
             () = &mut until => break,
@@ -66,12 +66,13 @@ pub(crate) async fn sum(
                 producer.abort().await?;
                 consumer.rewind().await?;
             }
-            // The same sum would be refused again. Readers shall not wait for the time-out.
+            // A retry would be rejected too. Abort, so that consumers need not wait for the
+            // transaction timeout.
             Err(error) if error.remedy() == Remedy::Discard => {
                 producer.abort().await?;
                 return Err(error.into());
             }
-            // The next start goes on from whatever was committed.
+            // A restart resumes from the committed offsets.
             Err(error) => return Err(error.into()),
         }
     }
@@ -79,7 +80,7 @@ pub(crate) async fn sum(
     Ok(producer.close(Duration::from_secs(30)).await?)
 }
 
-/// The sum counts if the offsets do, and only then.
+/// Commits the sum and the input offsets atomically.
 async fn write(
     producer: &Producer,
     consumer: &GroupConsumer,

@@ -22,7 +22,7 @@ async fn main() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sends all orders, reads them as a group does, and returns what each customer ordered.
+/// Produces all orders, consumes them in a group, and returns each customer's orders.
 pub(crate) async fn take_and_bill_orders(servers: &str) -> Result<BTreeMap<String, u64>, Failure> {
     let config = ClientConfig::new().set("bootstrap.servers", servers);
     create_topic(&config).await?;
@@ -56,7 +56,7 @@ async fn take_orders(config: &ClientConfig) -> Result<(), Failure> {
         deliveries.push(producer.send(order).await?);
     }
     for delivery in deliveries {
-        // The order is safe from a power cut now, and is in the log once.
+        // The order is now durable, and is in the log exactly once.
         delivery.await?;
     }
     producer.close(Duration::from_secs(30)).await?;
@@ -76,7 +76,7 @@ async fn bill_orders(config: &ClientConfig) -> Result<BTreeMap<String, u64>, Fai
     while billed < ORDERS {
         let records = match consumer.poll(Duration::from_secs(1)).await {
             Ok(records) => records,
-            // Brokers restart, groups rebalance: the next poll goes on.
+            // A broker restart or a rebalance: poll again.
             Err(error) if error.is_retriable() => continue,
             Err(error) => return Err(error.into()),
         };
@@ -86,7 +86,7 @@ async fn bill_orders(config: &ClientConfig) -> Result<BTreeMap<String, u64>, Fai
             *bill.entry(customer.to_owned()).or_default() += apples.parse::<u64>()?;
             billed += 1;
         }
-        // Processed, then committed: after a crash these may be billed again, and none is forgotten.
+        // At least once: after a crash these orders may be billed again, but none is skipped.
         consumer.commit().await?;
     }
     consumer.close().await?;

@@ -1,12 +1,12 @@
-//! Counts records by key, in a group, and commits by hand what was counted.
+//! Counts records by key in a consumer group, with manual commits.
 //!
 //! ```text
 //! cargo run -p corelog-client --example keyed_processing -- 127.0.0.1:9190 counting orders
 //! ```
 //!
-//! All records of one key are in one partition, and a partition has one member at a time: so a count per partition and key
-//! needs no lock and no other process. When a partition goes to another member, its counts go along: here they are shown
-//! and forgotten, a real program would store them where the next member finds them, before the commit.
+//! A key maps to one partition, and a partition has one owner at a time, so the counts need no
+//! coordination between members. When a partition is revoked, this example prints and drops its
+//! counts. A real program would store them for the next owner before it commits.
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
@@ -18,18 +18,18 @@ use corelog_client::{
     RebalanceListener, TopicPartition,
 };
 
-/// How many records are processed between two commits. After a crash so many may be counted twice.
+/// Records between commits, and so the most that a crash can cause to be counted twice.
 const COMMIT_EVERY: usize = 1_000;
 
-/// What was counted of one partition.
+/// The counts of one partition.
 #[derive(Default)]
 struct Counted {
     by_key: BTreeMap<String, u64>,
-    /// Where the group goes on if all this is kept.
+    /// The offset to commit for these counts.
     next: Option<CommittedOffset>,
 }
 
-/// What was counted, by partition. The listener and the loop both run within the consumer's own calls, never at once.
+/// The counts by partition. The rebalance listener and the poll loop never run concurrently.
 #[derive(Clone, Default)]
 struct Counts {
     partitions: Arc<Mutex<HashMap<TopicPartition, Counted>>>,
@@ -51,7 +51,7 @@ impl Counts {
         counted.next = Some(CommittedOffset::after(record));
     }
 
-    /// What is to be committed of these partitions, or of all.
+    /// The offsets to commit for these partitions, or for all.
     fn offsets(&self, of: Option<&[TopicPartition]>) -> Vec<(TopicPartition, CommittedOffset)> {
         self.lock()
             .iter()
@@ -86,7 +86,7 @@ impl RebalanceListener for Counts {
     }
 
     fn lost<'a>(&'a mut self, partitions: &'a [TopicPartition]) -> Listening<'a> {
-        // Another member counts on from the last commit: what came after it is counted there.
+        // The new owner resumes from the last commit, and counts the later records again.
         self.lock()
             .retain(|partition, _| !partitions.contains(partition));
         Box::pin(std::future::ready(()))
@@ -100,13 +100,13 @@ async fn main() -> anyhow::Result<()> {
         anyhow::bail!("usage: keyed_processing HOST:PORT GROUP TOPIC");
     };
     let pressed = async {
-        // Without a handler for it, Ctrl-C would have ended the program.
+        // Handle Ctrl-C, which would otherwise kill the process without a clean close.
         let _ = tokio::signal::ctrl_c().await;
     };
     count(servers, group, topic, pressed).await
 }
 
-/// Counts until it is told to leave.
+/// Counts until shutdown.
 pub(crate) async fn count(
     servers: &str,
     group: &str,
@@ -126,7 +126,7 @@ pub(crate) async fn count(
         ended = process(&mut consumer, &counts) => ended?,
         () = until => {}
     }
-    // The listener commits what is left.
+    // The listener commits the remaining offsets.
     consumer.close().await?;
     Ok(())
 }
@@ -144,7 +144,7 @@ async fn process(consumer: &mut GroupConsumer, counts: &Counts) -> Result<(), Gr
         }
         match consumer.commit_offsets(&counts.offsets(None)).await {
             Ok(()) => uncommitted = 0,
-            // A partition went meanwhile: the next poll tells the listener.
+            // A partition was reassigned. The next poll notifies the listener.
             Err(error @ (GroupError::NotOwned { .. } | GroupError::Fenced { .. })) => {
                 eprintln!("{error}");
             }

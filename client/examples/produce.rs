@@ -1,18 +1,18 @@
-//! Sends the lines of its input, each as a record; what stands before a first tab is the record's key.
+//! Produces each input line as a record. Any text before the first tab is the key.
 //!
 //! ```text
 //! printf 'ann\t2 apples\nbob\t1 pear\n' | cargo run -p corelog-client --example produce -- 127.0.0.1:9190 orders
 //! ```
 //!
-//! Lines are sent without waiting for those before them, and written once and in order per key all the same. Each one's own
-//! outcome is looked at: one that failed does not hide that others were written.
+//! Sends are pipelined, and idempotence writes each line once and in order per key. Every delivery
+//! is checked, because some may fail while others succeed.
 
 use std::io::BufRead;
 use std::time::Duration;
 
 use corelog_client::{ClientConfig, Delivery, Producer, ProducerMetrics, ProducerRecord};
 
-/// Lines on their way at most: their deliveries lie in memory.
+/// The maximum number of lines in flight, which bounds the memory for deliveries.
 const MOST_UNDER_WAY: usize = 10_000;
 
 #[tokio::main(flavor = "current_thread")]
@@ -30,7 +30,7 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sends every line, and returns what the producer counted and how many lines failed.
+/// Sends every line, and returns the producer's metrics and the number of failures.
 pub(crate) async fn produce(
     servers: &str,
     topic: &str,
@@ -50,7 +50,7 @@ pub(crate) async fn produce(
             Some((key, value)) => record.key(key).value(value),
             None => record.value(&line),
         };
-        // It waits only while `buffer.memory` is full.
+        // `send` waits only while `buffer.memory` is full.
         deliveries.push(producer.send(record).await?);
         if deliveries.len() == MOST_UNDER_WAY {
             failed += count_failed(&mut deliveries).await;

@@ -12,7 +12,7 @@ use corelog_client::{
     ClientConfig, Consumer, Producer, ProducerRecord, Remedy, TopicPartition, TransactionError,
 };
 
-/// How often a transfer is begun before the program gives up.
+/// The maximum number of attempts per transfer.
 const ATTEMPTS: usize = 5;
 
 #[tokio::main(flavor = "current_thread")]
@@ -26,16 +26,16 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Makes two transfers, calls a third one off halfway, and returns the balances that a reader finds.
+/// Commits two transfers, aborts a third, and returns the balances that a consumer sees.
 pub(crate) async fn transfer_and_add_up(servers: &str) -> anyhow::Result<BTreeMap<String, i64>> {
     let config = ClientConfig::new().set("bootstrap.servers", servers);
-    // An earlier run of this program is fenced now, and what it left open is aborted.
+    // Fences any earlier run of this program, and aborts its open transaction.
     let producer = Producer::new(&config.clone().set("transactional.id", "transfers")).await?;
     transfer(&producer, "alice", "bob", 30).await?;
 
     producer.begin()?;
     let debit = ProducerRecord::to("debits").key("bob").value("1000");
-    // This record is in the log, and no reader of committed records will see it.
+    // This record is in the log, but `read_committed` consumers will skip it.
     producer.send(debit).await?.await?;
     producer.abort().await?;
 
@@ -85,19 +85,20 @@ async fn attempt(
     }
     loop {
         match producer.commit().await {
-            // The broker is away, and may have committed: only asking again tells.
+            // The broker is unreachable and may have committed. Retry to learn the outcome.
             Err(error) if error.remedy() == Remedy::Retry => eprintln!("{error}"),
             decided => return decided,
         }
     }
 }
 
-/// Reads all that the partitions hold now.
+/// Reads the partitions up to their current end offsets.
 async fn add_up(
     config: &ClientConfig,
     partitions: &[TopicPartition],
 ) -> anyhow::Result<BTreeMap<String, i64>> {
-    // To a reader of committed records, a log ends before the first transaction whose marker is still on its way.
+    // At `read_committed`, the end is the last stable offset, which lags until the markers are
+    // written.
     let ends = Consumer::new(config).await?.end_offsets(partitions).await?;
     let config = config
         .clone()
@@ -107,7 +108,8 @@ async fn add_up(
     consumer.assign(partitions).await?;
     let mut balances = BTreeMap::new();
     for (partition, end) in ends {
-        // Markers and aborted records take offsets too, so the position tells the end, and not the last record.
+        // Markers and aborted records occupy offsets too, so check the position, not the last
+        // record.
         while consumer.position(&partition)? < Some(end) {
             for record in consumer.poll(Duration::from_millis(100)).await? {
                 let account = String::from_utf8(record.key.unwrap_or_default().into())?;

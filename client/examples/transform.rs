@@ -13,13 +13,13 @@ async fn main() -> anyhow::Result<()> {
         anyhow::bail!("usage: transform HOST:PORT FROM_TOPIC TO_TOPIC NAME_OF_THIS_INSTANCE");
     };
     let pressed = async {
-        // Without a handler for it, Ctrl-C would have ended the program.
+        // Handle Ctrl-C, which would otherwise kill the process without a clean close.
         let _ = tokio::signal::ctrl_c().await;
     };
     split(servers, from, to, name, pressed).await
 }
 
-/// Splits until it is told to leave.
+/// Splits until shutdown.
 pub(crate) async fn split(
     servers: &str,
     from: &str,

@@ -1,4 +1,4 @@
-//! What the codecs cost, batch by batch and frame by frame, beside the floor: the checksum of the same bytes alone.
+//! Benchmarks the batch and frame codecs, with a plain CRC of the same bytes as the baseline.
 //!
 //! `cargo bench -p corelog-protocol --bench codec [-- NAME]`. Sizes are those of a batch: records of 100 bytes or of 1 KiB.
 
@@ -62,7 +62,7 @@ fn validate_batch(bencher: Bencher<'_, '_>, (value, records): (usize, usize)) {
     });
 }
 
-/// What a leader does beside that: it looks whether each record can be read.
+/// The leader's additional check that each record is readable.
 #[divan::bench(args = BATCHES)]
 fn check_lengths(bencher: Bencher<'_, '_>, (value, records): (usize, usize)) {
     let bytes = batch(value, records);

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Generates ../src/native/generated.rs from the schemas in this folder.
+# Generates ../src/native/generated.rs from the schemas in this directory.
 #
 #   regenerate.sh          writes the file
 #   regenerate.sh --check  fails when the committed file is not what the schemas give

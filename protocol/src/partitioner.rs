@@ -1,4 +1,4 @@
-//! Kafka's choice of a partition for a key, so that every client sends a key to the same place.
+//! Kafka's key partitioner, so that all clients map a key to the same partition.
 
 use crate::PartitionIndex;
 

@@ -92,7 +92,7 @@ pub enum ParseTopicIdError {
     /// A byte is not in base64url's alphabet.
     #[error("byte {byte:#04x} at position {position} is not base64url")]
     Alphabet {
-        /// Where the byte stands.
+        /// The byte's position.
         position: usize,
         /// The byte.
         byte: u8,

@@ -1,4 +1,4 @@
-//! Every way in which a producer's batch can lie is refused by its own name.
+//! Each kind of invalid batch is rejected with a specific error.
 
 use corelog_protocol::record::*;
 use corelog_protocol::{

@@ -1,4 +1,4 @@
-//! Frames: every lie of a header is refused by its own name, before anything of the body arrives.
+//! Each kind of invalid frame header is rejected with a specific error, before the body arrives.
 
 use bytes::BytesMut;
 use corelog_protocol::native::*;

@@ -1,4 +1,4 @@
-//! The committed FlatBuffers code is that of the committed schemas.
+//! The committed FlatBuffers code matches the schemas.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! The bytes of every format, as they were when they were first released. A change that fails here
-//! breaks clients and logs that exist.
+//! Golden fixtures of every format as first released. A change that fails here breaks existing
+//! clients and logs.
 //!
 //! New fixtures are written by `CORELOG_WRITE_FIXTURES=1 cargo test -p corelog-protocol --test
 //! formats golden_fixtures`; files that exist are never overwritten.
@@ -19,7 +19,7 @@ use kafka_protocol::records::RecordBatchEncoder;
 use crate::samples;
 
 fn fixture(name: &str, make: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
-    // Tests run in their package's folder.
+    // Tests run in their package's directory.
     let path = PathBuf::from("tests/fixtures").join(name);
     if !path.exists() && std::env::var_os("CORELOG_WRITE_FIXTURES").is_some() {
         std::fs::write(&path, make()).unwrap();

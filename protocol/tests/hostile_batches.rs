@@ -1,6 +1,5 @@
-//! Thousands of damaged batches: no reader panics, and none takes more memory than the limit it was
-//! given. (What zstd takes is not counted here: it has an allocator of its own. It is called in one
-//! piece, which takes a context of fixed size and no window.)
+//! Fuzzes batch decoding: no decoder may panic or exceed its memory limit. zstd has its own
+//! allocator and is not counted; its one-shot API needs only a fixed-size context and no window.
 
 use bytes::Bytes;
 use corelog_protocol::record::*;

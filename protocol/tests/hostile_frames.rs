@@ -1,5 +1,4 @@
-//! Thousands of damaged messages and frames: no decoder panics, and none takes more memory than its
-//! input can justify.
+//! Fuzzes messages and frames: no decoder may panic, or allocate out of proportion to its input.
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::*;
@@ -8,8 +7,8 @@ use crate::counting_allocator::measure;
 use crate::damage::{damage, seeded};
 use crate::samples;
 
-/// A table takes at least 8 bytes and turns into a struct of up to 300; what it refers to may be
-/// counted sixteen times before the verifier refuses.
+/// A table takes at least 8 bytes and decodes to a struct of up to 300. The verifier allows
+/// referenced data to be counted up to sixteen times.
 const MESSAGE_FACTOR: usize = 64;
 /// Error texts and the like.
 const MESSAGE_SLACK: usize = 4 * 1024;

@@ -1,5 +1,5 @@
-//! Thousands of damaged records of `__consumer_offsets` and blobs of the consumer protocol: no
-//! reader panics, and none takes more memory than a small multiple of what it was given.
+//! Fuzzes `__consumer_offsets` records and the consumer protocol: no decoder may panic, or allocate
+//! more than a small multiple of its input.
 
 use bytes::Bytes;
 use corelog_protocol::kafka::*;

@@ -1,4 +1,4 @@
-//! What happens per record, or per request of a producer, takes nothing from the allocator.
+//! The per-record and per-produce paths do not allocate.
 
 use bytes::BytesMut;
 use corelog_protocol::native::*;

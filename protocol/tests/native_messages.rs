@@ -1,4 +1,4 @@
-//! Every native message comes back from its bytes as it went in, and nothing else does.
+//! Every native message round-trips, and invalid ones are rejected.
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::*;
@@ -217,8 +217,8 @@ fn a_frame_above_the_peers_limits_is_rejected_and_leaves_the_output_alone() {
     assert_eq!(&out[..], b"before");
 }
 
-/// What is absent is as said before, what is empty is empty: a heartbeat and its answer mean
-/// different things by the two.
+/// In heartbeat requests and responses, an absent field means "unchanged", which differs from an
+/// empty one.
 #[test]
 fn absent_and_empty_parts_of_a_heartbeat_stay_apart() {
     let silent = ConsumerGroupHeartbeatRequest::default();

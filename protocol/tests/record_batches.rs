@@ -1,4 +1,4 @@
-//! What goes into a batch comes out of it, for every codec, and leaders patch what they may.
+//! Batches round-trip with every codec, and leaders can patch their headers.
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::record::*;

@@ -1,4 +1,4 @@
-//! Whatever a type can hold survives its encoding, in whatever pieces it arrives.
+//! Property tests: every value round-trips, however its bytes are split across reads.
 
 use bytes::BytesMut;
 use corelog_protocol::native::*;

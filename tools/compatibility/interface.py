@@ -13,7 +13,7 @@ class Interface:
     """What one build shows of one interface."""
 
     forms: dict[str, set[str]] = field(default_factory=dict)
-    # JSON paths that were null or empty in this run, so that their contents cannot be judged.
+    # JSON paths that were null or empty in this run, so their contents cannot be checked.
     empty: set[str] = field(default_factory=set)
     # All public names of each Rust type that has several.
     aliases: dict[str, set[str]] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-# The clients of `run.sh`, which sources this file: how each is installed in the folder $clients, and run.
+# Sourced by `run.sh`: installs each client under $clients, and runs it.
 
 all=(kcat confluent-kafka kafka-python-3 platformatic kafkajs kafka-python-2 aiokafka
     franz-go sarama sarama-1.43 kafka-go java-4 java-3 java-2 kafka-tools kafka-streams kafka-connect spring-kafka
@@ -24,7 +24,7 @@ needs() {
 # The checks in Python need it, too.
 python_folder() { [ -x "$clients/venv/bin/pip" ] || python3 -m venv "$clients/venv"; }
 
-# Puts packages of PyPI in a folder of their own: two versions of one client exclude each other.
+# Installs PyPI packages in a separate directory, so that two versions of a client can coexist.
 from_pypi() {
     local folder=$clients/$1 && shift
     [ "$(cat "$folder/.done" 2>/dev/null)" != "$*" ] || return 0
@@ -42,7 +42,7 @@ install_kafka-python-3() { from_pypi kafka-python-3 kafka-python==3.0.12 "${code
 install_kafka-python-2() { from_pypi kafka-python-2 kafka-python==2.3.3 "${codecs[@]}"; }
 install_aiokafka() { from_pypi aiokafka aiokafka==0.14.0 cramjam==2.14.0; }
 
-# kcat is in no registry of a language: it is the system's, or unpacked from Debian's package.
+# Uses the system's kcat, or unpacks Debian's package.
 install_kcat() {
     python_folder || return 1
     [ ! -e "$clients/kcat/command" ] || return 0
@@ -62,7 +62,7 @@ install_kcat() {
     for package in "$apt"/cache/archives/*.deb; do
         dpkg-deb --extract "$package" "$clients/kcat/root" || return 1
     done
-    # Debian's libraries stand in one folder for each architecture.
+    # Debian has one library directory per architecture.
     local libraries
     libraries=$(dirname "$(find "$clients/kcat/root" -name 'librdkafka.so.1' | head -n 1)")
     printf '#!/bin/sh\nLD_LIBRARY_PATH=%s exec %s "$@"\n' "$libraries" "$clients/kcat/root/usr/bin/kcat" >"$clients/kcat/kcat"
@@ -83,8 +83,8 @@ install_node() {
 install_kafkajs() { install_node; }
 install_platformatic() { install_node; }
 
-# A program in Go is one file, with its client within; Go keeps what it fetches and compiles in its own folders. Only
-# what cannot be fetched is skipped; checks that do not compile are a fault, and fail as they are run.
+# Builds a self-contained Go binary, using Go's own caches. A failed download skips the client; a
+# compile error fails its checks.
 install_go() {
     local client=$1 program=$2 modules=${3:-go.mod}
     needs go || return 1
@@ -99,7 +99,7 @@ install_sarama() { install_go sarama sarama; }
 install_sarama-1.43() { install_go sarama-1.43 sarama sarama-1.43.mod; }
 install_kafka-go() { install_go kafka-go segmentio; }
 
-# Maven fetches the jars that a profile of java/pom.xml names, into the folder of that name; the checks are compiled
+# Fetches the jars of a java/pom.xml profile into a directory of that name, and compiles the checks
 # against them.
 install_java() {
     local client=$1 profile=$2 jars=$clients/$2 sources=("${@:3}")
@@ -123,8 +123,8 @@ install_kafka-connect() { install_java kafka-connect connect Connect.java; }
 install_spring-kafka() { install_java spring-kafka spring Spring.java; }
 install_exchange-with-kafka() { install_java exchange-with-kafka kafka-4 Migration.java KafkaBroker.java; }
 
-# librdkafka is compiled from the crate's source, which takes minutes: it must not slow down the others. Only what
-# cannot be fetched is skipped; checks that do not compile are a fault, and fail as they are run.
+# Compiling librdkafka takes minutes, and must not slow down the other clients. A failed download
+# skips the client; a compile error fails its checks.
 install_rdkafka() {
     local options=(--quiet --locked --manifest-path "$here/rdkafka/Cargo.toml")
     cargo fetch "${options[@]}" || return 1

@@ -27,7 +27,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 # Checks of the second run, with a node for each shard: those that depend on partition leadership.
 shard_checks='metadata|list-of-topics|round-trip|produce-and-consume|query-of-offsets|offsets-for|commits|group-goes-on|two-|admin-topics|admin-configs|admin-groups|admin-delete'
 shard_checks+='|transactions-commit|transactions-fenced|transactions-offsets|transactions-admin'
-# Clients wait more than they compute, and so some run at a time.
+# Clients mostly wait, so several run concurrently.
 at_a_time=6
 
 usage() {
@@ -38,7 +38,7 @@ usage() {
 . "$here/clients.sh"
 
 only=() brokers=1 checks='' clients='' table='' binaries=${CORELOG_BROKER:-$here/../../target/release}
-# The broker would take it for a setting.
+# The broker would parse this variable as a setting.
 unset CORELOG_BROKER
 while [ $# -gt 0 ]; do
     case $1 in
@@ -65,7 +65,7 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-# A table of some clients or checks would leave out the others, and it is of one broker.
+# The table needs a full run against a single broker.
 [[ ! $table || (${#only[@]} = 0 && ! $checks && $brokers = 1) ]] || usage
 [ ${#only[@]} -gt 0 ] || only=("${all[@]}")
 
@@ -96,7 +96,7 @@ done
 
 work=$(mktemp -d)
 mkdir "$work/tmp" "$work/skipped"
-# What the clients and the checks leave behind goes with the rest.
+# Keep temporary files in the work directory, which is removed on exit.
 export TMPDIR=$work/tmp PYTHONDONTWRITEBYTECODE=1
 clients=${clients:-$work/clients}
 mkdir -p "$clients" && clients=$(cd "$clients" && pwd)
@@ -121,8 +121,8 @@ installed() { [ ! -e "$work/skipped/$1" ]; }
 
 # --- The broker
 
-# Starts a broker or a cluster of the given name, with the given settings, on an empty folder. Clients are given the
-# address of one broker, and find the others.
+# Starts a broker or a cluster of the given name, with the given settings, on an empty directory.
+# Clients are given the address of one broker, and find the others.
 start_broker() {
     local name=$1 waited=0 out=$work/$1.out && shift
     local command=("$broker" --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0)
@@ -145,7 +145,7 @@ start_broker() {
 
 show_logs() { tail -n "$2" "$work/$1.log" "$work/$1.data"/broker-*.log >&2 2>/dev/null; }
 
-# Ends a broker, which must have lived until now and must stop cleanly.
+# Stops a broker, which must still be running and must exit cleanly.
 stop_broker() {
     local name=$1 pid=${broker_pid[$1]} status=0 waited=0
     kill -TERM "$pid" 2>/dev/null
@@ -154,7 +154,7 @@ stop_broker() {
         sleep 0.1
     done
     wait "$pid" || status=$?
-    # A cluster goes on without one of its brokers, and says so.
+    # A cluster survives a broker's exit, so check its output too.
     if [ "$status" = 0 ] && ! grep -q '^corelog: broker . has ended' "$work/$name.log"; then
         tell "ok $name clean-stop"
     else
@@ -167,8 +167,8 @@ stop_broker() {
 
 tell() { printf '%s\n' "$1" | tee -a "$lines"; }
 
-# Runs the checks of one client ($1: CLIENT or CLIENT+shards). With a node for each shard, those in which it matters
-# who leads what.
+# Runs the checks of one client ($1: CLIENT or CLIENT+shards). +shards runs only those that depend
+# on partition leadership.
 check() {
     local name=$1 client=${1%+shards} on=broker status=0 told=$work/told-$1
     if [ "$name" != "$client" ]; then
@@ -210,7 +210,8 @@ install_all() {
     done
 }
 
-# Every client that could be installed against one port, and then some of its checks against a port for each shard.
+# Runs every installed client against a single listener, then some checks against per-shard
+# listeners.
 check_installed() {
     local client ready=()
     for client in "$@"; do
@@ -220,7 +221,7 @@ check_installed() {
     check_all "${ready[@]}"
 }
 
-# What is compiled here must not keep the others waiting, and comes last.
+# Compiled clients run last, so that they do not delay the others.
 at_once=() later=()
 for client in "${all[@]}"; do
     if wanted "$client"; then

@@ -48,7 +48,7 @@ libc_version() {
 
 deb() {
     local root=$work/deb architecture build
-    # A later build is a later version: else apt would keep the older one.
+    # Each build gets a higher version, or apt would keep the older one.
     build=$version+$(date -u +%Y%m%d.%H%M%S)
     architecture=$(dpkg --print-architecture)
     install -D -t "$root/usr/bin" "$work"/bin/*

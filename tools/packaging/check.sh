@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Installs a package into a folder of its own, starts what is in it, upgrades and removes it, and looks at
-# what is left. Nothing of this machine changes.
+# Installs a package under a temporary root, runs it, upgrades and removes it, and checks the
+# remaining files. The host is not modified.
 #
 #   tools/packaging/check.sh corelog_VERSION_ARCHITECTURE.deb
 set -euo pipefail
@@ -12,7 +12,7 @@ broker=
 trap '[ -z "$broker" ] || kill "$broker" 2> /dev/null || true; rm -rf "$work"' EXIT
 root=$work/root
 
-# Owners are set in the folder only, so nobody need be root.
+# Ownership is set only under the temporary root, so this needs no privileges.
 packages() {
     fakeroot -i "$work/owners" -s "$work/owners" dpkg --root="$root" --log="$work/log" \
         --force-depends --force-script-chrootless --force-confold "$@"

@@ -5,12 +5,12 @@ use std::io::{self, Read};
 use bytes::{Bytes, BytesMut};
 use tokio::sync::mpsc;
 
-/// What is read at a time.
+/// The read buffer size.
 const READ_BYTES: usize = 128 << 10;
 /// Channel capacity in chunks. Reading blocks while the producer is behind.
 const PORTIONS: usize = 8;
-/// The longest line: more than any topic's `max.message.bytes` is likely to allow, and a bound on
-/// what a file without line ends makes this process hold.
+/// The maximum line length. It exceeds any likely `max.message.bytes`, and bounds the memory for
+/// input without newlines.
 const MAX_LINE_BYTES: usize = 256 << 20;
 
 /// Some whole lines, without their line ends.

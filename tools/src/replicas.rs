@@ -135,7 +135,7 @@ pub(crate) async fn follow(
     }
 }
 
-/// What is left of the moves among these partitions, if there are any.
+/// The remaining work of these partitions' reassignments, if any.
 pub(crate) fn moves_left<'a>(partitions: impl Iterator<Item = Partition<'a>>) -> Option<String> {
     let moving = partitions.filter(|it| it.is_moving());
     let (count, bytes) = moving.fold((0, 0), |(count, bytes), it| {
@@ -228,7 +228,7 @@ impl<'a> Partition<'a> {
         self.state.logs.iter().find(|log| log.broker == broker)
     }
 
-    /// What a new replica has to copy.
+    /// The bytes that a new replica must copy.
     pub(crate) fn size_bytes(self) -> u64 {
         let leaders = self.state.leader.and_then(|leader| self.log_of(leader));
         let largest = || self.state.logs.iter().max_by_key(|log| log.size_bytes);

@@ -1,4 +1,5 @@
-//! `corelog topic`: create, list, describe, delete, offsets, more partitions, and moves.
+//! `corelog topic`: creates, lists, describes and deletes topics, shows offsets, adds partitions,
+//! and moves replicas and leaders.
 
 mod describe;
 mod elect;

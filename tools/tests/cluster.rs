@@ -1,5 +1,4 @@
-//! A cluster on one machine, as `corelog cluster start` runs it, and the commands that look at it
-//! and change it.
+//! `corelog cluster start`, and the commands that describe and change a cluster.
 
 mod moves;
 mod replicas_fixture;
@@ -20,8 +19,7 @@ struct Cluster {
     told: Value,
 }
 
-/// An address of 127.0.0.0/8 that is this test's own, so that nobody takes a port while its broker
-/// is away.
+/// A loopback address unique to this test, so that a stopped broker's ports stay free.
 fn own_host(test: u8) -> String {
     let [.., high, low] = std::process::id().to_be_bytes();
     format!("127.{high}.{low}.{test}")

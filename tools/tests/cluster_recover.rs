@@ -31,7 +31,7 @@ fn assert_rejected(output: &Output, words: &str) {
     assert!(message.contains(words), "{message}");
 }
 
-/// A directory with what the command looks at, as it is now.
+/// Copies the files that the command reads.
 fn copy_metadata(from: &Path, to: &Path) {
     fs::create_dir_all(to.join("metadata")).unwrap();
     fs::copy(from.join("meta.properties"), to.join("meta.properties")).unwrap();

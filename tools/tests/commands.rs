@@ -1,4 +1,4 @@
-//! What each command prints and how it ends, against a real broker.
+//! Each command's output and exit code, against a real broker.
 
 use std::process::{Output, Stdio};
 
@@ -97,8 +97,8 @@ fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
     assert!(message.contains("interrupted"), "{message}");
 }
 
-/// Scenario: the file of a partition is lost. The broker serves the others, and whoever reads this
-/// one hears why it waits.
+/// Scenario: a partition's file is lost. The broker serves the other partitions, and clients of
+/// this one report why they stall.
 #[test]
 fn consume_and_produce_tell_why_a_partition_is_not_served() {
     let dir = tempfile::tempdir().unwrap();

@@ -39,8 +39,7 @@ impl Fixture {
         producing.finish();
     }
 
-    /// Reads as a member of group `billing` to the end, or as far as it is told; the lines in
-    /// order.
+    /// Consumes in group `billing`, to the end unless `more` limits it. Returns the lines in order.
     fn bill(&self, more: &[&str]) -> Vec<String> {
         let consume = ["consume", "orders", "--group", "billing", "--exit-at-end"];
         let printed = self.broker.run(&[&consume[..], more].concat());
@@ -54,7 +53,7 @@ impl Fixture {
         self.broker.output(&[&["group"], arguments].concat())
     }
 
-    /// What it prints; it must succeed.
+    /// Runs a group command, which must succeed, and returns its output.
     fn group_says(&self, arguments: &[&str]) -> String {
         let message = self.broker.run(&[&["group"], arguments].concat());
         String::from_utf8(message).unwrap()
@@ -76,7 +75,7 @@ impl Fixture {
     }
 }
 
-/// Of each partition of a description or a plan: its number and these two fields.
+/// Each partition's index and these two fields, from a description or a plan.
 fn of_partitions(offsets: &Value, fields: [&str; 2]) -> Vec<(i64, [Option<i64>; 2])> {
     let offsets = offsets.as_array().unwrap();
     let reported = offsets.iter().map(|it| {

@@ -1,5 +1,5 @@
-//! `corelog log repair` on damaged directories: what it says, what it does, and that no byte is
-//! lost.
+//! `corelog log repair` on corrupt directories: its output and its changes, which must lose no
+//! byte.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -167,8 +167,7 @@ fn a_turned_bit_in_a_header_is_turned_back() {
     let at = positions(&path)[50];
     let whole = fs::read(&path).unwrap();
     let all: Vec<i64> = (0..3000).collect();
-    // Of the base offset the bits of 2^63, 2^62, 2^40, 2^10 and 1; of the epoch those of 2^31,
-    // 2^20, 1.
+    // Bits 63, 62, 40, 10 and 0 of the base offset, and bits 31, 20 and 0 of the epoch.
     let base_offset = [(0, 7), (0, 6), (2, 0), (6, 2), (7, 0)];
     let leader_epoch = [(12, 7), (13, 4), (15, 0)];
     for (byte, bit) in base_offset.into_iter().chain(leader_epoch) {
@@ -300,7 +299,7 @@ fn checksums_that_are_damaged_leave() {
     assert_eq!(kept["00000000000000001000.checksums"], damaged);
 }
 
-/// What compaction writes to take the place of the first two segments.
+/// Writes a compaction swap file that replaces the first two segments.
 fn write_swap(partition: &Path) -> PathBuf {
     let path = partition.join("00000000000000000000.log.swap");
     let mut bytes = batches(0, 300, 1);

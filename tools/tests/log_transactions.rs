@@ -75,7 +75,7 @@ fn folder() -> (tempfile::TempDir, PathBuf) {
     (root, partition)
 }
 
-/// Repairs the directory, after which it is well, and returns what was said.
+/// Repairs the directory, checks that it is intact, and returns the repair's output.
 #[track_caller]
 fn mend(root: &Path) -> String {
     let output = log(&["repair", "--apply"], root);

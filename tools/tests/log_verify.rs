@@ -112,7 +112,7 @@ fn cut_segments_are_told_apart_from_torn_ends() {
         assert_damage(&partition, &format!("{base:020}.log"), expected);
         fs::write(&path, &whole).unwrap();
     }
-    // What was allocated ahead of the log's end is no damage.
+    // Preallocated space after the log end is not corruption.
     let path = segment(&partition, 2000);
     let mut ahead = fs::read(&path).unwrap();
     ahead.resize(ahead.len() + 100_000, 0);
@@ -174,7 +174,7 @@ fn swapped_overlapping_and_missing_segments_are_found() {
         "it begins at offset 1500, and the one before ends at 2000",
     );
 
-    // Of another broker's log nobody knows whether compaction left the gap.
+    // In a foreign log, the gap could be from compaction.
     let (_dir, missing) = partition();
     fs::remove_file(segment(&missing, 1000)).unwrap();
     let (code, report) = verify(&missing);

@@ -1,5 +1,5 @@
-//! How records come in and out: keys, headers, tombstones, times, templates, several topics at
-//! once.
+//! `corelog produce` and `consume`: keys, headers, tombstones, timestamps, templates and multiple
+//! topics.
 
 use std::process::Stdio;
 

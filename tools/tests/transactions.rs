@@ -168,8 +168,8 @@ fn an_open_transaction_is_listed_described_and_aborted_in_all_its_partitions() {
     }
 }
 
-/// A disk loses what the coordinator knew, and the operator accepts the loss. Nobody will end the
-/// transaction that was open.
+/// Scenario: the coordinator's state is lost on disk, and the operator accepts the loss. The open
+/// transaction is left hanging.
 #[test]
 fn a_transaction_that_its_coordinator_has_lost_is_found_and_aborted() {
     let mut shop = Fixture::open();

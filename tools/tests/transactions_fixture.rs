@@ -135,8 +135,7 @@ fn a_directory_of_format_2_whose_broker_was_killed_holds_its_transactions() {
     assert_holds_what_was_written("format-2-killed");
 }
 
-/// What the checkpoint of the first core says of `orders-0`: these fields of its lines of this
-/// kind.
+/// These fields of the lines of this kind for `orders-0`, from the first shard's checkpoint.
 fn checkpointed(dir: &Path, kind: &str, fields: [&str; 2]) -> Value {
     let checkpoint = dir.join("journal/shard-0.checkpoint");
     let dump = log(&["dump", "--format", "json"], &checkpoint).stdout;
@@ -174,7 +173,7 @@ fn lists_are_compared_with_the_checkpoint() {
     fs::write(list(7), [&active[..], &[0; 50]].concat()).unwrap();
     assert_eq!(verify(root).1["findings"], json!([]));
 
-    // A lower last stable offset misleads nobody.
+    // A lower last stable offset is harmless.
     flip(&list(3), 33, 0);
     let (code, report) = verify(root);
     let what = report["findings"][0]["what"].as_str().unwrap();
@@ -220,8 +219,8 @@ fn a_transaction_whose_marker_is_given_up_is_committed_again_and_an_open_one_goe
     );
 }
 
-/// The end of `orders-0` is lost from the marker of "committed 3" on, and so is the last segment's
-/// list, without which the checkpoint does not tell how that transaction ended.
+/// Truncates `orders-0` at the marker of "committed 3", and removes the last segment's transaction
+/// index. The checkpoint alone does not give that transaction's outcome.
 fn without_marker_and_list() -> TempDir {
     let dir = unpack("clean");
     let last = segment(&dir.path().join("data/orders-0"), 7);

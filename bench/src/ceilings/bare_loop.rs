@@ -118,7 +118,7 @@ fn total(generated: &[Generated]) -> Transfer {
     }
 }
 
-/// What an operation of the ring was for; with the connection where it has one.
+/// The purpose of an io_uring operation, and its connection if any.
 #[derive(Clone, Copy)]
 enum Purpose {
     Receive(usize),

@@ -10,7 +10,7 @@ use super::Deadline;
 use super::bare_loop::{ACK, Frames, PREFIX};
 use crate::cores::pin_this_thread;
 
-/// What one connection moved, and when.
+/// One connection's traffic and timing.
 pub(super) struct Generated {
     pub(super) bytes: u64,
     pub(super) started: Instant,

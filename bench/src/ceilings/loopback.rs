@@ -141,8 +141,8 @@ pub(crate) fn round_trip(
     Ok(latencies)
 }
 
-/// Runs `server` on a ring of the server's core with the connection that
-/// `client` makes from a thread of its own; tells the server's CPU time as well.
+/// Runs `server` on the server's core and `client` on another thread, over one connection. Also
+/// returns the server's CPU time.
 fn with_server<T: Send>(
     server_core: Option<usize>,
     server: impl FnOnce(&mut Ring, &Handle) -> io::Result<()> + Send,

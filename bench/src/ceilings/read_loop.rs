@@ -39,7 +39,7 @@ struct ReadLoop<'a> {
     file: &'a Handle,
     socket: &'a Handle,
     free: Vec<Buffer>,
-    /// What was read and not sent yet: chunk `n` in place `n % AHEAD`.
+    /// Chunks read but not yet sent. Chunk `n` is in slot `n % AHEAD`.
     read: [Option<Buffer>; AHEAD],
     /// The next chunk to read.
     next_read: u64,

@@ -26,7 +26,7 @@ pub(crate) struct GroupPlan {
     pub(crate) members: usize,
     /// Must exceed `members`, since one more member joins.
     pub(crate) partitions: i32,
-    /// What is written once, for the group and for plain consumers to read in turn.
+    /// The data that the group and the standalone consumers read alternately.
     pub(crate) written: Slice,
     /// Read passes, for the group and for plain consumers each.
     pub(crate) slices: u32,

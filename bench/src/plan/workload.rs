@@ -1,7 +1,7 @@
 //! Workloads: what `--workload` measures instead of the whole report.
 //!
-//! A file describes them ([`settings`]); those that are built in are such files too ([`presets`]).
-//! Each becomes a plan of its own, with the brokers and cores of the command line.
+//! Workloads are defined in files ([`settings`]), including the built-in ones ([`presets`]). Each
+//! gets its own plan, with the brokers and cores from the command line.
 
 pub(crate) mod presets;
 mod settings;

@@ -201,7 +201,7 @@ pub(crate) struct Latency {
     /// Records per second, counted from the time each was due; `None` when each record waits for
     /// the acknowledgement of the one before.
     pub(crate) rate: Option<u64>,
-    /// The share of what was due that was sent.
+    /// The fraction of due records that were sent.
     #[serde(default = "all_of_it")]
     pub(crate) sent: f64,
     #[serde(flatten)]

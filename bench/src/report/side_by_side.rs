@@ -1,4 +1,4 @@
-//! Two targets that were measured in turn: the medians of both, and their ratio with its spread.
+//! Compares two alternately measured targets: their medians, and the ratio with its spread.
 
 use std::fmt::{self, Write};
 
@@ -10,7 +10,7 @@ use crate::machine::STEAL_WORTH_SAYING;
 
 /// The results of both targets.
 pub(crate) struct SideBySide {
-    /// The names of what is measured, and of what it is measured against.
+    /// The names of the target and the baseline.
     pub(super) names: [String; 2],
     /// One run of each in every round.
     pub(super) runs: Comparison,

@@ -91,7 +91,7 @@ fn write_load(settings: &Settings, whose: &str, out: &mut String) -> fmt::Result
     )
 }
 
-/// Those that were measured: workloads need only some.
+/// Writes the measured ceilings. Workloads measure only some.
 fn write_ceilings(ceilings: &Ceilings, out: &mut String) -> fmt::Result {
     let rates = [
         ("loopback stream", ceilings.loopback_stream_mb_per_s),

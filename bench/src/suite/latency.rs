@@ -252,7 +252,7 @@ impl Suite<'_> {
     }
 }
 
-/// What a figure at that rate is called.
+/// The name of a result at this rate.
 pub(super) fn pace(durability: Durability, rate: Option<u64>) -> String {
     match rate {
         Some(rate) => format!("{durability}, {rate} records/s"),

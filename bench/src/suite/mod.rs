@@ -174,7 +174,7 @@ impl<'a> Suite<'a> {
         Ok(all)
     }
 
-    /// What can be measured here of the session's plan, for topics of that durability.
+    /// The supported part of the session's plan, for topics of this durability.
     fn possible(
         &self,
         standing: Option<Durability>,

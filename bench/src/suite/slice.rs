@@ -16,7 +16,7 @@ use crate::timeline::{Timeline, Timelines};
 use crate::workload::consume::Consumed;
 use crate::workload::start_barrier::StartBarrier;
 
-/// What all clients of one slice moved together.
+/// The combined traffic of all clients in one slice.
 pub(super) struct Slice {
     pub(super) records: u64,
     pub(super) transfer: Transfer,

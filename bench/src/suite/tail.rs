@@ -1,8 +1,8 @@
 //! Consuming from the tail: the newest records, which the broker still holds in memory.
 //!
-//! A reader that follows the tail is fed no faster than producers write. To see how fast the broker
-//! can feed one, the newest records of several partitions are read repeatedly. Slices of this and
-//! of a loopback stream alternate, as those of producing and of the bare loop do.
+//! A tailing consumer is limited by the producers' rate. To find the broker's limit, the newest
+//! records of several partitions are read repeatedly. These slices alternate with those of a
+//! loopback stream.
 
 use std::ops::Range;
 use std::sync::atomic::AtomicU64;
@@ -141,7 +141,7 @@ impl Suite<'_> {
     }
 }
 
-/// As [`share_out`], but consumers in excess read what others read as well.
+/// Like [`share_out`], but surplus consumers reread other consumers' ranges.
 fn share_of_tail(stretches: &[OffsetRange], number: usize, consumers: usize) -> Vec<OffsetRange> {
     if consumers > stretches.len() {
         vec![stretches[number % stretches.len()].clone()]

@@ -85,8 +85,7 @@ impl Suite<'_> {
         Ok(Some(figure))
     }
 
-    /// A slice of what the part is compared with: of the bare loop, or of the same load on one
-    /// partition.
+    /// Runs a baseline slice: the bare loop, or the same load on one partition.
     fn slice_beside(&mut self, part: &Part, number: u32) -> Result<Option<Served>> {
         let Some(OnePartition { batch_size }) = part.against_one else {
             return self.bare_loop_slice(part);

@@ -1,4 +1,4 @@
-//! Workloads, one after the other, each by its own plan.
+//! Runs the workloads sequentially, each with its own plan.
 
 use std::slice;
 use std::time::{Duration, Instant};
@@ -73,8 +73,7 @@ impl Suite<'_> {
         Ok(())
     }
 
-    /// Producers at a rate and consumers that read along, while one more reads what was written
-    /// before.
+    /// Runs rate-limited producers and tailing consumers, while another consumer reads a backlog.
     fn mix(&mut self, part: &Part, figures: &mut Measurements) -> Result<()> {
         if interrupt::requested() {
             return Ok(());

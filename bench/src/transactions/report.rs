@@ -1,4 +1,4 @@
-//! The table of what transactions cost, in Markdown's form.
+//! The Markdown table of transaction overhead.
 
 use std::fmt;
 

@@ -65,7 +65,7 @@ pub(super) struct Bench<'a> {
     scratch: Option<&'a Scratch>,
     config: ClientConfig,
     admin: Admin,
-    /// What the names of this run's topics and transactional ids begin with.
+    /// The prefix of this run's topic names and transactional ids.
     name: String,
     topics_made: u32,
     /// The current topic and its acknowledged record count.

@@ -58,9 +58,9 @@ pub(crate) enum FaultKind {
     /// An end offset is below one returned earlier, or below an acknowledged or consumed record
     /// with no election to explain it.
     EndWentBack,
-    /// A group's offset is below one that was confirmed or told before.
+    /// A group's committed offset is below one that was acknowledged or fetched earlier.
     CommitLost,
-    /// A record stands before one that was acknowledged or read before it was sent.
+    /// A record precedes one that was acknowledged or read before it was sent.
     Cycle,
     /// The files of a partition's replicas hold different batches.
     ReplicasDiffer,

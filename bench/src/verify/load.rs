@@ -1,4 +1,4 @@
-//! Producers, each with keys of its own.
+//! Producers with disjoint key sets.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;

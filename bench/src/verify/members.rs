@@ -1,5 +1,5 @@
-//! Members of the two groups that read along: one commits after it has processed, one stores its
-//! offsets with its results.
+//! Members of the two consumer groups: one commits after processing, the other stores offsets with
+//! its results.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +43,7 @@ impl Group {
     }
 }
 
-/// What a member is told to do.
+/// Commands for a member.
 #[derive(Default)]
 pub(super) struct MemberControl {
     pub(super) leave: AtomicBool,

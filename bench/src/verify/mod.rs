@@ -62,7 +62,7 @@ pub(crate) use report::VerifyReport;
 
 /// The group session timeout.
 const SESSION: Duration = Duration::from_secs(4);
-/// How long the groups may take to process what is left when the load has ended.
+/// How long consumers may take to catch up after the load stops.
 const CATCHING_UP: Duration = Duration::from_secs(60);
 /// Interval between progress checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -71,7 +71,7 @@ const READING: Duration = Duration::from_secs(30);
 /// Timeout for the broker to recover from a kill.
 const RECOVERY: Duration = Duration::from_secs(60);
 
-/// What all tasks of a run share.
+/// State shared by all tasks of a run.
 struct Run {
     plan: VerifyPlan,
     servers: String,

@@ -28,7 +28,7 @@ impl Store {
         self.next[partition]
     }
 
-    /// One record's result and its offset, in one step. What was stored before is rejected.
+    /// Stores a record's result and offset atomically. Rejects duplicates.
     pub(crate) fn store(&mut self, partition: usize, offset: usize, key: u32, sequence: u64) {
         let next = &mut self.next[partition];
         if offset < *next {

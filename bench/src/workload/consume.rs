@@ -53,7 +53,7 @@ impl Consumed {
         }
     }
 
-    /// Enters what came with a poll; `progress` counts the bytes.
+    /// Records a poll's result, and adds its bytes to `progress`.
     fn add(&mut self, received: Received, progress: &AtomicU64) {
         self.records += received.records;
         self.bytes += received.bytes;

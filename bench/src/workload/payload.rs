@@ -1,4 +1,4 @@
-//! What a record holds, so that a reader can tell whether it is the one sent.
+//! Record payloads that a consumer can verify.
 //!
 //! ```text
 //! value  0        8        16       20      24                     record size

@@ -93,7 +93,7 @@ impl RecordTracker {
         new
     }
 
-    /// Takes in what another consumer has seen.
+    /// Merges another consumer's tracker into this one.
     pub(crate) fn merge(&mut self, other: &Self) {
         for (producer, seen) in &other.seen {
             self.duplicated += self.seen.entry(*producer).or_default().merge(seen);

@@ -87,7 +87,7 @@ fn pass_on(
     });
 }
 
-/// A frame of which `head` bytes tell how many follow.
+/// Reads a frame whose fixed-size header gives the body's length.
 pub(crate) fn read_whole<const HEAD: usize>(
     socket: &mut TcpStream,
     length: impl FnOnce(&[u8; HEAD]) -> usize,

@@ -36,7 +36,7 @@ fn so_are_those_of_a_broker_that_speaks_kafkas_protocol() {
     broker.stop().unwrap();
 }
 
-/// A broker that tells its clients to connect to the proxy.
+/// Starts a broker that advertises the proxy's address.
 fn start(dir: &Path, proxy: SocketAddr) -> Broker {
     Broker::start(BrokerConfig {
         advertised_port: proxy.port(),

@@ -47,7 +47,7 @@ fn own_broker(dir: &Path) -> Broker {
     Broker::start(own_config(dir)).unwrap()
 }
 
-/// One that nobody listens on.
+/// An address with no listener.
 fn free_port() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap()

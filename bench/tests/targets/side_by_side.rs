@@ -1,4 +1,4 @@
-//! Two targets measured in turn.
+//! `--against`: two targets measured alternately.
 
 use serde_json::Value;
 

@@ -1,5 +1,5 @@
-//! What consumer groups cost, against a broker of one core in this process, over loopback and on
-//! the real disk.
+//! Benchmarks consumer groups against an embedded single-shard broker, over loopback and on a real
+//! disk.
 //!
 //! `cargo bench -p corelog-broker --bench groups [-- FIGURE]`, where FIGURE is one of
 //!

@@ -17,7 +17,7 @@ const MEMBERS: usize = 100;
 const PARTITIONS: i32 = 1000;
 /// Between two records of one partition.
 const PACE: Duration = Duration::from_millis(200);
-/// No rebalance takes so long.
+/// Far longer than any rebalance.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A member's assignment, and its last read from each partition.

@@ -113,7 +113,7 @@ fn next_batch(offset: Offset) -> FetchCommand {
     }
 }
 
-/// A partition that acknowledges what is synced, alone in its log.
+/// A single partition that acknowledges after fsync.
 async fn partition(disk: SimulatedDisk) -> Partition {
     let storage = Storage::simulated(disk);
     let recovered = recover(&storage, &KnownTopics::default())

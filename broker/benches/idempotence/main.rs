@@ -1,4 +1,5 @@
-//! What idempotence costs, in instructions: times are too noisy for a few percent.
+//! Measures the cost of idempotence in instructions, because timings are too noisy to show a few
+//! percent.
 //!
 //! `cargo bench -p corelog-broker --bench idempotence` counts with callgrind (valgrind has to be
 //! installed)
@@ -7,9 +8,8 @@
 //! * `broker`: from a partition's mailbox to the response, with its log on a simulated disk (the
 //!   listener's share, which is the same with and without, is left out).
 //!
-//! Each count is the difference between a long and a short run over the records more, so that what
-//! a process does once is not in it. System calls count as far as they are this process's own
-//! instructions.
+//! Each count is the difference between a long and a short run, divided by the extra records, which
+//! cancels one-time costs. Only user-space instructions are counted.
 
 mod append;
 mod counting;

@@ -1,4 +1,4 @@
-//! What a record costs on its way, in instructions: times are too noisy to see a few percent.
+//! Measures instructions per record, because timings are too noisy to show a few percent.
 //!
 //! `cargo bench -p corelog-broker --bench instructions [-- STEP]` counts with callgrind (valgrind
 //! has to be installed) and prints a table. `bench/README.md` says what each step

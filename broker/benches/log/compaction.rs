@@ -1,5 +1,5 @@
-//! Compaction of 1 KiB records, of which three of four are superseded, uncompressed and without a
-//! bound on its share: alone, and beside durable appends to another log of the same core.
+//! Unthrottled compaction of uncompressed 1 KiB records, 75% of them superseded: alone, and
+//! alongside durable appends to another log on the same shard.
 
 use std::path::PathBuf;
 use std::rc::Rc;

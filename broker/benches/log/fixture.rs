@@ -109,9 +109,9 @@ pub(crate) async fn dirty(logs: &[Rc<PartitionLog>]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Appends to the logs in turn for this long, and returns the appends a second until all were
-/// durable. As in a broker, an append that waits for room in its own segment holds up no other
-/// partition: each appender has a share of the logs.
+/// Appends round-robin for this long, and returns durable appends per second. Each appender has a
+/// subset of the logs, so that, as in a broker, waiting for one segment's capacity does not block
+/// the other partitions.
 pub(crate) async fn append_in_turn(
     logs: &[Rc<PartitionLog>],
     batch: &Bytes,

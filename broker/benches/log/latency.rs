@@ -1,4 +1,4 @@
-//! How long single appends to one partition take to be durable, while something else continues.
+//! The latency of durable appends to one partition during background work.
 
 use std::cell::Cell;
 use std::rc::Rc;

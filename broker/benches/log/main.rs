@@ -1,4 +1,4 @@
-//! What the log costs beside the appends themselves, on the real disk, as ratios in one run.
+//! Benchmarks the log's overheads on a real disk, as ratios within one run.
 //!
 //! `cargo bench -p corelog-broker --bench log [-- FIGURE]`, where FIGURE is one of
 //!
@@ -13,7 +13,7 @@
 //!   one;
 //! * `opening`: how long 10,000 partitions with 100 GB (sparse) take to open, and their memory.
 //!
-//! The logs lie in the target directory, because the system's temporary directory may be memory,
+//! The logs are in the target directory, because the system's temporary directory may be a tmpfs
 //! without direct I/O.
 
 mod checkpoints;

@@ -1,4 +1,4 @@
-//! 1,000 partitions that get records in turn, against one.
+//! Round-robin appends to 1,000 partitions, compared with one partition.
 
 use std::path::PathBuf;
 use std::time::Duration;

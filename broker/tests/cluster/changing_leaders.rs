@@ -1,5 +1,4 @@
-//! The native client where partitions have three replicas: it reads in its rack, and follows
-//! leaders that change.
+//! The native client with replication factor 3: rack-aware fetching and leader changes.
 
 use corelog_client::Consumer;
 

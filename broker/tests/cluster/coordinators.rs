@@ -138,8 +138,8 @@ async fn a_transaction_is_whole_across_brokers_though_its_coordinator_or_a_parti
     assert_eq!(offsets.len(), PARTITIONS);
 }
 
-/// For each broker a name whose coordinator it is. `find` tells the coordinators of names, as far
-/// as there are some yet.
+/// Finds one key coordinated by each broker. `find` returns the keys' coordinators, where
+/// available.
 async fn one_on_each_broker(
     find: impl Fn(Vec<String>) -> BTreeMap<i32, String>,
 ) -> BTreeMap<i32, String> {

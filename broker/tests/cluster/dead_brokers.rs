@@ -1,6 +1,5 @@
-//! Where partitions have one replica, a broker that dies or falls silent takes only its own away,
-//! and brings them back with every record that it has acknowledged. The controller is such a broker
-//! too.
+//! With replication factor 1, a dead or unresponsive broker takes only its own partitions offline,
+//! and returns with every acknowledged record. This also holds for the controller.
 
 use std::collections::BTreeSet;
 

@@ -139,7 +139,7 @@ fn wrong_nodes_are_refused(cluster: &mut Cluster) {
     reported(rejection(2, &["--set", &as_second]), 1, &in_use);
     let unlisted = "`cluster.nodes` lists 1, 2 and 3, and `broker.id` is 4: add it to the list";
     reported(rejection(4, &[]), 2, unlisted);
-    // With --print-config nobody is dialled, whatever becomes of the check.
+    // --print-config dials no broker, even if the check wrongly passes.
     let far = "cluster.nodes=1@a.example:9190,2@b.example:9190";
     let loopback = format!(
         "tells others to reach it at {}, which is themselves",

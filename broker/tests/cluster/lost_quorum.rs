@@ -72,8 +72,8 @@ fn create_is_refused(cluster: &Cluster, id: i32) -> ErrorResponse {
     ErrorResponse::decode(&frame.metadata).unwrap()
 }
 
-/// Scenario: two of three machines lose their disks. Started empty they are a majority of the list,
-/// and must not found a second cluster beside the one that the third still holds.
+/// Scenario: two of three voters lose their disks. Restarted empty, they are a majority, but must
+/// not bootstrap a second cluster while the third still holds the first.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_whose_other_voters_are_gone_for_good_is_recovered_from_the_last() {
     let mut cluster = Cluster::start(3, "");

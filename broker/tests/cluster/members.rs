@@ -63,9 +63,8 @@ async fn two_brokers_join_one_that_has_data_and_a_fourth_takes_a_vote_over() {
     old.is_whole_without(&cluster, &[]).await;
 }
 
-/// Scenario: a disk is replaced, and the broker comes back under its id with an empty directory. If
-/// it led its old partitions, they would begin at offset 0 again, and nobody would have been told
-/// that records are lost.
+/// Scenario: after a disk replacement, a broker returns with its id and an empty directory. If it
+/// led its old partitions, they would restart at offset 0 and silently lose records.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_disk_takes_a_broker_s_place_only_when_its_partitions_are_given_up() {
     let mut cluster = Cluster::plan(&THREE, "");

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Three brokers in network namespaces of their own, whose packets the kernel drops: in one direction or both, all or a
-# third of them, in silence or with a reset. A proxy cannot show what TCP itself makes of that. Clients reach every
-# broker all the while; `corelog-bench --verify --cluster 3` generates the load and checks it.
+# Runs three brokers in separate network namespaces and has the kernel drop their packets: one way
+# or both, all or a third, silently or with a reset. Unlike a proxy, this exercises real TCP
+# behaviour. Clients can always reach every broker; `corelog-bench --verify --cluster 3` generates
+# the load and checks it.
 #
 # Needs root, ip(8) and nft(8). Every link, rule and mount is in a namespace that ends with this script.
 # usage: namespaces.sh BINARIES [SECONDS] [SEED]

@@ -22,7 +22,7 @@ const SETTINGS: &str = "offsets.topic.num.partitions = 6\n\
                         transaction.state.log.num.partitions = 6\n\
                         controller.quorum.restart.timeout.ms = 300\n";
 
-/// So that a test knows which broker has a partition, and sees what goes away with it.
+/// One replica, so that each partition's availability depends on one known broker.
 const ONE_REPLICA: &str = "default.replication.factor = 1\n\
                            offsets.topic.replication.factor = 1\n\
                            transaction.state.log.replication.factor = 1\n";
@@ -93,7 +93,7 @@ impl Cluster {
         self.folder().join(format!("broker-{id}"))
     }
 
-    /// For further files of a test.
+    /// A directory for the test's other files.
     pub(crate) fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -153,7 +153,7 @@ impl Cluster {
         started.err().expect("the broker must not start")
     }
 
-    /// A broker that runs: to connect to, to pause, to read what it said.
+    /// A running broker's process.
     pub(crate) fn broker(&self, id: i32) -> &BrokerProcess {
         let broker = self.running.get(&id);
         broker.unwrap_or_else(|| panic!("broker {id} does not run"))

@@ -1,4 +1,4 @@
-//! The strategies of committing, and what a successor reads.
+//! Commit strategies, and where a partition's next owner resumes.
 
 use std::time::Duration;
 
@@ -93,8 +93,7 @@ async fn what_is_another_members_cannot_be_committed() {
     );
 }
 
-/// Commits what was processed when partitions are to be given up, as a program does that commits by
-/// hand.
+/// Commits processed offsets on revocation, like an application with manual commits.
 struct CommitsWhenRevoked;
 
 impl RebalanceListener for CommitsWhenRevoked {

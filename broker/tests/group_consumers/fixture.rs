@@ -1,4 +1,4 @@
-//! A broker with fast groups, and members that are polled in turn.
+//! A broker with short group timeouts, and members that are polled round-robin.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -47,7 +47,7 @@ impl Fixture {
         Self::start_with("")
     }
 
-    /// Starts a broker that soon notices members who died.
+    /// Starts a broker with a short session timeout.
     pub(super) fn start_where_members_die() -> Self {
         Self::start_with_sessions(SHORT_SESSIONS, "")
     }

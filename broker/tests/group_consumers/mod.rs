@@ -1,4 +1,4 @@
-//! Consumers in groups, over a real broker: who reads what, what is committed, and what goes wrong.
+//! Group consumers against a real broker: assignment, commits and faults.
 //!
 //! The tests run on several threads, so that members send heartbeats while a test waits for the
 //! disk.

@@ -161,7 +161,7 @@ impl BrokerProcess {
         }
     }
 
-    /// Waits until the broker serves, or tells why it ended instead.
+    /// Waits until the broker is ready, or returns its startup failure.
     pub(crate) fn serving(mut self) -> Result<Self, StartupFailure> {
         if self.ports.is_some() {
             return Ok(self);

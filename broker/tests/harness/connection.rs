@@ -1,5 +1,5 @@
-//! A plain, blocking client of the native protocol that does exactly what it is told: it sends to
-//! the shard it is given, right or wrong, and neither retries nor redirects.
+//! A minimal blocking native client. It sends to the given shard, even the wrong one, and never
+//! retries or follows redirects.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -338,7 +338,7 @@ impl Connection {
         reply
     }
 
-    /// Deletes what lies before an offset.
+    /// Deletes the records before an offset.
     pub(crate) fn delete_records(
         &mut self,
         topic_id: TopicId,

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-/// What `/health` answers.
+/// The `/health` response.
 #[derive(Debug)]
 pub(crate) struct Health {
     pub(crate) status: u16,

@@ -1,4 +1,4 @@
-//! Record batches made of texts, and back.
+//! Converts between strings and record batches.
 
 use bytes::Bytes;
 use corelog_protocol::record::{BatchBuilder, split_batches};

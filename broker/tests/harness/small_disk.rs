@@ -1,5 +1,5 @@
-//! A file system of its own for a broker, in a file: it can fill up, turn read-only and lose its
-//! device without any harm to the machine's.
+//! A loop-mounted file system for one broker, which can fill up, become read-only or lose its
+//! device without affecting the host.
 
 use std::fs::File;
 use std::io::Write;

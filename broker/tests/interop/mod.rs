@@ -1,8 +1,7 @@
-//! Implementations that are not ours read our segments record for record, and we read theirs: the
-//! crate `kafka-protocol`, and PyPI's kafka-python.
+//! Segment interoperability, in both directions, with the `kafka-protocol` crate and kafka-python.
 //!
-//! Real brokers, real files. kafka-python is asked only where `CORELOG_TEST_KAFKA_PYTHON` names a
-//! Python that has it: `run.sh` beside this file makes one.
+//! The tests use real brokers and files. kafka-python is tested only if `CORELOG_TEST_KAFKA_PYTHON`
+//! names an interpreter that has it; `run.sh` sets one up.
 
 use std::collections::BTreeMap;
 use std::fs;

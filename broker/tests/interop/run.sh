@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Has PyPI's kafka-python read what the broker wrote, and the broker what kafka-python wrote.
+# Checks that kafka-python reads the broker's segments, and vice versa.
 #
 #   run.sh [cargo options]
 #

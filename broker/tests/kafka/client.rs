@@ -24,7 +24,7 @@ pub(crate) struct KafkaClient {
     next_correlation_id: i32,
 }
 
-/// What a produce of one partition brought.
+/// The Produce response for one partition.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Produced {
     pub(super) error: ErrorCode,
@@ -139,7 +139,7 @@ impl KafkaClient {
         }
     }
 
-    /// What partition 0 of a topic has from an offset on, in a version that names topics.
+    /// Fetches partition 0 from an offset, with a Fetch version that uses topic names.
     pub(super) fn fetch(&mut self, topic: &str, offset: i64) -> (ErrorCode, Vec<u8>) {
         self.fetch_in(12, &fetch_of(topic, TopicId::ZERO, offset))
     }

@@ -69,8 +69,7 @@ fn offsets_are_found_by_time() {
     }
 }
 
-/// What OffsetForLeaderEpoch answers of a partition: the error, the epoch that was found, and its
-/// end.
+/// The OffsetForLeaderEpoch response for a partition: error, epoch and end offset.
 fn end_of_epoch(client: &mut KafkaClient, asked: OffsetForLeaderPartition) -> (i16, i32, i64) {
     end_of_epoch_in(client, "orders", asked)
 }

@@ -11,7 +11,7 @@ use crate::harness::{BrokerProcess, batch_of};
 
 const VERSION: i16 = 12;
 
-/// What a fetch within a session brought: error, session, and which topics with how many bytes.
+/// A session fetch's error code, session id, and bytes per topic.
 type SessionResponse = (i16, i32, Vec<(String, usize)>);
 
 fn fetch(

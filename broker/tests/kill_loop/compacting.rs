@@ -31,8 +31,7 @@ const OUTSTANDING: usize = 60;
 const DELETE_EVERY: u64 = 100;
 /// Records that DeleteRecords keeps before an acknowledged one.
 const DELETE_BEHIND: i64 = 300;
-/// How long acknowledgements that came before the broker's death may take to be noticed; what takes
-/// longer counts as not acknowledged.
+/// How long to wait for acknowledgements sent before the kill. Later ones count as unacknowledged.
 const SETTLING: Duration = Duration::from_millis(50);
 /// One wait for records; an empty batch at a log's end makes the reader wait it out.
 const POLL: Duration = Duration::from_millis(20);
@@ -252,7 +251,7 @@ impl Load {
             _ = killed => {}
             () = load.send(&producer, &admin, &mut waiting) => {}
         }
-        // What the broker said before it died has come by now, or does soon.
+        // Responses sent before the kill have arrived, or will shortly.
         let soon = tokio::time::Instant::now() + SETTLING;
         for (number, delivery) in waiting {
             if let Ok(outcome) = tokio::time::timeout_at(soon, delivery).await {
@@ -340,7 +339,7 @@ struct Reading {
 struct Log {
     partition: TopicPartition,
     deletes: bool,
-    /// What the last reading found. Below its end nothing else may ever be there.
+    /// The records from the last read. No other record may ever appear below their end offset.
     present: Records,
     end: i64,
     /// The highest log start offset observed or acknowledged.
@@ -513,7 +512,7 @@ impl Log {
         }
     }
 
-    /// The newest record of each key is there, or what deleted it.
+    /// Checks that each key's latest record or tombstone is present.
     fn check_keys(&self, reading: &Reading) -> Result<(), String> {
         let found = newest_by_key(&reading.records);
         let deleted_in_doubt: BTreeSet<u32> = self
@@ -616,7 +615,7 @@ async fn read_all(config: &ClientConfig, logs: &[Log], context: &str) -> Vec<Rea
     partitions.into_iter().map(reading).collect()
 }
 
-/// The number of a record, which must be in all parts the one that was sent under it.
+/// Returns a record's number, and checks that the record matches the one sent.
 fn number_of(record: &ConsumerRecord, context: &str) -> u64 {
     let [header] = &record.headers[..] else {
         panic!("{context}: {} headers", record.headers.len());

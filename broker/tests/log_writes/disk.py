@@ -33,7 +33,7 @@ NOTHING_TO_DO = {RELEASE, FLUSH, RELEASEDIR, ACCESS, DESTROY}
 
 
 class Disk:
-    """What was written, and what of it is sure to stay."""
+    """The written data, and the part of it that is durable."""
 
     def __init__(self, size, seed):
         self.size, self.random = size, random.Random(seed)
@@ -88,7 +88,7 @@ def attributes(node, size):
 
 
 def answer(disk, operation, node, body):
-    """The answer to a request, or the number of an error."""
+    """The response to a request, or an errno."""
     if operation == INIT:
         major, minor, read_ahead, _ = struct.unpack_from("<4I", body)
         big_writes, max_pages = 1 << 5, 1 << 22

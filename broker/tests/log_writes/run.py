@@ -21,7 +21,7 @@ from pathlib import Path
 BYTES = 768 << 20
 MAKE = {"ext4": ["mkfs.ext4", "-q", "-F"], "xfs": ["mkfs.xfs", "-q", "-f"]}
 SETTINGS = ["journal.file.bytes=4194304", "log.segment.bytes=8388608"]
-# Not while what a cut left is read.
+# Not applied while the data is verified after a power cut.
 RETENTION = ["log.retention.bytes=33554432", "log.retention.check.interval.ms=1000", "log.segment.delete.delay.ms=0"]
 PATIENCE = 60
 
@@ -42,7 +42,7 @@ class Mounted:
         stack.callback(run, "losetup", "--detach", device)
         if is_new:
             run(*MAKE[file_system], device)
-        # Both have the same id, which XFS else refuses.
+        # Both images have the same UUID, which XFS rejects without `nouuid`.
         run("mount", *(["-o", "nouuid"] if file_system == "xfs" else []), device, folder)
         stack.callback(run, "umount", folder)
 
@@ -101,7 +101,7 @@ class Producer:
 
 
 def check(programs, file_system, image, folder, log, acknowledged):
-    """What is missing of the lines that were acknowledged, as far as they are retained."""
+    """The acknowledged lines that are missing, excluding those deleted by retention."""
     with ExitStack() as stack:
         Mounted(stack, image, folder, file_system, is_new=False)
         broker = Broker(stack, programs, folder / "data", log, SETTINGS)

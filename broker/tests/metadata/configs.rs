@@ -52,7 +52,7 @@ fn every_setting_tells_its_source_and_its_meaning() {
     let settings = "broker.id = 7\nlog.retention.ms = \"1h\"\nlog.segment.bytes = \"2 MiB\"\n\
         group.consumer.assignors = [\"range\", \"uniform\"]\n";
     let broker = BrokerProcess::start_with(dir.path(), 2, settings);
-    // Every shard tells the same.
+    // Every shard gives the same response.
     for shard in [0, 1] {
         let mut connection = broker.connect_to_shard(shard);
         let name = format!("tuned-{shard}");
@@ -112,7 +112,7 @@ fn every_setting_tells_its_source_and_its_meaning() {
             ConfigType::List
         );
         assert!(topic.configs.iter().all(|setting| !setting.read_only));
-        // What topics get from it can be changed while it runs.
+        // Topic defaults can be changed at runtime.
         assert!(setting(broker, "broker.id").read_only);
         assert!(!setting(broker, "log.segment.bytes").read_only);
         for setting in topic.configs.iter().chain(&broker.configs) {
@@ -194,7 +194,7 @@ fn only_what_is_asked_for_is_described_and_what_is_unknown_is_named() {
     }
 }
 
-/// What one request may name fits a reply; one more is rejected before it is described.
+/// A request at the resource limit fits in one response. One above it is rejected up front.
 #[test]
 fn a_request_names_a_bounded_number_of_resources() {
     let dir = TempDir::new().unwrap();

@@ -9,7 +9,7 @@ use corelog_client::{ClientConfig, Consumer, PartitionIndex, Producer, ProducerR
 
 use crate::group_consumers::fixture::{Fixture, partition};
 
-/// A test that hangs fails after so long.
+/// The timeout for a hung test.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 

@@ -1,5 +1,5 @@
-//! Every record has its output once, while instances of a transform come, go, die and stall, and
-//! the broker is killed.
+//! A transform stays exactly-once while its instances join, leave, crash and stall, and the broker
+//! is killed.
 
 use corelog_client::{
     ClientConfig, Producer, ProducerRecord, TransactionError, Transform, TransformError,

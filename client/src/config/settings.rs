@@ -60,7 +60,7 @@ pub(crate) struct BackoffSettings {
     pub(crate) max: Duration,
 }
 
-/// What every kind of client needs to reach a cluster.
+/// Connection settings common to all clients.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionSettings {
     pub(crate) bootstrap_servers: Vec<String>,

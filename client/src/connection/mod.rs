@@ -52,7 +52,7 @@ impl Drop for CloseOnDrop {
     }
 }
 
-/// What the two tasks and the handles share.
+/// State shared by the reader, the writer and the handles.
 struct Shared {
     address: String,
     /// The broker id from the Hello response.
@@ -296,7 +296,7 @@ impl Shared {
         Ok(id)
     }
 
-    /// Appends a frame to what the writer sends next.
+    /// Queues a frame for the writer task.
     fn queue<M: EncodeMessage>(
         &self,
         message: &M,

@@ -64,7 +64,7 @@ struct OpenFetch {
 }
 
 impl Poller {
-    /// Drops what was fetched before a seek, or of partitions that are not assigned any more.
+    /// Drops data fetched before a seek, or for partitions that are no longer assigned.
     pub(super) fn drop_stale(&mut self, shared: &Shared) {
         let assignment = shared.assignment();
         self.paused_backlog

@@ -167,7 +167,7 @@ impl TransactionError {
     }
 }
 
-/// So that `?` takes the errors of `send` within a transaction.
+/// Lets `?` convert `send` errors inside a transaction.
 impl From<ProduceError> for TransactionError {
     fn from(error: ProduceError) -> Self {
         match error {

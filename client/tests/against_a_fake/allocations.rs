@@ -1,4 +1,4 @@
-//! Memory is taken by the batch, never by the record.
+//! The client allocates per batch, never per record.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::fake::FakeBroker;
 
 const RECORDS: usize = 50_000;
 
-/// What is allowed for all of them together, the fake broker's share included, which works on the same thread.
+/// The allocation budget for all records, including the fake broker on the same thread.
 const CALLS: usize = RECORDS / 20;
 
 fn runtime() -> Runtime {

@@ -1,4 +1,4 @@
-//! What the fake broker answers to produces and fetches.
+//! The fake broker's produce and fetch responses.
 
 use std::sync::Arc;
 
@@ -127,7 +127,7 @@ fn holds(bytes: &[u8], wanted: &[u8]) -> bool {
     bytes.windows(wanted.len()).any(|part| part == wanted)
 }
 
-/// Reads what there is of the partitions asked for.
+/// Reads the available batches of the requested partitions.
 fn read(
     state: &mut State,
     wanted: &[FetchPartition],
@@ -210,7 +210,7 @@ pub(crate) async fn fetch(frame: &Frame, outlet: &Outlet, shared: &Shared) {
     }
 }
 
-/// Pushes what comes, one partition after the other, within the credit.
+/// Pushes new batches, partition by partition, within the credit.
 pub(crate) async fn push(
     request: SubscribeRequest,
     id: u32,

@@ -1,4 +1,4 @@
-//! Finding a cluster, and saying why it was not found.
+//! Bootstrapping, and its errors.
 
 use std::time::Duration;
 
@@ -92,8 +92,8 @@ async fn something_else_at_the_address_is_told_from_a_broker() {
     serving.abort();
 }
 
-/// A broker of Kafka's, of which only what the client asks for is there. It ends a connection whose first length cannot be
-/// one, as Kafka does. `listen` is a setting that only Corelog has.
+/// A minimal fake Kafka broker. Like Kafka, it closes a connection whose first frame length is
+/// invalid. `listen` is a Corelog-only setting.
 async fn serve_kafka(listener: TcpListener, greeting: ErrorCode, listen: Option<&'static str>) {
     loop {
         let (mut socket, _) = listener.accept().await.unwrap();
@@ -154,7 +154,7 @@ async fn the_port_for_kafkas_clients_is_told_at_once_and_names_the_right_one() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let serving = tokio::spawn(serve_kafka(listener, ErrorCode::None, listen));
-        // It would go on for a minute if there were hope.
+        // A retriable error would be retried for a minute.
         let config = ClientConfig::new().set("bootstrap.servers", address);
         let error = Admin::new(&config).await.err().unwrap();
         assert!(!error.is_retriable());
@@ -165,8 +165,9 @@ async fn the_port_for_kafkas_clients_is_told_at_once_and_names_the_right_one() {
     }
 }
 
-/// The story: a broker has no room, or a load balancer has nobody behind it, and cuts the first connection. Corelog's port
-/// for native clients then refuses Kafka's question, which says nothing against the port.
+/// Scenario: a broker at its connection limit, or a load balancer without backends, drops the first
+/// connection. The native port then rejects the Kafka probe, which does not mean that the port is
+/// wrong.
 #[tokio::test]
 async fn a_connection_that_was_cut_is_worth_another_one() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -201,7 +202,7 @@ async fn a_silent_address_of_the_list_holds_nobody_up() {
     let broker = FakeBroker::start(&[]).await;
     let mut servers = vec![broker.address.to_string()];
     let mut silent = Vec::new();
-    // So many that one of them is as good as sure to be dialled first.
+    // Enough that one of them is almost certainly dialled first.
     for _ in 0..7 {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         servers.push(listener.local_addr().unwrap().to_string());

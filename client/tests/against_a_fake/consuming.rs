@@ -1,4 +1,4 @@
-//! What a consumer reads, by both ways of fetching, and what it says when it cannot.
+//! Consuming with Fetch and Subscribe, and consumer errors.
 
 use std::time::Duration;
 
@@ -290,7 +290,7 @@ async fn behind_an_unreadable_batch(mode: &str, batch: usize) -> (FakeBroker, Co
     let mut consumer = Consumer::new(&config).await.unwrap();
     consumer.assign(&[partition(0)]).await.unwrap();
     broker.until(|state| state.seen.read > 4096).await;
-    // It may be on its way: the end is asked for behind it.
+    // The request may still be in flight, so send a ListOffsets after it as a barrier.
     consumer.end_offsets(&[partition(0)]).await.unwrap();
     (broker, consumer)
 }
@@ -493,7 +493,7 @@ async fn an_assignment_that_keeps_changing_does_not_fetch_more_than_its_window()
         let both = [partition(0), partition(2)];
         consumer.assign(&both).await.unwrap();
         broker.until(|state| state.seen.read >= 4096).await;
-        // It may be on its way: the ends are asked for behind it.
+        // The request may still be in flight, so send a ListOffsets after it as a barrier.
         consumer.end_offsets(&both).await.unwrap();
         for _ in 0..4 {
             for change in [Consumer::pause, Consumer::resume] {
@@ -527,7 +527,7 @@ async fn a_paused_partition_does_not_keep_its_neighbours_from_being_fetched() {
         fill(&broker, 2, 0..100).await;
         let others = poll(&mut consumer, 100).await;
         assert!(others.iter().all(|record| record.partition.get() == 2));
-        // What was set aside comes in its order, also after a second pause in the middle of it.
+        // Records buffered during the pause arrive in order, even across a second pause.
         consumer.resume(&both[0]).unwrap();
         let mut rest = values(&poll(&mut consumer, 5).await);
         consumer.pause(&both[0]).unwrap();
@@ -577,7 +577,7 @@ async fn a_broker_that_pushes_beyond_its_credit_is_left() {
     let before = to_shards(&broker.state());
     let mut consumer = Consumer::new(&config).await.unwrap();
     consumer.assign(&[partition(0)]).await.unwrap();
-    // The second connection comes at once; it is used when there is room again.
+    // The client reconnects at once, and fetches when its buffer has capacity again.
     broker.until(|state| to_shards(state) >= before + 2).await;
     broker.change(|state| state.script.ignore_credit = false);
     let records = poll(&mut consumer, 2000).await;
@@ -620,7 +620,7 @@ async fn offsets_are_reported_and_what_does_not_exist_is_named() {
     }
 }
 
-/// The metadata at hand is young, and lacks what was added since.
+/// The cached metadata has not expired, but lacks the new partition.
 #[tokio::test]
 async fn a_partition_that_was_just_added_can_be_assigned_at_once() {
     let broker = FakeBroker::start(&[("orders", 2)]).await;

@@ -1,4 +1,4 @@
-//! The fake broker as the coordinator of one group with one member: it assigns what a test says.
+//! The fake group coordinator: one group, one member, and scripted assignments.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -44,9 +44,9 @@ pub(crate) struct Group {
     pub(crate) heartbeats: usize,
     /// How often it has said that an open transaction holds an offset.
     pub(crate) unstable_responses: usize,
-    /// It is a broker that does not know StableOffsetFetch.
+    /// Simulates a broker without StableOffsetFetch.
     pub(crate) has_no_stable_offsets: bool,
-    /// Whoever asks for offsets hears that their topic is not there.
+    /// Offset fetches fail with an unknown topic error.
     pub(crate) knows_no_topic: bool,
 }
 
@@ -74,7 +74,7 @@ impl Default for Group {
     }
 }
 
-/// Answers what is about groups; false if the request is not.
+/// Handles a group request. Returns false for other APIs.
 pub(crate) fn about_groups(
     api: ApiKey,
     frame: &Frame,

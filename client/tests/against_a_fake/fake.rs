@@ -1,4 +1,4 @@
-//! The fake broker's sockets, its script and what it has seen.
+//! The fake broker's sockets, fault script and request history.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -50,7 +50,7 @@ pub(crate) struct State {
     connections: Vec<AbortHandle>,
 }
 
-/// What goes wrong.
+/// The faults to inject.
 #[derive(Default)]
 pub(crate) struct Script {
     /// Answers to the next produce requests, one for each, for all of its partitions; nothing is appended.
@@ -61,7 +61,7 @@ pub(crate) struct Script {
     pub(crate) invalid_value: Option<String>,
     /// What `max_batch_bytes` is once a connection was lost after an append.
     pub(crate) max_batch_bytes_after_loss: Option<usize>,
-    /// What Hello says a frame's payload may be, if it is not the default.
+    /// Overrides the maximum frame payload in the Hello response.
     pub(crate) max_payload: Option<u32>,
     /// The next produce requests are appended, and the connection is lost before the answer.
     pub(crate) lose_after_append: usize,
@@ -155,7 +155,7 @@ impl FakeBroker {
         self.state.state()
     }
 
-    /// Changes the script or the logs, and lets whoever waits look again.
+    /// Changes the script or the logs, and wakes all waiters.
     pub(crate) fn change(&self, change: impl FnOnce(&mut State)) {
         change(&mut self.state.state());
         self.state.changed();
@@ -169,7 +169,7 @@ impl FakeBroker {
         }
     }
 
-    /// Waits until a client that refreshes its metadata now and then must have what is true now.
+    /// Waits until a client's periodic metadata refresh must have seen the current state.
     pub(crate) async fn until_metadata_is_fresh(&self) {
         // The first of them may be answered already.
         let wanted = self.state().seen.metadata_requests + 2;
@@ -206,7 +206,7 @@ impl Drop for FakeBroker {
 }
 
 impl Shared {
-    /// Also after a failed assertion about it, so that the failure is told and not the lock.
+    /// Ignores lock poisoning, so that the failed assertion is reported instead.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -244,7 +244,7 @@ pub(crate) struct Outlet {
 }
 
 impl Outlet {
-    /// Loses what it is given.
+    /// Discards all frames.
     fn nowhere() -> Self {
         let (frames, _) = mpsc::unbounded_channel();
         Self { frames }
@@ -288,7 +288,7 @@ impl Outlet {
     }
 }
 
-/// What one connection has come to.
+/// The state of one connection.
 pub(crate) struct Session {
     pub(crate) shard: ShardId,
     subscriptions: BTreeMap<u32, (watch::Sender<u64>, JoinHandle<()>)>,

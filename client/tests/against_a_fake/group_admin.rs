@@ -1,4 +1,4 @@
-//! Managing groups: who is asked, what is tried again, and what each answer becomes.
+//! Group administration: routing, retries and response handling.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What a member of a group does when its coordinator refuses, forgets, moves and takes back.
+//! Group members under coordinator errors, fencing, coordinator moves and revocations.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Every record once and in order, whatever is lost on the way: the fake checks sequences as a broker does.
+//! Idempotence keeps records unique and ordered when requests or responses are lost. The fake
+//! checks sequence numbers like a real broker.
 
 use corelog_client::{ErrorCode, ProduceError, Producer};
 use futures_util::future::{join_all, try_join_all};
@@ -168,7 +169,8 @@ async fn a_batch_that_may_be_written_is_not_split() {
     assert_eq!(broker.values("orders", 0).len(), 11);
 }
 
-/// It takes any first batch: a second one behind a first that it refused for now would be it.
+/// A recreated topic accepts any first sequence, so a second batch could overtake a first one that
+/// failed with a retriable error.
 #[tokio::test]
 async fn a_topic_that_was_made_again_gets_its_first_batch_alone() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;

@@ -49,7 +49,7 @@ impl Topic {
         }
     }
 
-    /// Has so many partitions from now on; false if that is not more.
+    /// Raises the partition count. Returns false if this is not an increase.
     pub(crate) fn grow(&mut self, partitions: i32) -> bool {
         let (now, wanted) = (self.partitions.len(), usize::try_from(partitions).unwrap());
         self.partitions
@@ -77,8 +77,8 @@ impl Partition {
         }
     }
 
-    /// Appends what a produce carried and returns the first and last offset; those of the first time where it is a
-    /// duplicate.
+    /// Appends a produce's batches and returns the first and last offset. A duplicate gets its
+    /// original offsets.
     pub(crate) fn append(&mut self, payload: &Bytes) -> Result<(Offset, Offset), ErrorCode> {
         let first = self.end;
         for (index, batch) in split_batches(payload).enumerate() {
@@ -149,7 +149,8 @@ impl Partition {
         committed.map(|(_, _, value)| value).collect()
     }
 
-    /// The first offset of a batch that is here already. Notes a new one, and refuses one that does not follow.
+    /// Returns the base offset of a duplicate batch. Records a new batch, and rejects an
+    /// out-of-order one.
     fn check_sequence(
         &mut self,
         batch: &BatchView<'_>,
@@ -224,8 +225,8 @@ impl Partition {
         Some(bytes.freeze())
     }
 
-    /// Where this log and that of a reader part, who is at `offset` and knows that by `epoch`. As long as the leader has
-    /// written nothing, its epoch passes for one that this log never had.
+    /// Where this log diverges from a consumer at `offset` and `epoch`. Until the leader has
+    /// written a record, its epoch counts as unknown to the log.
     pub(crate) fn parting(
         &self,
         epoch: Option<LeaderEpoch>,

@@ -1,5 +1,5 @@
-//! The client against a broker that is not one: it speaks the native frames over a real socket, keeps its log in memory,
-//! and does what a test scripts: errors, lost connections, replies that do not come.
+//! Tests the client against a fake broker. The fake speaks the native protocol over a real socket,
+//! keeps its log in memory, and injects scripted errors, disconnects and lost responses.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod admin;

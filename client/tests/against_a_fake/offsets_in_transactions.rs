@@ -1,4 +1,4 @@
-//! A group's offsets in a transaction, while its coordinator moves partitions about.
+//! Transactional offset commits during rebalances.
 
 use std::time::Duration;
 
@@ -118,7 +118,8 @@ async fn a_partition_that_was_lost_since_the_poll_is_not_left_out() {
     let mut consumer = member(&reading(&broker)).await;
     read(&mut consumer, 5).await;
     broker.change(|state| state.group.heartbeat_errors = [ErrorCode::UnknownMemberId].into());
-    // A plain commit of what is owned is refused until the member knows that it owns nothing.
+    // A non-transactional commit is rejected until the member learns that it has lost its
+    // partitions.
     broker
         .until(|state| state.group.heartbeat_errors.is_empty())
         .await;
@@ -263,7 +264,7 @@ async fn a_partition_given_up_with_uncommitted_records_fails_transactions_until_
         read(&mut consumer, 5).await;
         assert_eq!(commit(&producer, consumer.offsets()).await, Ok(()));
         assert_eq!(offset(&broker), Some(5));
-        // What is committed may go.
+        // Once the offsets are committed, the partitions may be revoked.
         give_up_all(&broker, &mut consumer, is_put_out).await;
         assert_eq!(commit(&producer, consumer.offsets()).await, Ok(()));
     }

@@ -1,4 +1,4 @@
-//! What a producer does with records.
+//! Producer batching, partitioning and delivery.
 
 use std::time::Duration;
 
@@ -412,7 +412,7 @@ async fn a_record_that_can_never_be_sent_is_rejected_at_once() {
     );
 }
 
-/// The metadata at hand is young, and lacks what was added since.
+/// The cached metadata has not expired, but lacks the new partition.
 #[tokio::test]
 async fn a_partition_that_was_just_added_is_sent_to_at_once() {
     let broker = FakeBroker::start(&[("orders", 1)]).await;
@@ -565,7 +565,7 @@ async fn a_caller_whose_runtime_ends_takes_none_of_the_producers_tasks_with_it()
 
 #[tokio::test]
 async fn a_topic_that_was_made_again_with_fewer_partitions_has_no_others() {
-    // What is under way is refused, or would go in two.
+    // The in-flight batch is rejected, or would have to be split.
     for max_batch_bytes in [None, Some(100)] {
         loses_partitions(max_batch_bytes).await;
     }

@@ -1,4 +1,4 @@
-//! What a producer does when a batch is refused, or the broker is silent or gone.
+//! Producer retries after rejected batches, timeouts and disconnects.
 
 use std::time::Duration;
 

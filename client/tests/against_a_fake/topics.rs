@@ -1,4 +1,4 @@
-//! What the fake broker says about topics, and does with them.
+//! The fake broker's topic APIs.
 
 use bytes::Bytes;
 use corelog_client::{
@@ -300,7 +300,7 @@ fn enlarge(request: &CreatePartitionsRequest, state: &mut State) -> CreatePartit
     }
 }
 
-/// Only what a topic sets itself; this broker has no settings.
+/// Returns only topic overrides: the fake has no broker configs.
 fn describe_configs(resource: &ConfigResource, state: &State) -> ConfigResourceDescription {
     let topic = match resource.kind {
         ConfigResourceKind::Topic => state.topics.get(&resource.name),

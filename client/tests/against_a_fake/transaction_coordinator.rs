@@ -20,7 +20,7 @@ use crate::fake::{BROKER, Lost, Outlet, Shared, State};
 pub(crate) struct Transactions {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
-    /// Who ended the last transaction, and how.
+    /// The producer and outcome of the last completed transaction.
     last: Option<(ProducerId, ProducerEpoch, TransactionOutcome)>,
     /// Offsets of the group in the open transaction.
     pub(crate) pending: Vec<(i32, i64)>,
@@ -28,7 +28,7 @@ pub(crate) struct Transactions {
     pub(crate) end_errors: VecDeque<ErrorCode>,
     /// The next transactions end, and the connection is lost before the answer.
     pub(crate) lose_after_end: usize,
-    /// Transactions end, and nobody is answered.
+    /// Completes transactions without responding.
     pub(crate) is_silent: bool,
     /// The transactions that have ended, in order.
     pub(crate) ended: Vec<TransactionOutcome>,

@@ -1,4 +1,4 @@
-//! What a producer's transactions come to when answers are refused, lost or late, and calls are dropped.
+//! Transaction outcomes under errors, lost or delayed responses, and cancelled calls.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
@@ -179,7 +179,7 @@ async fn nothing_is_committed_if_one_record_was_not_written() {
         error.to_string().contains("orders-1: INVALID_RECORD"),
         "{error}"
     );
-    // Until it is aborted, everything is told the same.
+    // Every call fails with the same error until the abort.
     let rejected = TransactionError::from(try_send(&producer, 0, "more").await.unwrap_err());
     for again in [
         rejected,

@@ -1,4 +1,4 @@
-//! `Transform`, while its function, its output and its group's coordinator make trouble.
+//! `Transform` under failures of its function, its output and the group coordinator.
 
 use std::future::pending;
 use std::time::Duration;
@@ -17,7 +17,7 @@ async fn transform(broker: &FakeBroker, interval_ms: u32) -> Transform {
     Transform::new(&config, ["orders"]).await.unwrap()
 }
 
-/// Copies orders to bills, and tells how many it has seen.
+/// Copies orders to bills, and reports how many it has seen.
 async fn bill(
     transform: &mut Transform,
     seen: &tokio::sync::watch::Sender<usize>,
@@ -117,7 +117,7 @@ async fn a_partition_that_could_not_be_read_is_tried_again_by_the_next_run() {
     let error = bill_all(&broker, &mut transform).await.unwrap_err();
     assert!(error.to_string().contains("is damaged"), "{error}");
     broker.change(|state| state.script.damage_reads = false);
-    // What was fetched before the damage was mended may stop one more run.
+    // Data fetched before the corruption was repaired may fail one more run.
     if bill_all(&broker, &mut transform).await.is_err() {
         bill_all(&broker, &mut transform).await.unwrap();
     }

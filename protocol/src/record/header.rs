@@ -188,7 +188,7 @@ impl Attributes {
         Compression::from_id(self.codec_id())
     }
 
-    /// Who set the timestamps.
+    /// CreateTime or LogAppendTime.
     pub const fn timestamp_type(self) -> TimestampType {
         if self.0 & LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime

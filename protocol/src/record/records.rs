@@ -360,7 +360,7 @@ fn take<'a>(bytes: &mut &'a [u8], length: i32) -> Result<&'a [u8], RecordProblem
     bytes.split_off(..length).ok_or(RecordProblem::Truncated)
 }
 
-/// Takes a record's length, and what it counts.
+/// Takes a record's length prefix and body.
 #[inline]
 fn take_body<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], RecordProblem> {
     let length = take_varint(bytes)?;

@@ -1,4 +1,4 @@
-//! A payload of several batches, one after the other.
+//! Splits a payload into its record batches.
 
 use super::batch_error::BatchError;
 use super::view::BatchView;

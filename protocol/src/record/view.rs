@@ -207,7 +207,7 @@ impl<'a> BatchView<'a> {
         self.attributes().compression()
     }
 
-    /// Who set the timestamps.
+    /// CreateTime or LogAppendTime.
     #[inline]
     pub fn timestamp_type(&self) -> TimestampType {
         self.attributes().timestamp_type()
@@ -245,8 +245,8 @@ impl<'a> BatchView<'a> {
         Timestamp::new(self.header.max_timestamp.get())
     }
 
-    /// False when the greatest timestamp lies before the first, as with clients that leave it out:
-    /// Sarama before 1.45.1 is one.
+    /// False if the max timestamp is below the first timestamp. Some clients leave it unset, such
+    /// as Sarama before 1.45.1.
     #[inline]
     pub fn has_max_timestamp(&self) -> bool {
         self.max_timestamp() >= self.base_timestamp()

@@ -1,4 +1,4 @@
-//! A global allocator that counts what the current thread takes.
+//! A global allocator that counts the current thread's allocations.
 #![expect(
     unsafe_code,
     reason = "an allocator cannot be written otherwise; it only counts and passes on"
@@ -54,16 +54,16 @@ fn count(bytes: isize) {
     PEAK.set(PEAK.get().max(LIVE.get()));
 }
 
-/// What a piece of code took from the allocator.
+/// The allocations of a piece of code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Taken {
     /// Calls that asked for memory.
     pub(crate) calls: usize,
-    /// Most bytes held at one time, beyond what was held before.
+    /// Peak bytes allocated, above the initial level.
     pub(crate) peak_bytes: usize,
 }
 
-/// Runs `code` and says what it took.
+/// Runs `code` and returns its allocations.
 pub(crate) fn measure<T>(code: impl FnOnce() -> T) -> (T, Taken) {
     let calls = CALLS.get();
     let live = LIVE.get();

@@ -1,4 +1,4 @@
-//! Damage to bytes, by a seed that a failing test prints.
+//! Seeded byte corruption. A failing test prints its seed.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

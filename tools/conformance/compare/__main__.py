@@ -25,7 +25,7 @@ CONCURRENT_TRANSACTIONS = 51
 
 
 class Asker:
-    """Asks one broker, and remembers what it said."""
+    """Sends requests to one broker, and records its responses."""
 
     def __init__(self, broker, schemas, versions):
         self.broker, self.schemas, self.versions = broker, schemas, versions
@@ -38,14 +38,14 @@ class Asker:
         self._ask(api, body, self.versions[api][-1:])
 
     def step(self, api, name, body, version=None):
-        """Asks in one version, by default the newest, and again while a transaction is ending; gives the answer."""
+        """Sends one version, by default the newest, and returns the response. Retries while a transaction is ending."""
         version = self.versions[api][-1] if version is None else version
         answer = self.until(api, body, lambda answer: not answer or answer.get("ErrorCode") != CONCURRENT_TRANSACTIONS, version)
         self.steps.append((f"{api} {name} v{version}", body, answer))
         return answer
 
     def until_it_works(self, api, body, part, but=0):
-        """Asks until `part` of the answer has no error, or the one that is expected."""
+        """Retries until `part` of the response has no error, or the expected one."""
         self.until(api, body, lambda answer: answer and part(answer)["ErrorCode"] in (0, but))
 
     def until(self, api, body, holds, version=None):
@@ -83,7 +83,7 @@ class Asker:
 
 
 def plain(path, value):
-    """Without what is another for each broker and each run."""
+    """Strips the values that vary between brokers and runs."""
     if isinstance(value, dict):
         return {key: plain(f"{path}.{key}", inner) for key, inner in value.items()}
     if isinstance(value, list):
@@ -103,7 +103,7 @@ def plain(path, value):
 
 
 def by_identity(path, items):
-    """The items by what tells them apart, where the order says nothing; None where nothing tells them apart."""
+    """The items of an unordered list by their identifying fields, or None if they have none."""
     if path.rpartition(".")[2] in differences.ORDERED or not all(isinstance(item, dict) for item in items):
         return None
     found = {tuple(item[key] for key in differences.IDENTITY if key in item): item for item in items}
@@ -111,7 +111,7 @@ def by_identity(path, items):
 
 
 def compare(path, kafka, corelog):
-    """Every place where the answers differ."""
+    """Every difference between the responses."""
     if isinstance(kafka, dict) and isinstance(corelog, dict):
         for key in kafka.keys() | corelog.keys():
             yield from compare(f"{path}.{key}", kafka.get(key), corelog.get(key))

@@ -1,4 +1,4 @@
-"""The two brokers that are compared, each started for it with one data folder and one core."""
+"""The two brokers under comparison, each with one data directory and one core."""
 
 import os
 import signal
@@ -65,7 +65,7 @@ def start_corelog(binary, folder):
 
 
 def start_kafka(jars, folder):
-    """A broker that is its own controller, with its defaults but for what one broker needs."""
+    """A combined broker and controller, with default settings except those that a single node needs."""
     folder.mkdir()
     port, controller = free_port(), free_port()
     properties = folder / "server.properties"
@@ -93,7 +93,7 @@ group.initial.rebalance.delay.ms=0
 
 
 class Connection:
-    """One connection, on which requests are answered in turn."""
+    """A connection with one request in flight."""
 
     def __init__(self, broker, schemas):
         self.schemas = schemas
@@ -102,7 +102,7 @@ class Connection:
         self.correlation = 0
 
     def ask(self, api, version, body):
-        """The answer, or None where the broker ended the connection instead."""
+        """The response, or None if the broker closed the connection."""
         request, response = self.schemas.requests[api], self.schemas.responses[api]
         self.correlation += 1
         header = struct.pack(">hhi", request.key, version, self.correlation) + b"\0\x07compare"
@@ -115,7 +115,7 @@ class Connection:
             answer = self.answers.read(struct.unpack(">i", length)[0])
         except (OSError, struct.error):
             return None
-        # The answer to ApiVersions has no tagged fields in its header, whatever the version.
+        # The ApiVersions response header has no tagged fields in any version.
         skipped = 5 if version in response.flexible and api != "ApiVersions" else 4
         return response.read(answer[skipped:], version)
 

@@ -1,5 +1,4 @@
-"""Kafka's messages, read and written as Kafka's own schemas say, which lie in the jar of its Java client. So the
-comparison knows nothing of how Corelog reads and writes them."""
+"""A Kafka codec driven by the schemas in the Java client's jar, and so independent of Corelog's."""
 
 import json
 import re
@@ -76,7 +75,7 @@ class Writer:
         self.raw([value])
 
     def length(self, length, flexible, short):
-        """Of a text (`short`) or of anything else; None stands for null."""
+        """The length of a string (`short`) or of another type. None means null."""
         if flexible:
             self.unsigned(0 if length is None else length + 1)
         else:
@@ -296,7 +295,7 @@ def batch(records, timestamp, codec="none", producer=(-1, -1, -1), attributes=0)
 
 
 def without_own(records):
-    """Batches without what each broker has of its own in those of transactions: producer ids, and the times of markers."""
+    """Strips the broker-specific parts of transactional batches: producer ids and marker timestamps."""
     found = []
     while len(records) >= 12:
         length = 12 + struct.unpack_from(">i", records, 8)[0]

@@ -1,20 +1,20 @@
-"""Where the answers may differ, and why no client notices."""
+"""The allowed differences between responses, and why clients are unaffected."""
 
 import re
 
-# What each broker has of its own.
+# Fields whose values are specific to each broker.
 OWN = {"ClusterId", "TopicId", "Host", "Port", "LogDir", "ErrorMessage", "BatchIndexErrorMessage", "Documentation",
        "ProducerId", "TotalBytes", "UsableBytes", "ReplicaDirectoryId", "FinalizedFeaturesEpoch"}
 
-# What tells the items of a list apart.
+# Fields that identify a list item.
 IDENTITY = ["ApiKey", "ResourceType", "ResourceName", "Name", "Topic", "TopicName", "GroupId", "PartitionIndex", "PartitionId",
             "MemberId"]
 
-# Lists whose order says something.
+# Lists whose order is significant.
 ORDERED = {"Synonyms", "RecordErrors"}
 
-# Keys of APIs: 38 to 41 tokens, 49 and 51 quotas and accounts, the others groups of new kinds and
-# controllers. A version that is missing of another one is a difference.
+# Unsupported API keys: delegation tokens (38 to 41), quotas (49), SCRAM credentials (51), and new
+# group types and controller APIs. A missing version of any other API is a difference.
 NOT_SERVED = "38|39|40|41|49|51|7[6-9]|8[013-9]|9[0-4]"
 OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
     "advertised.listeners", "listeners", "listener.security.protocol.map", "inter.broker.listener.name", "broker.rack",
@@ -24,10 +24,10 @@ OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
     "log.retention.ms", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms",
 ))
 
-# A step, a path, and why no client notices. The first that fits counts.
+# Allowed differences: step, path, and why clients are unaffected. The first match applies.
 REASONS = [
     ("", r"Message$", "the code decides; a text says more to people"),
-    # What is not here.
+    # Unsupported features.
     ("^ApiVersions", rf"ApiKeys\[({NOT_SERVED})\]$", "share groups, changes of quotas and accounts, and controllers are not served: clients go by this list"),
     ("^ApiVersions", r"Features\[(share|streams|kraft|corelog)", "features of what is not served, and the feature level"),
     ("^DescribeConfigs 5", r"Configs\[[^\]]*\]$", "settings of parts that Corelog does not have, or sizes by itself; and its own"),

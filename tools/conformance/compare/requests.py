@@ -1,4 +1,4 @@
-"""What both brokers are asked, in the same order. Each step is asked in every version that both take."""
+"""The requests sent to both brokers, in the same order and in every version that both support."""
 
 import time
 
@@ -13,7 +13,7 @@ SUBSCRIPTION = b"\0\1\0\0\0\1\0\6orders\0\0\0\0\0\0\0\0"
 def everything(ask):
     """`ask(api, body)` asks in every version and remembers the answers; a body may be a function of the version.
     `ask.once(api, body)` asks in the newest, for what follows from it."""
-    # Kafka makes the partitions of groups and of transactions when somebody first asks for them.
+    # Kafka creates __consumer_offsets and __transaction_state on first use.
     ask.until_it_works("FindCoordinator", {"CoordinatorKeys": ["some"]}, lambda answer: answer["Coordinators"][0])
     ask.until_it_works("FindCoordinator", {"KeyType": 1, "CoordinatorKeys": ["some"]}, lambda answer: answer["Coordinators"][0])
     ask.until_it_works("DescribeTransactions", {"TransactionalIds": ["some"]}, lambda answer: answer["TransactionStates"][0], but=105)
@@ -108,7 +108,7 @@ def topics(ask):
         ask.once("CreatePartitions", {
             "Topics": [{"Name": "orders", "Count": count, "Assignments": assignments}], "TimeoutMs": 10_000})
     ask("CreatePartitions", {"Topics": [{"Name": "missing", "Count": 3, "Assignments": None}], "TimeoutMs": 10_000})
-    # Before version 4 whoever asks for a topic has it made.
+    # Before version 4, Metadata always auto-creates the topic.
     named = lambda name: lambda version: (
         {"Topics": [{"Name": name}], "AllowAutoTopicCreation": False} if version >= 4 else {"Topics": [{"Name": "orders"}]})
     ask("Metadata", named("orders"))

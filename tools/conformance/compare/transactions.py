@@ -53,7 +53,7 @@ class Producer:
             self.sequence = sequence + 1
 
     def write(self, step):
-        """A record, with what its protocol needs before it."""
+        """Produces a record, after any requests that the protocol version requires first."""
         if self.protocol == 1:
             self.add(step)
         self.send(step)
@@ -74,7 +74,7 @@ class Producer:
         self.settle()
 
     def settle(self):
-        """Both brokers write markers after they have answered."""
+        """Both brokers write markers after they respond."""
         self.ask.until("DescribeTransactions", {"TransactionalIds": [self.name]},
                        lambda answer: not answer["TransactionStates"][0]["TransactionState"].startswith("Prepare"))
 
@@ -150,7 +150,7 @@ def in_every_version(it, step, **who):
     def of(api, first_of_protocol_2):
         return [version for version in it.ask.versions[api] if (version >= first_of_protocol_2) == (it.protocol == 2)]
 
-    # From 4 on it is for brokers.
+    # Versions 4 and later are inter-broker only.
     for version in of("AddPartitionsToTxn", 4) if it.protocol == 1 else ():
         it.add(step, version, **who)
     for version in of("AddOffsetsToTxn", 5):

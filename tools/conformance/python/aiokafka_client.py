@@ -19,7 +19,7 @@ threading.Thread(target=loop.run_forever, daemon=True).start()
 
 
 def wait(call, *arguments, **named):
-    """Calls in the loop's thread, and waits for what is to be awaited."""
+    """Runs a call on the event loop's thread, and awaits its result if needed."""
 
     async def in_loop():
         result = call(*arguments, **named)
@@ -29,7 +29,7 @@ def wait(call, *arguments, **named):
 
 
 class Blocking:
-    """A client whose calls wait for their end."""
+    """A blocking wrapper around an async client."""
 
     def __init__(self, make):
         self._inner = wait(make)
@@ -51,7 +51,7 @@ class Blocking:
 
 
 class Answer:
-    """The answer to a record that was sent."""
+    """The result of a send."""
 
     def __init__(self, future):
         self._future = future
@@ -60,7 +60,7 @@ class Answer:
         async def answer():
             return await asyncio.wait_for(self._future, timeout)
 
-        # There is none to a record that nobody acknowledges.
+        # There is no response at acks=0.
         return asyncio.run_coroutine_threadsafe(answer(), loop).result() or Unanswered
 
 

@@ -1,4 +1,4 @@
-"""What the checks of all Python clients share: names, limits of time, and one line of outcome per check.
+"""The harness for all Python clients: unique names, timeouts, and one result line per check.
 
 A client's file decorates functions with `check` and ends with `run`. A check returns a detail to print, or
 nothing; it fails by raising. It runs in a thread of its own, so that one that hangs is named and left behind.
@@ -13,12 +13,12 @@ import uuid
 
 CLIENT, BOOTSTRAP = sys.argv[1:3]
 CHECK_SECONDS = 45
-# As many nodes as the cluster shows: one for each broker, or for each shard.
+# The number of nodes in Metadata: one per broker, or one per shard.
 NODES = int(os.environ.get("NODES", "1"))
 BROKERS = int(os.environ.get("BROKERS", "1"))
-# Of each partition that a check makes.
+# The replication factor of the checks' topics.
 REPLICAS = int(os.environ.get("REPLICAS", "1"))
-# What the names of the checks to run begin with; all run if it is empty.
+# Name prefixes of the checks to run. Empty selects all.
 CHOSEN = tuple(os.environ.get("CHECKS", "").split("|"))
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
@@ -26,7 +26,7 @@ _checks = []
 
 
 class Skip(Exception):
-    """The check says nothing about this broker; the text says why."""
+    """The check does not apply to this broker. The message gives the reason."""
 
 
 def check(function, seconds=CHECK_SECONDS):
@@ -65,7 +65,7 @@ def _outcome(function, seconds):
     thread.start()
     thread.join(seconds)
     if not result:
-        # Nobody sees where a thread that hangs is, unless it is told now.
+        # Capture the hung thread's stack for the report.
         frame = sys._current_frames().get(thread.ident)
         traceback.print_stack(frame)
         here = [f.lineno for f in traceback.extract_stack(frame) if _is_of_checks(f.filename)]
@@ -74,7 +74,7 @@ def _outcome(function, seconds):
 
 
 def _line(error):
-    """Where in the checks it failed, rather than in the client or in what the checks share."""
+    """The failing line in the check itself, skipping client and harness frames."""
     frames = traceback.extract_tb(error.__traceback__)
     return [frame.lineno for frame in frames if _is_of_checks(frame.filename)][-1]
 
@@ -122,8 +122,8 @@ class Record(tuple):
 
 
 def sample_records(count):
-    """Records that compress, with everything in them that a record can have."""
-    # Old enough to be no wall clock of the broker's, young enough for no retention to delete it.
+    """Compressible records that use every record field."""
+    # Old enough to differ from the broker's clock, but within retention.
     start = int(time.time() * 1000) - 3_600_000
     odd = [
         Record(b"tombstone", None, [], start),

@@ -150,7 +150,7 @@ def every_level_of_acks():
     topic = new_topic("acks")
     for acks in ("1", "all"):
         send(topic, sample_records(10), acks=acks)
-    # Nobody answers these: librdkafka gives no offset, and only reading shows that they came.
+    # acks=0 gives no response or offset, so consume the records to confirm delivery.
     send(topic, sample_records(10), acks="0")
     equal(len(read(topic, 30)), 30)
 
@@ -217,7 +217,7 @@ def offset_out_of_range():
 
 @check
 def consumer_of_empty_partitions_reads_on_after_restarts():
-    """It waits at their ends; librdkafka asks the broker after each restart whether its positions are still good."""
+    """The consumer waits at the log ends. librdkafka validates its positions after each restart."""
     partitions = 50
     with OwnBroker() as broker:
         servers = {"bootstrap.servers": broker.address}
@@ -229,7 +229,7 @@ def consumer_of_empty_partitions_reads_on_after_restarts():
 
         def positions():
             consumer.poll(0.1)
-            # Without a committed offset a position is there once the consumer has asked for the end.
+            # Without a committed offset, the position is known only after the end offset lookup.
             cached = [consumer.get_watermark_offsets(p, cached=True) for p in here]
             return all(high >= 0 for _, high in cached)
 
@@ -252,7 +252,7 @@ def goes_on_while_brokers_are_killed():
     a group go on with all partitions; nothing is lost or doubled."""
     partitions = range(2 * BROKERS)
     sent, failures = [0 for _ in partitions], []
-    # By offset: a member that has to join again reads once more what it had not committed.
+    # Keyed by offset, because a member that rejoins rereads uncommitted records.
     found = [{} for _ in partitions]
     with OwnCluster(BROKERS) as cluster:
         servers = {"bootstrap.servers": cluster.address, "reconnect.backoff.max.ms": 500}
@@ -426,7 +426,7 @@ def commits_and_lag():
     lag = [consumer.get_watermark_offsets(p, timeout=10)[1] - p.offset for p in committed]
     equal(lag, [0, 30])
     consumer.close()
-    # Another member goes on where the first one stopped.
+    # Another member resumes where the first one stopped.
     consumer = new_consumer(**{"group.id": group})
     consumer.subscribe([topic])
     equal(sorted((m.partition(), m.offset()) for m in poll(consumer, 30)), [(1, i) for i in range(20, 50)])
@@ -434,7 +434,7 @@ def commits_and_lag():
 
 
 def group_of(topic, **config):
-    """Gives what makes a Member of one group that reads the topic."""
+    """Returns a factory for Members of one group that consumes the topic."""
     group = unique("group")
 
     def join(instance=None):

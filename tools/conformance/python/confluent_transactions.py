@@ -1,4 +1,4 @@
-"""What the checks of transactions need of confluent-kafka."""
+"""The confluent-kafka adapter for the transaction checks."""
 
 from confluent_kafka import (
     OFFSET_BEGINNING,
@@ -37,7 +37,8 @@ class Confluent(Transacting):
         return producer
 
     def send(self, producer, topic, partition, values):
-        # Else the client asks for the leaders of a new topic only at its next round, within a second.
+        # Otherwise the client finds a new topic's leaders only at its next refresh, up to a second
+        # later.
         producer.list_topics(topic, timeout=20)
         errors = []
         for value in values:

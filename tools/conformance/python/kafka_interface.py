@@ -10,13 +10,13 @@ from checks import *
 
 
 class Client:
-    """What differs; all calls wait for their end. `records` are the client's own, with its own names."""
+    """The client-specific operations, all blocking. `records` have the client's own type."""
 
     error = TopicPartition = OffsetAndMetadata = None
     # Whether a header without a value can be sent.
     headers_without_value = False
     can_delete_groups = True
-    # Why records that nobody acknowledges never leave the client, if so.
+    # Set to the reason if this client fails to send at acks=0.
     fault_without_acks = None
 
     def producer(self, **config): ...
@@ -54,7 +54,7 @@ def records_of(count):
 
 def send(topic, records, partition=0, **config):
     """Sends the records and returns their offsets."""
-    # Some take acks=1 unless they are told, and then have their answer before the followers have the records.
+    # Some clients default to acks=1, which is acknowledged before replication.
     acks = {"acks": "all"} if BROKERS > 1 else {}
     producer = client.producer(linger_ms=20, **{**acks, **config})
     answers = [
@@ -138,7 +138,7 @@ def every_level_of_acks():
     levels = (1, "all") if client.fault_without_acks else (1, "all", 0)
     for acks in levels:
         send(topic, records_of(10), acks=acks, enable_idempotence=False)
-    # Nobody answers a record with acks=0: only reading shows that it came.
+    # acks=0 gives no response or offset, so consume the records to confirm delivery.
     equal(len(read(topic, 10 * len(levels))), 10 * len(levels))
     return client.fault_without_acks
 
@@ -229,7 +229,7 @@ def commits_and_lag():
     ends = consumer.end_offsets(here)
     equal([ends[p] - consumer.committed(p) for p in here], [0, 30])
     consumer.close()
-    # Another member goes on where the first one stopped.
+    # Another member resumes where the first one stopped.
     consumer = new_consumer(group_id=group)
     consumer.subscribe([topic])
     equal(sorted((found.partition, found.offset) for found in poll(consumer, 30)), [(1, i) for i in range(20, 50)])
@@ -237,7 +237,7 @@ def commits_and_lag():
 
 
 def group_of(topic, **config):
-    """Gives what makes a Member of one group that reads the topic."""
+    """Returns a factory for Members of one group that consumes the topic."""
     group = unique("group")
 
     def join(instance=None):

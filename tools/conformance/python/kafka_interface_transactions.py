@@ -1,4 +1,4 @@
-"""What the checks of transactions need of the clients that have kafka-python's interface."""
+"""The transaction checks' adapter for clients with kafka-python's interface."""
 
 import kafka_interface
 from transactions import Transacting
@@ -13,7 +13,7 @@ class OfKafkaInterface(Transacting):
         self.client, self.error, self.guards_offsets = client, client.error, guards_offsets
 
     def name_of(self, error):
-        # An error that the client did not expect is a plain one, with the name at the end of its text.
+        # Unexpected errors have the base type, with the error name at the end of the message.
         name = str(error).split()[-1] if type(error) is self.error else type(error).__name__
         return name.removesuffix("Error")
 

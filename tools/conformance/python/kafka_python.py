@@ -115,7 +115,7 @@ def raise_by_name(name):
 
 
 def admin_among(cluster, brokers):
-    """A client that knows so many live brokers, or None. This one gives a call up when a broker that it knows is gone."""
+    """A client that sees this many live brokers, or None. Its calls fail if a known broker is down."""
     try:
         admin = KafkaAdminClient(bootstrap_servers=cluster.address.split(",")[0])
         if sum(not it.get("is_fenced") for it in admin.describe_cluster()["brokers"]) == brokers:
@@ -141,7 +141,7 @@ def moves_replicas_and_the_leader():
         equal([[it["replica_id"] for it in quorum[role]] for role in ("current_voters", "observers")], [[1, 2, 3], [4]])
         equal(admin.alter_partition_reassignments({moved: [1, 9]})[moved].__name__, "InvalidReplicationAssignmentError")
 
-        # The move waits for the broker that is away.
+        # The reassignment stays pending while this broker is down.
         cluster.kill(4)
         admin.close()
         admin = eventually(lambda: admin_among(cluster, 3), "broker 4 is fenced")

@@ -1,4 +1,4 @@
-"""A broker of a check's own, for checks that restart it: the others share theirs."""
+"""A dedicated broker, for checks that restart it. The other checks share one."""
 
 import os
 import shutil
@@ -8,7 +8,7 @@ import tempfile
 
 
 class OwnBroker:
-    """Use it as a context: at the end it is gone, with its data."""
+    """A context manager that stops the processes and deletes their data on exit."""
 
     def __init__(self):
         self.folder = tempfile.mkdtemp(prefix="own-broker-")
@@ -24,7 +24,7 @@ class OwnBroker:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def start(self):
-        """Waits until it serves; on the same port as the time before."""
+        """Starts on the previous port, and waits until the broker is ready."""
         command = [
             os.environ["BROKER"], "--data-dir", f"{self.folder}/data", "--cores", "1", "--listen", "127.0.0.1:0",
             "--http-listen", "127.0.0.1:0", "--kafka-listen", self.address, "--set", "journal.file.bytes=4MiB",

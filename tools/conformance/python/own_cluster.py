@@ -1,4 +1,4 @@
-"""A cluster of a check's own, for checks that kill its brokers: the others share theirs."""
+"""A dedicated cluster, for checks that kill brokers. The other checks share one."""
 
 import json
 import os
@@ -9,7 +9,7 @@ import tempfile
 
 
 class OwnCluster:
-    """Use it as a context: at the end it is gone, with its data."""
+    """A context manager that stops the processes and deletes their data on exit."""
 
     def __init__(self, brokers, *settings):
         self.folder = tempfile.mkdtemp(prefix="own-cluster-")
@@ -44,7 +44,7 @@ class OwnCluster:
         subprocess.run([os.environ["CORELOG"], "--brokers", self.native, *arguments], check=True, stdout=subprocess.DEVNULL)
 
     def kill(self, broker, how=signal.SIGKILL):
-        """Waits until the command has told of the broker's end."""
+        """Waits until the command reports the broker's exit."""
         os.kill(self.pids[broker], how)
         while "has ended" not in (line := self.process.stderr.readline()):
             assert line, "the whole cluster has ended"

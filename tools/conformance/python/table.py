@@ -47,7 +47,7 @@ def read(path):
 
 
 def cell(checks):
-    """How many checks passed of those that say something."""
+    """How many of the applicable checks passed."""
     said = [outcome for outcome, _ in checks.values() if outcome != "skip"]
     return f"{said.count('ok')} of {len(said)}" if said else "—"
 

@@ -12,13 +12,14 @@ EXCESSIVE_TIME_OUT_MS = 16 * 60_000
 
 
 class Transacting:
-    """What the checks need of a client. Every call waits for its end; values are bytes."""
+    """The client adapter. All calls block, and values are bytes."""
 
     error = None
-    # The client's names for the errors of a producer that was replaced, of one whose transaction took too long, of
-    # a time-out that the broker does not allow, and of offsets from a member that the group has no longer.
+    # The client's error names for a fenced producer, a timed-out transaction, an invalid
+    # transaction timeout, and an offset commit from a former member.
     fenced = timed_out = excessive_time_out = former_member = ()
-    # Whether it names the member with its offsets, and waits for pending ones (KIP-447).
+    # Whether the client sends group metadata with its offsets, and requires stable offsets
+    # (KIP-447).
     guards_offsets = True
 
     def name_of(self, error): ...
@@ -26,7 +27,7 @@ class Transacting:
     def send_plain(self, topic, partition, value): ...
 
     def producer(self, transactional_id, timeout_ms):
-        """One that is ready for `begin_transaction`, `commit_transaction` and `abort_transaction`."""
+        """A producer that is ready for `begin_transaction`, `commit_transaction` and `abort_transaction`."""
 
     def send(self, producer, topic, partition, values): ...
     def send_offsets(self, producer, membership, topic, offsets): ...
@@ -35,13 +36,13 @@ class Transacting:
         """A consumer of one partition, from its beginning."""
 
     def member(self, group, topic):
-        """A consumer of committed records that commits nothing by itself."""
+        """A read_committed consumer without auto-commit."""
 
     def membership(self, consumer, group):
-        """What `send_offsets` needs to know of a member."""
+        """The group metadata for `send_offsets`."""
 
     def poll(self, consumer):
-        """(partition, offset, value) of what comes within a moment."""
+        """(partition, offset, value) of the records from one short poll."""
 
     def committed(self, group, topic, partition): ...
 
@@ -71,7 +72,7 @@ def begin_with(producer, topic, value, partitions=1):
 
 
 def take(consumer, count):
-    """The next values, which are at least so many."""
+    """Reads at least this many values."""
     found = []
     eventually(lambda: found.extend(client.poll(consumer)) or len(found) >= count, f"{count} records are read")
     return [value for _, _, value in found]
@@ -93,7 +94,7 @@ def refused(names, call):
 
 
 def transactions_commit_and_abort():
-    """Committed readers skip what was aborted, and wait before what is open; the others get all at once."""
+    """read_committed skips aborted records and stops at an open transaction; read_uncommitted sees everything."""
     topic, producer = client.new_topic("transactions", 2), new_producer()
     for value, end in ((b"kept", "commit"), (b"dropped", "abort"), (b"kept too", "commit")):
         begin_with(producer, topic, value, partitions=2)
@@ -114,7 +115,7 @@ def transactions_commit_and_abort():
 
 
 def transactions_fenced():
-    """A second producer of an id aborts what the first left open, which can then neither commit nor write."""
+    """A second producer with the same id fences the first, and aborts its open transaction."""
     for goes_on in (
         lambda: zombie.commit_transaction(),
         lambda: (client.send(zombie, topic, 0, [b"too late"]), zombie.commit_transaction()),
@@ -132,7 +133,7 @@ def transactions_fenced():
 
 
 def transactions_time_out():
-    """The broker aborts a transaction whose producer is silent: readers go on, and the commit is refused."""
+    """The broker aborts a timed-out transaction: consumers proceed, and the commit is rejected."""
     topic, transactional_id = client.new_topic("time-out", 1), unique("transactional")
     slow = new_producer(transactional_id, SHORT_TIME_OUT_MS)
     begin_with(slow, topic, b"too slow")
@@ -185,7 +186,7 @@ def transactions_offsets_across_rebalances():
 
 
 def transactions_offsets_pending_and_of_a_former_member():
-    """Aborted offsets do not count; the next member waits for pending ones; one that has left can commit none."""
+    """Aborted offsets are ignored, the next member waits for pending ones, and a former member cannot commit."""
     topic, group, producer = client.new_topic("pending", 1), unique("pending"), new_producer()
     for value in (b"0", b"1"):
         client.send_plain(topic, 0, value)

@@ -32,7 +32,7 @@ struct Plan<'a> {
 struct Reset {
     topic: String,
     partition: i32,
-    /// What is committed so far.
+    /// The current committed offset.
     committed: Option<i64>,
     /// The new offset.
     offset: i64,

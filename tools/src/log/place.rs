@@ -191,7 +191,7 @@ impl LogPath {
 
 impl DataDirectory {
     fn ours(root: &Path, entries: &[PathBuf]) -> anyhow::Result<DataDirectory> {
-        /// What a broker keeps beside journals and partitions.
+        /// Data directory entries other than journals and partitions.
         const KNOWN: [&str; 12] = [
             ".lock",
             ".polling-probe",

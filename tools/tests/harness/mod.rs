@@ -33,7 +33,7 @@ impl TestBroker {
         Self::start_on(data_dir, None)
     }
 
-    /// One that serves Kafka's clients too.
+    /// Starts a broker with a Kafka listener.
     pub(crate) fn start_with_kafka(data_dir: &Path) -> Self {
         Self::start_on(data_dir, Some(ANY_PORT))
     }
@@ -140,7 +140,7 @@ pub(crate) fn broker_binary() -> &'static Path {
     &BUILT
 }
 
-/// The lines that come out of a pipe, read whether somebody wants them or not.
+/// Drains a pipe into a channel of lines.
 fn lines_of(pipe: impl Read + Send + 'static) -> mpsc::Receiver<String> {
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
@@ -159,7 +159,7 @@ pub(crate) struct Running {
     stdin: Option<ChildStdin>,
     feeding: Option<JoinHandle<()>>,
     lines: mpsc::Receiver<String>,
-    /// Of stderr, where the command was told to pipe it.
+    /// The lines of stderr, if it is piped.
     errors: Option<mpsc::Receiver<String>>,
 }
 
@@ -218,7 +218,7 @@ impl Running {
         self.errors.as_ref().unwrap().recv().unwrap()
     }
 
-    /// Sends what Ctrl-C sends.
+    /// Sends SIGINT.
     pub(crate) fn interrupt(&self) {
         let id = self.child.id().to_string();
         let sent = Command::new("kill").args(["-INT", &id]).status().unwrap();
@@ -231,8 +231,8 @@ impl Running {
         self.wait()
     }
 
-    /// Ends its stdin and waits for it, which was started with its stderr piped; returns its exit
-    /// code and what it said there. It must fail.
+    /// Closes stdin and waits for the command to fail. Returns its exit code and stderr, which must
+    /// be piped.
     pub(crate) fn fail(mut self) -> (Option<i32>, String) {
         drop(self.stdin.take());
         let message: Vec<String> = self.errors.as_ref().unwrap().iter().collect();

@@ -1,4 +1,4 @@
-//! Partition directories as a broker leaves them, written here, and `corelog log` run on them.
+//! Builds partition directories in the broker's format, and runs `corelog log` on them.
 #![allow(dead_code, reason = "each test file uses its part")]
 
 use std::fs;
@@ -111,7 +111,7 @@ pub(crate) fn verify(path: &Path) -> (i32, Value) {
     (output.status.code().unwrap(), report)
 }
 
-/// The damages of a report: file name, what.
+/// The corruption findings of a report, as file name and description.
 pub(crate) fn damages(report: &Value) -> Vec<(String, String)> {
     let findings = report["findings"].as_array().unwrap().iter();
     findings

@@ -12,7 +12,7 @@ fn plan(arguments: &[&str]) -> Result<Plan> {
     Plan::new(&Args::try_parse_from(arguments).unwrap(), &[0, 1])
 }
 
-/// What becomes of a file with this text.
+/// Parses a workload file into a plan.
 fn plan_of(text: &str) -> Result<Plan> {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("mine.toml");

@@ -11,7 +11,7 @@ pub(super) struct BarComparison {
     title: String,
     detail: String,
     entries: Vec<Entry>,
-    /// Of latencies, the shortest bar is the best.
+    /// True for latencies, where lower is better.
     is_less_better: bool,
     /// Whether this is a `sync` result, which the headline prefers.
     is_main: bool,

@@ -8,7 +8,7 @@ use crate::latency::{Distribution, LatencySummary};
 /// The curves end at one record in this many (p99.999).
 const FARTHEST: f64 = 1e5;
 
-/// Room below the least latency and above the largest, as a factor.
+/// The axis margin around the lowest and highest latency, as a factor.
 const AXIS_MARGIN: f64 = 1.2;
 
 pub(super) struct Curve<'a> {
@@ -130,7 +130,7 @@ fn decades(least: f64, most: f64) -> Vec<f64> {
         .collect()
 }
 
-/// Of a round number: `20 µs`, `1 ms`, `10 s`.
+/// Formats a round duration: `20 µs`, `1 ms`, `10 s`.
 fn round_time(us: f64) -> String {
     match us {
         us if us < 999.0 => format!("{} µs", (us * 10.0).round() / 10.0),

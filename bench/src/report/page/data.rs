@@ -17,7 +17,7 @@ pub(super) struct Data(Option<String>);
 impl Data {
     pub(super) fn of(data: &impl Serialize) -> Self {
         let json = serde_json::to_string(data).expect("reports are made of names and numbers");
-        // In JSON a `<` stands only in strings, where it may be written so (RFC 8259, section 7).
+        // In JSON, `<` occurs only in strings, where it may be escaped (RFC 8259, section 7).
         Self(Some(json.replace('<', "\\u003c")))
     }
 

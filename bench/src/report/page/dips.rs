@@ -1,4 +1,4 @@
-//! Where a timeline fell far below its usual rate.
+//! Finds throughput dips in a timeline.
 
 use std::ops::Range;
 

@@ -7,7 +7,7 @@ use crate::report::compare::{Comparison, Run};
 use crate::report::text::tests::report;
 use crate::report::{RateCeiling, Report};
 
-/// What stands between the tags, and in them; without the data at the end.
+/// The page's markup and text, without the embedded JSON.
 fn seen(page: &str) -> &str {
     page.split_once("<script").unwrap().0
 }
@@ -119,7 +119,7 @@ fn what_is_safe_on_the_disk_comes_before_what_is_faster() {
     let headline =
         "<h1>322 MB/s, and every record is safe on the disk before its sender hears so</h1>";
     assert!(page(&report).contains(headline));
-    // Nobody hears anything at acks=0.
+    // There are no acknowledgements at acks=0.
     report.settings.acks = "0".into();
     assert!(page(&report).contains("<h1>322 MB/s sent without waiting for an answer</h1>"));
 }

@@ -18,7 +18,7 @@ pub(super) struct TimelineSeries<'a> {
     pub(super) timeline: &'a Timeline,
     /// Disk flush time per step, which may explain dips. Empty if unknown.
     pub(super) flushed_s: &'a Timeline,
-    /// What it is compared with, in megabytes per second.
+    /// The baseline, in megabytes per second.
     pub(super) beside: Option<f64>,
 }
 

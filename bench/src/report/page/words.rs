@@ -133,7 +133,7 @@ impl Throughput {
     }
 }
 
-/// What an acknowledgement at that durability says.
+/// The guarantee of an acknowledgement at this durability.
 fn promise(durability: &str) -> Option<&'static str> {
     match durability {
         "sync" => Some("Safe on the disk"),
@@ -184,7 +184,7 @@ pub(super) struct Baseline<'a> {
     /// The name used after a ratio such as `1.7 ×`.
     short: &'a str,
     pub(super) long: &'a str,
-    /// It is what the machine does without a broker.
+    /// Whether the baseline is a machine ceiling, measured without a broker.
     pub(super) is_machine: bool,
 }
 

@@ -1,7 +1,7 @@
 //! `--damage-every` and `--roll-back-every`: one broker of the run has a bad disk.
 //!
-//! It is always the same broker, because damage may stay unnoticed until somebody reads it. The
-//! next fault of its disk waits until it has recovered from the last one, without an operator.
+//! It is always the same broker, because corruption can stay undetected until it is read. The next
+//! disk fault is injected only after the broker has recovered by itself.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

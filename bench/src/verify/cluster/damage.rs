@@ -42,7 +42,7 @@ pub(super) struct Damage {
     target: Target,
     harm: DamageKind,
     path: PathBuf,
-    /// Of the flipped bit, or the new length.
+    /// The position of the flipped bit, or the new length.
     position: usize,
     /// The bytes up to and including a flipped one.
     flipped: Vec<u8>,

@@ -211,7 +211,7 @@ impl Cluster {
     async fn restart(&self, place: usize) -> Result<()> {
         let mut node = self.nodes[place].lock().await;
         let (id, http) = (node.id, node.http());
-        // One that has only just been started does not listen for the signal yet.
+        // A broker that has just started has no signal handler yet.
         node.wait_until_it_listens().await?;
         self.note(&format!("stop of {id}"));
         node.signal(libc::SIGTERM)?;
@@ -255,7 +255,7 @@ impl Cluster {
             leader: None,
         });
         let elections: Vec<_> = elections.collect();
-        // What does not move back now does with a later drain.
+        // Partitions that do not move back now will after a later drain.
         let _moved = self
             .admin
             .elect_leaders(ElectionKind::Preferred, &elections)

@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
-/// Room for one read from a socket.
+/// The socket read buffer size.
 const READ_BYTES: usize = 64 << 10;
 /// Reads that one direction of a connection holds; then the sender waits.
 const READS_HELD: usize = 64;

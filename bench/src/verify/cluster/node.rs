@@ -29,7 +29,7 @@ pub(super) struct Node {
     /// Declared before `disk`, so that it is dropped first.
     process: Option<Process>,
     pub(super) disk: Option<Disk>,
-    /// Holds its data; its settings and its log lie beside.
+    /// The parent of the broker's data. Its configuration and log files are next to it.
     pub(super) folder: PathBuf,
     pub(super) clients: Port,
     /// The port of the broker's proxy.

@@ -1,9 +1,10 @@
 //! Tracks the lower bound for a partition's end offset responses.
 //!
 //! An end offset must not be below one returned before the request. Nor may it be below an
-//! acknowledged or polled record, with one exception (`broker/docs/replication.md`): a newly elected
-//! leader serves at once, while the old leader's lease may last for up to a second. Such a response
-//! is kept as an [`StaleEndOffset`], and is a fault unless the log shows a leader change there.
+//! acknowledged or polled record, with one exception (`broker/docs/replication.md`): a newly
+//! elected leader serves at once, while the old leader's lease may last for up to a second. Such a
+//! response is kept as a [`StaleEndOffset`], and is a fault unless the log shows a leader change
+//! there.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -115,7 +115,7 @@ struct Read {
 pub(super) enum ReaderKind {
     /// Reads every partition from its beginning.
     Alone,
-    /// Reads what the group gives it, from where the group has committed.
+    /// Reads its assigned partitions from the group's committed offsets.
     Member,
 }
 

@@ -6,8 +6,8 @@ use Step::*;
 
 use super::*;
 
-/// What happens in the only partition, a millisecond after the step before. Letters are records:
-/// small ones of one producer, capitals of another. `?` is what nobody has sent.
+/// An event in the only partition, 1 ms after the previous one. Letters are records: lower case
+/// from one producer, upper case from another. `?` is a record that was never sent.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Step {
     Sent(char),

@@ -33,13 +33,13 @@ pub(crate) use report::ReplicatedReport;
 
 /// The group session timeout. Some faults outlast it and force a rebalance.
 const SESSION: Duration = Duration::from_secs(6);
-/// How long the readers may take for what is left when the load has ended.
+/// How long consumers may take to catch up after the load stops.
 const CATCHING_UP: Duration = Duration::from_secs(60);
 /// Rolls a segment every few seconds, so that truncation, catch-up and full disks involve many
 /// segments.
 const SEGMENT_BYTES: usize = 512 << 10;
 
-/// What all tasks of a run share.
+/// State shared by all tasks of a run.
 struct Run {
     plan: VerifyPlan,
     servers: String,

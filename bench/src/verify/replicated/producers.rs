@@ -1,4 +1,4 @@
-//! Producers, each with keys of its own. A key stays in one partition.
+//! Producers with disjoint key sets. Each key maps to one partition.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

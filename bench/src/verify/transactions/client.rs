@@ -54,7 +54,7 @@ impl ClientControl {
         *lock(&self.order)
     }
 
-    /// From now on, whoever asks for the transactional id fences this client.
+    /// From now on, initializing the same transactional id fences this client.
     pub(super) fn got_its_id(&self) {
         self.has_its_id.store(true, Ordering::Relaxed);
     }

@@ -19,7 +19,7 @@ use crate::verify::faults::{FaultKind, Faults};
 
 pub(super) use verdict::Totals;
 
-/// What is appended to a list: each once in a run.
+/// A list element, unique within a run.
 pub(super) type Number = u32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -65,7 +65,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// the kill interval, because a broker restart resets the session timers.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What all tasks and threads of a run share.
+/// State shared by all tasks of a run.
 struct Run {
     plan: VerifyPlan,
     servers: String,

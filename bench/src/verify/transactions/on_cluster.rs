@@ -1,4 +1,4 @@
-//! The same clients on a cluster, whose disturbances take the place of the kills and the late
+//! Runs the same clients on a cluster, whose fault injection replaces the kills and delayed
 //! requests.
 
 use std::sync::Arc;

@@ -28,7 +28,7 @@ use super::lock;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Backoff after a failed accept.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Room for one read from a socket, at least.
+/// The minimum buffer capacity for a socket read.
 const READ_BYTES: usize = 16 << 10;
 
 /// Ends with all its connections when it is dropped.
@@ -38,7 +38,7 @@ pub(super) struct Proxy {
     accepting: AbortHandle,
 }
 
-/// What is done to the next request of one API.
+/// The fault to inject into the next request of one API.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trap {
     /// Trailing bytes to delay, capped at the request's length.
@@ -64,8 +64,8 @@ struct Shared {
 }
 
 impl Proxy {
-    /// Listens on a free port. It closes every connection until it is told where the broker is,
-    /// which in turn has to be told this port.
+    /// Listens on a free port, which the broker must advertise. Closes all connections until the
+    /// broker's address is set.
     pub(super) async fn start() -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
         let listener = listener.context("the proxy cannot listen")?;

@@ -31,7 +31,7 @@ pub(super) async fn read_along(run: Arc<Run>, topic: Topic) -> Result<Reader> {
 }
 
 impl Reader {
-    /// Of all partitions, from the beginning.
+    /// Reads all partitions from the beginning.
     pub(super) async fn of_all(run: &Run, topic: Topic, pass: Pass) -> Result<Self> {
         let places: Vec<_> = (0..run.partitions(topic).len()).map(|it| (it, 0)).collect();
         Self::new(run, topic, pass, "subscribe", &places).await

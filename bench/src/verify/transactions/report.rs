@@ -131,7 +131,7 @@ pub(crate) struct TransactionsReport {
     late: BTreeMap<String, DelayedRequestStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<ClusterReport>,
-    /// Of this process, without the broker.
+    /// The peak memory of this process, excluding the broker.
     peak_memory_bytes: Option<u64>,
     elapsed_s: f64,
     faults: Faults,

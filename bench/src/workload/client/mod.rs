@@ -52,7 +52,7 @@ pub(crate) struct ExistingTopic {
     pub(crate) durability: Option<Durability>,
 }
 
-/// What came with one poll.
+/// The result of one poll.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Received {
     pub(crate) records: u64,
@@ -189,7 +189,7 @@ impl Receiver {
         each!(self, client => client.poll_batches(timeout).await)
     }
 
-    /// The offset of what comes next, once that is known.
+    /// The next offset to read, once known.
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
         each!(self, client => client.position(partition))
     }

@@ -218,7 +218,7 @@ impl NativeReceiver {
         Ok(received)
     }
 
-    /// The offset of what comes next, once that is known.
+    /// The next offset to read, once known.
     pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
         Ok(self.0.position(partition)?)
     }

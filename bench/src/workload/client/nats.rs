@@ -156,7 +156,7 @@ impl<'a> NatsSender<'a> {
         Ok(self.ack_tracker.into_latencies())
     }
 
-    /// Waits for the oldest, and takes what came with it.
+    /// Waits for the oldest acknowledgement, and takes any others that are ready.
     async fn take_first(&mut self) -> Result<()> {
         if let Some(first) = self.pending.pop_front() {
             first.await.context("a record was not acknowledged")?;

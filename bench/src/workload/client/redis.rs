@@ -168,7 +168,8 @@ impl<'a> RedisSender<'a> {
         Ok(self.ack_tracker.into_latencies())
     }
 
-    /// Sends a batch that has lingered long enough, if there is room for it; it fills on otherwise.
+    /// Sends a batch whose linger has expired, if the in-flight limit allows. Otherwise it keeps
+    /// filling.
     async fn submit_if_due(&mut self) -> Result<()> {
         let is_due = self.filling.begun.elapsed() >= self.linger;
         if is_due && self.in_flight.len() < IN_FLIGHT {
@@ -177,7 +178,7 @@ impl<'a> RedisSender<'a> {
         Ok(())
     }
 
-    /// Sends what there is, once there is room for it.
+    /// Sends the open batch once the in-flight limit allows.
     async fn submit(&mut self) -> Result<()> {
         if self.filling.records == 0 {
             return Ok(());

@@ -77,7 +77,7 @@ impl GroupProgress {
                 .is_none_or(|(least, most)| most - least <= 1)
     }
 
-    /// How many partitions each member has, and how many nobody, as a sentence.
+    /// Describes how many partitions each member owns, and how many are unassigned.
     pub(super) fn describe(&self) -> String {
         let mut counts: HashMap<usize, usize> = HashMap::new();
         let owners = self.partitions.iter().filter_map(|it| it.owner);

@@ -57,7 +57,7 @@ async fn a_fourth_consumer_is_idle() {
     fill_and_read(&fixture, topic, &mut readers, 10).await;
     assert_eq!(shares(&readers, 3), Some(vec![0, 1, 1, 1]));
     assert!(readers[3].read.is_empty());
-    // Nobody lost anything to it.
+    // The existing members keep their partitions.
     for (reader, before) in readers.iter().zip(before) {
         assert_eq!(reader.assigned(), before);
     }
@@ -80,7 +80,7 @@ async fn when_a_consumer_leaves_another_goes_on_with_its_partition() {
     }
     until(&mut readers, |it| shares(it, 3) == Some(vec![1, 1, 1])).await;
     fill_and_read(&fixture, topic, &mut readers, 1).await;
-    // Nobody reads again what the one that left had committed, and the others notice nothing.
+    // The departed member's committed records are not reread, and the others are undisturbed.
     for reader in &readers {
         assert_eq!(reader.read.len(), 1);
         assert_eq!(reader.read[0].1, 5);

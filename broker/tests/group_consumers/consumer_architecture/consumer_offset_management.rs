@@ -6,7 +6,7 @@ use crate::group_consumers::fixture::{Fixture, Reader, committed, partition};
 
 const GROUP: &str = "order-processors";
 
-/// A reader that commits only when it is told to, of a topic of one partition.
+/// A consumer with manual commits, on a single-partition topic.
 async fn by_hand(fixture: &Fixture) -> Reader {
     let config = fixture.config(GROUP).set("enable.auto.commit", false);
     Reader::subscribed(&config, "orders").await

@@ -81,7 +81,7 @@ async fn trigger_consumer_joins_group() {
     readers.push(fixture.member(GROUP, "orders").await);
     until(&mut readers, |it| shares(it, 6) == Some(vec![3, 3])).await;
     let given = readers[1].assigned().join(" ");
-    // What it keeps was never taken away from it.
+    // Its retained partitions were never revoked.
     assert_eq!(readers[0].heard.all(), [format!("revoked {given}")]);
     assert_eq!(readers[1].heard.all(), [format!("assigned {given}")]);
 }

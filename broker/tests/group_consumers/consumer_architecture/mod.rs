@@ -1,5 +1,5 @@
-//! What every introduction to Kafka tells about consumers, told by tests: a module for each picture
-//! of the chapter "Consumer Architecture", a test for each of its scenarios.
+//! Textbook Kafka consumer behaviour: one module per diagram of the chapter "Consumer
+//! Architecture", and one test per scenario.
 
 mod consumer_group_concept;
 mod consumer_offset_management;

@@ -19,7 +19,7 @@ use crate::kafka::client::{fetch_of, produce_of};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-/// They reach all six partitions of an internal topic.
+/// These keys cover all six partitions of an internal topic.
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 #[test]

@@ -26,7 +26,7 @@ use crate::harness::until;
 /// timeout.
 const SETTINGS: &str = "broker.session.timeout.ms = 30000\n";
 
-/// What Metadata says, with one topic.
+/// A Metadata response for one topic.
 #[derive(Debug, PartialEq)]
 struct MetadataView {
     /// Id, address and rack.

@@ -1,4 +1,4 @@
-//! Kafka's admin clients move replicas and leaders, where each shard is a node.
+//! Reassignments and leader elections over Kafka's protocol, with one node per shard.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::alter_partition_reassignments::{

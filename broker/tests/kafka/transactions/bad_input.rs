@@ -1,4 +1,4 @@
-//! What a producer must not send is answered with Kafka's error, and leaves no trace.
+//! Invalid transactional requests fail with Kafka's error codes, and have no effect.
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{

@@ -1,4 +1,4 @@
-//! Transactions on the wire, in both of Kafka's protocols.
+//! Transactions over Kafka's protocol, with and without KIP-890.
 
 mod bad_input;
 mod ends;
@@ -17,7 +17,7 @@ use corelog_protocol::ErrorCode;
 use crate::harness::{BrokerProcess, NewTopicBuilder, until};
 
 const TOPIC: &str = "orders";
-/// Both cores own some of them.
+/// Enough for both shards to own partitions.
 const PARTITIONS: i32 = 4;
 const SETTINGS: &str = "\
     transaction.state.log.num.partitions = 4\n\

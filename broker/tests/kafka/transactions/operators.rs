@@ -1,4 +1,4 @@
-//! What `kafka-transactions` asks (KIP-664).
+//! The APIs behind `kafka-transactions` (KIP-664).
 
 use std::collections::BTreeSet;
 

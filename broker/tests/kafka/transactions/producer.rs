@@ -1,4 +1,4 @@
-//! A transactional producer that sends one request at a time, and whatever a test tells it to.
+//! A transactional producer that tests drive one request at a time.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -37,7 +37,7 @@ pub(super) struct Versions {
     pub(super) end: i16,
 }
 
-/// Those of Kafka 0.11.
+/// The API versions of Kafka 0.11.
 pub(super) const OLDEST: Versions = Versions {
     init: 0,
     add: 0,
@@ -73,7 +73,7 @@ pub(super) struct Producer {
 }
 
 impl Producer {
-    /// One that has no id yet.
+    /// Connects a producer that has no producer id yet.
     pub(super) fn connect(address: SocketAddr, name: &'static str, versions: Versions) -> Self {
         Self {
             client: KafkaClient::connect(address),
@@ -126,7 +126,7 @@ impl Producer {
         self.sequences.clear();
     }
 
-    /// AddPartitionsToTxn; what each partition is answered.
+    /// Sends AddPartitionsToTxn, and returns each partition's result.
     pub(super) fn add_all(&mut self, partitions: &[(&str, i32)]) -> Vec<ErrorCode> {
         let version = self.versions.add;
         let topics = partitions

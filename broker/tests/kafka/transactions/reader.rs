@@ -25,14 +25,14 @@ pub(super) struct Reader {
     pub(super) topic_id: TopicId,
 }
 
-/// What a fetch brought of one partition.
+/// The Fetch response for one partition.
 #[derive(Debug)]
 pub(super) struct Read {
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
     /// Producer and first offset.
     pub(super) aborted: Option<Vec<(i64, i64)>>,
-    /// What an application is shown.
+    /// The values that an application would see.
     pub(super) values: Vec<String>,
     /// Behind the last batch, if there is one.
     pub(super) next_offset: Option<i64>,
@@ -123,7 +123,8 @@ impl Reader {
         self.committed(partition).values
     }
 
-    /// What [`GROUP`] has committed of partition 0. `all`: without naming it.
+    /// The committed offset of [`GROUP`] for partition 0. With `all`, the request asks for all
+    /// partitions.
     pub(super) fn offset_in(&mut self, version: i16, stable: bool, all: bool) -> (ErrorCode, i64) {
         let group = OffsetFetchRequestGroup {
             group_id: GROUP,

@@ -81,7 +81,7 @@ fn as_oracle_assignment(
         .with_user_data(ours.user_data.clone())
 }
 
-/// What a version keeps of a subscription.
+/// Drops the subscription fields that this version lacks.
 fn cut_to_version(mut subscription: ConsumerSubscription, version: i16) -> ConsumerSubscription {
     if version < 1 {
         subscription.owned_partitions.clear();

@@ -8,7 +8,7 @@ use super::*;
 use crate::kafka::ReadProblem;
 use crate::{LeaderEpoch, Timestamp, TopicId};
 
-/// Bytes from lines of hex, each with what it means after a `|`.
+/// Parses lines of hex. Text after `|` is a comment.
 fn hex(lines: &str) -> Vec<u8> {
     let digits: String = lines
         .lines()

@@ -4,7 +4,7 @@
 
 use super::*;
 
-/// Bytes from lines of hex, each with what it means after a `|`.
+/// Parses lines of hex. Text after `|` is a comment.
 fn hex(parts: &[&str]) -> Vec<u8> {
     let lines = parts.iter().flat_map(|part| part.lines());
     let digits = lines.filter_map(|line| line.split('|').next());

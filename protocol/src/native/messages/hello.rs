@@ -41,7 +41,7 @@ pub struct HelloFromRack {
     pub rack: Option<String>,
 }
 
-/// Both are one table, of which [`HelloRequest`] leaves a field out.
+/// Both share one table, of which [`HelloRequest`] omits a field.
 macro_rules! one_table {
     ($($field:ident),+) => {
         fn write<'a>(

@@ -12,7 +12,7 @@ fields! {
         pub states: Vec<TransactionState>,
         /// With one of these producer ids; empty: with any.
         pub producer_ids: Vec<ProducerId>,
-        /// With a transaction that began more than so many milliseconds ago.
+        /// Only ids whose transaction has been open for longer than this many milliseconds.
         pub open_longer_than_ms: Option<u64>,
         /// Matched as a whole by this regular expression.
         pub id_pattern: Option<String>,

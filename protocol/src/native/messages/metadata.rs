@@ -49,7 +49,7 @@ fields! {
         pub name: String,
         /// Its id; zero if it was asked for by a name that is unknown.
         pub id: TopicId,
-        /// What an acknowledgement means on this topic.
+        /// The durability that an acknowledgement guarantees.
         pub durability: Durability,
         /// Whether this is an internal topic.
         pub internal: bool,

@@ -50,7 +50,7 @@ fields! {
         pub offset: Option<Offset>,
         /// The leader epoch of the last record processed.
         pub leader_epoch: Option<LeaderEpoch>,
-        /// What the member stored along with it.
+        /// The metadata committed with the offset.
         pub metadata: String as OmitEmptyString(metadata),
     }
 }

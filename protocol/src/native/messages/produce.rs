@@ -53,7 +53,7 @@ fields! {
         pub high_watermark: Offset,
         /// The leader's epoch.
         pub leader_epoch: LeaderEpoch,
-        /// What this acknowledgement means.
+        /// The durability that an acknowledgement guarantees.
         pub durability: Durability,
         /// Where the next request should go.
         pub hint: Option<RouteHint>,

@@ -244,7 +244,7 @@ pub(crate) trait Element: Sized {
     /// The stored element: a value or an offset.
     type Stored<'a>: Follow<'a> + 'a;
 
-    /// Writes a vector, and before it what it points to.
+    /// Writes a vector, after the objects that it references.
     fn write_all<'a>(
         elements: &[Self],
         builder: &mut FlatBufferBuilder<'a>,

@@ -20,7 +20,7 @@ pub(crate) trait Table: Sized {
     /// The table, as flatc's code reads it.
     type Stored<'a>: Follow<'a, Inner = Self::Stored<'a>> + Verifiable + 'a;
 
-    /// Writes the table, and before it what it points to.
+    /// Writes the table, after the objects that it references.
     fn write<'a>(&self, builder: &mut FlatBufferBuilder<'a>) -> WIPOffset<Self::Stored<'a>>;
 
     /// Reads and checks the values of a table that was verified.

@@ -30,7 +30,7 @@ pub enum FilterError {
     /// One of its records cannot be read.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// What is left takes more bytes than a batch can have.
+    /// The retained records exceed the maximum batch size.
     #[error("a batch of {bytes} bytes is too large")]
     TooLarge {
         /// The bytes.

@@ -1,4 +1,4 @@
-//! What all checks share: names, limits of time, and one line of outcome per check.
+//! The check harness: unique names, timeouts, and one result line per check.
 
 use std::process::exit;
 use std::sync::OnceLock;
@@ -61,7 +61,7 @@ pub fn nodes() -> usize {
 /// Runs all checks, in their order, and ends the process.
 pub fn run(version: &str, checks: &[Check]) -> ! {
     println!("version {} {version}", client());
-    // What the names of the checks to run begin with; all run if it is empty.
+    // Name prefixes of the checks to run. Empty selects all.
     let chosen = env::var("CHECKS").unwrap_or_default();
     let mut failed = false;
     for (name, check) in checks {

@@ -306,7 +306,7 @@ fn every_level_of_acks() -> Outcome {
     for acks in ["1", "all", "0"] {
         send(&topic, &sample_records(10), 0, &[("acks", acks)])?;
     }
-    // Nobody answers a record with acks=0: only reading shows that it came.
+    // acks=0 gives no response or offset, so consume the records to confirm delivery.
     read(&topic, 30, &[])?;
     Ok(String::new())
 }
@@ -453,7 +453,7 @@ fn admin_configs() -> Outcome {
         let change = AlterConfig::new(ResourceSpecifier::Topic(&topic)).set(name, value);
         block_on(admin.alter_configs([&change], &options()))
     };
-    // Kafka's older call replaces all settings: what is not named goes back to its default.
+    // AlterConfigs replaces all settings, so omitted ones revert to their defaults.
     equal!(
         alter("segment.bytes", "20971520")?
             .iter()

@@ -1,4 +1,4 @@
-//! Members of groups, each in a thread of its own, and what they go through.
+//! Group members, one per thread, and their rebalance scenarios.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -230,7 +230,7 @@ impl Overview {
         ids.map(BrokerId::new).collect()
     }
 
-    /// Counts the partitions, and returns what each core of each broker leads.
+    /// Counts the partitions, and returns the leader counts per broker and shard.
     fn count(
         &mut self,
         topics: impl Iterator<Item = TopicDescription>,

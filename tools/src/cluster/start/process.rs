@@ -63,7 +63,7 @@ impl Process {
         self.child.id()
     }
 
-    /// SIGTERM, and SIGCONT for one that somebody has paused.
+    /// Sends SIGTERM, and SIGCONT in case the process is stopped.
     #[expect(
         unsafe_code,
         reason = "the standard library sends no signal but SIGKILL"

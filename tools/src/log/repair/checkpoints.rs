@@ -41,7 +41,7 @@ impl Checkpoints {
         self.journal.has_uncovered_groups()
     }
 
-    /// What checkpoints and journals say of a partition.
+    /// The partition's state according to the checkpoints and journals.
     pub(super) fn known(&self, id: TopicPartition) -> DurableState<'_> {
         self.journal.known(id)
     }

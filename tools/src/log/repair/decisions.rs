@@ -39,7 +39,7 @@ pub(super) struct OpenTransaction {
     pub(super) previous_marker: Option<Timestamp>,
 }
 
-/// What is known of the end of an [`OpenTransaction`].
+/// The known outcome of an [`OpenTransaction`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Decision {
     Made(TransactionOutcome),
@@ -49,7 +49,7 @@ pub(super) enum Decision {
     Unknown,
 }
 
-/// What a partition's checkpoint says of its transactions.
+/// The transaction state in a partition's checkpoint.
 pub(super) struct Checkpointed {
     end: Offset,
     /// The first offset of each producer's transaction that was open at `end`.
@@ -131,7 +131,7 @@ struct Recorded {
     updated: Timestamp,
     timeout_ms: i32,
     outcome: Option<TransactionOutcome>,
-    /// False if its records list partitions, and not the one that is repaired.
+    /// False if its records list partitions, but not the one under repair.
     may_have_partition: bool,
     /// The producer uses KIP-890, so this epoch has no other transaction.
     has_own_epoch: bool,

@@ -102,8 +102,7 @@ impl Repair<'_> {
                 return Ok(());
             }
         };
-        // A repair resets the manifest, and nothing would tell these from the log's own segments
-        // afterwards.
+        // A repair resets the manifest, after which foreign segments would be undetectable.
         if let Some(listed) = known.manifest {
             let foreign = foreign_segments(listed, &log.segments);
             for segment in &foreign {
@@ -195,7 +194,7 @@ impl Repair<'_> {
     }
 
     fn decisions_are_in_the_journal(&self) -> bool {
-        // What the journal holds of the repaired partition is given up.
+        // The repaired partition's journal entries are discarded.
         let others = self
             .transaction_state
             .iter()

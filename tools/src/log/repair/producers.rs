@@ -125,7 +125,7 @@ mod tests {
         let later = remembered(&segments, Some(&known), Offset::new(5), &none).unwrap();
         assert_eq!(told(&later), told(&all));
 
-        // What the log lost of the checkpointed part is not remembered either.
+        // Producer state is also dropped for checkpointed batches that the log has lost.
         let cut = remembered(&[], Some(&known), Offset::new(1), &none).unwrap();
         assert_eq!(told(&cut), [(7, vec![0])]);
     }

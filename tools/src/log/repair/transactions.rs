@@ -22,7 +22,7 @@ use crate::log::txn_index::{MOST_PRODUCERS, Transactions, TxnIndexCheck};
 pub(super) struct TxnIndex {
     /// What is wrong with its file.
     pub(super) problem: Option<String>,
-    /// What the file is to hold, if it is wrong or its segment is repaired.
+    /// The entries to write if the index is wrong or its segment is repaired.
     pub(super) entries: Vec<Aborted>,
     /// Summary of the corrected file.
     pub(super) summary: Summary,
@@ -107,9 +107,9 @@ impl<'a> TransactionScanner<'a> {
         endings
     }
 
-    /// Reads what is kept of a segment, and notes in `found` the markers that it is to get back.
-    /// The next segment begins at `end`; what the last one has lost at its end is for
-    /// [`TransactionScanner::end_open`].
+    /// Scans a segment's retained batches, and adds the markers to restore to `found`. The next
+    /// segment begins at `end`. [`TransactionScanner::end_open`] handles markers lost from the end
+    /// of the last segment.
     pub(super) fn segment(
         &mut self,
         segment: &SegmentFile,

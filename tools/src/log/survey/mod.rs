@@ -46,9 +46,9 @@ pub(crate) struct SegmentScan {
     pub(crate) restored: Vec<Restored>,
     /// Whether the index files contradict the batches.
     pub(crate) index_is_wrong: bool,
-    /// What the segment's checksums say.
+    /// The result of checking the segment's header checksums.
     pub(crate) headers: Headers,
-    /// What is kept ends before this offset.
+    /// The exclusive end offset of the retained batches.
     pub(crate) next_offset: Offset,
     /// The first bytes that are not kept, and what is wrong with them.
     first_problem: Option<(u64, String)>,
@@ -65,7 +65,7 @@ pub(crate) struct Fix {
 /// An abort marker that is written again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Restored {
-    /// It goes before the part that begins here, or behind the last one.
+    /// It is inserted before the part at this position, or after the last part.
     pub(crate) position: u64,
     pub(crate) offset: Offset,
     pub(crate) bytes: Vec<u8>,
@@ -140,7 +140,7 @@ impl SegmentScan {
         self.parts.len().max(self.fixes.len()) >= MOST_PARTS
     }
 
-    /// Keeps a batch, if there is room to remember it.
+    /// Retains a batch, if there is capacity to track it.
     fn keep(
         &mut self,
         seen: &ScannedBatch,

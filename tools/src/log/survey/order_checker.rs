@@ -319,7 +319,7 @@ fn witnesses(seen: &[ScannedBatch], n: usize, agrees: impl Fn(usize) -> bool) ->
 struct Link {
     from: i64,
     to: i64,
-    /// 0 for one that belongs into no chain.
+    /// 0 for a batch that fits no chain.
     weight: u64,
 }
 

@@ -20,7 +20,7 @@ use crate::log::partial_block;
 use crate::log::small_file::{LARGEST_CHECKPOINT, read_bounded};
 
 const WINDOW_BYTES: usize = 4 << 20;
-/// Of a group beyond this only the first entries are read.
+/// For a larger journal group, only the first entries are read.
 const LARGEST_BODY: u64 = 256 << 20;
 
 /// The state recorded in the journal directory.
@@ -111,12 +111,12 @@ struct Shard {
 struct Group {
     sequence: u64,
     is_intact: bool,
-    /// Index of the file it stands in.
+    /// The index of the file that contains it.
     file: usize,
     position: u64,
 }
 
-/// Reads all files of a journal directory and tells what is wrong with them.
+/// Verifies all files of a journal directory.
 pub(super) fn check(
     dir: &Path,
     files: &[PathBuf],

@@ -48,7 +48,7 @@ pub(super) struct Totals {
 
 /// Checks the segments of one partition.
 pub(super) struct PartitionCheck<'a> {
-    /// What our checkpoints and journals say of it.
+    /// The partition's state according to the checkpoints and journals.
     pub(super) known: DurableState<'a>,
     pub(super) mend: String,
     /// False for a single file, which may or may not be the last segment.
@@ -224,7 +224,7 @@ impl PartitionCheck<'_> {
         }
     }
 
-    /// The command that gives up what is lost.
+    /// The command that accepts the data loss.
     fn accept(&self) -> String {
         self.mend.replace(" --apply", " --accept --apply")
     }
@@ -476,7 +476,7 @@ impl PartitionCheck<'_> {
                 name(self.epoch)
             );
             self.tell(segment, batch.position, what);
-            // As with offsets: one wrong epoch is told once.
+            // As with offsets, a wrong epoch is reported only once.
             self.epoch = epoch;
             return;
         }

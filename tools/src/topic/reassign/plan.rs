@@ -22,7 +22,7 @@ pub(super) struct PartitionAssignment<'a> {
     pub(super) may_move: bool,
 }
 
-/// What the operator wants of the partitions that may move.
+/// The requested placement of the movable partitions.
 #[derive(Default)]
 pub(super) struct PlacementGoal {
     /// Each has its replicas on exactly these brokers.

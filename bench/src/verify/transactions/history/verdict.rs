@@ -10,7 +10,7 @@ use crate::verify::faults::{FaultKind, Faults};
 /// Counts over a whole history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Totals {
-    /// Transactions, by what their clients were told.
+    /// Transaction counts, by the outcome that the client saw.
     pub(crate) commits: u64,
     pub(crate) aborts: u64,
     /// A commit was asked and not answered.

@@ -66,7 +66,7 @@ fn goes(verdict: &BatchDecision) -> bool {
     matches!(verdict, BatchDecision::Goes(_))
 }
 
-/// What each batch says of itself is what becomes of it.
+/// The decisions that keep every batch with its header unchanged.
 fn as_they_say(log: &[ScannedBatch]) -> Vec<BatchDecision> {
     log.iter()
         .map(|seen| stays(seen.base_offset, seen.epoch))
@@ -81,7 +81,7 @@ fn what_is_in_order_stays_with_its_gaps() {
         (200, &[]),
     ]);
     let mut expected = as_they_say(&compacted);
-    // The last one has no epoch, which falls behind one that has.
+    // The last batch has no epoch, which is a regression after a batch with one.
     assert!(goes(&checked(&compacted)[3]));
     expected.pop();
     assert_eq!(checked(&compacted[..3]), expected);
@@ -104,8 +104,8 @@ fn any_bit_of_any_base_offset_is_put_right() {
     }
 }
 
-/// Nobody stands behind the last batch and says where it ended. A gap is no damage; offsets that
-/// were there before are, and it alone goes.
+/// The last batch has no successor to confirm its offsets. A gap is valid. An overlap is
+/// corruption, and only that batch is dropped.
 #[test]
 fn the_last_batch_of_a_log_is_not_put_right() {
     let whole = dense(20);
@@ -174,7 +174,7 @@ fn several_wrong_offsets_leave_the_others_in_service() {
     }
 }
 
-/// Where bytes are lost beside it, or a gap was left, nothing says that it stands in its place.
+/// Next to lost bytes or an offset gap, nothing confirms a batch's position.
 #[test]
 fn a_batch_beside_a_hole_is_not_put_right() {
     let mut lost_before = dense(20);
