@@ -19,7 +19,7 @@ use tokio::task::{AbortHandle, JoinHandle};
 use crate::coordinator::{Group, about_groups};
 use crate::log::Topic;
 use crate::transaction_coordinator::{Transactions, about_transactions};
-use crate::{answers, topics};
+use crate::{responses, topics};
 
 pub(crate) const BROKER: BrokerId = BrokerId::new(7);
 pub(crate) const SHARDS: u16 = 2;
@@ -341,10 +341,10 @@ async fn handle(
 ) -> Result<(), Lost> {
     match frame.header.api_key().unwrap() {
         ApiKey::Hello => hello(&frame, session, outlet, shared),
-        ApiKey::Produce => answers::produce(&frame, session.shard, outlet, shared)?,
+        ApiKey::Produce => responses::produce(&frame, session.shard, outlet, shared)?,
         ApiKey::Fetch => {
             let (outlet, shared) = (outlet.clone(), Arc::clone(shared));
-            tokio::spawn(async move { answers::fetch(&frame, &outlet, &shared).await });
+            tokio::spawn(async move { responses::fetch(&frame, &outlet, &shared).await });
         }
         ApiKey::Subscribe => {
             let request = SubscribeRequest::decode(&frame.metadata).unwrap();
@@ -353,7 +353,7 @@ async fn handle(
             shared.state().seen.credit_granted += request.credit_bytes;
             let credit = watch::Sender::new(request.credit_bytes);
             let id = frame.header.correlation_id;
-            let pushing = answers::push(
+            let pushing = responses::push(
                 request,
                 id,
                 credit.subscribe(),

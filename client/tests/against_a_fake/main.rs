@@ -4,7 +4,7 @@
 
 mod admin;
 mod allocations;
-mod answers;
+mod responses;
 mod committed_reads;
 mod connecting;
 mod consuming;

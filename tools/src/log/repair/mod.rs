@@ -6,7 +6,7 @@
 mod checkpoints;
 mod decisions;
 mod lost_segments;
-mod mend;
+mod segment_plan;
 mod partition;
 mod producers;
 mod quarantine;

@@ -11,7 +11,7 @@ use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Transact
 use super::checkpoints::Checkpoints;
 use super::decisions::{self, Decision};
 use super::lost_segments::first_loss;
-use super::mend::{RepairScope, mend, problems};
+use super::segment_plan::{RepairScope, mend, problems};
 use super::producers::remembered;
 use super::quarantine::{Quarantine, RepairAction, reindex, replace, take_out};
 use super::transactions::{EndMarkers, TransactionScanner, TxnIndex};
