@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn the_help_tells_the_size_from_which_batches_bypass_the_journal() {
+    fn the_help_states_the_size_from_which_batches_bypass_the_journal() {
         let bypass = ByteSize(crate::embedded::journal_bypass_bytes());
         assert!(SHARES.contains(&format!("(batches from {bypass})")));
     }

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_of_the_broker_is_told() {
+    fn an_error_of_the_broker_is_reported() {
         let address = serve("HTTP/1.0 503 Service Unavailable\r\n\r\nstarting".into());
         let error = format!("{:#}", Samples::fetch(address).unwrap_err());
         assert!(error.contains("503 Service Unavailable"), "{error}");

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_summary_tells_the_quantiles_in_microseconds() {
+    fn a_summary_reports_the_quantiles_in_microseconds() {
         let mut latencies = Latencies::new();
         for micros in 1..=1_000 {
             latencies.record(Duration::from_micros(micros));
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_in_passing_tells_the_p99_of_what_is_new() {
+    fn an_interval_sample_reports_the_p99_of_what_is_new() {
         let recent = RecentLatencies::new();
         assert_eq!(recent.take_p99_us(), None);
         for micros in 1..=1_000 {

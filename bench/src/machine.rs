@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kernel_that_tells_nothing_gives_zero() {
+    fn a_kernel_that_reports_nothing_gives_zero() {
         let nothing = CpuTimes::parse("", "");
         assert_eq!(nothing.steal_since(&nothing), 0.0);
         assert_eq!(nothing.others_since(&nothing), 0.0);

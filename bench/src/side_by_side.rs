@@ -57,7 +57,7 @@ pub(crate) fn run(args: &Args, against: &Against) -> Result<SideBySide> {
                 );
             };
             let first = Side::of(args, brokers)?;
-            in_turn([first, Side::of(args, against)?], rounds, None)
+            run_alternately([first, Side::of(args, against)?], rounds, None)
         }
         None => {
             let plan = Plan::new(args, &cores::available())?;
@@ -107,7 +107,7 @@ fn against_embedded(
         plan,
         is_embedded: true,
     };
-    in_turn([first, second], rounds, Some(scratch))
+    run_alternately([first, second], rounds, Some(scratch))
 }
 
 impl Side {
@@ -144,7 +144,7 @@ impl Side {
     }
 }
 
-fn in_turn(sides: [Side; 2], rounds: u64, scratch: Option<&Scratch>) -> Result<SideBySide> {
+fn run_alternately(sides: [Side; 2], rounds: u64, scratch: Option<&Scratch>) -> Result<SideBySide> {
     for side in &sides {
         side.check()?;
     }

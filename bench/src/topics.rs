@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_controller_that_never_answers_is_given_up() {
+    async fn a_controller_that_never_responds_times_out() {
         let deleted = after(Change::Delete, iter::repeat(RequestTimedOut)).await;
         assert_eq!(deleted, Err(RequestTimedOut));
     }

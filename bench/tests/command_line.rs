@@ -57,7 +57,7 @@ fn verifying_one_broker_at_acks_1_is_a_wrong_command_line() {
 }
 
 #[test]
-fn a_broker_that_does_not_answer_is_an_error_with_its_address() {
+fn a_broker_that_does_not_respond_is_an_error_with_its_address() {
     let free_port = {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.local_addr().unwrap()

@@ -74,7 +74,7 @@ fn mesh_round_trip(bencher: Bencher<'_, '_>, shard: &Shard) {
         },
         ..ExecutorOptions::default()
     };
-    let echo = launch_shard(options, move || answer(there)).unwrap();
+    let echo = launch_shard(options, move || echo_messages(there)).unwrap();
     bencher
         .with_inputs(|| std::thread::sleep(PAUSE))
         .bench_local_values(|()| round_trip(&here, 1));
@@ -85,7 +85,7 @@ fn mesh_round_trip(bencher: Bencher<'_, '_>, shard: &Shard) {
 /// Ends the shard that answers it.
 const LAST: u64 = 0;
 
-async fn answer(port: MeshPort<u64>) {
+async fn echo_messages(port: MeshPort<u64>) {
     loop {
         let (from, message) = port.recv().await;
         port.send(from, message).await;

@@ -198,7 +198,7 @@ fn an_unknown_api_is_rejected_and_the_connection_goes_on() {
     let (error, id) = raw_client.error();
     assert_eq!((error.code, id), (ErrorCode::UnsupportedVersion, 31));
     assert!(error.message.contains("999"), "{}", error.message);
-    assert_still_answered(&mut raw_client);
+    assert_still_responds(&mut raw_client);
     let rejected = broker.metrics().sum_or_zero(
         "corelog_request_errors_total",
         "error=\"UNSUPPORTED_VERSION\"",
@@ -237,11 +237,11 @@ fn metadata_that_is_no_table_is_rejected_and_the_connection_goes_on() {
             assert_eq!((error.code, id), (ErrorCode::InvalidRequest, 5), "{api}");
         }
     }
-    assert_still_answered(&mut raw_client);
+    assert_still_responds(&mut raw_client);
     assert!(broker.stop().success());
 }
 
-fn assert_still_answered(raw_client: &mut RawClient) {
+fn assert_still_responds(raw_client: &mut RawClient) {
     raw_client.send(&frame(99, &MetadataRequest { topics: None }, &[]));
     let response = raw_client.receive().expect("the connection goes on");
     assert_eq!(response.header.kind, FrameKind::Response);
@@ -470,7 +470,7 @@ fn a_failed_produce_without_acks_closes_the_connection() {
 }
 
 #[test]
-fn a_silent_connection_is_told_and_closed() {
+fn a_silent_connection_gets_an_error_and_is_closed() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start_with(dir.path(), 1, "connection.hello.timeout.ms = 1000\n");
     let mut bystander = Bystander::new(&broker);
@@ -492,7 +492,7 @@ fn a_silent_connection_is_told_and_closed() {
 }
 
 #[test]
-fn a_frame_that_stands_still_is_told_and_closed() {
+fn a_frame_that_stands_still_gets_an_error_and_is_closed() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start_with(dir.path(), 1, "connection.stall.timeout.ms = 1000\n");
     let mut bystander = Bystander::new(&broker);
@@ -506,7 +506,7 @@ fn a_frame_that_stands_still_is_told_and_closed() {
 }
 
 #[test]
-fn a_frame_that_trickles_is_told_and_closed() {
+fn a_frame_that_trickles_gets_an_error_and_is_closed() {
     let dir = TempDir::new().unwrap();
     let settings = "connection.stall.timeout.ms = 200\n";
     let broker = BrokerProcess::start_with(dir.path(), 1, settings);

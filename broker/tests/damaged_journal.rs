@@ -42,7 +42,7 @@ fn produce(connection: &mut Connection, topic: TopicId, partition: i32, value: &
         .error
 }
 
-fn assert_only_one_is_refused(broker: &BrokerProcess, topic: TopicId, expected: &mut Vec<String>) {
+fn assert_only_one_is_rejected(broker: &BrokerProcess, topic: TopicId, expected: &mut Vec<String>) {
     let mut connection = broker.connect();
     let rejected = connection.produce(topic, HARMED, &batch_of(["more"]));
     assert_eq!(rejected.error, ErrorCode::KafkaStorageError);
@@ -89,13 +89,13 @@ fn a_damaged_group_rejects_its_partition_until_its_topic_is_deleted() {
     damage(&journals, "the only record of its log");
 
     let broker = BrokerProcess::start(dir.path(), 1);
-    assert_only_one_is_refused(&broker, topic, &mut expected);
+    assert_only_one_is_rejected(&broker, topic, &mut expected);
     let kept = journal_files(&journals.join("set-aside-1"));
     assert!(!kept.is_empty(), "what was damaged is kept");
     assert!(broker.stop().success());
 
     let broker = BrokerProcess::start(dir.path(), 1);
-    assert_only_one_is_refused(&broker, topic, &mut expected);
+    assert_only_one_is_rejected(&broker, topic, &mut expected);
     assert!(
         !journals.join("set-aside-2").exists(),
         "there was nothing new to tell"

@@ -62,7 +62,7 @@ fn until_offset(offset: i64) -> DeleteUntil {
 }
 
 #[test]
-fn the_log_starts_where_it_was_told_to_over_every_restart() {
+fn the_log_starts_at_the_requested_offset_after_every_restart() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start_with(dir.path(), 1, SETTINGS);
     let mut connection = broker.connect();

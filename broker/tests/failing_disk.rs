@@ -76,7 +76,7 @@ fn a_file_system_that_turns_read_only_stops_the_log_and_not_the_broker() {
         let load = scope.spawn(|| produce_until_rejected(&mut connection, topic));
         let written = || broker.metrics().total("corelog_produce_records_total");
         until(|| written() >= 50.0 || load.is_finished());
-        disk.turn_read_only();
+        disk.make_read_only();
         load.join().unwrap()
     });
     // An fsync in flight fails with the original error. Later writes find a read-only file system.

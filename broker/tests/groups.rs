@@ -128,7 +128,7 @@ fn committed_offsets_are_there_after_a_kill() {
 }
 
 #[test]
-fn every_core_answers_for_every_group_and_says_whose_it_is() {
+fn every_shard_serves_every_group_and_says_whose_it_is() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 2);
     let topic = broker

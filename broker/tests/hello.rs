@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::harness::{BrokerProcess, NewTopicBuilder, RawClient, frame, hello};
 
 #[test]
-fn a_client_that_means_another_broker_or_speaks_another_version_is_told() {
+fn a_client_that_means_another_broker_or_speaks_another_version_gets_an_error() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 1);
     let right = broker.connect().hello;

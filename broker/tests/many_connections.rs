@@ -117,7 +117,7 @@ fn ten_thousand_connections_are_held_and_harm_nobody() {
 }
 
 #[test]
-fn one_connection_too_many_is_told_and_closed_and_a_freed_place_is_given_again() {
+fn one_connection_too_many_gets_an_error_and_is_closed_and_a_freed_place_is_given_again() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start_with(dir.path(), 2, "max.connections = 4\n");
     let mut client = broker.connect();

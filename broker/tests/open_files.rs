@@ -41,7 +41,7 @@ fn try_to_connect(broker: &BrokerProcess) -> Result<RawClient, ErrorResponse> {
 
 /// Idle connections must not take every descriptor, or a failed segment open would stop all writes.
 #[test]
-fn idle_connections_leave_the_log_its_files_and_one_too_many_is_told_why() {
+fn idle_connections_leave_the_log_its_files_and_one_too_many_gets_an_error() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::try_start_with_files(OPEN_FILES, dir.path(), 2, &[]).unwrap();
     let mut client = broker.connect();

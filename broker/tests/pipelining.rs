@@ -13,7 +13,7 @@ use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, values_in};
 const LONG: Duration = Duration::from_secs(25);
 
 #[test]
-fn produces_of_one_partition_are_appended_and_answered_in_the_order_sent() {
+fn produces_of_one_partition_are_appended_and_acknowledged_in_the_order_sent() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 2);
     let mut client = broker.connect();
@@ -134,7 +134,7 @@ fn at_the_bound_of_bytes_in_flight_the_connection_is_read_no_further() {
 }
 
 #[test]
-fn more_requests_than_the_bound_are_all_answered() {
+fn more_requests_than_the_bound_all_get_a_response() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start_with(
         dir.path(),
@@ -155,7 +155,7 @@ fn more_requests_than_the_bound_are_all_answered() {
 }
 
 #[test]
-fn requests_sent_before_the_end_of_the_stream_are_answered() {
+fn requests_sent_before_the_end_of_the_stream_get_a_response() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = broker.connect();

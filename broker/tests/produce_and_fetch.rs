@@ -78,7 +78,7 @@ fn every_level_of_durability_acknowledges_and_says_which_it_is() {
 }
 
 #[test]
-fn without_acks_nothing_is_answered_and_the_records_arrive() {
+fn without_acks_there_is_no_response_and_the_records_arrive() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 1);
     let mut connection = broker.connect();

@@ -48,7 +48,7 @@ fn requests_to_the_owning_shard_make_no_hop_and_both_shards_get_their_share() {
 }
 
 #[test]
-fn a_misrouted_request_makes_one_hop_and_is_answered_with_a_hint() {
+fn a_misrouted_request_makes_one_hop_and_gets_a_hint() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 2);
     let mut shards = [broker.connect_to_shard(0), broker.connect_to_shard(1)];

@@ -70,7 +70,7 @@ fn produce_round(broker: &BrokerProcess, topic_id: TopicId, round: usize) -> Dur
 }
 
 /// Fetch memory in use, and its limit.
-fn lent(broker: &BrokerProcess) -> (f64, f64) {
+fn fetch_memory(broker: &BrokerProcess) -> (f64, f64) {
     let metrics = broker.metrics();
     (
         metrics.total("corelog_memory_lent_bytes"),
@@ -95,7 +95,7 @@ fn subscribers_that_do_not_read_hold_up_no_producer() {
     for round in 0..BATCHES {
         let longest = produce_round(&broker, topic_id, round);
         assert!(longest < A_MOMENT, "an append took {longest:?}");
-        let (lent, limit) = lent(&broker);
+        let (lent, limit) = fetch_memory(&broker);
         assert!(lent <= limit, "{lent} bytes are lent, the bound is {limit}");
     }
     // An active reader gets everything despite the stalled ones.
@@ -113,7 +113,7 @@ fn subscribers_that_do_not_read_hold_up_no_producer() {
         assert!(*text == value(round), "offset {offset}");
     }
     drop((reader, silent));
-    until(|| lent(&broker).0 == 0.0);
+    until(|| fetch_memory(&broker).0 == 0.0);
     assert!(broker.stop().success());
 }
 
@@ -137,12 +137,12 @@ fn fetchers_that_do_not_read_hold_up_neither_producers_nor_other_fetchers() {
     for round in 1..BATCHES {
         let longest = produce_round(&broker, topic_id, round);
         assert!(longest < A_MOMENT, "an append took {longest:?}");
-        let (held, limit) = lent(&broker);
+        let (held, limit) = fetch_memory(&broker);
         assert!(held <= limit, "{held} bytes are lent, the bound is {limit}");
     }
     assert_eq!(client.read_all(topic_id, 1).len(), BATCHES);
     drop(silent);
-    until(|| lent(&broker).0 == 0.0);
+    until(|| fetch_memory(&broker).0 == 0.0);
     assert!(broker.stop().success());
 }
 

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::harness::{BrokerProcess, NewTopicBuilder, StartupFailure, batch_of};
 
-fn refusal(dir: &Path, options: &[&str]) -> StartupFailure {
+fn startup_failure(dir: &Path, options: &[&str]) -> StartupFailure {
     let Err(rejected) = BrokerProcess::try_start(dir, 1, options) else {
         panic!("the broker started");
     };
@@ -16,10 +16,10 @@ fn refusal(dir: &Path, options: &[&str]) -> StartupFailure {
 }
 
 #[test]
-fn a_second_broker_on_the_directory_is_rejected_and_told_of_the_first() {
+fn a_second_broker_on_the_directory_is_rejected_and_names_the_first() {
     let dir = TempDir::new().unwrap();
     let first = BrokerProcess::start(dir.path(), 1);
-    let rejected = refusal(dir.path(), &[]);
+    let rejected = startup_failure(dir.path(), &[]);
     assert!(
         rejected.errors.contains(&first.pid().to_string()),
         "{}",
@@ -46,7 +46,7 @@ fn a_newer_format_is_rejected() {
         .collect();
     assert_ne!(newer, text, "the version must be there to be changed");
     std::fs::write(&properties, newer).unwrap();
-    let rejected = refusal(dir.path(), &[]);
+    let rejected = startup_failure(dir.path(), &[]);
     assert!(rejected.errors.contains("9999"), "{}", rejected.errors);
 }
 
@@ -56,7 +56,7 @@ fn another_brokers_directory_is_rejected() {
     let first = BrokerProcess::try_start(dir.path(), 1, &["CORELOG_BROKER_ID=4"]).unwrap();
     assert_eq!(first.connect().hello.broker_id.get(), 4);
     assert!(first.stop().success());
-    let rejected = refusal(dir.path(), &["CORELOG_BROKER_ID=5"]);
+    let rejected = startup_failure(dir.path(), &["CORELOG_BROKER_ID=5"]);
     assert!(
         rejected.errors.contains('4') && rejected.errors.contains('5'),
         "{}",
@@ -69,7 +69,7 @@ fn a_port_in_use_is_rejected_by_its_address() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let dir = TempDir::new().unwrap();
-    let rejected = refusal(dir.path(), &["--listen", &address]);
+    let rejected = startup_failure(dir.path(), &["--listen", &address]);
     assert!(rejected.errors.contains(&address), "{}", rejected.errors);
 }
 
@@ -107,7 +107,7 @@ fn settings_of_groups_are_checked_before_anything_starts() {
              group.consumer.max.session.timeout.ms (60000)",
         ),
     ] {
-        let rejected = refusal(&data, &["--set", set]);
+        let rejected = startup_failure(&data, &["--set", set]);
         assert!(rejected.errors.contains(reported), "{}", rejected.errors);
         assert!(!data.exists(), "nothing was made for {set}");
     }
@@ -143,7 +143,7 @@ fn too_few_open_files_are_rejected_and_the_number_reported_is_enough() {
 fn memory_that_there_is_not_is_rejected_before_anything_starts() {
     let dir = TempDir::new().unwrap();
     let data = dir.path().join("data");
-    let rejected = refusal(&data, &["--set", "shard.memory.bytes=1 TiB"]);
+    let rejected = startup_failure(&data, &["--set", "shard.memory.bytes=1 TiB"]);
     assert!(
         rejected.errors.contains("shard.memory.bytes = 1 TiB"),
         "{}",

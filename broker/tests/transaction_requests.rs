@@ -135,7 +135,7 @@ fn offset(
 }
 
 #[test]
-fn a_request_that_misses_the_coordinator_s_core_is_served_and_told_where_it_is() {
+fn a_request_that_misses_the_coordinator_s_core_is_served_with_a_route_hint() {
     let dir = TempDir::new().unwrap();
     let (broker, mut connection, topic_id) = start(&dir);
     let found: FindTransactionCoordinatorResponse =

@@ -45,7 +45,7 @@ impl LeaderOperation for Deletion {
         }
     }
 
-    fn answers(response: DeleteRecordsResponse) -> Vec<PartitionResult<Offset>> {
+    fn partition_results(response: DeleteRecordsResponse) -> Vec<PartitionResult<Offset>> {
         let answered = response
             .partitions
             .into_iter()

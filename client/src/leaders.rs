@@ -30,7 +30,7 @@ pub(crate) trait LeaderOperation {
     fn request(&self, asked: Vec<PartitionQuery<Self::Query>>) -> Self::Request;
 
     /// Extracts the per-partition results.
-    fn answers(response: <Self::Request as Request>::Response)
+    fn partition_results(response: <Self::Request as Request>::Response)
     -> Vec<PartitionResult<Self::Found>>;
 }
 
@@ -248,7 +248,7 @@ async fn ask_leader<I: LeaderOperation>(
         }
     };
     let mut answers: HashMap<(TopicId, PartitionIndex), PartitionResult<I::Found>> =
-        I::answers(response)
+        I::partition_results(response)
             .into_iter()
             .map(|reply| ((reply.topic_id, reply.partition), reply))
             .collect();
@@ -266,7 +266,7 @@ async fn ask_leader<I: LeaderOperation>(
                     let message = message_or_default(reply.error, reply.error_message.as_ref());
                     if reply.error.is_retriable() {
                         let why = format!("{}: {message}", reply.error);
-                        cluster.stalls().refused(&name, &why);
+                        cluster.stalls().record_rejection(&name, &why);
                         PartitionOutcome::Retriable(why)
                     } else {
                         PartitionOutcome::Fatal(ConsumeError::Broker {

@@ -90,7 +90,7 @@ impl LeaderOperation for OffsetsAt {
         }
     }
 
-    fn answers(response: ListOffsetsResponse) -> Vec<PartitionResult<Self::Found>> {
+    fn partition_results(response: ListOffsetsResponse) -> Vec<PartitionResult<Self::Found>> {
         let answered = response
             .partitions
             .into_iter()

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mutable_reference_still_lends_its_bytes() {
+    fn a_mutable_reference_is_still_borrowed() {
         let mut buffer = vec![7];
         let record = ProducerRecord::to("t").value(&mut buffer);
         assert_eq!(record.value, Some(&[7][..]));

@@ -85,17 +85,17 @@ impl StallReporter {
     }
 
     /// Records a retriable error from a reachable broker.
-    pub(crate) fn refused(&self, what: &dyn Display, why: &dyn Display) {
-        self.refused_for(WARN_AFTER, what, why);
+    pub(crate) fn record_rejection(&self, what: &dyn Display, why: &dyn Display) {
+        self.record_rejection_with_delay(WARN_AFTER, what, why);
     }
 
-    /// Like [`refused`](Self::refused), for a nonexistent topic. Warns sooner, because only a very
-    /// recent creation explains it, not a restart.
+    /// Like [`record_rejection`](Self::record_rejection), for a nonexistent topic. Warns sooner,
+    /// because only a very recent creation explains it, not a restart.
     pub(crate) fn missing(&self, topic: &dyn Display, why: &dyn Display) {
-        self.refused_for(WARN_AFTER / 4, topic, why);
+        self.record_rejection_with_delay(WARN_AFTER / 4, topic, why);
     }
 
-    fn refused_for(&self, warn_after: Duration, what: &dyn Display, why: &dyn Display) {
+    fn record_rejection_with_delay(&self, warn_after: Duration, what: &dyn Display, why: &dyn Display) {
         let mut refused = lock(&self.refused);
         self.has_rejections.store(true, Ordering::Relaxed);
         if refused.record_failure(&what.to_string(), warn_after) {
@@ -218,10 +218,10 @@ mod tests {
         let stalls = StallReporter::default();
         let is_reported = || lock(&stalls.refused).is_reported;
         for topic in ["gone", "next"] {
-            stalls.refused(&topic, &"unknown");
+            stalls.record_rejection(&topic, &"unknown");
             assert!(!is_reported(), "{topic} begins anew");
             tokio::time::advance(WARN_AFTER).await;
-            stalls.refused(&topic, &"unknown");
+            stalls.record_rejection(&topic, &"unknown");
             assert!(is_reported(), "{topic} is news");
             stalls.given_up(&topic);
             assert!(!stalls.has_rejections.load(Ordering::Relaxed));

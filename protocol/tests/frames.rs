@@ -147,7 +147,7 @@ fn a_flipped_bit_in_header_or_metadata_is_found() {
 }
 
 #[test]
-fn room_for_a_long_frame_is_made_as_it_arrives() {
+fn the_buffer_for_a_long_frame_grows_as_it_arrives() {
     let payload = vec![7; 1024 * 1024];
     let whole = frame(&payload);
     let mut buffer = BytesMut::from(&whole[..FRAME_HEADER_BYTES]);

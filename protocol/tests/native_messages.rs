@@ -157,7 +157,7 @@ fn a_fetch_response_splits_its_payload() {
 }
 
 #[test]
-fn an_error_frame_names_the_api_it_answers_even_when_unknown() {
+fn an_error_frame_names_the_api_it_responds_to_even_when_unknown() {
     let mut out = BytesMut::new();
     let error = samples::error_response();
     let mut encoder = Encoder::default();

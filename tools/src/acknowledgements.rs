@@ -98,7 +98,7 @@ impl Acknowledgements {
             Err(error) => {
                 self.failed += 1;
                 if self.failed <= MAX_NAMED_FAILURES {
-                    crate::output::tell(format_args!(
+                    crate::output::print_stderr(format_args!(
                         "corelog: line {line} was not acknowledged: {error}"
                     ));
                 }
@@ -130,7 +130,7 @@ impl Acknowledgements {
     pub(crate) fn end(&mut self) -> anyhow::Result<ExitCode> {
         self.out.flush()?;
         let unknown = self.sent.len();
-        crate::output::tell(format_args!(
+        crate::output::print_stderr(format_args!(
             "corelog: {} lines acknowledged, {} failed, {unknown} unknown, in {:.1} s",
             self.acknowledged,
             self.failed,

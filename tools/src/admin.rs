@@ -39,7 +39,7 @@ pub(crate) async fn watched<T>(work: impl Future<Output = T>) -> T {
     if stderr().is_terminal() {
         tokio::select! {
             done = &mut work => return done,
-            () = tokio::time::sleep(SILENCE) => output::tell(
+            () = tokio::time::sleep(SILENCE) => output::print_stderr(
                 "corelog: still waiting for the broker; Ctrl-C ends this command, not what the broker does"
             ),
         }

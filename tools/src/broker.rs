@@ -135,7 +135,7 @@ async fn abandon(admin: &Admin, broker: BrokerId) -> anyhow::Result<u32> {
     };
     let abandoned = watched(admin.abandon_broker(broker)).await?;
     if coordinators > 0 {
-        output::tell(format_args!(
+        output::print_stderr(format_args!(
             "corelog: warning: partitions of {TRANSACTION_STATE} are among those abandoned ({coordinators}). A commit \
              that broker {broker} had under way may be torn: kept in some partitions, and aborted in others. Restart \
              the transactional producers, and check what their last transactions wrote"

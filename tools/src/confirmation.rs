@@ -9,7 +9,7 @@ use crate::output;
 /// # Errors
 /// The response is not `yes`, or nobody is there to give one.
 pub(crate) fn ask() -> anyhow::Result<()> {
-    output::tell("Type `yes` to go on:");
+    output::print_stderr("Type `yes` to go on:");
     let mut answer = String::new();
     let read = io::stdin().lock().take(100).read_line(&mut answer);
     read.context("cannot read the answer")?;

@@ -28,7 +28,7 @@ impl<S: Subscriber> Layer<S> for Notices {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
         let mut sentence = Sentence::default();
         event.record(&mut sentence);
-        output::tell(format_args!("corelog: {}", sentence.0));
+        output::print_stderr(format_args!("corelog: {}", sentence.0));
     }
 }
 

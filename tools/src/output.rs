@@ -30,13 +30,13 @@ pub(crate) fn print<T: Serialize>(
 pub(crate) fn print_error(format: Format, error: &anyhow::Error) {
     let text = chain(error);
     match format {
-        Format::Text => tell(format_args!("corelog: {text}")),
-        Format::Json => tell(serde_json::json!({ "error": text })),
+        Format::Text => print_stderr(format_args!("corelog: {text}")),
+        Format::Json => print_stderr(serde_json::json!({ "error": text })),
     }
 }
 
 /// Writes a line to stderr, ignoring write errors.
-pub(crate) fn tell(line: impl std::fmt::Display) {
+pub(crate) fn print_stderr(line: impl std::fmt::Display) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 

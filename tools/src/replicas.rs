@@ -123,7 +123,7 @@ pub(crate) async fn follow(
             Progress::Waits(what) => {
                 has_moved = Instant::now();
                 if told.elapsed() >= TELL_EVERY {
-                    output::tell(format_args!(
+                    output::print_stderr(format_args!(
                         "corelog: {what}; Ctrl-C ends this command, not the move"
                     ));
                     told = Instant::now();

@@ -153,7 +153,7 @@ async fn known(admin: &Admin, wanted: &NewTopic) -> Option<String> {
 
 pub(crate) fn warn_if_all_are_needed(topic: &str, minimum: usize, replicas: usize) {
     if replicas > 1 && minimum >= replicas {
-        output::tell(format_args!(
+        output::print_stderr(format_args!(
             "corelog: warning: `{MIN_IN_SYNC}` asks for all {replicas} replicas: one stopped broker stops all produces \
              at acks=all to {topic}"
         ));

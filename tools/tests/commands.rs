@@ -53,7 +53,7 @@ fn next_about_connections(command: &mut Running) -> String {
 
 /// The stall is reported once, and not on stdout.
 #[test]
-fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
+fn produce_and_consume_report_that_the_broker_is_gone_and_that_it_is_back() {
     let dir = tempfile::tempdir().unwrap();
     let mut broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
@@ -100,7 +100,7 @@ fn produce_and_consume_tell_that_the_broker_is_gone_and_that_it_is_back() {
 /// Scenario: a partition's file is lost. The broker serves the other partitions, and clients of
 /// this one report why they stall.
 #[test]
-fn consume_and_produce_tell_why_a_partition_is_not_served() {
+fn consume_and_produce_report_why_a_partition_is_not_served() {
     let dir = tempfile::tempdir().unwrap();
     let mut broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
@@ -489,7 +489,7 @@ fn the_cluster_is_shown_with_its_cores_and_what_they_hold() {
 }
 
 #[test]
-fn a_setting_that_was_mistyped_is_answered_with_the_one_that_was_meant() {
+fn a_setting_that_was_mistyped_gets_a_suggestion() {
     let dir = tempfile::tempdir().unwrap();
     let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders"]);

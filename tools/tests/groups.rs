@@ -178,7 +178,7 @@ fn a_reader_that_stands_still_holds_up_no_signal() {
 }
 
 #[test]
-fn a_new_group_begins_where_it_is_told() {
+fn a_new_group_begins_at_the_requested_position() {
     let shop = Fixture::open();
     shop.order("0", &["old"]);
     assert!(shop.bill(&["--from", "end"]).is_empty());

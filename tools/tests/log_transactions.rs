@@ -52,7 +52,7 @@ const RIGHT: [[i64; 4]; 2] = [[7, 2, 5, 3], [8, 3, 7, 6]];
 
 /// Producer 7 commits, aborts and commits; producer 8 aborts meanwhile. Both aborted transactions
 /// begin in the first segment and end in the second.
-fn folder() -> (tempfile::TempDir, PathBuf) {
+fn transactional_log() -> (tempfile::TempDir, PathBuf) {
     let root = tempfile::tempdir().unwrap();
     let partition = root.path().join("orders-0");
     fs::create_dir(&partition).unwrap();
@@ -77,7 +77,7 @@ fn folder() -> (tempfile::TempDir, PathBuf) {
 
 /// Repairs the directory, checks that it is intact, and returns the repair's output.
 #[track_caller]
-fn mend(root: &Path) -> String {
+fn repair_and_verify(root: &Path) -> String {
     let output = log(&["repair", "--apply"], root);
     let message = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(0), "{message}");
@@ -108,7 +108,7 @@ fn markers(path: &Path) -> Vec<(i64, i64, TransactionOutcome)> {
 
 #[test]
 fn markers_and_lists_are_shown() {
-    let (_root, partition) = folder();
+    let (_root, partition) = transactional_log();
     let output = log(&["dump", "--format", "json"], &partition);
     assert_eq!(output.status.code(), Some(0));
     let text = String::from_utf8(output.stdout).unwrap();
@@ -146,12 +146,12 @@ fn markers_and_lists_are_shown() {
 
 #[test]
 fn a_list_that_is_right_passes_alone_and_with_its_log() {
-    let (root, partition) = folder();
+    let (root, partition) = transactional_log();
     for path in [root.path(), &segment(&partition, 4), &partition.join(LIST)] {
         let (code, report) = verify(path);
         assert_eq!((code, &report["findings"]), (0, &json!([])), "{report:#}");
     }
-    assert_eq!(mend(root.path()).trim(), "Nothing is to be mended.");
+    assert_eq!(repair_and_verify(root.path()).trim(), "Nothing is to be mended.");
 }
 
 #[test]
@@ -171,12 +171,12 @@ fn a_list_that_would_mislead_a_consumer_is_damage_and_is_written_anew() {
         (list(&[eight, seven]), "entry 1 is damaged, or out of order"),
         (torn, "its last 26 bytes"),
     ] {
-        let (root, partition) = folder();
+        let (root, partition) = transactional_log();
         fs::write(partition.join(LIST), &wrong).unwrap();
         assert_damage(&partition, LIST, what);
         assert_eq!(log(&["repair"], root.path()).status.code(), Some(1));
         assert_eq!(fs::read(partition.join(LIST)).unwrap(), wrong, "no --apply");
-        assert!(mend(root.path()).contains(what));
+        assert!(repair_and_verify(root.path()).contains(what));
         assert_eq!(
             fs::read(partition.join(LIST)).unwrap(),
             list(&RIGHT),
@@ -188,13 +188,13 @@ fn a_list_that_would_mislead_a_consumer_is_damage_and_is_written_anew() {
 
 #[test]
 fn a_missing_list_is_written_and_one_that_hides_a_committed_transaction_is_taken_out() {
-    let (root, partition) = folder();
+    let (root, partition) = transactional_log();
     let last = "00000000000000000008.txnindex";
     fs::remove_file(partition.join(LIST)).unwrap();
     fs::write(partition.join(last), list(&[[7, 6, 8, 9]])).unwrap();
     assert_damage(&partition, LIST, "it lacks");
     assert_damage(&partition, last, "no marker aborts it");
-    mend(root.path());
+    repair_and_verify(root.path());
     assert_eq!(fs::read(partition.join(LIST)).unwrap(), list(&RIGHT));
     assert!(!partition.join(last).exists());
     assert!(quarantined(root.path(), last).is_some());
@@ -202,7 +202,7 @@ fn a_missing_list_is_written_and_one_that_hides_a_committed_transaction_is_taken
 
 #[test]
 fn what_compaction_leaves_of_aborted_transactions_needs_no_list_and_may_have_one() {
-    let (root, partition) = folder();
+    let (root, partition) = transactional_log();
     let mut header = Vec::new();
     empty_batch(
         &split_batches(&record(3, 8)).next().unwrap().unwrap(),
@@ -215,9 +215,9 @@ fn what_compaction_leaves_of_aborted_transactions_needs_no_list_and_may_have_one
     );
     let second = [marker(5, 7, Abort), record(6, 7), marker(7, 8, Abort)];
     write_segment(&partition, 4, &second.concat());
-    assert_eq!(mend(root.path()).trim(), "Nothing is to be mended.");
+    assert_eq!(repair_and_verify(root.path()).trim(), "Nothing is to be mended.");
     fs::remove_file(partition.join(LIST)).unwrap();
-    assert_eq!(mend(root.path()).trim(), "Nothing is to be mended.");
+    assert_eq!(repair_and_verify(root.path()).trim(), "Nothing is to be mended.");
 }
 
 /// Without its marker, the aborted transaction of producer 7 would be committed with the next one.
@@ -225,10 +225,10 @@ fn what_compaction_leaves_of_aborted_transactions_needs_no_list_and_may_have_one
 fn an_abort_marker_that_is_lost_is_written_again() {
     // In the middle of its segment, and at its end.
     for number in [1, 3] {
-        let (root, partition) = folder();
+        let (root, partition) = transactional_log();
         let path = segment(&partition, 4);
         flip(&path, positions(&path)[number] + 70, 0);
-        let message = mend(root.path());
+        let message = repair_and_verify(root.path());
         assert!(
             message.contains("write the abort markers among them again"),
             "{message}"
@@ -241,24 +241,24 @@ fn an_abort_marker_that_is_lost_is_written_again() {
 
 #[test]
 fn of_a_segment_that_is_lost_the_abort_markers_stay() {
-    let (root, partition) = folder();
+    let (root, partition) = transactional_log();
     let path = segment(&partition, 4);
     fs::write(&path, vec![0xee; 400]).unwrap();
-    mend(root.path());
+    repair_and_verify(root.path());
     assert_eq!(markers(&path), [(5, 7, Abort), (7, 8, Abort)]);
     assert_eq!(verify(root.path()).1["batches"], 7);
 }
 
 #[test]
 fn a_torn_end_takes_the_entry_of_its_marker_along() {
-    let (root, partition) = folder();
+    let (root, partition) = transactional_log();
     for extension in ["log", "index", "timeindex"] {
         fs::remove_file(segment(&partition, 8).with_extension(extension)).unwrap();
     }
     let path = segment(&partition, 4);
     let bytes = fs::read(&path).unwrap();
     fs::write(&path, &bytes[..bytes.len() - 9]).unwrap();
-    mend(root.path());
+    repair_and_verify(root.path());
     assert_eq!(markers(&path), [(5, 7, Abort)]);
     assert_eq!(fs::read(partition.join(LIST)).unwrap(), list(&RIGHT[..1]));
     assert_eq!(quarantined(root.path(), LIST), Some(list(&RIGHT)));

@@ -103,7 +103,7 @@ fn no_turned_bit_of_a_segment_goes_unnoticed() {
 }
 
 #[test]
-fn cut_segments_are_told_apart_from_torn_ends() {
+fn cut_segments_are_distinguished_from_torn_ends() {
     let (_dir, partition) = partition();
     for (base, expected) in [(1000, "are no batch"), (2000, "bytes at its end are torn")] {
         let path = segment(&partition, base);
@@ -527,7 +527,7 @@ fn leader_epochs_must_not_fall_and_their_file_must_agree() {
 }
 
 #[test]
-fn an_index_must_tell_the_truth() {
+fn an_index_must_match_its_segment() {
     let (_dir, partition) = partition();
     let index = segment(&partition, 1000).with_extension("index");
     let times = segment(&partition, 1000).with_extension("timeindex");

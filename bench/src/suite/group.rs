@@ -43,7 +43,7 @@ impl Suite<'_> {
             return Ok(None);
         }
         let topic = self.topic(part.durability, plan.partitions)?;
-        let read = self.read_in_turn(plan, part, &topic)?;
+        let read = self.read_alternately(plan, part, &topic)?;
         self.delete(&topic)?;
         let Some((throughput, mut verdict)) = read else {
             return Ok(None);
@@ -62,7 +62,7 @@ impl Suite<'_> {
     }
 
     /// The group's figure, with that of plain consumers as its ceiling.
-    fn read_in_turn(
+    fn read_alternately(
         &mut self,
         plan: &GroupPlan,
         part: &Part,

@@ -153,7 +153,7 @@ fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Repo
         let mut rows = Vec::new();
         for (work, what, aim) in ROWS {
             progress.step(what, plan.duration / ROWS.len() as u32);
-            let rounds = in_turn(&mut bench, work, plan.rounds).await;
+            let rounds = run_alternately(&mut bench, work, plan.rounds).await;
             let removed = bench.remove_topic().await;
             rows.push(Row::new(what, work.unit(), aim, rounds.context(what)?));
             removed?;
@@ -177,7 +177,7 @@ fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Repo
 }
 
 /// Each round's figures: with transactions, and without.
-async fn in_turn(bench: &mut Bench<'_>, work: Work, rounds: u32) -> Result<Vec<[f64; 2]>> {
+async fn run_alternately(bench: &mut Bench<'_>, work: Work, rounds: u32) -> Result<Vec<[f64; 2]>> {
     let mut measured = Vec::new();
     for round in 0..rounds {
         let mut sides = [Side::With, Side::Without];

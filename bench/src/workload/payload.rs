@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_tells_its_stamp() {
+    fn a_value_carries_its_stamp() {
         for size in [STAMP, 100, 1024, POOL_BYTES + 1] {
             let mut payloads = Payloads::new(size);
             let reader = payloads.clone();

@@ -57,7 +57,7 @@ fn both_ports_of_the_embedded_broker_are_compared_in_one_run() {
 }
 
 #[test]
-fn a_target_that_does_not_answer_is_named_before_anything_is_measured() {
+fn a_target_that_does_not_respond_is_named_before_anything_is_measured() {
     let dir = dir();
     let free_port = super::free_port().to_string();
     let embedded = dir.path().to_str().unwrap();

@@ -22,7 +22,7 @@ const IN_FLIGHT: usize = 4000;
 /// Tasks that append.
 const APPENDERS: usize = 32;
 
-pub(crate) fn folder() -> anyhow::Result<tempfile::TempDir> {
+pub(crate) fn temp_dir() -> anyhow::Result<tempfile::TempDir> {
     Ok(tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?)
 }
 
@@ -112,7 +112,7 @@ pub(crate) async fn dirty(logs: &[Rc<PartitionLog>]) -> anyhow::Result<()> {
 /// Appends round-robin for this long, and returns durable appends per second. Each appender has a
 /// subset of the logs, so that, as in a broker, waiting for one segment's capacity does not block
 /// the other partitions.
-pub(crate) async fn append_in_turn(
+pub(crate) async fn append_round_robin(
     logs: &[Rc<PartitionLog>],
     batch: &Bytes,
     slice: Duration,

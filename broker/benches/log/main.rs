@@ -64,7 +64,7 @@ fn on_a_shard<F>(figure: impl FnOnce(PathBuf) -> F + Send + 'static) -> anyhow::
 where
     F: Future<Output = anyhow::Result<String>> + 'static,
 {
-    let dir = fixture::folder()?;
+    let dir = fixture::temp_dir()?;
     let root = dir.path().to_owned();
     launch_shard(shard_options(), move || figure(root))?.join()?
 }

@@ -9,7 +9,7 @@ use anyhow::Context;
 use corelog_broker::log::LogConfig;
 use corelog_broker::runtime::{launch_shard, now, sleep};
 
-use crate::fixture::{append, folder, open, record, until_durable};
+use crate::fixture::{append, temp_dir, open, record, until_durable};
 use crate::shard_options;
 
 /// The argument with which this program calls itself, so that its memory is that of the start
@@ -20,7 +20,7 @@ const PARTITIONS: i32 = 10_000;
 const BYTES_EACH: u64 = 10_000_000;
 
 pub(crate) fn run() -> anyhow::Result<String> {
-    let folder = folder()?;
+    let folder = temp_dir()?;
     let root = folder.path().to_owned();
     let create = root.clone();
     launch_shard(shard_options(), move || create_all(create))?.join()??;

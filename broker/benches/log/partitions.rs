@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use corelog_broker::log::{LogConfig, LogOptions};
 
-use crate::fixture::{append_in_turn, median, open, open_with, record};
+use crate::fixture::{append_round_robin, median, open, open_with, record};
 
 const PARTITIONS: i32 = 1000;
 const ROUNDS: usize = 7;
@@ -23,13 +23,13 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
     let journaled = open_with(root.join("journaled"), 1, LogConfig::default(), no_bypass).await?;
     let batch = record(1024);
     // The first appends of a partition create its files.
-    append_in_turn(many, &batch, SLICE).await?;
+    append_round_robin(many, &batch, SLICE).await?;
     let mut rates = [const { Vec::new() }; 3];
     let mut ratios = [const { Vec::new() }; 2];
     for _ in 0..ROUNDS {
-        let rate_many = append_in_turn(many, &batch, SLICE).await?;
-        let rate_one = append_in_turn(one, &batch, SLICE).await?;
-        let rate_journaled = append_in_turn(&journaled.logs, &batch, SLICE).await?;
+        let rate_many = append_round_robin(many, &batch, SLICE).await?;
+        let rate_one = append_round_robin(one, &batch, SLICE).await?;
+        let rate_journaled = append_round_robin(&journaled.logs, &batch, SLICE).await?;
         for (rates, rate) in rates.iter_mut().zip([rate_many, rate_one, rate_journaled]) {
             rates.push(rate);
         }

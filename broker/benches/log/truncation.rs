@@ -9,7 +9,7 @@ use corelog_broker::runtime::{now, sleep};
 use corelog_protocol::Offset;
 use futures_util::future::{try_join, try_join_all};
 
-use crate::fixture::{append_in_turn, dirty, median, open, record};
+use crate::fixture::{append_round_robin, dirty, median, open, record};
 
 const PARTITIONS: i32 = 1000;
 const BUSY_PARTITIONS: usize = 8;
@@ -33,7 +33,7 @@ pub(crate) async fn run(root: PathBuf) -> anyhow::Result<String> {
             sleep(LOAD / 2).await;
             cut_last_record(one).await
         };
-        let (_, waited) = try_join(append_in_turn(loaded, &large, LOAD), cut).await?;
+        let (_, waited) = try_join(append_round_robin(loaded, &large, LOAD), cut).await?;
         busy.push(waited);
         for log in loaded {
             log.advance_log_start(log.log_end_offset()).await?;

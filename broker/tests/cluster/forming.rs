@@ -25,11 +25,11 @@ async fn a_cluster_forms_when_all_nodes_are_there_and_agree_and_no_wrong_node_ha
         BTreeSet::from_iter(&traffic.homes),
         BTreeSet::from_iter(&ALL)
     );
-    every_broker_tells_the_same_and_serves_only_its_own(&cluster, &traffic.homes);
+    brokers_agree_and_serve_only_their_partitions(&cluster, &traffic.homes);
     each_broker_is_asked_for_what_it_alone_knows(&operator, &traffic.homes).await;
     no_more_replicas_are_asked_for_than_there_can_be(&cluster, &operator).await;
 
-    wrong_nodes_are_refused(&mut cluster);
+    wrong_nodes_are_rejected(&mut cluster);
     a_node_of_another_cluster_stays_outside(&mut cluster).await;
     let after = operator.sees(&ALL, &ALL).await;
     assert_eq!((after.brokers, after.members.len()), (formed.brokers, 3));
@@ -67,7 +67,7 @@ async fn lists_that_differ_form_nothing(cluster: &mut Cluster) {
     cluster.stop(1);
 }
 
-fn every_broker_tells_the_same_and_serves_only_its_own(cluster: &Cluster, homes: &[i32]) {
+fn brokers_agree_and_serve_only_their_partitions(cluster: &Cluster, homes: &[i32]) {
     let addresses = ALL.map(|id| cluster.broker(id).native().to_string());
     for id in ALL {
         let mut connection = cluster.broker(id).connect();
@@ -118,11 +118,11 @@ async fn no_more_replicas_are_asked_for_than_there_can_be(cluster: &Cluster, ope
     until(|| leader.produce(topic, 0, &batch_of(["one"])).error == ErrorCode::None);
 }
 
-fn wrong_nodes_are_refused(cluster: &mut Cluster) {
+fn wrong_nodes_are_rejected(cluster: &mut Cluster) {
     let (elsewhere, second) = (unused_address(), cluster.address(2));
     let as_second = format!("cluster.nodes={},2@{elsewhere}", cluster.nodes(&[1, 3]));
     let rejection = |id: i32, options: &[&str]| -> StartupFailure {
-        let dir = tempfile::tempdir_in(cluster.folder()).unwrap();
+        let dir = tempfile::tempdir_in(cluster.root_dir()).unwrap();
         let started = cluster
             .spawn_at(id, elsewhere, dir.path(), options)
             .serving();

@@ -27,7 +27,7 @@ async fn without_a_quorum_a_broker_serves_on_and_changes_nothing_until_a_voter_i
     traffic.is_whole_without(&cluster, &away).await;
     let answering = operator.0.answering_brokers().await.unwrap();
     assert_eq!(answering, [BrokerId::new(left)]);
-    let rejection = create_is_refused(&cluster, left);
+    let rejection = create_is_rejected(&cluster, left);
     assert_eq!(rejection.code, ErrorCode::NotController);
     assert!(
         rejection.message.contains("corelog cluster describe"),
@@ -59,7 +59,7 @@ async fn without_a_quorum_the_first_producer_of_a_broker_gets_an_id() {
     assert_eq!(given.error, ErrorCode::None, "{:?}", given.error_message);
 }
 
-fn create_is_refused(cluster: &Cluster, id: i32) -> ErrorResponse {
+fn create_is_rejected(cluster: &Cluster, id: i32) -> ErrorResponse {
     let request = CreateTopicsRequest {
         timeout_ms: 1000,
         validate_only: false,

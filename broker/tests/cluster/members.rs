@@ -14,7 +14,7 @@ async fn two_brokers_join_one_that_has_data_and_a_fourth_takes_a_vote_over() {
     let operator = Operator::of(&cluster).await;
     let alone = operator.sees(&[1], &[1]).await;
     let mut old = Traffic::begin(&cluster, "old", 2).await;
-    told(
+    assert_fails_with(
         operator.0.remove_voter(BrokerId::new(1)).await,
         "the only voter",
     );
@@ -36,7 +36,7 @@ async fn two_brokers_join_one_that_has_data_and_a_fourth_takes_a_vote_over() {
         new.homes
     );
 
-    told(operator.0.add_voter(BrokerId::new(4)).await, "no member");
+    assert_fails_with(operator.0.add_voter(BrokerId::new(4)).await, "no member");
     cluster.list(&FOUR);
     cluster.run(&[4]);
     operator.sees(&FOUR, &THREE).await;
@@ -73,16 +73,16 @@ async fn an_empty_disk_takes_a_broker_s_place_only_when_its_partitions_are_given
     operator.sees(&THREE, &THREE).await;
     let homes = Traffic::begin(&cluster, "orders", 6).await.homes;
     let third = BrokerId::new(3);
-    told(operator.0.abandon_broker(third).await, "is running");
+    assert_fails_with(operator.0.abandon_broker(third).await, "is running");
 
     cluster.kill(3);
     cluster.wipe(3);
     operator.sees(&[1, 2], &THREE).await;
     cluster.spawn(3, &[]);
-    let rejected = cluster.refusal_of(3);
+    let rejected = cluster.startup_failure_of(3);
     let remedy = "`corelog broker remove 3 --abandon-partitions`";
     assert!(rejected.errors.contains(remedy), "{rejected:?}");
-    told(operator.0.remove_broker(third).await, remedy);
+    assert_fails_with(operator.0.remove_broker(third).await, remedy);
 
     assert_eq!(operator.0.abandon_broker(third).await.unwrap(), 2);
     eventually(
@@ -114,7 +114,7 @@ async fn an_empty_disk_takes_a_broker_s_place_only_when_its_partitions_are_given
 }
 
 #[track_caller]
-fn told<T: std::fmt::Debug>(outcome: Result<T, AdminError>, words: &str) {
+fn assert_fails_with<T: std::fmt::Debug>(outcome: Result<T, AdminError>, words: &str) {
     let rejection = outcome.unwrap_err().to_string();
     assert!(rejection.contains(words), "{rejection}");
 }

@@ -90,16 +90,16 @@ impl Cluster {
     }
 
     pub(crate) fn data_dir(&self, id: i32) -> PathBuf {
-        self.folder().join(format!("broker-{id}"))
+        self.root_dir().join(format!("broker-{id}"))
     }
 
     /// A directory for the test's other files.
-    pub(crate) fn folder(&self) -> &Path {
+    pub(crate) fn root_dir(&self) -> &Path {
         self.folder.path()
     }
 
     fn file(&self) -> PathBuf {
-        self.folder().join("cluster.toml")
+        self.root_dir().join("cluster.toml")
     }
 
     /// Starts these brokers, or starts them again, and waits until all of them serve.
@@ -148,7 +148,7 @@ impl Cluster {
     }
 
     /// Waits until a broker that was spawned ends without having served.
-    pub(crate) fn refusal_of(&mut self, id: i32) -> StartupFailure {
+    pub(crate) fn startup_failure_of(&mut self, id: i32) -> StartupFailure {
         let started = self.take(id).serving();
         started.err().expect("the broker must not start")
     }

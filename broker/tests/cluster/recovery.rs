@@ -23,7 +23,7 @@ fn copy_directory(from: &Path, to: &Path) {
 fn assert_rejected(cluster: &mut Cluster, ids: &[i32], words: &str) {
     ids.iter().for_each(|&id| cluster.spawn(id, &[]));
     for &id in ids {
-        let rejected = format!("{:?}", cluster.refusal_of(id));
+        let rejected = format!("{:?}", cluster.startup_failure_of(id));
         assert!(rejected.contains(words), "{rejected}");
     }
 }
@@ -59,7 +59,7 @@ async fn a_node_whose_metadata_is_lost_old_or_another_s_keeps_its_partitions() {
     let operator = Operator::of(&cluster).await;
     operator.sees(&ALL, &ALL).await;
     let [own, other] = [1, 2].map(|id| cluster.data_dir(id).join("metadata"));
-    let backup = cluster.folder().join("backup");
+    let backup = cluster.root_dir().join("backup");
     cluster.stop(1);
     copy_directory(&own, &backup);
     cluster.run(&[1]);
@@ -98,7 +98,7 @@ async fn a_restored_broker_serves_again_and_names_the_partitions_that_only_it_ha
     let mut cluster = Cluster::start(3, "");
     let operator = Operator::of(&cluster).await;
     operator.sees(&ALL, &ALL).await;
-    let (own, backup) = (cluster.data_dir(1), cluster.folder().join("backup"));
+    let (own, backup) = (cluster.data_dir(1), cluster.root_dir().join("backup"));
     cluster.stop(1);
     copy_directory(&own, &backup);
     cluster.run(&[1]);
@@ -155,7 +155,7 @@ async fn a_directory_without_metadata_and_properties_rejoins_as_a_replaced_disk(
 
 /// No broker gets through its start, so none could describe the cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_are_told_the_remedy_when_most_voters_have_lost_their_metadata() {
+async fn clients_get_the_remedy_when_most_voters_have_lost_their_metadata() {
     let mut cluster = Cluster::start(3, "");
     Operator::of(&cluster).await.sees(&ALL, &ALL).await;
     ALL.into_iter().for_each(|id| cluster.kill(id));

@@ -98,7 +98,7 @@ async fn a_broker_whose_partitions_disappear_restarts_itself_and_copies_them() {
     operator.create("ledger", PARTITIONS).await;
     let last = cluster.data_dir(2).join("data/ledger-0/partition.metadata");
     eventually("the broker has the new topic", async || last.exists()).await;
-    let elsewhere = cluster.folder().join("removed");
+    let elsewhere = cluster.root_dir().join("removed");
     fs::rename(cluster.data_dir(2).join("data"), elsewhere).unwrap();
 
     let producer = config(&cluster).set("transactional.id", "writer");

@@ -23,7 +23,7 @@ async fn a_group_goes_on_after_its_broker_was_killed() {
     fixture.kill_broker();
     for _ in 0..3 {
         for reader in &mut readers {
-            reader.turn().await;
+            reader.poll_once().await;
         }
     }
     fixture.start_broker();

@@ -189,7 +189,7 @@ impl Reader {
         reader
     }
 
-    pub(super) async fn turn(&mut self) {
+    pub(super) async fn poll_once(&mut self) {
         match self.consumer.poll(POLL_INTERVAL).await {
             Ok(records) => self.read.extend(records.iter().map(|record| {
                 let partition = format!("{}-{}", record.topic, record.partition);
@@ -210,7 +210,7 @@ impl Reader {
                 self.heard.all(),
                 self.errors
             );
-            self.turn().await;
+            self.poll_once().await;
         }
     }
 
@@ -237,7 +237,7 @@ pub(super) async fn until(readers: &mut [Reader], wanted: impl Fn(&[Reader]) -> 
             readers.iter().map(|it| &it.errors).collect::<Vec<_>>()
         );
         for reader in readers.iter_mut() {
-            reader.turn().await;
+            reader.poll_once().await;
         }
     }
 }

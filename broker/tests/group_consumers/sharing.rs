@@ -70,7 +70,7 @@ async fn pause_seek_position_and_lag_are_those_of_the_member() {
     reader.consumer.pause(&first).unwrap();
     fixture.fill(topic, 0..1, 3);
     for _ in 0..5 {
-        reader.turn().await;
+        reader.poll_once().await;
     }
     assert_eq!(reader.read.len(), 10);
     assert_eq!(reader.consumer.lag(&first).await.unwrap(), Some(3));

@@ -24,7 +24,7 @@ async fn a_topic_that_does_not_exist_comes_in_when_it_does() {
     let fixture = Fixture::start();
     let mut reader = fixture.member("billing", "orders").await;
     for _ in 0..20 {
-        reader.turn().await;
+        reader.poll_once().await;
     }
     assert!(reader.errors.is_empty(), "{:?}", reader.errors);
     let topic = fixture.create("orders", 1);
@@ -45,7 +45,7 @@ async fn another_subscription_replaces_the_first() {
     reader.until(|it| it.read.len() == 1).await;
     reader.consumer.unsubscribe().await.unwrap();
     assert_eq!(reader.assigned(), [] as [String; 0]);
-    reader.turn().await;
+    reader.poll_once().await;
     assert!(
         matches!(reader.errors.last(), Some(GroupError::NotSubscribed { .. })),
         "{:?}",
@@ -102,7 +102,7 @@ async fn an_assignor_that_there_is_not_is_an_error_of_poll() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_choose_among_the_assignors_that_the_broker_is_told() {
+async fn members_choose_among_the_configured_assignors() {
     let fixture = Fixture::start_with("group.consumer.assignors = [\"range\"]");
     fixture.create("orders", 1);
     let config = fixture

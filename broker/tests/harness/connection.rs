@@ -77,11 +77,11 @@ impl Connection {
         payload: &[u8],
     ) -> (R, Bytes) {
         let correlation_id = self.send(request, payload);
-        self.answer(correlation_id)
+        self.receive_response(correlation_id)
     }
 
     /// The response to this request, which must be the next frame.
-    fn answer<R: Message>(&mut self, correlation_id: u32) -> (R, Bytes) {
+    fn receive_response<R: Message>(&mut self, correlation_id: u32) -> (R, Bytes) {
         let frame = self.receive().expect("the broker closed the connection");
         assert_eq!(frame.header.correlation_id, correlation_id);
         if frame.header.kind == FrameKind::Error {
@@ -286,7 +286,7 @@ impl Connection {
         max_wait: Duration,
     ) -> (FetchPartitionResponse, Bytes) {
         let correlation_id = self.send_fetch(topic_id, partition, offset, max_wait);
-        let (mut response, payload): (FetchResponse, Bytes) = self.answer(correlation_id);
+        let (mut response, payload): (FetchResponse, Bytes) = self.receive_response(correlation_id);
         assert_eq!(response.partitions.len(), 1);
         (response.partitions.remove(0), payload)
     }

@@ -94,7 +94,7 @@ impl SmallDisk {
     }
 
     /// Triggers a file system error, which remounts it read-only as a device failure would.
-    pub(crate) fn turn_read_only(&self) {
+    pub(crate) fn make_read_only(&self) {
         let source = Command::new("findmnt")
             .args(["-no", "SOURCE"])
             .arg(self.path())

@@ -96,7 +96,7 @@ fn our_batch(first: usize, compression: Compression) -> Bytes {
 
 /// A clean broker's directory with the samples in many segments, of all codecs. Returns the
 /// directory of the partition.
-fn folder_of_ours(dir: &Path) -> PathBuf {
+fn corelog_directory(dir: &Path) -> PathBuf {
     let broker = BrokerProcess::start(dir, 1);
     let mut connection = broker.connect();
     let topic = NewTopicBuilder::new("ours", 1)
@@ -142,7 +142,7 @@ fn assert_same(found: &[DecodedRecord], expected: &[DecodedRecord]) {
 #[test]
 fn the_kafka_protocol_crate_reads_our_segments_record_for_record() {
     let dir = TempDir::new().unwrap();
-    let partition = folder_of_ours(dir.path());
+    let partition = corelog_directory(dir.path());
     let logs = segments(&partition);
     assert!(logs.len() > 5, "only {} segments", logs.len());
     let mut found = Vec::new();
@@ -331,7 +331,7 @@ fn kafka_python_reads_our_segments_record_for_record() {
         return;
     }
     let dir = TempDir::new().unwrap();
-    let partition = folder_of_ours(dir.path());
+    let partition = corelog_directory(dir.path());
     let found = kafka_python("read", &partition).unwrap();
     assert_same(&found, &samples());
 }

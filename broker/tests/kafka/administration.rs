@@ -268,7 +268,7 @@ fn what_brokers_groups_and_loggers_go_by_changes_while_they_run() {
 }
 
 #[test]
-fn settings_tell_where_they_come_from_and_change_one_by_one() {
+fn settings_report_where_they_come_from_and_change_one_by_one() {
     let dir = TempDir::new().unwrap();
     let settings = "log.retention.ms = 1000000\n";
     let broker = BrokerProcess::start_with(dir.path(), 1, settings);

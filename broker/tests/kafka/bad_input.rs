@@ -201,7 +201,7 @@ fn every_api_has_a_handler() {
 }
 
 #[test]
-fn api_versions_of_the_future_are_answered_in_version_0() {
+fn api_versions_of_the_future_get_a_response_in_version_0() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());

@@ -248,7 +248,7 @@ fn joined_nothing() -> Joined {
 
 /// What `corelog group describe` and native programs see of consumers that use Kafka's protocol.
 #[test]
-fn a_classic_groups_description_tells_who_has_which_partitions() {
+fn a_classic_groups_description_reports_who_has_which_partitions() {
     let dir = TempDir::new().unwrap();
     let broker = start(&dir);
     let mut client = KafkaClient::connect(broker.kafka());
@@ -419,7 +419,7 @@ fn committed_offsets_outlive_members_and_the_broker() {
 }
 
 #[test]
-fn only_the_first_hundred_duplicate_groups_and_partitions_are_answered() {
+fn only_the_first_hundred_duplicate_groups_and_partitions_get_a_response() {
     use corelog_protocol::kafka::messages as kafka;
 
     let dir = TempDir::new().unwrap();

@@ -95,7 +95,7 @@ fn what_cannot_be_written_without_a_response_ends_the_connection() {
 }
 
 #[test]
-fn produces_that_are_sent_together_are_answered_in_order() {
+fn produces_that_are_sent_together_are_acknowledged_in_order() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 2);
     let mut client = KafkaClient::connect(broker.kafka());
@@ -191,7 +191,7 @@ fn every_version_of_a_produce_writes() {
 }
 
 #[test]
-fn a_retry_is_answered_and_a_gap_rejected() {
+fn a_retry_is_acknowledged_and_a_gap_rejected() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());

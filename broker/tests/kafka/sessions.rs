@@ -54,7 +54,7 @@ fn fetch(
 }
 
 #[test]
-fn a_session_tells_only_what_is_new() {
+fn a_session_returns_only_what_is_new() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 1);
     let mut client = KafkaClient::connect(broker.kafka());

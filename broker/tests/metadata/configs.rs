@@ -47,7 +47,7 @@ fn setting<'a>(described: &'a ConfigResourceDescription, name: &str) -> &'a Conf
 }
 
 #[test]
-fn every_setting_tells_its_source_and_its_meaning() {
+fn every_setting_reports_its_source_and_its_meaning() {
     let dir = TempDir::new().unwrap();
     let settings = "broker.id = 7\nlog.retention.ms = \"1h\"\nlog.segment.bytes = \"2 MiB\"\n\
         group.consumer.assignors = [\"range\", \"uniform\"]\n";

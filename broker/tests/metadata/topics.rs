@@ -179,7 +179,7 @@ fn a_deletion_that_a_crash_cut_short_is_finished_by_the_next_start() {
 }
 
 #[test]
-fn a_fetch_that_waits_is_told_of_the_deletion() {
+fn a_fetch_that_waits_learns_of_the_deletion() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 1);
     let mut admin = broker.connect();

@@ -127,7 +127,7 @@ async fn ask_leader(
     expected: usize,
 ) -> LeaderDescriptions {
     let mut reported = LeaderDescriptions::new();
-    if !cluster.answers(leader).await {
+    if !cluster.is_responsive(leader).await {
         return reported;
     }
     for _ in 0..MAX_ATTEMPTS {

@@ -169,7 +169,7 @@ impl Admin {
         broker: BrokerId,
         request: &DescribeReplicasRequest,
     ) -> Option<ReplicasWithDamage> {
-        if !self.cluster.answers(broker).await {
+        if !self.cluster.is_responsive(broker).await {
             return None;
         }
         let answer = OneBroker(broker)

@@ -228,7 +228,7 @@ impl Cluster {
     }
 
     /// Probes a broker with ApiVersions.
-    pub(crate) async fn answers(&self, broker: BrokerId) -> bool {
+    pub(crate) async fn is_responsive(&self, broker: BrokerId) -> bool {
         let shard = ShardId::default();
         let asking = async {
             let connection = self.reach(Node { broker, shard }).await?;

@@ -46,7 +46,7 @@ fn a_name_of_another_client_is_unknown() {
 }
 
 #[test]
-fn a_mistyped_name_is_answered_with_the_one_that_was_meant() {
+fn a_mistyped_name_gets_a_suggestion() {
     let error = ProducerSettings::read(&config().set("linger", 5)).unwrap_err();
     let said = error.to_string();
     assert!(said.ends_with("; did you mean `linger.ms`?"), "{said}");

@@ -178,7 +178,7 @@ mod tests {
     use super::native_address;
 
     #[test]
-    fn the_address_is_the_one_that_native_clients_are_told() {
+    fn the_address_is_the_one_advertised_to_native_clients() {
         let reached = "shop.example:9092";
         for (listen, host, port, expected) in [
             ("127.0.0.1:9190", None, None, Some("127.0.0.1:9190")),

@@ -232,7 +232,7 @@ impl Attempt<'_> {
             Err(error) => return CommitError::Fatal(error.into()),
         };
         if response.error != ErrorCode::None {
-            return self.refused(response.error, response.error_message);
+            return self.error_for_code(response.error, response.error_message);
         }
         let mut reason = "the coordinator's response omits partitions".to_owned();
         for topic in response.topics {
@@ -272,7 +272,7 @@ impl Attempt<'_> {
     }
 
     /// Classifies a top-level error code.
-    fn refused(&self, code: ErrorCode, message: Option<String>) -> CommitError {
+    fn error_for_code(&self, code: ErrorCode, message: Option<String>) -> CommitError {
         let message = message_or_default(code, message);
         let group = self.shared.settings.group_id.clone();
         match code {

@@ -21,7 +21,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         match step {
             Step::Send(request) => {
                 trace!(?request, "heartbeat");
-                let Some(answer) = answer(&shared, &request).await else {
+                let Some(answer) = send_heartbeat(&shared, &request).await else {
                     trace!(
                         member = request.member_id,
                         "heartbeat cancelled to send changes"
@@ -38,7 +38,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                             debug!(group = request.group, code = %response.error, message = ?response.error_message,
                                 "heartbeat refused");
                         }
-                        membership.answered(&response, now)
+                        membership.handle_response(&response, now)
                     }
                     Err(error) if error.is_retriable() => {
                         debug!(group = request.group, %error, "heartbeat not answered");
@@ -84,12 +84,12 @@ fn report_stall(
     match answer {
         Ok(response) if response.error.is_retriable() => {
             let message = message_or_default(response.error, response.error_message.as_ref());
-            stalls.refused(&what, &format_args!("{}: {message}", response.error));
+            stalls.record_rejection(&what, &format_args!("{}: {message}", response.error));
         }
         Ok(response) if response.error.is_error() => {}
         Ok(_) => stalls.served(&what),
         Err(error @ RequestError::Broker { .. }) if error.is_retriable() => {
-            stalls.refused(&what, error);
+            stalls.record_rejection(&what, error);
         }
         Err(_) => {}
     }
@@ -97,7 +97,7 @@ fn report_stall(
 
 /// Sends a heartbeat. Returns `None` if its long poll is cancelled because the member has changes
 /// to send.
-async fn answer(
+async fn send_heartbeat(
     shared: &Shared,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Option<Result<ConsumerGroupHeartbeatResponse, RequestError>> {

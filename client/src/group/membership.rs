@@ -320,7 +320,7 @@ impl Membership {
 
     /// Handles the response to the in-flight heartbeat. Returns false if the caller must back off
     /// with [`retry_at`](Self::retry_at).
-    pub(super) fn answered(
+    pub(super) fn handle_response(
         &mut self,
         response: &ConsumerGroupHeartbeatResponse,
         now: Instant,

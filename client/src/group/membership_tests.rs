@@ -99,8 +99,8 @@ impl Fixture {
         assert!(!matches!(step, Step::Send(_)), "{step:?}");
     }
 
-    fn answer(&mut self, response: &ConsumerGroupHeartbeatResponse) -> bool {
-        self.membership.answered(response, self.now)
+    fn respond(&mut self, response: &ConsumerGroupHeartbeatResponse) -> bool {
+        self.membership.handle_response(response, self.now)
     }
 
     fn accept(&mut self, epoch: i32, partitions: Option<&[i32]>) {
@@ -111,12 +111,12 @@ impl Fixture {
             assignment: partitions.map(assignment),
             ..ConsumerGroupHeartbeatResponse::refused(ErrorCode::None, None)
         };
-        assert!(self.answer(&accepted));
+        assert!(self.respond(&accepted));
     }
 
     fn reject(&mut self, code: ErrorCode) -> bool {
         let rejected = ConsumerGroupHeartbeatResponse::refused(code, Some("so there".to_owned()));
-        self.answer(&rejected)
+        self.respond(&rejected)
     }
 
     fn take_all(&mut self) -> Vec<i32> {
@@ -522,7 +522,7 @@ fn a_failed_leave_heartbeat_is_retried() {
 }
 
 #[test]
-fn one_who_leaves_before_its_first_heartbeat_has_nobody_to_tell() {
+fn a_member_that_leaves_before_its_first_heartbeat_sends_nothing() {
     let mut fixture = Fixture::subscribed();
     fixture.membership.leave(fixture.now);
     assert!(!fixture.membership.is_leaving());
@@ -586,7 +586,7 @@ fn a_fatal_error_ends_the_membership_until_the_next_subscription() {
 }
 
 #[test]
-fn one_who_cannot_join_is_told_so_now_and_then_and_goes_on_trying() {
+fn a_member_that_cannot_join_reports_it_periodically_and_keeps_retrying() {
     let within = Duration::from_secs(10);
     let mut fixture = Fixture::subscribed();
     fixture.send();

@@ -90,7 +90,7 @@ async fn find_some(
     let stalls = shared.cluster.stalls();
     let what = format!("the offsets of group {}", shared.settings.group_id);
     match fetched.refused.values().next() {
-        Some((code, message)) => stalls.refused(&what, &format_args!("{code}: {message}")),
+        Some((code, message)) => stalls.record_rejection(&what, &format_args!("{code}: {message}")),
         None => stalls.served(&what),
     }
     wanted

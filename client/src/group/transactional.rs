@@ -272,7 +272,7 @@ impl GroupOffsets {
         named: &[Named<'_>],
     ) -> Result<(), TxnOffsetCommitError> {
         if response.error != ErrorCode::None {
-            return Err(self.refused(None, response.error, response.error_message));
+            return Err(self.error_for_code(None, response.error, response.error_message));
         }
         let mut responses = BTreeMap::new();
         for topic in response.topics {
@@ -286,13 +286,13 @@ impl GroupOffsets {
                 )));
             };
             if reply.error != ErrorCode::None {
-                return Err(self.refused(Some(partition), reply.error, reply.error_message));
+                return Err(self.error_for_code(Some(partition), reply.error, reply.error_message));
             }
         }
         Ok(())
     }
 
-    fn refused(
+    fn error_for_code(
         &self,
         partition: Option<&TopicPartition>,
         code: ErrorCode,

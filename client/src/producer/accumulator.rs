@@ -164,7 +164,7 @@ impl Accumulator {
         let open = state.open.as_mut()?;
         let before = open.size();
         let index = open.append_if(record, timestamp, |after| {
-            !has_no_room_for_another(before, after, batch_bytes)
+            !cannot_fit_another(before, after, batch_bytes)
         })?;
         Some(open.delivery(index, timestamp))
     }
@@ -187,7 +187,7 @@ impl Accumulator {
         for record in records {
             let before = open.size();
             let appended = open.append_if(record, record.timestamp.unwrap_or(now), |after| {
-                !has_no_room_for_another(before, after, batch_bytes)
+                !cannot_fit_another(before, after, batch_bytes)
             });
             if appended.is_none() {
                 break;
@@ -233,12 +233,12 @@ impl Accumulator {
             let after = open.size_after(timestamp, record);
             if after > batch_bytes {
                 full = state.seal();
-            } else if let Err(wanted) = open.make_room(after, settings, memory, granted) {
+            } else if let Err(wanted) = open.ensure_capacity(after, settings, memory, granted) {
                 // Seal the batch: sending it frees memory.
                 return (Ok(AppendResult::WantsMemory(wanted)), [state.seal(), None]);
             } else {
                 let delivery = open.append(record, timestamp);
-                if has_no_room_for_another(before, after, batch_bytes) {
+                if cannot_fit_another(before, after, batch_bytes) {
                     full = state.seal();
                 }
                 let appended = delivery.map(|delivery| AppendResult::Done {
@@ -575,7 +575,7 @@ impl AccumulatorState {
         self.next_number += 1;
         self.transaction_status.opened(open.completion.outcome());
         self.open = Some(open);
-        let full = has_no_room_for_another(BATCH_HEADER_BYTES, size, self.batch_bytes(settings))
+        let full = cannot_fit_another(BATCH_HEADER_BYTES, size, self.batch_bytes(settings))
             .then(|| self.seal())
             .flatten();
         let appended = AppendResult::Done {
@@ -683,6 +683,6 @@ impl AccumulatorState {
 
 /// Records tend to have similar sizes, so there is no point in lingering if another like the last
 /// would not fit.
-fn has_no_room_for_another(before: usize, after: usize, batch_bytes: usize) -> bool {
+fn cannot_fit_another(before: usize, after: usize, batch_bytes: usize) -> bool {
     after + (after - before) > batch_bytes
 }

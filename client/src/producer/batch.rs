@@ -136,7 +136,7 @@ impl OpenBatch {
 
     /// Grows the reservation to at least `size`, doubling where possible to amortize copies. `Err`
     /// has the bytes to wait for.
-    pub(super) fn make_room(
+    pub(super) fn ensure_capacity(
         &mut self,
         size: usize,
         settings: &ProducerSettings,
@@ -415,7 +415,7 @@ mod tests {
                 break;
             }
             batch
-                .make_room(size, &settings, &memory, &mut None)
+                .ensure_capacity(size, &settings, &memory, &mut None)
                 .unwrap();
             drop(batch.append(&record, time).unwrap());
             let capacity = batch.builder.capacity();

@@ -217,7 +217,7 @@ mod tests {
         }));
     }
 
-    fn told(settled: Option<SettledRecords>) -> (usize, i64) {
+    fn count_and_offset(settled: Option<SettledRecords>) -> (usize, i64) {
         let settled = settled.unwrap();
         (settled.records, settled.result.unwrap().unwrap().get())
     }
@@ -236,9 +236,9 @@ mod tests {
             "the first is not there"
         );
         write(first, 10);
-        assert_eq!(told(deliveries.next().await), (3, 10));
-        assert_eq!(told(deliveries.take_settled()), (1, 70));
-        assert_eq!(told(deliveries.next().await), (2, 13));
+        assert_eq!(count_and_offset(deliveries.next().await), (3, 10));
+        assert_eq!(count_and_offset(deliveries.take_settled()), (1, 70));
+        assert_eq!(count_and_offset(deliveries.next().await), (2, 13));
         assert!(deliveries.is_empty());
         assert!(deliveries.next().await.is_none());
     }
@@ -254,11 +254,11 @@ mod tests {
         assert!(deliveries.take_settled().is_none());
         assert_eq!(deliveries.len(), 5);
         write(first, 10);
-        assert_eq!(told(deliveries.take_settled()), (2, 11));
+        assert_eq!(count_and_offset(deliveries.take_settled()), (2, 11));
         let waiting = tokio::spawn(async move { deliveries.next().await });
         tokio::task::yield_now().await;
         write(second, 40);
-        assert_eq!(told(waiting.await.unwrap()), (3, 40));
+        assert_eq!(count_and_offset(waiting.await.unwrap()), (3, 40));
     }
 
     #[tokio::test]

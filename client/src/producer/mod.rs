@@ -444,7 +444,7 @@ impl Producer {
                         }
                         Some(code) => {
                             let why = format!("{code}: {}", code.message());
-                            shared.cluster.stalls().refused(&name, &why);
+                            shared.cluster.stalls().record_rejection(&name, &why);
                             why
                         }
                         None => "the metadata omits the topic".to_owned(),

@@ -91,7 +91,7 @@ pub(super) fn choose(
         Partitioner::RoundRobin => {
             let turn = topic.next_round.load(Ordering::Relaxed);
             Choice {
-                index: topic.in_turn(turn as usize),
+                index: topic.round_robin_index(turn as usize),
                 by: Rule::RoundRobin(turn),
             }
         }

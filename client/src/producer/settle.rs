@@ -232,7 +232,7 @@ fn handle_batch_error(
     if code.is_retriable() {
         let why = format!("{code}: {message}");
         let stalls = shared.cluster.stalls();
-        stalls.refused(part.accumulator.partition(), &why);
+        stalls.record_rejection(part.accumulator.partition(), &why);
         retry(part, why, Some(code), shared);
         return;
     }

@@ -98,7 +98,7 @@ impl TopicAccumulators {
 
     /// The round-robin partition for `turn`. Skips leaderless partitions, unless all are.
     #[inline]
-    pub(super) fn in_turn(&self, turn: usize) -> usize {
+    pub(super) fn round_robin_index(&self, turn: usize) -> usize {
         if self.is_partly_available.load(Ordering::Relaxed) {
             let available = self
                 .available
@@ -117,7 +117,7 @@ impl TopicAccumulators {
         match self.is_partly_available.load(Ordering::Relaxed)
             && !self.accumulators[index].has_route()
         {
-            true => self.in_turn(index),
+            true => self.round_robin_index(index),
             false => index,
         }
     }
@@ -360,7 +360,7 @@ impl Shared {
         for accumulator in leaderless {
             if image.is_leaderless(accumulator.partition()) {
                 let stalls = self.cluster.stalls();
-                stalls.refused(accumulator.partition(), &NO_LEADER);
+                stalls.record_rejection(accumulator.partition(), &NO_LEADER);
             }
             accumulator.unlist();
             self.list(&accumulator);

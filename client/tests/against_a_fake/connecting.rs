@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use crate::fake::FakeBroker;
 
 #[tokio::test]
-async fn the_first_server_that_answers_is_enough() {
+async fn the_first_server_that_responds_is_enough() {
     let broker = FakeBroker::start(&[]).await;
     let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let nobody = closed.local_addr().unwrap();
@@ -72,7 +72,7 @@ async fn a_socket_that_never_speaks_is_left_after_the_setup_time() {
 }
 
 #[tokio::test]
-async fn something_else_at_the_address_is_told_from_a_broker() {
+async fn something_else_at_the_address_is_distinguished_from_a_broker() {
     let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = other.local_addr().unwrap();
     let serving = tokio::spawn(async move {
@@ -139,7 +139,7 @@ async fn serve_kafka(listener: TcpListener, greeting: ErrorCode, listen: Option<
 }
 
 #[tokio::test]
-async fn the_port_for_kafkas_clients_is_told_at_once_and_names_the_right_one() {
+async fn the_port_for_kafkas_clients_is_detected_at_once_and_names_the_right_one() {
     for (listen, expected) in [
         (
             Some("127.0.0.1:9190"),

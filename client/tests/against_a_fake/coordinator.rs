@@ -173,7 +173,7 @@ pub(crate) fn about_groups(
             let groups = request.groups.into_iter();
             let response = DescribeGroupsResponse {
                 groups: groups
-                    .map(|group| match refusal(is_elsewhere, &mut state.group) {
+                    .map(|group| match coordinator_error(is_elsewhere, &mut state.group) {
                         Some(code) => GroupDescription::refused(group, code, None),
                         None => describe(group, &state),
                     })
@@ -187,7 +187,7 @@ pub(crate) fn about_groups(
             let response = DeleteGroupsResponse {
                 groups: groups
                     .map(|group| DeletedGroup {
-                        error: refusal(is_elsewhere, &mut state.group).unwrap_or(ErrorCode::None),
+                        error: coordinator_error(is_elsewhere, &mut state.group).unwrap_or(ErrorCode::None),
                         error_message: None,
                         group,
                     })
@@ -214,7 +214,7 @@ pub(crate) fn about_groups(
     true
 }
 
-fn refusal(is_elsewhere: bool, group: &mut Group) -> Option<ErrorCode> {
+fn coordinator_error(is_elsewhere: bool, group: &mut Group) -> Option<ErrorCode> {
     match is_elsewhere {
         true => Some(ErrorCode::NotCoordinator),
         false => group.admin_errors.pop_front(),

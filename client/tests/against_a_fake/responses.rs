@@ -84,7 +84,7 @@ fn append(frame: &Frame, shard: ShardId, state: &mut State) -> ProduceResponse {
             ErrorCode::UnknownTopicId,
             None,
         );
-        if let Some(code) = refusal_of(&bytes, state) {
+        if let Some(code) = produce_error(&bytes, state) {
             response.error = code;
         } else if let Some(topic) = state.topic_by_id(wanted.topic_id)
             && let Some(log) = topic.partition(wanted.partition)
@@ -107,7 +107,7 @@ fn append(frame: &Frame, shard: ShardId, state: &mut State) -> ProduceResponse {
 }
 
 /// As a broker does, one batch that it does not take refuses all of its partition.
-fn refusal_of(batches: &[u8], state: &mut State) -> Option<ErrorCode> {
+fn produce_error(batches: &[u8], state: &mut State) -> Option<ErrorCode> {
     for batch in split_batches(batches) {
         let bytes = batch.unwrap().bytes();
         let most = state.script.max_batch_bytes.unwrap_or(usize::MAX);

@@ -55,7 +55,7 @@ pub(super) async fn drain(
     let warning = admin.validate_drain_broker(id, drain).await?;
     let warning = warning.or_else(|| held_up(&before, id, drain));
     if let Some(warning) = &warning {
-        output::tell(format_args!("corelog: warning: {warning}"));
+        output::print_stderr(format_args!("corelog: warning: {warning}"));
         if !arguments.yes && !arguments.dry_run {
             confirmation::ask()?;
         }

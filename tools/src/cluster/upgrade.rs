@@ -55,7 +55,7 @@ pub(super) async fn run(arguments: &UpgradeArguments, global: &Global) -> anyhow
             );
         }
         if !arguments.yes {
-            output::tell(format_args!(
+            output::print_stderr(format_args!(
                 "At feature level {newest}, no node of this cluster can go back to a program that does not know it."
             ));
             confirmation::ask()?;

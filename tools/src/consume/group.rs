@@ -202,7 +202,7 @@ impl GroupReader {
         if since.elapsed() < ASSIGNED_WITHIN {
             return Ok(false);
         }
-        output::tell(
+        output::print_stderr(
             "corelog: no partition is assigned to this member: others of its group have them",
         );
         Ok(true)

@@ -44,14 +44,14 @@ pub(crate) async fn run(arguments: &ProduceArguments, global: &Global) -> anyhow
         () = interrupt.came() => return Ok(ExitCode::from(1)),
     };
     if stdin().is_terminal() && !arguments.quiet {
-        output::tell("corelog: each line you type becomes a record; Ctrl-D ends");
+        output::print_stderr("corelog: each line you type becomes a record; Ctrl-D ends");
     }
     let mut lines = read_stdin().context("cannot read stdin")?;
     let mut sent = Acknowledgements::new(arguments.quiet, global.format);
     let sending = tokio::select! {
         sending = send_all(&producer, arguments, &mut lines, &mut sent) => sending,
         () = interrupt.came() => {
-            output::tell(format_args!("corelog: interrupted: waiting for what was sent"));
+            output::print_stderr(format_args!("corelog: interrupted: waiting for what was sent"));
             Ok(())
         }
     };

@@ -120,10 +120,10 @@ pub(super) async fn run(
         printed = output::print(format, &report, |out| report.write_plan(out));
     }
     for warning in report.warnings.iter().take(WARNINGS_SHOWN) {
-        output::tell(format_args!("corelog: warning: {warning}"));
+        output::print_stderr(format_args!("corelog: warning: {warning}"));
     }
     if let more @ 1.. = report.warnings.len().saturating_sub(WARNINGS_SHOWN) {
-        output::tell(format_args!(
+        output::print_stderr(format_args!(
             "corelog: and {more} more warnings, which --format json lists"
         ));
     }

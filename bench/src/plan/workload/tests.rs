@@ -20,7 +20,7 @@ fn plan_of(text: &str) -> Result<Plan> {
     plan(&["--workload", file.to_str().unwrap()])
 }
 
-fn refusal_of(text: &str) -> String {
+fn error_of(text: &str) -> String {
     let error = format!("{:#}", plan_of(text).unwrap_err());
     assert!(error.contains("mine.toml"), "{error}");
     error
@@ -139,7 +139,7 @@ fn what_no_workload_can_be_is_rejected_with_what_is_allowed() {
         ),
     ];
     for (text, allowed) in rejected {
-        let error = refusal_of(text);
+        let error = error_of(text);
         assert!(error.contains(allowed), "{text}\n{error}");
     }
     let error = plan(&["--workload", "produkt"]).unwrap_err().to_string();

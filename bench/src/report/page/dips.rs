@@ -34,7 +34,7 @@ pub(super) fn dips(timeline: &Timeline) -> Vec<Range<usize>> {
 
 /// Describes the dips and, if known, their cause. `flushed_s` holds the seconds of disk flushes
 /// completed in each step.
-pub(super) fn told(timeline: &Timeline, flushed_s: &Timeline, step_s: f64) -> String {
+pub(super) fn describe(timeline: &Timeline, flushed_s: &Timeline, step_s: f64) -> String {
     let dips = dips(timeline);
     let seconds = |steps: usize| format!("{:.1} s", steps as f64 * step_s);
     let Some(longest) = dips.iter().map(ExactSizeIterator::len).max() else {
@@ -89,7 +89,7 @@ mod tests {
     fn neighbours_below_half_of_the_usual_rate_are_one_dip() {
         let timeline = Timeline(vec![10.0, 1.0, 0.0, 9.0, 11.0, 4.0, 10.0, 10.0]);
         assert_eq!(dips(&timeline), [1..3, 5..6]);
-        let told = told(&timeline, &Timeline::default(), 0.1);
+        let told = describe(&timeline, &Timeline::default(), 0.1);
         assert!(told.contains("2 times, for 0.2 s at most"), "{told}");
         assert!(told.contains("Nothing at all moved for 0.1 s."), "{told}");
     }
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn an_even_timeline_has_no_dips() {
         let even = Timeline(vec![10.0, 9.0, 11.0, 6.0]);
-        assert!(told(&even, &Timeline::default(), 0.1).starts_with("It never fell below half"));
+        assert!(describe(&even, &Timeline::default(), 0.1).starts_with("It never fell below half"));
     }
 
     #[test]
@@ -111,7 +111,7 @@ mod tests {
         let timeline = Timeline(vec![10.0, 10.0, 0.0, 0.0, 0.0, 10.0, 10.0, 2.0, 10.0]);
         let mut flushed = Timeline(vec![0.01; 9]);
         flushed.0[5] = 0.31;
-        let told = told(&timeline, &flushed, 0.1);
+        let told = describe(&timeline, &flushed, 0.1);
         assert!(
             told.contains("In 1 of them the disk was emptying"),
             "{told}"
@@ -122,6 +122,6 @@ mod tests {
     fn flushes_that_never_end_explain_nothing() {
         let timeline = Timeline(vec![10.0, 10.0, 0.0, 10.0, 10.0]);
         let always = Timeline(vec![0.09; 5]);
-        assert!(!told(&timeline, &always, 0.1).contains("disk"));
+        assert!(!describe(&timeline, &always, 0.1).contains("disk"));
     }
 }

@@ -104,6 +104,6 @@ fn chart(course: &TimelineSeries<'_>, step_s: f64, highest: f64) -> String {
     let (title, detail) = (Escaped(&course.title), Escaped(&course.detail));
     format!(
         "<figure><h3>{title}<small>{detail}</small></h3>\n{chart}<figcaption>{}</figcaption></figure>\n",
-        Escaped(&dips::told(course.timeline, course.flushed_s, step_s))
+        Escaped(&dips::describe(course.timeline, course.flushed_s, step_s))
     )
 }

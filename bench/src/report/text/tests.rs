@@ -292,7 +292,7 @@ fn every_figure_stands_beside_its_ceiling_and_share() {
 }
 
 #[test]
-fn disk_and_steal_are_told_of_every_run() {
+fn disk_and_steal_are_reported_for_every_run() {
     let mut report = report();
     report.steal = 0.004;
     let text = report.to_text();
@@ -378,7 +378,7 @@ Consumer group                     MB/s   records/s   beside                    
 }
 
 #[test]
-fn what_a_group_could_not_tell_is_left_out() {
+fn what_a_group_could_not_measure_is_left_out() {
     let mut report = report();
     assert!(!report.to_text().contains("group"));
     assert!(!report.to_json().unwrap_or_default().contains("group"));

@@ -174,7 +174,7 @@ impl Cluster {
             1 => LinkFault::Delayed(Duration::from_millis(random.random_range(DELAY_MS))),
             _ => LinkFault::Held,
         };
-        self.network.trouble(&links, trouble);
+        self.network.inject_fault(&links, trouble);
         self.last(random, &format!("links {links:?} {trouble:?}"))
             .await;
         self.network.heal();

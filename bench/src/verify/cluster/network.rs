@@ -78,7 +78,7 @@ fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
 
 impl Network {
     /// Applies the fault to `links` and clears it from all others.
-    pub(super) fn trouble(&self, links: &[Link], fault: LinkFault) {
+    pub(super) fn inject_fault(&self, links: &[Link], fault: LinkFault) {
         let link_faults = links.iter().map(|link| (*link, fault)).collect();
         self.0.send_replace(link_faults);
     }

@@ -177,7 +177,7 @@ pub(super) mod tests {
         (root, Replicas { name, end, folders })
     }
 
-    fn told(one: &[&[u8]], other: &[&[u8]]) -> Vec<String> {
+    fn differences(one: &[&[u8]], other: &[&[u8]]) -> Vec<String> {
         let (_dir, replicas) = on_disk(one, other, 0);
         let mut faults = Faults::default();
         compare(&replicas, &mut faults).unwrap();
@@ -197,17 +197,17 @@ pub(super) mod tests {
     #[test]
     fn replicas_are_equal_wherever_their_segments_end() {
         let in_one = [BATCH, BATCH, &[0; 100]].concat();
-        assert_eq!(told(&[&in_one], &[BATCH, BATCH]), [""; 0]);
+        assert_eq!(differences(&[&in_one], &[BATCH, BATCH]), [""; 0]);
     }
 
     #[test]
     fn a_missing_batch_another_epoch_and_a_flipped_bit_are_found() {
-        assert!(told(&[BATCH, BATCH], &[BATCH])[0].contains("broker 2 has no more"));
+        assert!(differences(&[BATCH, BATCH], &[BATCH])[0].contains("broker 2 has no more"));
         const OF_THE_EPOCH: usize = 15;
         for (byte, words) in [(OF_THE_EPOCH, "leader_epoch"), (BATCH.len() - 1, "byte 0")] {
             let mut changed = BATCH.to_vec();
             changed[byte] ^= 1;
-            assert!(told(&[BATCH], &[&changed])[0].contains(words));
+            assert!(differences(&[BATCH], &[&changed])[0].contains(words));
         }
     }
 }

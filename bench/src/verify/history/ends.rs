@@ -60,14 +60,14 @@ impl EndOffsetTracker {
     pub(super) fn show(&mut self, end: usize, at: Moment) {
         self.expire_leases(at);
         match self.leader_change {
-            LeaderChange::Transfer => self.tell(end),
+            LeaderChange::Transfer => self.raise_lower_bound(end),
             LeaderChange::Election if end > self.highest() => self.recent.push_back((at, end)),
             LeaderChange::Election => {}
         }
     }
 
     /// Records an end offset returned by a broker.
-    pub(super) fn tell(&mut self, end: usize) {
+    pub(super) fn raise_lower_bound(&mut self, end: usize) {
         self.due = self.due.max(end);
     }
 

@@ -362,7 +362,7 @@ impl History {
                 passed_at,
             });
         }
-        state.ends.tell(end);
+        state.ends.raise_lower_bound(end);
     }
 
     pub(super) fn commit(&mut self, partition: usize, offset: usize) {

@@ -238,7 +238,7 @@ fn a_record_that_never_reaches_a_reader_is_unseen() {
 }
 
 #[test]
-fn an_end_that_a_deposed_leader_tells_went_back() {
+fn an_end_that_a_deposed_leader_reports_went_back() {
     assert_eq!(mutated(End(4), &[End(4), End(3)]), [EndWentBack]);
     assert_eq!(mutated(End(4), &[Later, End(3)]), [EndWentBack]);
     assert_eq!(mutated(End(4), &[End(5)]), [EndWentBack]);

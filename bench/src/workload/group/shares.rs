@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn where_every_partition_changed_hands_there_is_no_pause_to_tell() {
+    fn where_every_partition_changed_hands_there_is_no_pause_to_report() {
         let now = Instant::now();
         let mut shares = shares(1, now);
         shares.take(0, 0, now);

@@ -52,7 +52,7 @@ async fn a_fourth_consumer_is_idle() {
     let before: Vec<_> = readers.iter().map(Reader::assigned).collect();
     readers.push(fixture.member(GROUP, "orders").await);
     while fixture.describe(GROUP).members.len() < 4 {
-        readers[3].turn().await;
+        readers[3].poll_once().await;
     }
     fill_and_read(&fixture, topic, &mut readers, 10).await;
     assert_eq!(shares(&readers, 3), Some(vec![0, 1, 1, 1]));

@@ -39,7 +39,7 @@ async fn strategy_1_auto_commit_commits_what_was_polled() {
     let mut reader = fixture.member(GROUP, "orders").await;
     reader.until(|it| it.read.len() == 10).await;
     while committed(&reader, 0).await != Some(10) {
-        reader.turn().await;
+        reader.poll_once().await;
     }
     // A consumer that dies now loses nothing, and its successor repeats nothing.
     drop(reader);

@@ -30,9 +30,9 @@ async fn the_steps_when_consumer_4_joins() {
     // 1. It joins, and 3. the coordinator starts a rebalance: the group's epoch rises.
     readers.push(fixture.member(GROUP, "orders").await);
     let mut fourth = readers.pop().unwrap();
-    fourth.turn().await;
+    fourth.poll_once().await;
     while fixture.describe(GROUP).epoch == epoch {
-        fourth.turn().await;
+        fourth.poll_once().await;
     }
     // 2. Consumers keep reading the partitions they retain, even before the others learn of the
     //    rebalance.

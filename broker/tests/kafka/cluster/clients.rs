@@ -32,14 +32,14 @@ fn clients_find_their_way_among_brokers_that_differ_die_and_come_back() {
     cluster.wait_for(&[1, 2, 3]);
     until_all_know(&cluster, &[1, 2, 3], 4);
 
-    let seen = all_brokers_tell_the_same(&cluster);
+    let seen = all_brokers_agree(&cluster);
     each_leader_serves_and_the_others_name_it(&cluster, &seen);
     coordinators_are_on_all_brokers(&cluster, &seen);
-    a_client_that_means_another_broker_is_told(&cluster);
+    a_client_that_expects_another_broker_gets_an_error(&cluster);
     a_dead_broker_takes_only_its_own_away(&mut cluster, &seen);
 }
 
-fn all_brokers_tell_the_same(cluster: &Cluster) -> MetadataView {
+fn all_brokers_agree(cluster: &Cluster) -> MetadataView {
     // Auto-creation works whichever broker is the controller.
     let (mut client, mut seen) = (connect(cluster, 3), None);
     until(|| {
@@ -197,7 +197,7 @@ fn coordinators_are_on_all_brokers(cluster: &Cluster, seen: &MetadataView) {
 }
 
 /// KIP-1242.
-fn a_client_that_means_another_broker_is_told(cluster: &Cluster) {
+fn a_client_that_expects_another_broker_gets_an_error(cluster: &Cluster) {
     for (node_id, expected) in [(1, ErrorCode::None), (3, ErrorCode::RebootstrapRequired)] {
         let request = ApiVersionsRequest {
             client_software_name: "test",

@@ -11,7 +11,7 @@ use super::{PARTITIONS, start};
 use crate::kafka::KafkaClient;
 
 #[test]
-fn clients_are_told_that_they_may_speak_the_newer_protocol() {
+fn clients_learn_that_they_may_speak_the_newer_protocol() {
     let dir = TempDir::new().unwrap();
     let broker = start(dir.path());
     let request = ApiVersionsRequest {
@@ -66,7 +66,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
 }
 
 #[test]
-fn what_is_repeated_is_answered_as_before_and_done_once() {
+fn a_retry_gets_the_same_response_and_is_applied_once() {
     for versions in [V1, V2] {
         let dir = TempDir::new().unwrap();
         let broker = start(dir.path());

@@ -176,7 +176,7 @@ fn only_producer(client: &mut KafkaClient, partition: i32) -> ProducerState {
 }
 
 #[test]
-fn a_partition_tells_where_a_producer_s_open_transaction_begins() {
+fn a_partition_reports_where_a_producer_s_open_transaction_begins() {
     let dir = TempDir::new().unwrap();
     let broker = start(dir.path());
     let mut reader = Reader::new(&broker);
@@ -256,7 +256,7 @@ fn a_client_s_marker_may_only_abort_and_aborts_the_whole_transaction() {
 }
 
 #[test]
-fn one_request_is_told_of_2000_ids_and_writes_as_many_markers() {
+fn one_request_describes_2000_ids_and_writes_as_many_markers() {
     let dir = TempDir::new().unwrap();
     let broker = start(dir.path());
     let mut client = KafkaClient::connect(broker.kafka());

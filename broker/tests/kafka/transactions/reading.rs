@@ -123,7 +123,7 @@ fn reads_of_every_size_at_every_offset_show_what_is_committed() {
 }
 
 #[test]
-fn a_fetch_that_waits_is_answered_when_the_transaction_ends() {
+fn a_fetch_that_waits_completes_when_the_transaction_ends() {
     let dir = TempDir::new().unwrap();
     let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V2);
@@ -152,7 +152,7 @@ fn a_fetch_that_waits_is_answered_when_the_transaction_ends() {
 }
 
 #[test]
-fn a_session_is_told_where_the_last_stable_offset_has_moved() {
+fn a_session_learns_where_the_last_stable_offset_has_moved() {
     let dir = TempDir::new().unwrap();
     let broker = start(dir.path());
     let mut producer = Producer::new(&broker, "writer", V2);

@@ -45,7 +45,7 @@ fn a_producer_goes_on_in_the_same_transaction() {
 /// EndTxn responds before the markers are written. Startup must write them, or the transaction is
 /// torn.
 #[test]
-fn an_end_that_was_answered_holds_and_is_answered_again() {
+fn an_end_that_was_acknowledged_holds_and_is_acknowledged_again() {
     for (versions, committed) in [(V1, true), (V2, true), (V2, false)] {
         let dir = TempDir::new().unwrap();
         let broker = start(dir.path());

@@ -110,7 +110,7 @@ pub(super) async fn add_offsets(
                 return Ok(());
             }
             Some(Err(TxnOffsetCommitError::Fatal(error))) => break error,
-            Some(Err(TxnOffsetCommitError::Retriable(why))) => attempts.refused(why),
+            Some(Err(TxnOffsetCommitError::Retriable(why))) => attempts.record_rejection(why),
             None => {}
         }
         if !attempts.pause().await? {
@@ -169,7 +169,7 @@ impl<'a> Attempts<'a> {
                         source: Box::new(error),
                     });
                 }
-                Some(Err(error @ RequestError::Broker { .. })) => self.refused(error.to_string()),
+                Some(Err(error @ RequestError::Broker { .. })) => self.record_rejection(error.to_string()),
                 // Connection failures are reported as a separate stall.
                 Some(Err(error)) => self.reason = error.to_string(),
                 None => {}
@@ -195,8 +195,8 @@ impl<'a> Attempts<'a> {
         self.shared.cluster.stalls().served(self);
     }
 
-    fn refused(&mut self, why: String) {
-        self.shared.cluster.stalls().refused(self, &why);
+    fn record_rejection(&mut self, why: String) {
+        self.shared.cluster.stalls().record_rejection(self, &why);
         self.reason = why;
     }
 

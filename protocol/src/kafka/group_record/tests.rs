@@ -407,7 +407,7 @@ fn a_resolved_regular_expression() {
 }
 
 #[test]
-fn what_coordinators_do_not_keep_is_told_apart() {
+fn what_coordinators_do_not_keep_is_distinguished() {
     let partition_metadata = DecodedGroupRecord::PartitionMetadata {
         group_id: "g".to_owned(),
     };

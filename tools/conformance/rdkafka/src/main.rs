@@ -100,7 +100,7 @@ fn topic_result(result: TopicResult) -> Result<(), Failure> {
 }
 
 /// The name of the error of the only topic of the answer.
-fn refusal(results: Result<Vec<TopicResult>, KafkaError>) -> String {
+fn error_name(results: Result<Vec<TopicResult>, KafkaError>) -> String {
     match results.map(|mut results| results.pop()) {
         Ok(Some(Err((_, code)))) => format!("{code:?}"),
         other => format!("{other:?}"),
@@ -408,7 +408,7 @@ fn commits_and_lag() -> Outcome {
 fn admin_topics() -> Outcome {
     let (admin, topic) = (admin()?, new_topic("admin", 2)?);
     let create = |name: &str, replicas| {
-        refusal(block_on(admin.create_topics(
+        error_name(block_on(admin.create_topics(
             [&NewTopic::new(name, 1, TopicReplication::Fixed(replicas))],
             &options(),
         )))
@@ -426,14 +426,14 @@ fn admin_topics() -> Outcome {
             .len(),
         5
     );
-    equal!(refusal(enlarge(3)), "InvalidPartitions");
+    equal!(error_name(enlarge(3)), "InvalidPartitions");
     let delete = || block_on(admin.delete_topics(&[&topic], &options()));
     delete()?.into_iter().try_for_each(topic_result)?;
     eventually("the topic is gone", || {
         let listed = consumer.fetch_metadata(None, TIME)?;
         Ok((!listed.topics().iter().any(|it| it.name() == topic)).then_some(()))
     })?;
-    equal!(refusal(delete()), "UnknownTopicOrPartition");
+    equal!(error_name(delete()), "UnknownTopicOrPartition");
     Ok(String::new())
 }
 
@@ -507,7 +507,7 @@ fn admin_groups() -> Outcome {
         true
     );
     let delete = || block_on(admin.delete_groups(&[&group], &options()));
-    equal!(refusal(delete()), "NonEmptyGroup");
+    equal!(error_name(delete()), "NonEmptyGroup");
     drop(consumer);
     eventually("the group is empty", || {
         Ok((described()? == ("Empty".to_owned(), vec![])).then_some(()))

@@ -21,7 +21,7 @@ pub(super) struct Finding {
 /// Returns the findings, most severe first.
 pub(super) fn of(overview: &Overview) -> Vec<Finding> {
     let away = overview.brokers.iter().filter(|it| it.state != State::Live);
-    let troubles = overview.quorum.members.iter().filter_map(trouble);
+    let troubles = overview.quorum.members.iter().filter_map(member_fault);
     quorum(overview)
         .into_iter()
         .chain(away.map(|broker| away_broker(overview, broker)))
@@ -127,7 +127,7 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
     }
 }
 
-fn trouble(member: &Member) -> Option<Finding> {
+fn member_fault(member: &Member) -> Option<Finding> {
     let trouble = member.trouble.as_ref()?;
     Some(Finding {
         what: format!("broker {} runs, but cannot serve: {trouble}", member.id),
@@ -181,7 +181,7 @@ pub(super) mod tests {
         overview
     }
 
-    fn told(overview: &Overview) -> Vec<String> {
+    fn finding_texts(overview: &Overview) -> Vec<String> {
         let findings = of(overview).into_iter();
         findings
             .map(|it| format!("{}: {}", it.what, it.remedy))
@@ -190,12 +190,12 @@ pub(super) mod tests {
 
     #[test]
     fn a_whole_cluster_has_no_findings() {
-        assert!(told(&overview(Some(1), [State::Live; 3])).is_empty());
+        assert!(finding_texts(&overview(Some(1), [State::Live; 3])).is_empty());
     }
 
     #[test]
     fn a_fenced_broker_is_reported_with_its_partitions_and_what_it_means_for_the_quorum() {
-        let told = told(&overview(
+        let told = finding_texts(&overview(
             Some(1),
             [State::Live, State::Fenced, State::Live],
         ));
@@ -216,13 +216,13 @@ pub(super) mod tests {
 
     #[test]
     fn recovery_is_advised_only_where_most_voters_are_away() {
-        let lost = told(&overview(
+        let lost = finding_texts(&overview(
             None,
             [State::Live, State::Fenced, State::Unreachable],
         ));
         assert!(lost[0].contains("voters that are away: 2, 3"), "{lost:?}");
         assert!(lost[0].contains("corelog cluster recover"), "{lost:?}");
-        let electing = told(&overview(
+        let electing = finding_texts(&overview(
             None,
             [State::Live, State::Live, State::Unreachable],
         ));

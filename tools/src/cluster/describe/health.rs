@@ -86,7 +86,7 @@ async fn check_until_healthy(global: &Global, last: &mut anyhow::Result<Health>)
             Err(error) => error.to_string(),
         };
         if told.elapsed() >= TELL_EVERY {
-            output::tell(format_args!("corelog: not healthy yet: {problems}"));
+            output::print_stderr(format_args!("corelog: not healthy yet: {problems}"));
             told = Instant::now();
         }
         sleep(PAUSE).await;

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_for_each_shard_leaves_room_between_the_brokers() {
+    fn a_port_for_each_shard_leaves_a_gap_between_the_brokers() {
         let file = format!("{USUAL}kafka.shard.listeners = true\n");
         assert_eq!(
             laid_out(&file, Some(2), &[0]),

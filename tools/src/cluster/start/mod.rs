@@ -140,7 +140,7 @@ impl Running {
                 () = &mut slow, if may_be_slow && !has_served => {
                     may_be_slow = false;
                     let dir = self.layout.folder.display();
-                    output::tell(format_args!("corelog: the brokers still start; their logs are in {dir}"));
+                    output::print_stderr(format_args!("corelog: the brokers still start; their logs are in {dir}"));
                     continue;
                 }
             };

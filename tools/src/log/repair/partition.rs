@@ -11,7 +11,7 @@ use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Transact
 use super::checkpoints::Checkpoints;
 use super::decisions::{self, Decision};
 use super::lost_segments::first_loss;
-use super::segment_plan::{RepairScope, mend, problems};
+use super::segment_plan::{RepairScope, plan_segment, problems};
 use super::producers::remembered;
 use super::quarantine::{Quarantine, RepairAction, reindex, replace, take_out};
 use super::transactions::{EndMarkers, TransactionScanner, TxnIndex};
@@ -370,7 +370,7 @@ impl Repair<'_> {
             self.leave(&segment.path, why);
             return Ok(Some(segment.bytes));
         }
-        let (what, acts) = mend(segment, found, freedom, quarantine.path());
+        let (what, acts) = plan_segment(segment, found, freedom, quarantine.path());
         if self.step(&segment.path, what) {
             quarantine.perform(&acts)?;
         }

@@ -92,7 +92,7 @@ mod tests {
     }
 
     /// Id, and the offset of each remembered run.
-    fn told(remembered: &RememberedProducers) -> Vec<(i64, Vec<i64>)> {
+    fn batches_by_producer(remembered: &RememberedProducers) -> Vec<(i64, Vec<i64>)> {
         let producers = remembered.list().into_iter();
         let offsets = |runs: Vec<(_, Offset, _)>| runs.iter().map(|it| it.1.get()).collect();
         let told = producers.map(|it| (it.id.get(), offsets(it.runs)));
@@ -109,7 +109,7 @@ mod tests {
         let segments = [(Offset::ZERO, &*first), (Offset::new(3), &*second)];
         let none = BTreeMap::new();
         let all = remembered(&segments, None, Offset::new(5), &none).unwrap();
-        assert_eq!(told(&all), [(7, vec![0, 2, 4]), (8, vec![1]), (9, vec![3])]);
+        assert_eq!(batches_by_producer(&all), [(7, vec![0, 2, 4]), (8, vec![1]), (9, vec![3])]);
 
         // A checkpoint that knew the first segment: only the second one is read behind it.
         let known = PartitionPlace {
@@ -123,10 +123,10 @@ mod tests {
             producers: remembered(&segments[..1], None, Offset::new(3), &none).unwrap(),
         };
         let later = remembered(&segments, Some(&known), Offset::new(5), &none).unwrap();
-        assert_eq!(told(&later), told(&all));
+        assert_eq!(batches_by_producer(&later), batches_by_producer(&all));
 
         // Producer state is also dropped for checkpointed batches that the log has lost.
         let cut = remembered(&[], Some(&known), Offset::new(1), &none).unwrap();
-        assert_eq!(told(&cut), [(7, vec![0])]);
+        assert_eq!(batches_by_producer(&cut), [(7, vec![0])]);
     }
 }

@@ -18,7 +18,7 @@ pub(super) enum RepairScope {
 }
 
 /// Returns a description of the segment's repair and the actions that perform it.
-pub(super) fn mend(
+pub(super) fn plan_segment(
     segment: &SegmentFile,
     found: &SegmentScan,
     freedom: RepairScope,

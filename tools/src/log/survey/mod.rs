@@ -307,10 +307,10 @@ impl LogScanner {
                 return Ok(lost);
             }
             if let Err(broken) = fed {
-                return Ok(Some(told(&broken)));
+                return Ok(Some(describe_framing_error(&broken)));
             }
         }
-        Ok(stream.finish().err().as_ref().map(told))
+        Ok(stream.finish().err().as_ref().map(describe_framing_error))
     }
 
     fn hear(&mut self, number: usize, segment: &SegmentFile, batch: &Batch) {
@@ -352,7 +352,7 @@ impl LogScanner {
     }
 }
 
-fn told(broken: &FramingError) -> (u64, String) {
+fn describe_framing_error(broken: &FramingError) -> (u64, String) {
     let problem = format!("{} at byte {}", broken.reason, broken.position);
     (broken.position, problem)
 }

@@ -59,7 +59,7 @@ impl IndexCheck {
                     && pair[0].position < pair[1].position
             };
             match entries.windows(2).position(|pair| !ascends(pair)) {
-                Some(entry) => check.tell(0, findings, |it| it.not_ascending(0, entry, 8)),
+                Some(entry) => check.report_damage(0, findings, |it| it.not_ascending(0, entry, 8)),
                 None => check.offsets = entries.into_iter().peekable(),
             }
         }
@@ -74,7 +74,7 @@ impl IndexCheck {
                     && pair[0].relative_offset <= pair[1].relative_offset
             };
             match entries.windows(2).position(|pair| !ascends(pair)) {
-                Some(entry) => check.tell(1, findings, |it| it.not_ascending(1, entry, 12)),
+                Some(entry) => check.report_damage(1, findings, |it| it.not_ascending(1, entry, 12)),
                 None => check.times = entries.into_iter().peekable(),
             }
         }
@@ -93,7 +93,7 @@ impl IndexCheck {
                 None
             }
             Err(error) => {
-                self.tell(file, findings, |it| {
+                self.report_damage(file, findings, |it| {
                     Finding::damage(it.path(file), format!("it cannot be read: {error}"))
                 });
                 None
@@ -101,7 +101,7 @@ impl IndexCheck {
         }
     }
 
-    fn tell(
+    fn report_damage(
         &mut self,
         file: usize,
         findings: &mut Findings,
@@ -114,7 +114,7 @@ impl IndexCheck {
 
     fn check_whole(&mut self, file: usize, rest: usize, findings: &mut Findings) {
         if rest > 0 {
-            self.tell(file, findings, |it| {
+            self.report_damage(file, findings, |it| {
                 it.torn_file(file, format!("its last {rest} bytes are no whole entry"))
             });
         }
@@ -160,7 +160,7 @@ impl IndexCheck {
                 // Kafka names the last offset of all batches that came with one append.
                 continue;
             };
-            self.tell(0, findings, |it| {
+            self.report_damage(0, findings, |it| {
                 let what = format!("the entry for offset {offset} is wrong: {problem}");
                 Finding::damage(&it.index_path, what).of_offset(offset)
             });
@@ -182,7 +182,7 @@ impl IndexCheck {
             } else {
                 continue;
             };
-            self.tell(1, findings, |it| {
+            self.report_damage(1, findings, |it| {
                 let what = format!(
                     "the entry that says {timestamp} is the largest timestamp up to offset \
                      {offset} is wrong: {problem}"
@@ -196,7 +196,7 @@ impl IndexCheck {
     /// The segment has ended at `end`.
     pub(crate) fn finish(mut self, end: u64, findings: &mut Findings) {
         if let Some(entry) = self.offsets.next() {
-            self.tell(0, findings, |it| {
+            self.report_damage(0, findings, |it| {
                 let what = format!(
                     "an entry names byte {} of the segment, whose batches end at {end}",
                     entry.position
@@ -206,7 +206,7 @@ impl IndexCheck {
         }
         if let Some(entry) = self.times.next() {
             let offset = self.base_offset.get() + i64::from(entry.relative_offset);
-            self.tell(1, findings, |it| {
+            self.report_damage(1, findings, |it| {
                 let what = format!("an entry names offset {offset}, behind the segment's end");
                 Finding::damage(&it.time_path, what).of_offset(offset)
             });

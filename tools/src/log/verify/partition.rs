@@ -250,8 +250,8 @@ impl PartitionCheck<'_> {
         is_active && self.torn_from.is_some_and(|from| end > from)
     }
 
-    fn tell(&mut self, segment: &SegmentFile, position: u64, what: String) {
-        self.tell_of(
+    fn report_damage(&mut self, segment: &SegmentFile, position: u64, what: String) {
+        self.report_damaged_range(
             segment,
             position..position + BATCH_HEADER_BYTES as u64,
             what,
@@ -259,7 +259,7 @@ impl PartitionCheck<'_> {
     }
 
     /// Reports a problem within `bytes`.
-    fn tell_of(&mut self, segment: &SegmentFile, bytes: Range<u64>, what: String) {
+    fn report_damaged_range(&mut self, segment: &SegmentFile, bytes: Range<u64>, what: String) {
         self.told += 1;
         let position = bytes.start;
         let severity = self.severity(segment, bytes);
@@ -280,7 +280,7 @@ impl PartitionCheck<'_> {
         match self.next_offset {
             Some(next) if base < next => {
                 let what = format!("it begins at offset {base}, and the one before ends at {next}");
-                self.tell(segment, 0, what);
+                self.report_damage(segment, 0, what);
             }
             Some(next) if base > next => {
                 self.totals.gaps += 1;
@@ -309,7 +309,7 @@ impl PartitionCheck<'_> {
                 Ok(None) => break,
                 Ok(Some(broken)) => broken,
                 Err(error) => {
-                    self.tell(segment, end, format!("it cannot be read: {error}"));
+                    self.report_damage(segment, end, format!("it cannot be read: {error}"));
                     self.end_is_lost = true;
                     return;
                 }
@@ -339,7 +339,7 @@ impl PartitionCheck<'_> {
                     "the base offset, the leader epoch or the length of a batch between here and \
                      byte {to} is not what was written"
                 );
-                self.tell(segment, from, what);
+                self.report_damage(segment, from, what);
             }
         }
     }
@@ -401,7 +401,7 @@ impl PartitionCheck<'_> {
                 batch.header.crc.get(),
                 batch.crc
             );
-            self.tell_of(segment, batch.position..batch.end(), what);
+            self.report_damaged_range(segment, batch.position..batch.end(), what);
             // Its header may be what is damaged.
             self.end_is_lost = base != next;
             if base == next {
@@ -417,7 +417,7 @@ impl PartitionCheck<'_> {
                  {widest} above the segment's first",
                 batch.header.base_offset.get()
             );
-            self.tell(segment, batch.position, what);
+            self.report_damage(segment, batch.position, what);
             self.end_is_lost = true;
             return;
         }
@@ -425,7 +425,7 @@ impl PartitionCheck<'_> {
         if base < next {
             let what =
                 format!("a batch begins at offset {base}, and the one before ends at {next}");
-            self.tell(segment, batch.position, what);
+            self.report_damage(segment, batch.position, what);
         }
         if base > next {
             self.totals.gaps += 1;
@@ -434,13 +434,13 @@ impl PartitionCheck<'_> {
                 let what = format!(
                     "a batch begins at offset {base}, the one before ends at {next}, and the checkpoint knows no gap there"
                 );
-                self.tell(segment, batch.position, what);
+                self.report_damage(segment, batch.position, what);
             }
         }
         self.epoch_of(segment, batch);
         if batch.attributes().compression().is_none() {
             let what = format!("codec {} is unknown", batch.attributes().codec_id());
-            self.tell(segment, batch.position, what);
+            self.report_damage(segment, batch.position, what);
         } else if self.read_records {
             self.records(segment, batch);
         }
@@ -475,7 +475,7 @@ impl PartitionCheck<'_> {
                 name(epoch),
                 name(self.epoch)
             );
-            self.tell(segment, batch.position, what);
+            self.report_damage(segment, batch.position, what);
             // As with offsets, a wrong epoch is reported only once.
             self.epoch = epoch;
             return;
@@ -517,7 +517,7 @@ impl PartitionCheck<'_> {
         } else {
             return;
         };
-        self.tell(segment, batch.position, what);
+        self.report_damage(segment, batch.position, what);
     }
 
     fn records(&mut self, segment: &SegmentFile, batch: &Batch) {
@@ -532,7 +532,7 @@ impl PartitionCheck<'_> {
         }
         if let Err(problem) = read_records(&segment.path, batch) {
             let what = format!("the records of a batch cannot be read: {problem}");
-            self.tell(segment, batch.position, what);
+            self.report_damage(segment, batch.position, what);
         }
     }
 
@@ -621,14 +621,14 @@ impl PartitionCheck<'_> {
         match found {
             Ok(Search::Batch(at)) => {
                 let what = format!("{} bytes are no batch: {reason}", at - position);
-                self.tell(segment, *position, what);
+                self.report_damage(segment, *position, what);
                 return Some(at);
             }
             Ok(Search::GaveUp) => {
                 let what = format!("{left} bytes are no batches, or too many: {reason}");
-                self.tell(segment, *position, what);
+                self.report_damage(segment, *position, what);
             }
-            Err(error) => self.tell(segment, *position, format!("it cannot be read: {error}")),
+            Err(error) => self.report_damage(segment, *position, format!("it cannot be read: {error}")),
             Ok(Search::Nothing) if is_last && all_zero(&segment.path, *position, left) => {
                 let what = format!("{left} bytes at its end were allocated and never written");
                 let finding = Finding::note(&segment.path, what).at(*position);
@@ -636,11 +636,11 @@ impl PartitionCheck<'_> {
             }
             Ok(Search::Nothing) if is_last && self.is_whole_log => {
                 let what = format!("{left} bytes at its end are torn: {reason}");
-                self.tell(segment, *position, what);
+                self.report_damage(segment, *position, what);
             }
             Ok(Search::Nothing) => {
                 let what = format!("its last {left} bytes are no batch: {reason}");
-                self.tell(segment, *position, what);
+                self.report_damage(segment, *position, what);
             }
         }
         None

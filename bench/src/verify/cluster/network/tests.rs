@@ -39,7 +39,7 @@ async fn fixture() -> Fixture {
 #[tokio::test]
 async fn a_link_that_is_cut_one_way_holds_those_bytes_until_it_is_repaired() {
     let mut it = fixture().await;
-    it.network.trouble(&[it.there], LinkFault::Held);
+    it.network.inject_fault(&[it.there], LinkFault::Held);
     it.caller.write_u8(1).await.unwrap();
     for _ in 0..10 {
         it.called.write_u8(2).await.unwrap();
@@ -55,11 +55,11 @@ async fn a_link_that_is_cut_one_way_holds_those_bytes_until_it_is_repaired() {
 async fn a_slow_link_delays_and_a_closed_one_ends_both_sides() {
     let mut it = fixture().await;
     let (began, delay) = (Instant::now(), Duration::from_millis(30));
-    it.network.trouble(&[it.there], LinkFault::Delayed(delay));
+    it.network.inject_fault(&[it.there], LinkFault::Delayed(delay));
     it.caller.write_u8(1).await.unwrap();
     assert_eq!(it.called.read_u8().await.unwrap(), 1);
     assert!(began.elapsed() >= delay);
-    it.network.trouble(&[it.there], LinkFault::Closed);
+    it.network.inject_fault(&[it.there], LinkFault::Closed);
     assert!(it.caller.read_u8().await.is_err());
     assert!(it.called.read_u8().await.is_err());
 }

@@ -156,7 +156,7 @@ fn a_duplicate_is_found() {
 }
 
 #[test]
-fn a_torn_transaction_is_found_whether_or_not_its_commit_was_answered() {
+fn a_torn_transaction_is_found_whether_or_not_its_commit_was_acknowledged() {
     for story in [
         Scenario::sound().without(&[1]),
         Scenario::sound().without(&[4]),

@@ -66,7 +66,7 @@ async fn the_client_loses_its_connection_while_the_last_bytes_are_held() {
 }
 
 #[tokio::test]
-async fn late_bytes_count_as_delivered_only_when_the_broker_answers_them() {
+async fn late_bytes_count_as_delivered_only_when_the_broker_responds_to_them() {
     for (answered, delivered) in [(7, 1), (6, 0)] {
         let (proxy, mut client, mut broker) = connected().await;
         proxy.set_trap(ApiKey::Produce, AT_ONCE);

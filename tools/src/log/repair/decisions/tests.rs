@@ -91,7 +91,7 @@ fn a_transaction_that_is_still_ongoing_is_left_to_its_coordinator() {
 }
 
 #[test]
-fn a_later_transaction_that_compaction_left_tells_nothing() {
+fn a_later_transaction_that_compaction_left_decides_nothing() {
     let late = [value(CompleteCommit, 5000, 0)];
     assert_eq!(decision(&late, true), Decision::Unknown);
     let own = [value(CompleteCommit, 106, 0)];

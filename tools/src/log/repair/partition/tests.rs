@@ -80,7 +80,7 @@ impl Folder {
         let segments = log.segments.iter().zip(&found.segments);
         let damaged = segments.filter(|(segment, found)| !found.is_whole(segment.bytes));
         let acts: Vec<RepairAction> = damaged
-            .flat_map(|(segment, found)| mend(segment, found, freedom, Path::new("")).1)
+            .flat_map(|(segment, found)| plan_segment(segment, found, freedom, Path::new("")).1)
             .collect();
         assert!(acts.len() > 2, "{acts:?}");
         acts
