@@ -30,8 +30,9 @@ pub(crate) trait LeaderOperation {
     fn request(&self, asked: Vec<PartitionQuery<Self::Query>>) -> Self::Request;
 
     /// Extracts the per-partition results.
-    fn partition_results(response: <Self::Request as Request>::Response)
-    -> Vec<PartitionResult<Self::Found>>;
+    fn partition_results(
+        response: <Self::Request as Request>::Response,
+    ) -> Vec<PartitionResult<Self::Found>>;
 }
 
 /// One partition's entry in a request.

@@ -95,7 +95,12 @@ impl StallReporter {
         self.record_rejection_with_delay(WARN_AFTER / 4, topic, why);
     }
 
-    fn record_rejection_with_delay(&self, warn_after: Duration, what: &dyn Display, why: &dyn Display) {
+    fn record_rejection_with_delay(
+        &self,
+        warn_after: Duration,
+        what: &dyn Display,
+        why: &dyn Display,
+    ) {
         let mut refused = lock(&self.refused);
         self.has_rejections.store(true, Ordering::Relaxed);
         if refused.record_failure(&what.to_string(), warn_after) {

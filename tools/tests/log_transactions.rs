@@ -151,7 +151,10 @@ fn a_list_that_is_right_passes_alone_and_with_its_log() {
         let (code, report) = verify(path);
         assert_eq!((code, &report["findings"]), (0, &json!([])), "{report:#}");
     }
-    assert_eq!(repair_and_verify(root.path()).trim(), "Nothing is to be mended.");
+    assert_eq!(
+        repair_and_verify(root.path()).trim(),
+        "Nothing is to be mended."
+    );
 }
 
 #[test]
@@ -215,9 +218,15 @@ fn what_compaction_leaves_of_aborted_transactions_needs_no_list_and_may_have_one
     );
     let second = [marker(5, 7, Abort), record(6, 7), marker(7, 8, Abort)];
     write_segment(&partition, 4, &second.concat());
-    assert_eq!(repair_and_verify(root.path()).trim(), "Nothing is to be mended.");
+    assert_eq!(
+        repair_and_verify(root.path()).trim(),
+        "Nothing is to be mended."
+    );
     fs::remove_file(partition.join(LIST)).unwrap();
-    assert_eq!(repair_and_verify(root.path()).trim(), "Nothing is to be mended.");
+    assert_eq!(
+        repair_and_verify(root.path()).trim(),
+        "Nothing is to be mended."
+    );
 }
 
 /// Without its marker, the aborted transaction of producer 7 would be committed with the next one.

@@ -9,7 +9,7 @@ use anyhow::Context;
 use corelog_broker::log::LogConfig;
 use corelog_broker::runtime::{launch_shard, now, sleep};
 
-use crate::fixture::{append, temp_dir, open, record, until_durable};
+use crate::fixture::{append, open, record, temp_dir, until_durable};
 use crate::shard_options;
 
 /// The argument with which this program calls itself, so that its memory is that of the start

@@ -12,7 +12,9 @@ use corelog_config::ConfigError;
 use corelog_controller::{BrokerHealth, Controller, JoinError, LocalNode, Node};
 use corelog_log::failure_marker;
 use corelog_metadata::cluster::ControllerError;
-use corelog_metadata::{BrokerRegistration, Incarnation, PreviousShutdown, MetadataImage, ShutdownKind};
+use corelog_metadata::{
+    BrokerRegistration, Incarnation, MetadataImage, PreviousShutdown, ShutdownKind,
+};
 use corelog_peer::{IncomingConnections, PeerAcceptor};
 use corelog_protocol::ShardId;
 use corelog_runtime::latest::Publisher;
@@ -201,7 +203,8 @@ async fn begin(
             );
         }
     });
-    let mut health_probes = HealthProbes::new(mesh, Arc::clone(&local_node.config), local_node.shards);
+    let mut health_probes =
+        HealthProbes::new(mesh, Arc::clone(&local_node.config), local_node.shards);
     controller.send_heartbeats(deletions_finished, move || health_probes.check());
     if !is_alone {
         let earlier = record_run(local_node, &controller, last_runs, has_disk_failed).await;

@@ -100,7 +100,9 @@ impl Admin {
     /// No broker responds within `default.api.timeout.ms`.
     pub async fn answering_brokers(&self) -> Result<Vec<BrokerId>, AdminError> {
         let brokers = self.describe_cluster().await?.brokers;
-        let asking = brokers.iter().map(|broker| self.cluster.is_responsive(broker.id));
+        let asking = brokers
+            .iter()
+            .map(|broker| self.cluster.is_responsive(broker.id));
         let responses = join_all(asking).await;
         let answering = brokers
             .iter()

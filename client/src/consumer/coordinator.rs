@@ -133,7 +133,10 @@ async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option
             report_missing(shared, &image);
             let leaderless = shared.assignment().leaderless(&image);
             for partition in leaderless {
-                shared.cluster.stalls().record_rejection(&partition, &NO_LEADER);
+                shared
+                    .cluster
+                    .stalls()
+                    .record_rejection(&partition, &NO_LEADER);
             }
             shared.changed();
             routed

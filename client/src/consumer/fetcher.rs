@@ -408,7 +408,10 @@ fn handle_partition_error(shared: &Shared, target: &FetchTarget, answer: &FetchP
             "{code}: {}",
             message_or_default(code, answer.error_message.as_ref())
         );
-        shared.cluster.stalls().record_rejection(&target.partition, &why);
+        shared
+            .cluster
+            .stalls()
+            .record_rejection(&target.partition, &why);
         let version = shared.cluster.image().version;
         shared
             .assignment()

@@ -69,7 +69,9 @@ impl Shared {
                     let error: RequestError = error;
                     reason = error.to_string();
                     if let RequestError::Broker { .. } = error {
-                        self.cluster.stalls().record_rejection(&STALL_SUBJECT, &reason);
+                        self.cluster
+                            .stalls()
+                            .record_rejection(&STALL_SUBJECT, &reason);
                     }
                     !error.is_retriable()
                 }

@@ -173,10 +173,12 @@ pub(crate) fn about_groups(
             let groups = request.groups.into_iter();
             let response = DescribeGroupsResponse {
                 groups: groups
-                    .map(|group| match coordinator_error(is_elsewhere, &mut state.group) {
-                        Some(code) => GroupDescription::refused(group, code, None),
-                        None => describe(group, &state),
-                    })
+                    .map(
+                        |group| match coordinator_error(is_elsewhere, &mut state.group) {
+                            Some(code) => GroupDescription::refused(group, code, None),
+                            None => describe(group, &state),
+                        },
+                    )
                     .collect(),
             };
             outlet.reply(frame, &response, Bytes::new());
@@ -187,7 +189,8 @@ pub(crate) fn about_groups(
             let response = DeleteGroupsResponse {
                 groups: groups
                     .map(|group| DeletedGroup {
-                        error: coordinator_error(is_elsewhere, &mut state.group).unwrap_or(ErrorCode::None),
+                        error: coordinator_error(is_elsewhere, &mut state.group)
+                            .unwrap_or(ErrorCode::None),
                         error_message: None,
                         group,
                     })

@@ -4,7 +4,6 @@
 
 mod admin;
 mod allocations;
-mod responses;
 mod committed_reads;
 mod connecting;
 mod consuming;
@@ -17,6 +16,7 @@ mod idempotence;
 mod log;
 mod offsets_in_transactions;
 mod producing;
+mod responses;
 mod retrying;
 mod topics;
 mod transaction_coordinator;

@@ -236,7 +236,9 @@ impl Controller {
     /// sends no heartbeats yet.
     async fn is_running(&self, member: Member) -> bool {
         let broker = member.broker;
-        if broker == self.local_node.config.broker_id || self.sessions.borrow().is_alive(broker, now()) {
+        if broker == self.local_node.config.broker_id
+            || self.sessions.borrow().is_alive(broker, now())
+        {
             return true;
         }
         self.is_reachable(broker, self.registered_directory(member))

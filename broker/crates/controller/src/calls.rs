@@ -3,7 +3,9 @@
 use corelog_config::{ClusterNodes, ListenAddress};
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command::{Command, Outcome};
-use corelog_metadata::{BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, PreviousShutdown};
+use corelog_metadata::{
+    BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, PreviousShutdown,
+};
 use corelog_peer::{Call, IDENTIFY};
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};

@@ -51,7 +51,9 @@ impl Controller {
                 return Err(error.into());
             }
             match self.last_response.get() {
-                Some(heartbeat_response) if self.is_replaced(heartbeat_response) => return Ok(Membership::Replaced),
+                Some(heartbeat_response) if self.is_replaced(heartbeat_response) => {
+                    return Ok(Membership::Replaced);
+                }
                 Some(heartbeat_response) if !heartbeat_response.is_member => {
                     return Err(JoinError::Refused(not_a_member_message(
                         self.local_node.config.broker_id,

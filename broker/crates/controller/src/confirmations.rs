@@ -80,9 +80,17 @@ mod tests {
         let three = members(&[&[1, 2, 3]]);
         confirmations.record(RaftNodeId(1), at(3), 7);
         confirmations.record(RaftNodeId(4), at(1), 7);
-        assert_eq!(confirmations.confirmed_at(7, &three), None, "a learner has no say");
+        assert_eq!(
+            confirmations.confirmed_at(7, &three),
+            None,
+            "a learner has no say"
+        );
         confirmations.record(RaftNodeId(2), at(2), 8);
-        assert_eq!(confirmations.confirmed_at(7, &three), None, "it may be committed");
+        assert_eq!(
+            confirmations.confirmed_at(7, &three),
+            None,
+            "it may be committed"
+        );
         assert_eq!(confirmations.confirmed_at(8, &three), Some(at(2)));
 
         let changing = members(&[&[1, 2, 3], &[1, 4, 5]]);

@@ -222,7 +222,12 @@ impl EventLoop {
             return Vec::new();
         }
         let (members, sessions) = (self.quorum.members(), self.sessions.borrow());
-        let heard = |broker| (broker, sessions.last(broker).map(|it| it.heartbeat.features));
+        let heard = |broker| {
+            (
+                broker,
+                sessions.last(broker).map(|it| it.heartbeat.features),
+            )
+        };
         members.nodes.values().map(|it| heard(it.broker)).collect()
     }
 }
@@ -259,7 +264,9 @@ fn respond(
 
 fn log_action(action: &SessionAction) {
     match action {
-        SessionAction::Fence { broker, reason } => tracing::warn!("broker {broker} is fenced: {reason}"),
+        SessionAction::Fence { broker, reason } => {
+            tracing::warn!("broker {broker} is fenced: {reason}")
+        }
         SessionAction::Unfence(broker) => tracing::info!("broker {broker} serves"),
         SessionAction::Demote { demotion, reason } => tracing::warn!(
             forced = demotion.is_forced,

@@ -117,7 +117,8 @@ impl Controller {
         }
         let (mut receiving, mut applying) =
             (check.receiving.borrow_mut(), check.applying.borrow_mut());
-        let is_pending = self.highest_known_offset() > image.offset || self.active_controller().is_none();
+        let is_pending =
+            self.highest_known_offset() > image.offset || self.active_controller().is_none();
         // Without a controller there is nothing to receive, so the timer neither advances nor
         // resets.
         if !is_pending || self.is_recent(check.last_response_at.get()) {

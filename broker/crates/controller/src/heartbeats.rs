@@ -147,7 +147,10 @@ impl Controller {
                 let BrokerHealth {
                     fault, degradation, ..
                 } = self.check_self(probe_shards());
-                if let Some(fault) = fault.as_ref().filter(|_| self.local_node.progress.is_waiting()) {
+                if let Some(fault) = fault
+                    .as_ref()
+                    .filter(|_| self.local_node.progress.is_waiting())
+                {
                     let message = format!("this broker stays fenced: {fault}");
                     self.local_node.progress.wait(message);
                 }
@@ -216,7 +219,8 @@ impl Controller {
         let all = voters
             .chain(active)
             .chain(listed.filter(|_| active.is_none()));
-        all.filter(|it| *it != self.local_node.config.broker_id).collect()
+        all.filter(|it| *it != self.local_node.config.broker_id)
+            .collect()
     }
 
     async fn send_loop(self, to: BrokerId, newest: Rc<LatestHeartbeat>) {
@@ -245,7 +249,10 @@ impl Controller {
                     .last_response_at
                     .set(heartbeat_response.is_member.then(now));
                 self.response_received.notify_waiters();
-                if was_member && !heartbeat_response.is_member && !self.is_replaced(heartbeat_response) {
+                if was_member
+                    && !heartbeat_response.is_member
+                    && !self.is_replaced(heartbeat_response)
+                {
                     tracing::error!("{}", not_a_member_message(self.local_node.config.broker_id));
                 }
             }
@@ -292,7 +299,10 @@ impl Controller {
         self.image().supports_replication()
     }
 
-    pub(super) fn confirmation(&self, heartbeat_response: Option<HeartbeatResponse>) -> Confirmation {
+    pub(super) fn confirmation(
+        &self,
+        heartbeat_response: Option<HeartbeatResponse>,
+    ) -> Confirmation {
         Confirmation {
             heartbeat_response,
             node: self.quorum.node(),
@@ -343,7 +353,8 @@ impl Controller {
         let is_gone = !members.nodes.contains_key(&node);
         members.nodes.iter().any(|(later, it)| {
             let votes = members.voters.iter().any(|voters| voters.contains(later));
-            let is_later = *later > node && later.quorum_recovery_count() == node.quorum_recovery_count();
+            let is_later =
+                *later > node && later.quorum_recovery_count() == node.quorum_recovery_count();
             it.broker == broker && is_later && (is_gone || votes)
         })
     }
@@ -355,7 +366,10 @@ impl Controller {
             let session = sessions
                 .last(broker)
                 .filter(|_| sessions.is_alive(broker, now()))?;
-            Some((session.heartbeat.incarnation, session.heartbeat.address.clone()))
+            Some((
+                session.heartbeat.incarnation,
+                session.heartbeat.address.clone(),
+            ))
         };
         let mut backoff = INITIAL_BACKOFF;
         while backoff < self.local_node.config.broker_session_timeout {

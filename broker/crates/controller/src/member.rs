@@ -13,7 +13,7 @@ use std::time::Duration;
 use corelog_config::ListenAddress;
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command::{Command, Outcome};
-use corelog_metadata::{BrokerRegistration, PreviousShutdown, MetadataImage};
+use corelog_metadata::{BrokerRegistration, MetadataImage, PreviousShutdown};
 use corelog_peer::{Call, Endpoint, Peers};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
@@ -96,8 +96,8 @@ impl Deref for Controller {
 
 impl Controller {
     pub(super) fn start(local_node: Rc<LocalNode>, peers: Rc<Peers>, quorum: Quorum) -> Self {
-        let sessions =
-            Sessions::new(local_node.config.broker_session_timeout, now()).with_leader_rebalancing(&local_node.config);
+        let sessions = Sessions::new(local_node.config.broker_session_timeout, now())
+            .with_leader_rebalancing(&local_node.config);
         let sessions = Rc::new(RefCell::new(sessions));
         let (jobs, waiting) = queue::bounded(BATCH_EVENTS_MAX);
         let decided = Rc::default();

@@ -171,7 +171,8 @@ impl Node {
             options.restart_timeout = config.controller_quorum_restart_timeout;
         }
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
-        let controller = Controller::start(Rc::clone(&self.local_node), Rc::clone(&self.peers), quorum);
+        let controller =
+            Controller::start(Rc::clone(&self.local_node), Rc::clone(&self.peers), quorum);
         if config.cluster_nodes.len() > 1 {
             controller
                 .spawn_background(Rc::clone(self).watch_peers(probe_client, controller.clone()));
@@ -227,7 +228,11 @@ impl Node {
         let wanted = empty.former_cluster().map(str::to_owned).or(cluster_id);
         let (mut waiting, first_id) = (StartupWait::new(&self.local_node), empty.directory());
         loop {
-            let listed = self.local_node.config.cluster_nodes.address(self.member().broker);
+            let listed = self
+                .local_node
+                .config
+                .cluster_nodes
+                .address(self.member().broker);
             self.reject_duplicate_id(probe_client, listed).await?;
             let (me, probed) = (self.identity(), self.probe_peers(probe_client).await);
             let step = match empty.is_replacement() {
@@ -409,8 +414,9 @@ impl Node {
 
 /// Old voters that start after the cluster was recovered without them would form a second cluster.
 fn reject_if_recovered(store: &MetadataStore, probed: &[ProbedNode]) -> Result<(), JoinError> {
-    let is_later =
-        |it: &ClusterInfo| it.id == store.cluster_id() && it.recoveries > store.node().quorum_recovery_count();
+    let is_later = |it: &ClusterInfo| {
+        it.id == store.cluster_id() && it.recoveries > store.node().quorum_recovery_count()
+    };
     for ProbedNode {
         broker, response, ..
     } in probed

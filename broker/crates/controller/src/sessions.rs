@@ -183,7 +183,12 @@ impl Sessions {
             .collect()
     }
 
-    fn avoidance_after(&self, last: Option<&Session>, heartbeat: &Heartbeat, now: Instant) -> Duration {
+    fn avoidance_after(
+        &self,
+        last: Option<&Session>,
+        heartbeat: &Heartbeat,
+        now: Instant,
+    ) -> Duration {
         let longest = self.timeout * LEADER_BACKOFF_FACTOR_MAX;
         let is_remembered = |it: &&Session| {
             it.degraded_at
@@ -191,7 +196,9 @@ impl Sessions {
         };
         match last.filter(is_remembered) {
             None => self.timeout * 2,
-            Some(last) if last.heartbeat.degradation.is_none() && heartbeat.degradation.is_some() => {
+            Some(last)
+                if last.heartbeat.degradation.is_none() && heartbeat.degradation.is_some() =>
+            {
                 longest.min(last.avoided_for * 2)
             }
             Some(last) => last.avoided_for,
@@ -221,11 +228,13 @@ impl Sessions {
         let others = || voters.iter().filter(|it| **it != controller_id);
         // Shorter than the session timeout, so that the controller resigns before it fences them.
         let is_silent = |voter: &&BrokerId| {
-            let last_seen = self
-                .last(**voter)
-                .map_or(self.active_since, |it| it.received_at.max(self.active_since));
+            let last_seen = self.last(**voter).map_or(self.active_since, |it| {
+                it.received_at.max(self.active_since)
+            });
             // A starting broker sends no heartbeats while it replays its journals.
-            let is_starting = self.last(**voter).is_some_and(|it| it.heartbeat.applied < 0);
+            let is_starting = self
+                .last(**voter)
+                .is_some_and(|it| it.heartbeat.applied < 0);
             !is_starting && now.duration_since(last_seen) >= self.timeout * 3 / 4
         };
         if others().filter(is_silent).count() * 2 > voters.len() {
@@ -301,15 +310,18 @@ impl Sessions {
 
     fn fence_reason(&self, broker: &BrokerRegistration, now: Instant) -> Option<String> {
         let session = self.session_of(broker);
-        let silence = now
-            .duration_since(session.map_or(self.active_since, |it| it.received_at.max(self.active_since)));
+        let silence = now.duration_since(session.map_or(self.active_since, |it| {
+            it.received_at.max(self.active_since)
+        }));
         match session {
             Some(session) if session.has_exited => Some("its process has ended".to_owned()),
             _ if silence >= self.timeout => Some(format!(
                 "it sent no heartbeat for {} ms",
                 silence.as_millis()
             )),
-            Some(session) if session.received_at >= self.active_since => session.heartbeat.fault.clone(),
+            Some(session) if session.received_at >= self.active_since => {
+                session.heartbeat.fault.clone()
+            }
             _ => None,
         }
     }

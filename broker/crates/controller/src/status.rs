@@ -123,7 +123,10 @@ impl Controller {
             Some(own) if own.stopping => Some("this broker is stopping".to_owned()),
             Some(own) if own.fenced => Some("this broker is fenced".to_owned()),
             Some(_) => None,
-            None => self.active_controller().is_none().then(|| self.why_no_controller()),
+            None => self
+                .active_controller()
+                .is_none()
+                .then(|| self.why_no_controller()),
         }
     }
 

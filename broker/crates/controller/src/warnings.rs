@@ -55,7 +55,10 @@ fn of_absent_replicas(
         has_reports.then_some((change.partition, state))
     });
     let (index, state) = offline.next()?;
-    let cause = match state.required_log_reporters().find(|it| !image.is_live(*it)) {
+    let cause = match state
+        .required_log_reporters()
+        .find(|it| !image.is_live(*it))
+    {
         Some(absent) => {
             format!("broker {absent} may hold records that the live replicas lack. Start it")
         }

@@ -192,7 +192,7 @@ impl PartitionReads {
         let mut outcomes = Vec::with_capacity(self.partitions.len());
         let mut remaining = self.max_bytes;
         let mut is_first = true;
-        let give_up_at = corelog_runtime::now() + partition::SLOW_IO_INTERVAL;
+        let give_up_at = corelog_runtime::now() + corelog_log::MIN_MEMORY_WAIT;
         for partition in &self.partitions {
             let fetched_bytes = self.max_bytes - remaining;
             let command = self.command(partition, remaining);

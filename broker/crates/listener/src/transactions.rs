@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use corelog_coordinator::group::consumer::compile_pattern;
-use corelog_coordinator::transaction::{Command, TransactionSummary, Response};
+use corelog_coordinator::transaction::{Command, Response, TransactionSummary};
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TransactionState};
 use corelog_shard::Router;

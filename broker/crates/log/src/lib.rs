@@ -62,7 +62,9 @@ pub use partition::{
 pub use paths::{DATA_FOLDER, ShardFile};
 pub use producers::{Producer, Producers, SequenceRange};
 pub use quarantine::quarantine_in;
-pub use reading::{LogSlice, MemoryWait, ReadBatches, ReadLimits};
+pub use reading::{
+    LogSlice, MIN_MEMORY_WAIT, MemoryWait, ReadBatches, ReadLimits, wait_for_memory,
+};
 pub use recovery::{
     AbsenceReason, CheckpointDigest, KnownTopics, LOG_START_CHECKPOINT, LogStarts, Recovered,
     RecoveryRules, Suspect, encode_log_start, read_log_starts, recover, recover_telling,

@@ -304,10 +304,13 @@ impl ShardLog {
     #[doc(hidden)]
     pub fn append_progress(&self) -> Option<u64> {
         let Resources {
-            commit_queue, progress, ..
+            commit_queue,
+            progress,
+            ..
         } = &**self.resources();
-        let is_pending =
-            progress.has_pending() || commit_queue.has_work() || commit_queue.formed() > commit_queue.last_allocated();
+        let is_pending = progress.has_pending()
+            || commit_queue.has_work()
+            || commit_queue.formed() > commit_queue.last_allocated();
         // A slow checkpoint that is still writing counts as progress.
         let stats = self.resources().stats();
         is_pending.then(|| commit_queue.last_allocated() + stats.segment_bytes + stats.checkpoints)
@@ -324,12 +327,6 @@ impl ShardLog {
     #[inline]
     pub fn lending(&self) -> &FetchMemory {
         self.fetch_memory()
-    }
-
-    /// Whether any read or append is waiting for memory.
-    #[doc(hidden)]
-    pub fn is_out_of_memory(&self) -> bool {
-        self.fetch_memory().is_awaited() || self.resources().memory.has_waiters()
     }
 
     /// Acquires memory for a copy of fetched bytes. Returns `None` if the logs have stopped or the

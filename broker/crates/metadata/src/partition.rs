@@ -240,7 +240,8 @@ impl PartitionChange {
             unverified: changed(&old.unverified, &new.unverified),
             last_known_eligible: changed(&old.last_known_eligible, &new.last_known_eligible),
             log_reports: changed(&old.log_reports, &new.log_reports),
-            is_compared: changed(&old.log_comparison_epoch, &new.log_comparison_epoch).map(|it| it.is_some()),
+            is_compared: changed(&old.log_comparison_epoch, &new.log_comparison_epoch)
+                .map(|it| it.is_some()),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use corelog_protocol::TopicId;
 use corelog_replica::partition::{Origin, TransactionContext, VerificationQueue};
-use corelog_types::{TransactionalProducer, TopicPartition};
+use corelog_types::{TopicPartition, TransactionalProducer};
 
 use super::groups::GroupCoordinators;
 use super::producer_ids::ProducerIds;
@@ -59,7 +59,10 @@ impl ShardCoordinators {
         })
     }
 
-    pub(super) fn transaction_context(&self, txn_producer: TransactionalProducer) -> TransactionContext {
+    pub(super) fn transaction_context(
+        &self,
+        txn_producer: TransactionalProducer,
+    ) -> TransactionContext {
         TransactionContext {
             txn_producer,
             verification_queue: Rc::clone(&self.verification_queue),

@@ -165,7 +165,9 @@ impl ShardState {
             return Err(self.no_coordinator(partition));
         };
         if let Command::CommitInTransaction {
-            producer, txn_producer, ..
+            producer,
+            txn_producer,
+            ..
         } = &command
         {
             let added = self

@@ -80,7 +80,11 @@ async fn leader_transfer(shard: Rc<ShardState>, id: TopicPartition) {
     while let Some((partition, successor)) = shard.requested_transfer(id) {
         // Without contact to the quorum, an offer would get no response and leave the lease
         // suspended.
-        let confirmed_at = shard.replicas.quorum_confirmations().borrow().confirmed_at();
+        let confirmed_at = shard
+            .replicas
+            .quorum_confirmations()
+            .borrow()
+            .confirmed_at();
         let guard = match confirmed_at.is_some_and(|at| at.elapsed() < LEASE_DURATION) {
             true => partition.begin_transfer(successor).await,
             false => None,

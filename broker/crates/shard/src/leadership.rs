@@ -79,7 +79,12 @@ impl Router {
     pub fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
         partition.leader == Some(self.shard.broker_id())
             && partition.isr_and_elr().nth(1).is_some()
-            && self.shard.replicas.quorum_confirmations().borrow().is_outdated(now)
+            && self
+                .shard
+                .replicas
+                .quorum_confirmations()
+                .borrow()
+                .is_outdated(now)
     }
 
     /// Like [`Router::image`], but includes an image that is still being applied. It names the new

@@ -95,7 +95,9 @@ impl ShardState {
             // The election needs this log and opening it will be retried, so let the election wait.
             PartitionSlot::Offline(_)
                 if self.replicas.deferred_opens().contains(owned.id)
-                    && state.required_log_reporters().any(|it| it == self.broker_id()) =>
+                    && state
+                        .required_log_reporters()
+                        .any(|it| it == self.broker_id()) =>
             {
                 return None;
             }

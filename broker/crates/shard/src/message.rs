@@ -16,7 +16,9 @@ use corelog_replica::partition::{
 };
 use corelog_runtime::{AcceptedSocket, Instant, remote};
 use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
-use corelog_types::{ApiError, GroupId, Marker, TransactionalProducer, TopicPartition, TransactionalId};
+use corelog_types::{
+    ApiError, GroupId, Marker, TopicPartition, TransactionalId, TransactionalProducer,
+};
 
 use super::connection_limit::ConnectionPermit;
 use super::replica_logs::ReplicaLogs;

@@ -141,9 +141,7 @@ impl ShardState {
         state
             .leader
             .is_some_and(|leader| leader != self.broker_id())
-            && state
-                .isr_and_elr()
-                .all(|holder| holder != self.broker_id())
+            && state.isr_and_elr().all(|holder| holder != self.broker_id())
     }
 
     /// Closes the replica and moves it to the quarantine. Returns false if the move failed.

@@ -163,7 +163,9 @@ impl Replicas {
 
     /// Records that no metadata beyond `offset` was committed at time `at`.
     pub(super) fn add_confirmation(&self, at: Instant, offset: i64) {
-        self.quorum_confirmations.borrow_mut().add_confirmation(at, offset);
+        self.quorum_confirmations
+            .borrow_mut()
+            .add_confirmation(at, offset);
     }
 
     /// Records that, up to `until`, this broker may lose its leaderships without learning of it.

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_log::{AppendReservation, FetchMemory, FetchPermit, MemoryWait};
+use corelog_log::{AppendReservation, FetchMemory, FetchPermit, MemoryWait, wait_for_memory};
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command;
 use corelog_metadata::{MetadataImage, shard_of};
@@ -13,11 +13,11 @@ use corelog_replica::partition::{
     Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
     ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, ReadFrom,
-    SLOW_IO_INTERVAL, not_leader,
+    not_leader,
 };
-use corelog_runtime::{FreeSpace, Instant, now, timeout};
+use corelog_runtime::{FreeSpace, Instant, now};
 use corelog_telemetry::metrics::ShardMetrics;
-use corelog_types::{ApiError, TransactionalProducer, TopicPartition};
+use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 use futures_util::future::LocalBoxFuture;
 
 use super::forwarder::{Forwarded, Forwarder};
@@ -164,18 +164,18 @@ impl Router {
     ) -> FetchOutcome {
         let log = self.shard.storage.log();
         let mut fetch_permit = FetchPermit::default();
-        let give_up_at = command.deadline.max(now() + SLOW_IO_INTERVAL);
         loop {
             let outcome = self.fetch_copy(source, command.clone(), owner).await;
             let bytes = outcome.result.as_ref().map_or(0, |it| it.data.len());
-            let time_left = give_up_at.duration_since(now());
             if let Some(fetch_permit) = log.fetch_memory().try_resize_permit(fetch_permit, bytes) {
                 let charge = match bytes {
                     0 => None,
                     // Without a charge, the permit still bounds the copy.
-                    bytes => timeout(time_left, log.charge(bytes, command.room))
-                        .await
-                        .unwrap_or(None),
+                    bytes => {
+                        wait_for_memory(Some(command.deadline), log.charge(bytes, command.room))
+                            .await
+                            .flatten()
+                    }
                 };
                 let counted =
                     |bytes| FetchedData::Forwarded(CopiedData::new(bytes, fetch_permit, charge));
@@ -185,9 +185,14 @@ impl Router {
             if command.room == MemoryWait::IfFree {
                 return empty;
             }
-            match timeout(time_left, log.fetch_memory().acquire_bytes(bytes)).await {
-                Ok(acquired) => fetch_permit = acquired,
-                Err(_) => return empty,
+            match wait_for_memory(
+                Some(command.deadline),
+                log.fetch_memory().acquire_bytes(bytes),
+            )
+            .await
+            {
+                Some(acquired) => fetch_permit = acquired,
+                None => return empty,
             }
             // The data is already there. Never wait for records while holding a fetch permit.
             command.deadline = now();

@@ -102,9 +102,9 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 reply,
             } => {
                 let shard = Rc::clone(&shard);
-                spawn(
-                    async move { drop(reply.send(shard.write_fenced_markers(fencing_token, markers).await)) },
-                )
+                spawn(async move {
+                    drop(reply.send(shard.write_fenced_markers(fencing_token, markers).await))
+                })
                 .detach();
             }
             ShardMessage::ListGroups { reply } => {
@@ -210,7 +210,10 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
 }
 
 /// Looks up a partition that a request was routed to this shard for.
-pub(super) fn local_partition(shard: &ShardState, id: TopicPartition) -> Result<Rc<Partition>, ApiError> {
+pub(super) fn local_partition(
+    shard: &ShardState,
+    id: TopicPartition,
+) -> Result<Rc<Partition>, ApiError> {
     match shard.replicas.get(id) {
         Some(PartitionSlot::Open(partition)) => Ok(partition),
         Some(PartitionSlot::Offline(rejection)) => Err(rejection),

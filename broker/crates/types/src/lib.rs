@@ -19,7 +19,7 @@ pub use quorum_confirmations::QuorumConfirmations;
 pub use rejection::{ApiError, RecordRejection};
 pub use topic_partition::TopicPartition;
 pub use transaction_request::{
-    Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion, TransactionalId,
+    Marker, ProducerIdAndEpoch, TransactionVersion, TransactionalId, TransactionalProducer,
 };
 
 /// How long a leader's lease lasts, from when the leader asked for it.

@@ -91,7 +91,11 @@ mod tests {
         quorum_confirmations.reach(7);
         assert_eq!(quorum_confirmations.confirmed_at(), Some(at(4)));
         quorum_confirmations.reach(9);
-        assert_eq!(quorum_confirmations.confirmed_at(), Some(at(4)), "it never goes back");
+        assert_eq!(
+            quorum_confirmations.confirmed_at(),
+            Some(at(4)),
+            "it never goes back"
+        );
     }
 
     #[test]

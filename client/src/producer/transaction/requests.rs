@@ -169,7 +169,9 @@ impl<'a> Attempts<'a> {
                         source: Box::new(error),
                     });
                 }
-                Some(Err(error @ RequestError::Broker { .. })) => self.record_rejection(error.to_string()),
+                Some(Err(error @ RequestError::Broker { .. })) => {
+                    self.record_rejection(error.to_string())
+                }
                 // Connection failures are reported as a separate stall.
                 Some(Err(error)) => self.reason = error.to_string(),
                 None => {}

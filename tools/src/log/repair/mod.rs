@@ -6,10 +6,10 @@
 mod checkpoints;
 mod decisions;
 mod lost_segments;
-mod segment_plan;
 mod partition;
 mod producers;
 mod quarantine;
+mod segment_plan;
 mod transactions;
 
 use std::path::{Path, PathBuf};

@@ -11,9 +11,9 @@ use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Transact
 use super::checkpoints::Checkpoints;
 use super::decisions::{self, Decision};
 use super::lost_segments::first_loss;
-use super::segment_plan::{RepairScope, plan_segment, problems};
 use super::producers::remembered;
 use super::quarantine::{Quarantine, RepairAction, reindex, replace, take_out};
+use super::segment_plan::{RepairScope, plan_segment, problems};
 use super::transactions::{EndMarkers, TransactionScanner, TxnIndex};
 use super::{Step, Unrepaired, segments_of};
 use crate::log::headers::{self, Headers};

@@ -109,7 +109,10 @@ mod tests {
         let segments = [(Offset::ZERO, &*first), (Offset::new(3), &*second)];
         let none = BTreeMap::new();
         let all = remembered(&segments, None, Offset::new(5), &none).unwrap();
-        assert_eq!(batches_by_producer(&all), [(7, vec![0, 2, 4]), (8, vec![1]), (9, vec![3])]);
+        assert_eq!(
+            batches_by_producer(&all),
+            [(7, vec![0, 2, 4]), (8, vec![1]), (9, vec![3])]
+        );
 
         // A checkpoint that knew the first segment: only the second one is read behind it.
         let known = PartitionPlace {

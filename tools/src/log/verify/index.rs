@@ -74,7 +74,9 @@ impl IndexCheck {
                     && pair[0].relative_offset <= pair[1].relative_offset
             };
             match entries.windows(2).position(|pair| !ascends(pair)) {
-                Some(entry) => check.report_damage(1, findings, |it| it.not_ascending(1, entry, 12)),
+                Some(entry) => {
+                    check.report_damage(1, findings, |it| it.not_ascending(1, entry, 12))
+                }
                 None => check.times = entries.into_iter().peekable(),
             }
         }

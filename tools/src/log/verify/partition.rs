@@ -628,7 +628,9 @@ impl PartitionCheck<'_> {
                 let what = format!("{left} bytes are no batches, or too many: {reason}");
                 self.report_damage(segment, *position, what);
             }
-            Err(error) => self.report_damage(segment, *position, format!("it cannot be read: {error}")),
+            Err(error) => {
+                self.report_damage(segment, *position, format!("it cannot be read: {error}"))
+            }
             Ok(Search::Nothing) if is_last && all_zero(&segment.path, *position, left) => {
                 let what = format!("{left} bytes at its end were allocated and never written");
                 let finding = Finding::note(&segment.path, what).at(*position);

@@ -55,7 +55,8 @@ async fn a_link_that_is_cut_one_way_holds_those_bytes_until_it_is_repaired() {
 async fn a_slow_link_delays_and_a_closed_one_ends_both_sides() {
     let mut it = fixture().await;
     let (began, delay) = (Instant::now(), Duration::from_millis(30));
-    it.network.inject_fault(&[it.there], LinkFault::Delayed(delay));
+    it.network
+        .inject_fault(&[it.there], LinkFault::Delayed(delay));
     it.caller.write_u8(1).await.unwrap();
     assert_eq!(it.called.read_u8().await.unwrap(), 1);
     assert!(began.elapsed() >= delay);

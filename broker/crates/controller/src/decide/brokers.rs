@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_config::{ListenAddress, Settings};
 use corelog_metadata::{
-    BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, PreviousShutdown, MetadataImage,
-    MetadataRecord, PartitionImage, ShutdownKind,
+    BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, MetadataImage, MetadataRecord,
+    PartitionImage, PreviousShutdown, ShutdownKind,
 };
 use corelog_protocol::{BrokerId, Durability};
 use serde::{Deserialize, Serialize};
@@ -140,7 +140,11 @@ struct RestartLoss {
 }
 
 impl RestartLoss {
-    fn of(image: &MetadataImage, broker: &BrokerRegistration, last_run: Option<PreviousShutdown>) -> Self {
+    fn of(
+        image: &MetadataImage,
+        broker: &BrokerRegistration,
+        last_run: Option<PreviousShutdown>,
+    ) -> Self {
         let before = image.brokers.get(&broker.id);
         let is_same_directory = before
             .is_none_or(|it| [DirectoryId::UNKNOWN, broker.directory].contains(&it.directory));

@@ -88,8 +88,7 @@ impl PartitionBuilder<'_> {
     /// several and was in neither ISR nor ELR, this is an unclean election.
     fn reconcile_single_replica(&mut self, only: BrokerId, brokers: &BrokerAvailability) {
         let leader = brokers.is_live(only).then_some(only);
-        let is_unclean =
-            self.had_several_replicas() && self.isr_and_elr().all(|it| it != only);
+        let is_unclean = self.had_several_replicas() && self.isr_and_elr().all(|it| it != only);
         if self.leader != leader || is_unclean {
             self.set_leader(leader);
         }

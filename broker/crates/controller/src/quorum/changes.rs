@@ -76,7 +76,7 @@ impl Node {
 
     pub(super) async fn confirm(&self, term: u64) -> Result<(), ProposeError> {
         self.check_leads(term)?;
-        let asked = self.raft.get_read_linearizer(ReadPolicy::QuorumConfirmations);
+        let asked = self.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match self.while_leading(term, asked).await {
             Some(Ok(_)) => self.check_leads(term),
             Some(Err(_)) | None => Err(self.rejection()),

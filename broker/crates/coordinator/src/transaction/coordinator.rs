@@ -18,9 +18,11 @@ use super::metadata::{
 };
 use super::pending_records::PendingRecords;
 use super::purgatory::{DelayedCommand, Purgatory};
-use super::rules::{NotCompleted, DelayReason, decide_unknown};
+use super::rules::{DelayReason, NotCompleted, decide_unknown};
 use super::schedule::Schedule;
-use super::{Command, TransactionSummary, Response, ListFilter, TransactionConfig, TransactionError};
+use super::{
+    Command, ListFilter, Response, TransactionConfig, TransactionError, TransactionSummary,
+};
 
 /// After a reload, deferrable records (expirations and Complete) do not start a batch for this
 /// long. The disk that failed the last append may still be full, and each failure costs a reload.
@@ -281,7 +283,9 @@ impl<R> Coordinator<R> {
         let result = match decided.unwrap_or_else(|| self.admit(id, command, context)) {
             Ok(response) => Ok(response),
             Err(NotCompleted::Rejected(error)) => Err(error),
-            Err(NotCompleted::Delayed(wait)) if self.purgatory.is_full() => Err(wait.retriable_error()),
+            Err(NotCompleted::Delayed(wait)) if self.purgatory.is_full() => {
+                Err(wait.retriable_error())
+            }
             Err(NotCompleted::Delayed(wait)) => {
                 if wait == DelayReason::ProducerId {
                     self.awaiting_producer_id.insert(id.clone());

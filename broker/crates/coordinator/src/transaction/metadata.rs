@@ -187,7 +187,11 @@ impl TransactionMetadata {
         self.enter(Phase::Empty, transition);
     }
 
-    pub(super) fn begin(&mut self, transaction_version: TransactionVersion, transition: &mut Transition<'_>) {
+    pub(super) fn begin(
+        &mut self,
+        transaction_version: TransactionVersion,
+        transition: &mut Transition<'_>,
+    ) {
         assert!(
             matches!(self.phase, Phase::Empty | Phase::Complete(_)),
             "no transaction is open"

@@ -45,8 +45,8 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
-pub use command::{Command, TransactionSummary, Response, ListFilter};
+pub use command::{Command, ListFilter, Response, TransactionSummary};
 pub use config::TransactionConfig;
-pub use coordinator::{Coordinator, PreparedTransaction, LoadedState};
+pub use coordinator::{Coordinator, LoadedState, PreparedTransaction};
 pub use error::TransactionError;
 pub use metadata::{RequestContext, TransactionStats};

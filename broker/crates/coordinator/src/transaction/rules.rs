@@ -21,7 +21,7 @@ use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, Tran
 
 use super::canary::{Canary, is_planted};
 use super::metadata::{NoProducerIdAvailable, Phase, TransactionMetadata, Transition};
-use super::{Command, TransactionSummary, Response, TransactionConfig, TransactionError};
+use super::{Command, Response, TransactionConfig, TransactionError, TransactionSummary};
 
 /// Why a command did not complete.
 #[derive(Debug)]
@@ -70,12 +70,18 @@ pub(super) fn decide_unknown(
         } => {
             check_timeout(timeout_ms, transition.config)?;
             capacity_check?;
-            return Ok(TransactionMetadata::new(timeout_ms, accepted_at, transition)?);
+            return Ok(TransactionMetadata::new(
+                timeout_ms,
+                accepted_at,
+                transition,
+            )?);
         }
         Command::AddPartitions { producer, .. }
         | Command::Verify { producer, .. }
         | Command::End { producer, .. }
-        | Command::ForceAbort { producer } => TransactionError::InvalidProducerIdMapping(producer.id),
+        | Command::ForceAbort { producer } => {
+            TransactionError::InvalidProducerIdMapping(producer.id)
+        }
         Command::Describe => TransactionError::NotFound,
     };
     Err(error.into())
@@ -129,7 +135,9 @@ impl TransactionMetadata {
                 transaction_version,
                 accepted_at,
             } => {
-                if transaction_version == TransactionVersion::V2 && self.was_ended_with_epoch_bump(producer) {
+                if transaction_version == TransactionVersion::V2
+                    && self.was_ended_with_epoch_bump(producer)
+                {
                     return self.handle_retried_end(producer, outcome);
                 }
                 self.validate_producer_epoch(producer, transaction_version)?;

@@ -63,7 +63,10 @@ pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReaso
 ///
 /// # Errors
 /// The level is unknown. Responses cannot express that, so the connection is closed.
-pub(super) fn isolation_level(call: &RequestContext, level: i8) -> Result<IsolationLevel, CloseReason> {
+pub(super) fn isolation_level(
+    call: &RequestContext,
+    level: i8,
+) -> Result<IsolationLevel, CloseReason> {
     let known = u8::try_from(level).ok().and_then(IsolationLevel::from_id);
     known.ok_or_else(|| CloseReason::InvalidRequest {
         api: call.api,

@@ -13,7 +13,7 @@ use corelog_protocol::kafka::messages::{ProduceRequest, ProduceResponse};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::{ProduceCommand, ProduceOutcome};
 use corelog_shard::PendingProduce;
-use corelog_types::{ApiError, TransactionalProducer, TopicPartition};
+use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
@@ -142,7 +142,7 @@ impl ProduceContext<'_> {
         })?;
         let records = partition.records.unwrap_or_default();
         let router = &self.call.server().router;
-        // In a transaction, acks=1 is treated as acks=all.
+        // In a transaction, acks=1 waits for the ISR too.
         let deadline = match self.acks == Acks::All || txn_producer.is_some() {
             true => self.deadlines.for_in_sync_replicas(topic.partition(index)),
             false => self.deadlines.for_leader(),

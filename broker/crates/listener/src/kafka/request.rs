@@ -14,7 +14,10 @@ use crate::close::CloseReason;
 use crate::flow::InFlight;
 
 /// Starts a request. A produce is queued on its partitions before this returns.
-pub(super) fn start(call: RequestContext, mut in_flight: InFlight) -> LocalBoxFuture<'static, Finished> {
+pub(super) fn start(
+    call: RequestContext,
+    mut in_flight: InFlight,
+) -> LocalBoxFuture<'static, Finished> {
     if call.api == KafkaApi::Produce {
         let response = produce::start(call);
         return response

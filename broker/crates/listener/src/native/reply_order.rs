@@ -107,7 +107,12 @@ impl<R> ReplyOrder<R> {
     }
 
     /// Takes a finished request's reply and gives `release` every reply that may be sent now.
-    pub(super) fn complete(&mut self, response_sequence: ResponseSequence, reply: R, mut release: impl FnMut(R)) {
+    pub(super) fn complete(
+        &mut self,
+        response_sequence: ResponseSequence,
+        reply: R,
+        mut release: impl FnMut(R),
+    ) {
         let index = usize::try_from(response_sequence.0 - self.front).expect("slots are in memory");
         assert!(
             matches!(self.slots[index].state, State::Pending),

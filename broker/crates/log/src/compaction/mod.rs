@@ -133,7 +133,10 @@ impl Compaction {
     /// Whether the compaction of `log` must be aborted.
     fn is_over(&self, log: &PartitionLog) -> bool {
         let lifecycle = &self.resources.lifecycle;
-        self.stopped.get() || lifecycle.is_closing() || lifecycle.is_stopped() || log.state().is_deleted()
+        self.stopped.get()
+            || lifecycle.is_closing()
+            || lifecycle.is_stopped()
+            || log.state().is_deleted()
     }
 }
 

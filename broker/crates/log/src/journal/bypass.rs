@@ -37,10 +37,16 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let awaits_flush = log.awaits_flush_from(state, journal_position.end_offset());
     let mut takes_bytes = false;
     while journal_position.cursor() < log_end && (!takes_bytes || !group.is_full()) {
-        let group_slice = next_slice(state, journal_position.cursor(), group.inline_capacity(), bypass_bytes);
+        let group_slice = next_slice(
+            state,
+            journal_position.cursor(),
+            group.inline_capacity(),
+            bypass_bytes,
+        );
         push_roll(id, &mut journal_position, &group_slice.segment, group);
         push_entries(log, state, &journal_position, &group_slice, group);
-        group.bytes += usize::try_from(group_slice.end - journal_position.cursor()).expect("bounded by memory");
+        group.bytes += usize::try_from(group_slice.end - journal_position.cursor())
+            .expect("bounded by memory");
         journal_position.take_up_to(group_slice.end, group_slice.next_offset);
         takes_bytes = true;
     }
@@ -53,7 +59,10 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     if takes_bytes || has_moved {
         journal_position.end_with(group.sequence);
         let bypassing = &group.bypassing[first_bypassing..];
-        state.take_into_group(journal_position.clone(), bypassing.iter().map(|chunk| chunk.start));
+        state.take_into_group(
+            journal_position.clone(),
+            bypassing.iter().map(|chunk| chunk.start),
+        );
         group.partitions.push(PartitionEntry {
             log: Rc::clone(log),
             journal_position,

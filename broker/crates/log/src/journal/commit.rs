@@ -15,11 +15,11 @@ use std::time::Duration;
 use corelog_runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, sleep, timeout};
 use futures_util::future::{join_all, select};
 
-use super::page_cache_copies::PageCacheCopies;
 use super::files::{JournalFiles, JournalSlot};
 use super::format::ENTRY_HEADER_BYTES;
 use super::forming::{BypassingChunk, FormingGroup, PartitionEntry};
 use super::group::{GroupBuilder, GroupMetadata};
+use super::page_cache_copies::PageCacheCopies;
 use super::unflushed::UnsyncedFiles;
 use crate::LogFailure;
 use crate::canary::{Canary, is_planted};
@@ -207,7 +207,11 @@ impl GroupCommitter {
         let resources = &self.resources;
         // A slow write in flight means that the disk is busy; an fsync would delay the next one.
         while self.writing.get() > 0 || !resources.options.pace.is_idle_for(IDLE_DELAY, now()) {
-            select(pin!(sleep(IDLE_DELAY)), pin!(resources.lifecycle.wait_stopped())).await;
+            select(
+                pin!(sleep(IDLE_DELAY)),
+                pin!(resources.lifecycle.wait_stopped()),
+            )
+            .await;
             if resources.lifecycle.is_stopped() {
                 return;
             }
@@ -227,7 +231,9 @@ impl GroupCommitter {
             return NextGroup::Now;
         }
         let headers = BLOCK + commit_queue.queue_len() * 2 * ENTRY_HEADER_BYTES;
-        if commit_queue.has_written_durability() && self.page_cache_copies.has_capacity_for(bytes + headers) {
+        if commit_queue.has_written_durability()
+            && self.page_cache_copies.has_capacity_for(bytes + headers)
+        {
             let since = self.last_began.get().map(|began| now() - began);
             return match since.and_then(|since| PAGE_CACHE_COPY_INTERVAL.checked_sub(since)) {
                 Some(left) if writing >= GROUPS_IN_FLIGHT => NextGroup::In(left),
@@ -351,8 +357,8 @@ impl GroupCommitter {
 
     fn notify_written(&self) {
         let groups = self.groups.borrow();
-        for group in
-            groups_after(&groups, self.process_crash_safe.get()).take_while(|it| it.survives_process_crash)
+        for group in groups_after(&groups, self.process_crash_safe.get())
+            .take_while(|it| it.survives_process_crash)
         {
             self.process_crash_safe.set(group.sequence);
             for entry in &group.partitions {

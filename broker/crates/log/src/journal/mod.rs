@@ -4,12 +4,12 @@
 mod append_throttle;
 mod bypass;
 mod commit;
-mod page_cache_copies;
 mod extent_checksum;
 mod files;
 pub(crate) mod format;
 mod forming;
 mod group;
+mod page_cache_copies;
 pub(crate) mod partial_blocks;
 mod scan;
 mod unflushed;

@@ -148,10 +148,14 @@ impl PartitionLog {
             if self.state().tail().fits(&reservation) {
                 // Do not wait for the trailing block while holding the reservation's memory.
                 let trailing_block = self.resources.memory.tails.append_buffer(BLOCK);
-                let trailing_block = trailing_block.unwrap_or_else(|_| AppendBuffer::unpooled(BLOCK));
-                let appended =
-                    self.state_mut()
-                        .link_reservation(reservation, trailing_block, offset_assignment, unix_millis);
+                let trailing_block =
+                    trailing_block.unwrap_or_else(|_| AppendBuffer::unpooled(BLOCK));
+                let appended = self.state_mut().link_reservation(
+                    reservation,
+                    trailing_block,
+                    offset_assignment,
+                    unix_millis,
+                );
                 self.resources.count(|stats| stats.berths_adopted += 1);
                 self.submit_to_journal(&appended, bytes);
                 return Ok(None);
@@ -238,7 +242,12 @@ impl PartitionLog {
             }
         }
         preallocated?;
-        self.take_memory(prefix_bytes, batches).await?;
+        let memory = self.take_memory(prefix_bytes, batches).await;
+        if roll && matches!(memory, Err(AppendError::Revoked)) {
+            // No batch will bring the roll into the journal.
+            self.enqueue_commit(&mut self.state_mut(), 0);
+        }
+        memory?;
         let appended = batches.read(|it| {
             self.state_mut()
                 .append(&it[..prefix_bytes], offset_assignment, unix_millis)
@@ -277,7 +286,11 @@ impl PartitionLog {
         let limit = limit.next_multiple_of(BLOCK as u64);
         let _pending = self.resources.progress.track_pending_append();
         let preallocated = match segment.has_preallocated(end) || disk_space.may_grow().await {
-            true => segment.preallocate(&self.resources.storage, end, limit).await,
+            true => {
+                segment
+                    .preallocate(&self.resources.storage, end, limit)
+                    .await
+            }
             false => Err(io::ErrorKind::StorageFull.into()),
         };
         let Err(error) = preallocated else {
@@ -310,7 +323,8 @@ impl PartitionLog {
             Ok(buffers) => buffers,
             Err(_) => {
                 // Boxed, so that this rare wait does not enlarge every append's future.
-                let mut charge = Box::pin(self.wait_for_memory(MemoryPlan::max_bytes_for(bytes))).await?;
+                let mut charge =
+                    Box::pin(self.wait_for_memory(MemoryPlan::max_bytes_for(bytes))).await?;
                 // The tail may have shrunk meanwhile.
                 plan = self.state_mut().plan_memory(bytes, largest_chunk);
                 let take = |size: &usize| tails.append_buffer_from(&mut charge, *size);
@@ -327,7 +341,10 @@ impl PartitionLog {
     }
 
     async fn wait_for_memory(&self, bytes: usize) -> Result<Charge, LogFailure> {
-        let (memory, _pending) = (&self.resources.memory, self.resources.progress.track_pending_append());
+        let (memory, _pending) = (
+            &self.resources.memory,
+            self.resources.progress.track_pending_append(),
+        );
         self.state_mut().set_waits_for_memory(true);
         self.release_memory(0);
         if is_planted(Canary::MemoryTakenInParts) {

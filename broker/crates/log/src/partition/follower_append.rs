@@ -56,7 +56,10 @@ impl PartitionLog {
         self.check_as_is(&reservation)?;
         self.set_high_watermark(Offset::ZERO);
         self.state_mut().set_appending(true);
-        let appended = match self.link_reservation(reservation, OffsetAssignment::AsIs).await {
+        let appended = match self
+            .link_reservation(reservation, OffsetAssignment::AsIs)
+            .await
+        {
             Ok(Some(reservation)) => self.append_runs_as_is(&reservation).await.map(drop),
             adopted => adopted.map(drop),
         };

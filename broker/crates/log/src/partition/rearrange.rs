@@ -160,7 +160,9 @@ impl PartitionLog {
         }
         let delay = state.config().file_delete_delay;
         while let Some(segment) = state.take_segment_below_start() {
-            self.shard_segments.removal.schedule_deletion(segment, delay);
+            self.shard_segments
+                .removal
+                .schedule_deletion(segment, delay);
         }
     }
 }

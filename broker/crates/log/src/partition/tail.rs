@@ -325,7 +325,12 @@ impl Tail {
             written_out,
             ..Chunk::new(reservation.into_buffer(), segment.clone(), position, start)
         };
-        let mut rest = Chunk::new(trailing_block, segment.clone(), position + size as u64, whole.end());
+        let mut rest = Chunk::new(
+            trailing_block,
+            segment.clone(),
+            position + size as u64,
+            whole.end(),
+        );
         rest.append(&whole.slice(size, length));
         self.end = rest.end();
         self.chunks.push_back(whole);

@@ -114,7 +114,10 @@ impl Producers {
         let attributes = Attributes::from_bits(header.attributes.get());
         let id = ProducerId::from_sentinel(header.producer_id.get());
         let epoch = ProducerEpoch::from_sentinel(header.producer_epoch.get());
-        let (run, is_transactional) = (SequenceRange::of(header, base_offset), attributes.is_transactional());
+        let (run, is_transactional) = (
+            SequenceRange::of(header, base_offset),
+            attributes.is_transactional(),
+        );
         let says_something = !attributes.is_control() && (run.is_some() || is_transactional);
         let (Some(id), Some(epoch), true) = (id, epoch, says_something) else {
             return false;

@@ -60,7 +60,11 @@ impl SequenceRange {
     }
 
     /// The part with these sequences, if the run holds all of it.
-    pub fn subrange(&self, base_sequence: Sequence, last_offset_delta: i32) -> Option<SequenceRange> {
+    pub fn subrange(
+        &self,
+        base_sequence: Sequence,
+        last_offset_delta: i32,
+    ) -> Option<SequenceRange> {
         let before = base_sequence.distance_from(self.base_sequence);
         let is_within = last_offset_delta <= self.last_offset_delta - before;
         is_within.then(|| SequenceRange {

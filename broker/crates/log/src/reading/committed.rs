@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 use corelog_protocol::native::AbortedTransaction;
+use corelog_runtime::Instant;
 
 use super::{ReadBatches, ReadLimits};
 use crate::ReadError;
@@ -22,9 +23,24 @@ impl PartitionLog {
         from: Offset,
         until: Offset,
     ) -> Result<(ReadBatches, Vec<AbortedTransaction>), ReadError> {
+        self.read_committed_with_deadline(portion, from, until, None)
+            .await
+    }
+
+    /// See [`PartitionLog::read_with_deadline`].
+    #[doc(hidden)]
+    pub async fn read_committed_with_deadline(
+        &self,
+        portion: ReadLimits,
+        from: Offset,
+        until: Offset,
+        deadline: Option<Instant>,
+    ) -> Result<(ReadBatches, Vec<AbortedTransaction>), ReadError> {
         loop {
             let invalidations = self.state().transactions().invalidations();
-            let read = self.read_portion(portion, from, until).await?;
+            let read = self
+                .read_with_deadline(portion, from, until, deadline)
+                .await?;
             let aborted = match read.is_empty() {
                 true => Vec::new(),
                 false => self.aborted_within(from, read.next_offset).await?,

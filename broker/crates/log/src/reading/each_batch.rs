@@ -30,7 +30,7 @@ impl PartitionLog {
             if at >= until.min(self.log_end_offset()) {
                 return Ok(());
             }
-            let bytes = match self.read_pieces(at, until, &PORTION).await {
+            let bytes = match self.read_pieces(at, until, &PORTION, None).await {
                 Err(ReadError::OutOfRange { .. }) => continue,
                 read => read?.to_bytes(),
             };

@@ -102,7 +102,11 @@ impl PartitionLog {
             if !has_memory(length) {
                 return Ok(SegmentRead::Nothing);
             }
-            let read = span.read(&self.resources, position, length).await?;
+            let read =
+                span.read_with_deadline(&self.resources, position, length, bounds.memory_deadline);
+            let Some(read) = read.await? else {
+                return Ok(SegmentRead::Nothing);
+            };
             ahead.here.push(read);
         }
         let first = first_batch(&ahead.here, span, position, bounds.from)?;
@@ -116,7 +120,15 @@ impl PartitionLog {
                 if !has_memory(size) {
                     return Ok(SegmentRead::Nothing);
                 }
-                let read = span.read(&self.resources, position, size).await?;
+                let read = span.read_with_deadline(
+                    &self.resources,
+                    position,
+                    size,
+                    bounds.memory_deadline,
+                );
+                let Some(read) = read.await? else {
+                    return Ok(SegmentRead::Nothing);
+                };
                 ahead.here.push(read);
             }
             if first.base_offset != ahead.follows.get() {
@@ -200,7 +212,9 @@ impl PartitionLog {
             let Some(batch) = state.tail().batch_from(from) else {
                 return Ok(SegmentRead::Nothing);
             };
-            state.check_gap(from, batch.previous_end_offset()).map_err(corrupt)?;
+            state
+                .check_gap(from, batch.previous_end_offset())
+                .map_err(corrupt)?;
             return Ok(SegmentRead::Gap(batch.previous_end_offset().max(from)));
         }
         match state.next_segment_base(span.segment.base_offset()) {

@@ -18,10 +18,11 @@ mod timestamps;
 mod txn_indexes;
 
 use std::ops::Deref;
+use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_protocol::Offset;
-use corelog_runtime::{BLOCK, BufferSlice, ReadBuffer, now};
+use corelog_runtime::{BLOCK, BufferSlice, Instant, ReadBuffer, now, timeout};
 
 use super::ReadError;
 use super::partition::{LogState, PartitionLog};
@@ -136,6 +137,7 @@ struct Bounds {
     is_first: bool,
     /// The reader holds no memory, of this partition or another.
     may_wait: bool,
+    memory_deadline: Option<Instant>,
 }
 
 impl PartitionLog {
@@ -170,6 +172,19 @@ impl PartitionLog {
         from: Offset,
         until: Offset,
     ) -> Result<ReadBatches, ReadError> {
+        self.read_with_deadline(portion, from, until, None).await
+    }
+
+    /// Like [`PartitionLog::read_portion`], but returns nothing if it still waits for memory at
+    /// `deadline`, and has waited for a second. Disk I/O is never abandoned.
+    #[doc(hidden)]
+    pub async fn read_with_deadline(
+        &self,
+        portion: ReadLimits,
+        from: Offset,
+        until: Offset,
+        deadline: Option<Instant>,
+    ) -> Result<ReadBatches, ReadError> {
         let resources = &self.resources;
         let mut wanted = match tail_position(&self.state(), from) {
             Some(_) => 0,
@@ -182,16 +197,21 @@ impl PartitionLog {
         };
         loop {
             let fetch_permit = match portion.room {
-                _ if wanted == 0 || from >= until => FetchPermit::default(),
-                MemoryWait::Awaited => resources.fetch_memory.acquire_bytes(wanted).await,
-                MemoryWait::IfFree => match resources.fetch_memory.try_acquire_bytes(wanted) {
-                    Some(fetch_permit) => fetch_permit,
-                    None => return Ok(ReadBatches::default()),
-                },
+                _ if wanted == 0 || from >= until => Some(FetchPermit::default()),
+                MemoryWait::Awaited => {
+                    wait_for_memory(deadline, resources.fetch_memory.acquire_bytes(wanted)).await
+                }
+                MemoryWait::IfFree => resources.fetch_memory.try_acquire_bytes(wanted),
             };
-            let mut read = self.read_pieces(from, until, &portion).await?;
+            let Some(fetch_permit) = fetch_permit else {
+                return Ok(ReadBatches::default());
+            };
+            let mut read = self.read_pieces(from, until, &portion, deadline).await?;
             wanted = read.held_bytes();
-            if let Some(fetch_permit) = resources.fetch_memory.try_resize_permit(fetch_permit, wanted) {
+            if let Some(fetch_permit) = resources
+                .fetch_memory
+                .try_resize_permit(fetch_permit, wanted)
+            {
                 read.fetch_permit = fetch_permit;
                 return Ok(read);
             }
@@ -203,6 +223,7 @@ impl PartitionLog {
         from: Offset,
         until: Offset,
         portion: &ReadLimits,
+        memory_deadline: Option<Instant>,
     ) -> Result<ReadBatches, ReadError> {
         check_in_range(&self.state(), from)?;
         let mut read = ReadBatches::default();
@@ -212,6 +233,7 @@ impl PartitionLog {
             max_bytes: portion.max_bytes,
             is_first: portion.may_exceed,
             may_wait: portion.may_exceed && portion.room == MemoryWait::Awaited,
+            memory_deadline,
         };
         let window = portion
             .max_bytes
@@ -261,6 +283,22 @@ impl PartitionLog {
         }
         read.next_offset = bounds.from;
         Ok(read)
+    }
+}
+
+/// A fetch waits at least this long for memory, so that it keeps its place in a queue that moves.
+pub const MIN_MEMORY_WAIT: Duration = Duration::from_secs(1);
+
+/// Returns `None` if both `deadline` and [`MIN_MEMORY_WAIT`] pass first.
+pub async fn wait_for_memory<T>(
+    deadline: Option<Instant>,
+    memory: impl Future<Output = T>,
+) -> Option<T> {
+    match deadline {
+        Some(at) => timeout(at.duration_since(now()).max(MIN_MEMORY_WAIT), memory)
+            .await
+            .ok(),
+        None => Some(memory.await),
     }
 }
 

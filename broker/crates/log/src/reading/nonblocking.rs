@@ -25,6 +25,7 @@ impl PartitionLog {
             max_bytes,
             is_first: true,
             may_wait: false,
+            memory_deadline: None,
         };
         let (slices, next_offset) =
             read_tail(&state, &bounds).filter(|_| from >= state.log_start())?;

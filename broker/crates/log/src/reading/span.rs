@@ -4,7 +4,7 @@ use std::io;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
-use corelog_runtime::ReadBuffer;
+use corelog_runtime::{Instant, ReadBuffer};
 
 use super::checks::{BatchPrefix, PEEK_BYTES};
 use crate::ReadError;
@@ -33,6 +33,20 @@ impl SegmentSpan {
         position: u64,
         length: usize,
     ) -> Result<ReadBuffer, ReadError> {
+        let read = self
+            .read_with_deadline(resources, position, length, None)
+            .await?;
+        Ok(read.expect("a wait without a deadline ends with memory"))
+    }
+
+    /// Returns `None` if the wait for memory times out.
+    pub(super) async fn read_with_deadline(
+        &self,
+        resources: &Resources,
+        position: u64,
+        length: usize,
+        deadline: Option<Instant>,
+    ) -> Result<Option<ReadBuffer>, ReadError> {
         let left = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
         let length = length.min(left);
         let budget = resources.memory.reads.budget();
@@ -45,7 +59,11 @@ impl SegmentSpan {
             );
             return Err(self.failed(io::Error::new(io::ErrorKind::OutOfMemory, reason)));
         }
-        let charge = resources.memory.charge_read(length).await;
+        let Some(charge) =
+            super::wait_for_memory(deadline, resources.memory.charge_read(length)).await
+        else {
+            return Ok(None);
+        };
         let file = self.file(resources).await?;
         let buffer = file.read_at(position, length).await;
         let buffer = buffer.map_err(|error| self.failed(error))?;
@@ -53,7 +71,7 @@ impl SegmentSpan {
             let reason = format!("the file ends here, and {} bytes were written", self.end);
             return Err(self.corrupt(position + buffer.len() as u64, &reason));
         }
-        Ok(buffer.with_charge(charge))
+        Ok(Some(buffer.with_charge(charge)))
     }
 
     pub(super) async fn file(&self, resources: &Resources) -> Result<FileGuard, ReadError> {

@@ -55,7 +55,11 @@ impl CheckpointRequests {
     pub(crate) async fn force(&self) -> Result<(), LogFailure> {
         let next = self.begun.get() + 1;
         self.request();
-        select(self.durable.reached(next), pin!(self.lifecycle.wait_stopped())).await;
+        select(
+            self.durable.reached(next),
+            pin!(self.lifecycle.wait_stopped()),
+        )
+        .await;
         match self.lifecycle.failure() {
             None if self.durable.current() >= next => Ok(()),
             _ => Err(self.lifecycle.failure().unwrap_or_else(LogFailure::closed)),

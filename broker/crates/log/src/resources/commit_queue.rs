@@ -183,7 +183,11 @@ impl CommitQueue {
     /// The logs have stopped.
     pub(crate) async fn flush_through(&self, group: u64) -> Result<(), LogFailure> {
         self.request_fsync_of(group);
-        select(self.flushed.reached(group), pin!(self.lifecycle.wait_stopped())).await;
+        select(
+            self.flushed.reached(group),
+            pin!(self.lifecycle.wait_stopped()),
+        )
+        .await;
         match self.lifecycle.failure() {
             None if self.flushed.current() >= group => Ok(()),
             failure => Err(failure.unwrap_or_else(LogFailure::closed)),
@@ -293,14 +297,20 @@ impl CommitQueue {
 
     /// Records that a group is formed and about to be allocated.
     pub(crate) fn begin_slot_allocation(&self) {
-        debug_assert!(!self.is_allocating.get(), "one group is allocated at a time");
+        debug_assert!(
+            !self.is_allocating.get(),
+            "one group is allocated at a time"
+        );
         self.is_allocating.set(true);
     }
 
     /// Records that `group` is allocated.
     pub(crate) fn mark_slot_allocated(&self, group: u64) {
         debug_assert!(self.is_allocating.get(), "the group was formed");
-        debug_assert!(group == self.last_allocated.get() + 1, "sequences are consecutive");
+        debug_assert!(
+            group == self.last_allocated.get() + 1,
+            "sequences are consecutive"
+        );
         self.is_allocating.set(false);
         self.last_allocated.set(group);
         self.drained.notify_waiters();
@@ -328,7 +338,10 @@ impl CommitQueue {
 
     /// Records that all groups up to `group` are fsynced.
     pub(crate) fn mark_flushed(&self, group: u64) {
-        debug_assert!(group <= self.last_allocated.get(), "only allocated groups are fsynced");
+        debug_assert!(
+            group <= self.last_allocated.get(),
+            "only allocated groups are fsynced"
+        );
         self.flushed.advance(group);
         self.work.notify_waiters();
     }

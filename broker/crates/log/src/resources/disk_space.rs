@@ -190,7 +190,11 @@ impl DiskSpace {
     async fn watch(&self) {
         let mut rejected = None;
         loop {
-            select(pin!(sleep(POLL_INTERVAL)), pin!(self.lifecycle.wait_stopped())).await;
+            select(
+                pin!(sleep(POLL_INTERVAL)),
+                pin!(self.lifecycle.wait_stopped()),
+            )
+            .await;
             if self.lifecycle.is_stopped() {
                 return;
             }

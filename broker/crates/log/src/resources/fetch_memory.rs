@@ -70,7 +70,11 @@ impl FetchMemory {
     /// Resizes a permit to the bytes actually read. Returns `None` if it cannot grow; the caller
     /// must then drop what it read before waiting.
     #[doc(hidden)]
-    pub fn try_resize_permit(&self, mut fetch_permit: FetchPermit, bytes: usize) -> Option<FetchPermit> {
+    pub fn try_resize_permit(
+        &self,
+        mut fetch_permit: FetchPermit,
+        bytes: usize,
+    ) -> Option<FetchPermit> {
         let bytes = bytes.min(self.limit);
         match &mut fetch_permit.0 {
             _ if bytes == 0 => Some(FetchPermit::default()),

@@ -71,10 +71,6 @@ impl Memory {
         held > 0 && largest.is_some_and(|bytes| !self.could_fit(bytes + held))
     }
 
-    pub(crate) fn has_waiters(&self) -> bool {
-        !self.waiters.borrow().is_empty()
-    }
-
     fn could_fit(&self, bytes: usize) -> bool {
         let budget = self.tails.budget();
         let in_reservations = budget / RESERVATIONS_SHARE - self.reservations.available();

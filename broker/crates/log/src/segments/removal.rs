@@ -132,7 +132,11 @@ impl SegmentDeleter {
     pub(crate) async fn empty(&self, file: File) -> io::Result<()> {
         let is_linked = file.links().await.map_or(true, |links| links > 0);
         let has_capacity = self.emptied.borrow().len() < self.most_emptied;
-        if is_linked || !has_capacity || self.is_expedited() || self.resources.lifecycle.is_stopped() {
+        if is_linked
+            || !has_capacity
+            || self.is_expedited()
+            || self.resources.lifecycle.is_stopped()
+        {
             return file.close().await;
         }
         self.emptied.borrow_mut().push_back(file);

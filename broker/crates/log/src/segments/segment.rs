@@ -317,7 +317,12 @@ impl Segment {
     }
 
     /// Allocates disk space up to at least `end`.
-    pub(crate) async fn preallocate(&self, storage: &Storage, end: u64, limit: u64) -> io::Result<()> {
+    pub(crate) async fn preallocate(
+        &self,
+        storage: &Storage,
+        end: u64,
+        limit: u64,
+    ) -> io::Result<()> {
         if self.has_preallocated(end) {
             return Ok(());
         }

@@ -20,8 +20,10 @@ use super::replica::{Appended, DuplicateProduce, RoleGeneration};
 use super::reply::ProduceReply;
 use super::request::{ProduceCommand, Produced};
 use super::rewriting::{Rewriting, rewritten};
-use super::verification::{verify_or_park, check_unknown_producer};
-use super::{PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send_completions};
+use super::verification::{check_unknown_producer, verify_or_park};
+use super::{
+    PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send_completions,
+};
 
 pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     let command = &produce.command;
@@ -62,8 +64,7 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
         return;
     };
     let duplicates = if checked.has_sequences {
-        if !is_transactional
-            && let Err(rejection) = check_unknown_producer(inner, &command.batches)
+        if !is_transactional && let Err(rejection) = check_unknown_producer(inner, &command.batches)
         {
             return inner.reject_for_producer_state(reply, rejection);
         }
@@ -111,8 +112,12 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
             (Batches::Reserved(reservation), None) => {
                 log.append_reservation(reservation, leader_epoch).await
             }
-            (batches, time) => {
-                received.set(batches.into_bytes());
+            (Batches::Reserved(reservation), time) => {
+                let append = log.append(&reservation, base_offset, leader_epoch, time);
+                append.await.map(drop)
+            }
+            (Batches::Received(batches), time) => {
+                received.set(batches);
                 log.append_revocable(&received, leader_epoch, time).await
             }
         }
@@ -184,7 +189,10 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
                     bytes,
                     is_transactional,
                 };
-                inner.replica.borrow_mut().appended_without_reply(partial_append);
+                inner
+                    .replica
+                    .borrow_mut()
+                    .appended_without_reply(partial_append);
                 inner.advance();
             }
             return reject(reply, reject_append(&error));
@@ -300,7 +308,12 @@ fn respond_to_retry(
     let mut completions = PartitionCompletions::default();
     if is_transactional {
         let mut replica = inner.replica.borrow_mut();
-        replica.acknowledge_transactional_duplicate(original, command.deadline, reply, &mut completions);
+        replica.acknowledge_transactional_duplicate(
+            original,
+            command.deadline,
+            reply,
+            &mut completions,
+        );
     } else {
         let mut replica = inner.replica.borrow_mut();
         let durable_end = inner.log.end_offset_at(replica.durability());

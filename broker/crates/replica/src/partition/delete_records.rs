@@ -53,9 +53,7 @@ impl Partition {
         let inner = Rc::clone(&self.inner);
         let role_generation = inner.replica.borrow().role_generation();
         let followers_have_it = || inner.propose_log_start(start) >= start;
-        inner
-            .wait_until(role_generation, followers_have_it)
-            .await?;
+        inner.wait_until(role_generation, followers_have_it).await?;
         // Detached, so that the deletion completes even if the request times out.
         let (sender, moved) = oneshot::channel();
         spawn(async move {

@@ -15,7 +15,7 @@ use corelog_types::ApiError;
 
 use super::canary::{Canary, is_planted};
 use super::follower::compare;
-use super::in_sync::{Agreed, SharedLeaseProbes, IsrTracker, LeaderOffsets};
+use super::in_sync::{Agreed, IsrTracker, LeaderOffsets, SharedLeaseProbes};
 use super::reading::reject_read;
 use super::replication::{
     Divergence, DivergenceCheck, FollowerOffsets, FollowerPosition, IsrChange, ReplicaBatch,
@@ -212,7 +212,9 @@ impl Partition {
     /// Whether the follower is in the ISR that the controller has committed.
     pub(crate) fn is_in_sync(&self, follower: BrokerId) -> bool {
         let replica = self.inner.replica.borrow();
-        replica.isr_tracker().is_some_and(|it| it.is_member(follower))
+        replica
+            .isr_tracker()
+            .is_some_and(|it| it.is_member(follower))
     }
 
     /// Whether `review_in_sync` can be skipped until the next change notification or follower

@@ -67,7 +67,7 @@ pub(crate) use batch_end::batch_end_of;
 pub use batch_end::{batch_end, next_offset};
 pub use batches::Batches;
 pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
-pub(crate) use echo::{SharedLeaseProbes, LeaseProbes};
+pub(crate) use echo::{LeaseProbes, SharedLeaseProbes};
 pub(crate) use following::{FollowerResponse, ReceivePermits};
 pub use leader_lease::{LeadershipOrigin, LeaseInputs};
 pub use leader_transfer::{TransferGuard, TransferOffer};
@@ -120,7 +120,7 @@ type PartitionCompletions = Completions<ProduceReply, oneshot::Sender<()>>;
 
 /// How often a read or an append that waits for the disk or for memory checks whether its request
 /// should end.
-pub const SLOW_IO_INTERVAL: Duration = Duration::from_secs(1);
+const SLOW_IO_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This broker's replica of a partition, on the shard that owns it.
 pub struct Partition {

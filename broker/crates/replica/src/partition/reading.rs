@@ -7,7 +7,7 @@ use std::time::Duration;
 use corelog_log::{ReadBatches, ReadError, ReadLimits};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
-use corelog_runtime::{now, timeout};
+use corelog_runtime::{Instant, now, timeout};
 use corelog_types::ApiError;
 
 use super::leader_lease::LeaseState;
@@ -32,7 +32,7 @@ pub enum ReadFrom {
 impl Partition {
     /// Reads whole batches, waiting for `min_bytes` until the deadline.
     pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
-        self.read_until_deadline(ReadFrom::Leader, command, false)
+        self.read_until_deadline(ReadFrom::Leader, command, None)
             .await
     }
 
@@ -44,14 +44,15 @@ impl Partition {
         source: ReadFrom,
         command: FetchCommand,
     ) -> impl Future<Output = FetchOutcome> {
-        self.read_until_deadline(source, command, true)
+        let memory_deadline = Some(command.deadline);
+        self.read_until_deadline(source, command, memory_deadline)
     }
 
     async fn read_until_deadline(
         &self,
         source: ReadFrom,
         command: FetchCommand,
-        is_consumer: bool,
+        memory_deadline: Option<Instant>,
     ) -> FetchOutcome {
         let inner = &self.inner;
         inner.metrics.fetch_requests.add(1);
@@ -83,23 +84,10 @@ impl Partition {
                 }
                 Ok(ReadDecision::Read { until, more }) => (until, more),
             };
-            let read = {
-                let mut read = pin!(inner.read(&command, until));
-                loop {
-                    if let Ok(read) = timeout(SLOW_IO_INTERVAL, read.as_mut()).await {
-                        break read;
-                    }
-                    if let Err(rejection) = inner.check_still_serves(role_generation) {
-                        break Err(rejection);
-                    }
-                    if is_consumer
-                        && now() >= command.deadline
-                        && inner.shard_log.is_out_of_memory()
-                    {
-                        break Ok((None, Vec::new()));
-                    }
-                }
-            };
+            let read = inner
+                .unless_deposed(pin!(inner.read(&command, until, memory_deadline)))
+                .await
+                .flatten();
             // If the role changed, the log may have been truncated during the read.
             let still_leads = inner
                 .replica
@@ -272,6 +260,7 @@ impl PartitionInner {
         &self,
         command: &FetchCommand,
         until: Offset,
+        memory_deadline: Option<Instant>,
     ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), ApiError> {
         if command.fetch_offset == until || command.max_bytes == 0 {
             return Ok((None, Vec::new()));
@@ -284,9 +273,16 @@ impl PartitionInner {
         };
         let from = command.fetch_offset;
         let read = match command.isolation {
-            IsolationLevel::ReadCommitted => self.log.read_committed(portion, from, until).await,
+            IsolationLevel::ReadCommitted => {
+                self.log
+                    .read_committed_with_deadline(portion, from, until, memory_deadline)
+                    .await
+            }
             IsolationLevel::ReadUncommitted => {
-                let read = self.log.read_portion(portion, from, until).await;
+                let read = self
+                    .log
+                    .read_with_deadline(portion, from, until, memory_deadline)
+                    .await;
                 read.map(|read| (read, Vec::new()))
             }
         };

@@ -10,7 +10,8 @@ use corelog_types::ApiError;
 
 use super::replica::{ReplicaConfig, RoleChange, RoleGeneration};
 use super::{
-    Assignment, Partition, PartitionCompletions, PartitionInner, log_offsets, reject_failed, send_completions,
+    Assignment, Partition, PartitionCompletions, PartitionInner, log_offsets, reject_failed,
+    send_completions,
 };
 
 impl Partition {

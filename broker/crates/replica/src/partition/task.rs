@@ -48,11 +48,7 @@ impl TaskWaker {
 }
 
 pub(super) async fn run(inner: Rc<PartitionInner>) {
-    join(
-        append_in_order(&inner),
-        complete_delayed_operations(&inner),
-    )
-    .await;
+    join(append_in_order(&inner), complete_delayed_operations(&inner)).await;
     inner.finished.set();
 }
 

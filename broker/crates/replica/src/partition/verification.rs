@@ -13,7 +13,7 @@ use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Acks, ErrorCode, Offset, Sequence};
 use corelog_runtime::{Notify, oneshot};
 use corelog_types::{
-    ApiError, Marker, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion,
+    ApiError, Marker, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalProducer,
 };
 
 use super::canary::{Canary, is_planted};
@@ -66,7 +66,8 @@ impl Verification {
             return;
         };
         let mut verifications = inner.verifications.borrow_mut();
-        let Some(callers) = verifications.complete(self.producer, self.request_id, response.is_ok())
+        let Some(callers) =
+            verifications.complete(self.producer, self.request_id, response.is_ok())
         else {
             return;
         };
@@ -95,8 +96,7 @@ impl Partition {
     /// opened.
     #[doc(hidden)]
     pub fn is_verified(&self, producer: ProducerIdAndEpoch) -> bool {
-        self.inner.is_verified(producer)
-            && self.inner.check_can_open_transaction(producer).is_ok()
+        self.inner.is_verified(producer) && self.inner.check_can_open_transaction(producer).is_ok()
     }
 
     /// The open transactions whose producers have not written since `before_ms`, each with its
@@ -200,7 +200,10 @@ impl PartitionInner {
 
 /// Admits a validated transactional produce. Returns it if it can be appended now or is a
 /// duplicate. Otherwise parks it until verification, or rejects it.
-pub(super) fn verify_or_park(inner: &Rc<PartitionInner>, produce: QueuedProduce) -> Option<QueuedProduce> {
+pub(super) fn verify_or_park(
+    inner: &Rc<PartitionInner>,
+    produce: QueuedProduce,
+) -> Option<QueuedProduce> {
     let unverified_producer = match &produce.origin {
         Origin::Transaction(context) => maybe_start_verification(inner, &produce, context),
         Origin::Coordinator => check_all_verified(inner, &produce.command.batches).map(|()| None),

@@ -18,7 +18,7 @@ use super::leading::LeaderPartitions;
 use super::messages::{
     FollowerFrameHeader, FollowerMessage, ITEMS_PER_FRAME, StreamError, StreamHandshake,
 };
-use crate::partition::{ChangeQueue, SharedLeaseProbes, LeaseProbes};
+use crate::partition::{ChangeQueue, LeaseProbes, SharedLeaseProbes};
 
 /// An idle stream sends an empty, timestamped frame at this interval.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);

@@ -20,7 +20,8 @@ pub(super) use frame::Frame;
 use super::leading::{LeaderPartition, LeaderPartitions, SessionId};
 use super::messages::{EndReason, FollowerMessage, LeaderMessage, Priority, StreamHandshake};
 use crate::partition::{
-    ChangeQueue, ChangeSubscription, Divergence, SharedLeaseProbes, FollowerOffsets, FollowerPosition,
+    ChangeQueue, ChangeSubscription, Divergence, FollowerOffsets, FollowerPosition,
+    SharedLeaseProbes,
 };
 use sending::{Read, Sending};
 

@@ -212,9 +212,13 @@ impl EventLoop<'_> {
         topics: &Topics,
     ) -> Result<(), ApiError> {
         if let Command::CommitInTransaction {
-            producer, txn_producer, ..
+            producer,
+            txn_producer,
+            ..
         } = &command
-            && let Err(rejection) = self.transactions.admit(*producer, txn_producer, self.context)
+            && let Err(rejection) = self
+                .transactions
+                .admit(*producer, txn_producer, self.context)
         {
             let _ = reply.send(Err(rejection));
             return Ok(());

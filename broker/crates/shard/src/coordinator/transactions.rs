@@ -15,7 +15,9 @@ use corelog_protocol::record::coordinator_batch;
 use corelog_protocol::{ErrorCode, ProducerId, TransactionOutcome};
 use corelog_replica::partition::SubmittedProduce;
 use corelog_runtime::now;
-use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
+use corelog_types::{
+    ApiError, Marker, ProducerIdAndEpoch, TransactionVersion, TransactionalProducer,
+};
 
 use super::CoordinatorContext;
 use super::request::Reply;

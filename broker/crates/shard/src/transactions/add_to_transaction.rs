@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use corelog_replica::partition::Verification;
 use corelog_runtime::spawn;
 use corelog_types::{
-    ApiError, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion, TransactionalId,
+    ApiError, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId,
+    TransactionalProducer,
 };
 
 use super::calls::CoordinatorOperation;
@@ -70,7 +71,10 @@ impl ShardState {
     ) -> Result<(), ApiError> {
         let partition = local_partition(self, partition)?;
         partition
-            .add_to_transaction(producer, &self.coordinators.transaction_context(txn_producer))
+            .add_to_transaction(
+                producer,
+                &self.coordinators.transaction_context(txn_producer),
+            )
             .await
     }
 }

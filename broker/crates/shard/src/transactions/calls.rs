@@ -12,7 +12,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use corelog_coordinator::transaction::{Command, TransactionSummary, ListFilter};
+use corelog_coordinator::transaction::{Command, ListFilter, TransactionSummary};
 use corelog_metadata::MetadataImage;
 use corelog_peer::{Call, LinkError, Reply, Request};
 use corelog_protocol::{ErrorCode, RouteHint};
@@ -211,7 +211,11 @@ pub(crate) async fn handle_call(router: Router, request: Request) -> Reply {
         WriteMarkers::KIND => {
             let handler = async |call: WriteMarkers| {
                 let marker_fencing = &shard.coordinators.transactions().marker_fencing;
-                let _writing = marker_fencing.admit(call.coordinator_log, call.fencing_token, &shard.image())?;
+                let _writing = marker_fencing.admit(
+                    call.coordinator_log,
+                    call.fencing_token,
+                    &shard.image(),
+                )?;
                 let written = shard.write_markers(call.markers).await.into_iter();
                 Ok(written.map(|it| it.map_err(RemoteError::from)).collect())
             };

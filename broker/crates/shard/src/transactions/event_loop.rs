@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use corelog_coordinator::transaction::canary::{Canary, is_planted};
 use corelog_coordinator::transaction::{
-    Command, Coordinator, TransactionSummary, RequestContext, Response, ListFilter, TransactionError,
-    TransactionStats,
+    Command, Coordinator, ListFilter, RequestContext, Response, TransactionError, TransactionStats,
+    TransactionSummary,
 };
 use corelog_protocol::ProducerId;
 use corelog_protocol::kafka::TransactionRecord;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use corelog_coordinator::transaction::{TransactionSummary, ListFilter};
+use corelog_coordinator::transaction::{ListFilter, TransactionSummary};
 use corelog_metadata::TRANSACTIONS_TOPIC;
 use corelog_protocol::{RouteHint, ShardId};
 use corelog_runtime::yield_now;

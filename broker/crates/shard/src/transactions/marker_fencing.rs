@@ -70,7 +70,9 @@ impl MarkerFencing {
         // A lagging image is harmless: it is never older than any coordinator epoch that this
         // broker saw before a restart.
         match partition_image(coordinator_log, image).map(|it| it.leader_epoch) {
-            Some(epoch) if epoch <= fencing_token.epoch => self.admit_in_order(coordinator_log, fencing_token),
+            Some(epoch) if epoch <= fencing_token.epoch => {
+                self.admit_in_order(coordinator_log, fencing_token)
+            }
             Some(_) => reject(
                 ErrorCode::TransactionCoordinatorFenced,
                 "the coordinator has a later epoch by now",
@@ -133,26 +135,37 @@ mod tests {
             partition: PartitionIndex::new(coordinator_log),
         };
         let epoch = LeaderEpoch::new(epoch);
-        let admitted = marker_fencing.admit_in_order(coordinator_log, MarkerFencingToken { epoch, number });
+        let admitted =
+            marker_fencing.admit_in_order(coordinator_log, MarkerFencingToken { epoch, number });
         admitted.map_err(|rejection| rejection.code)
     }
 
-    const LATE: Result<Rc<MarkerFencingToken>, ErrorCode> = Err(ErrorCode::TransactionCoordinatorFenced);
+    const LATE: Result<Rc<MarkerFencingToken>, ErrorCode> =
+        Err(ErrorCode::TransactionCoordinatorFenced);
 
     #[test]
     fn an_earlier_round_of_the_same_coordinator_is_rejected() {
         let marker_fencing = MarkerFencing::default();
         assert!(admit(&marker_fencing, 0, (3, 8)).is_ok());
         assert_eq!(admit(&marker_fencing, 0, (3, 7)), LATE);
-        assert!(admit(&marker_fencing, 1, (3, 7)).is_ok(), "another coordinator");
-        assert!(admit(&marker_fencing, 0, (4, 0)).is_ok(), "its next process");
+        assert!(
+            admit(&marker_fencing, 1, (3, 7)).is_ok(),
+            "another coordinator"
+        );
+        assert!(
+            admit(&marker_fencing, 0, (4, 0)).is_ok(),
+            "its next process"
+        );
         assert_eq!(admit(&marker_fencing, 0, (3, 9)), LATE);
     }
 
     #[test]
     fn a_later_round_closes_the_earlier_and_begins_when_that_is_written() {
         let marker_fencing = MarkerFencing::default();
-        let writing = [admit(&marker_fencing, 0, (0, 1)), admit(&marker_fencing, 0, (0, 1))];
+        let writing = [
+            admit(&marker_fencing, 0, (0, 1)),
+            admit(&marker_fencing, 0, (0, 1)),
+        ];
         assert!(writing.iter().all(Result::is_ok));
         assert_eq!(
             admit(&marker_fencing, 0, (0, 2)),

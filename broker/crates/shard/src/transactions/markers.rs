@@ -69,7 +69,11 @@ enum Destination {
 impl MarkerSender {
     pub(super) fn new(coordinator_log: (TopicPartition, LeaderEpoch), shard: &ShardState) -> Self {
         // The previous coordinator may still have calls in flight.
-        shard.coordinators.transactions().marker_fencing.begin_next();
+        shard
+            .coordinators
+            .transactions()
+            .marker_fencing
+            .begin_next();
         Self {
             coordinator_log,
             in_flight: FuturesUnordered::new(),
@@ -79,7 +83,11 @@ impl MarkerSender {
     }
 
     /// Sends the markers of newly decided transactions, and the retries that are due.
-    pub(super) fn send(&mut self, prepared_transactions: Vec<PreparedTransaction>, router: &Router) {
+    pub(super) fn send(
+        &mut self,
+        prepared_transactions: Vec<PreparedTransaction>,
+        router: &Router,
+    ) {
         let image = router.image();
         let mut by_destination = BTreeMap::<Destination, Vec<PendingMarker>>::new();
         let mut add = |mut pending: PendingMarker| {
@@ -151,7 +159,11 @@ impl MarkerSender {
         let backoff = pending.backoff;
         pending.backoff = (backoff * 2).min(MAX_BACKOFF);
         // Warn once, and only if the failure persists for a few seconds.
-        if pending.total_backoff.take_if(|it| *it >= LONG_WAIT).is_some() {
+        if pending
+            .total_backoff
+            .take_if(|it| *it >= LONG_WAIT)
+            .is_some()
+        {
             tracing::warn!(
                 transactional_id = %pending.id,
                 partition = %pending.partition,
@@ -217,7 +229,9 @@ async fn attempt(
                         .current(epoch),
                 )
             });
-            Ok(router.write_txn_markers_local(fencing_token, shard, markers).await)
+            Ok(router
+                .write_txn_markers_local(fencing_token, shard, markers)
+                .await)
         }
         Destination::Remote(broker, shard) => {
             let to = RouteHint { broker, shard };

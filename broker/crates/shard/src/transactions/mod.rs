@@ -19,13 +19,13 @@
 
 mod add_to_transaction;
 mod calls;
+mod event_loop;
 mod hanging;
 mod id_limit_warnings;
 mod list;
 mod load;
-mod markers;
 mod marker_fencing;
-mod event_loop;
+mod markers;
 #[cfg(test)]
 mod tests;
 mod write_markers;
@@ -54,9 +54,9 @@ use super::coordinators::Coordinators;
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
+use event_loop::Request;
 use id_limit_warnings::IdLimitWarnings;
 use marker_fencing::MarkerFencing;
-use event_loop::Request;
 
 /// The transaction coordinators of one shard.
 pub(super) struct TransactionCoordinators {
@@ -133,7 +133,11 @@ impl TransactionCoordinators {
                 CoordinatorStats {
                     ids: all.ids + one.ids,
                     open: all.open + one.open,
-                    oldest_prepare_at: all.oldest_prepare_at.into_iter().chain(one.oldest_prepare_at).min(),
+                    oldest_prepare_at: all
+                        .oldest_prepare_at
+                        .into_iter()
+                        .chain(one.oldest_prepare_at)
+                        .min(),
                 }
             })
     }
@@ -193,7 +197,8 @@ impl ShardState {
                         partition: Rc::clone(&partition),
                         stats: Rc::clone(&stats),
                     };
-                    let event_queue = EventQueue::start(|requests| event_loop::run(context, requests));
+                    let event_queue =
+                        EventQueue::start(|requests| event_loop::run(context, requests));
                     TransactionCoordinator {
                         event_queue,
                         partition,

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_coordinator::transaction::canary::{Canary, plant};
-use corelog_coordinator::transaction::{Command, TransactionSummary, Response, TransactionConfig};
+use corelog_coordinator::transaction::{Command, Response, TransactionConfig, TransactionSummary};
 use corelog_log::{JournalOptions, KnownTopics, LogOptions, ShardLog, recover};
 use corelog_metadata::command::ProducerIdBlock;
 use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord, TRANSACTIONS_TOPIC};
@@ -34,7 +34,8 @@ use corelog_runtime::{
     BufferPool, Mesh, Progress, SimulatedDisk, Simulator, Storage, now, sleep, unix_millis,
 };
 use corelog_types::{
-    ApiError, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion, TransactionalId,
+    ApiError, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId,
+    TransactionalProducer,
 };
 use futures_util::future::join_all;
 use rand::rngs::StdRng;

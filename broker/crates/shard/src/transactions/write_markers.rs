@@ -34,7 +34,10 @@ impl Router {
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), ApiError>> {
         if shard == self.shard_id() {
-            return self.shard.write_fenced_markers(fencing_token, markers).await;
+            return self
+                .shard
+                .write_fenced_markers(fencing_token, markers)
+                .await;
         }
         let count = markers.len();
         // Unbounded, because produces that wait for these markers may hold all the regular slots.
@@ -91,10 +94,11 @@ impl ShardState {
         markers: Vec<(TopicPartition, Marker)>,
     ) -> Vec<Result<(), ApiError>> {
         let admit = |(coordinator_log, fencing_token)| {
-            self.coordinators
-                .transactions()
-                .marker_fencing
-                .admit(coordinator_log, fencing_token, &self.image())
+            self.coordinators.transactions().marker_fencing.admit(
+                coordinator_log,
+                fencing_token,
+                &self.image(),
+            )
         };
         match fencing_token.map(admit).transpose() {
             Ok(_writing) => self.write_markers(markers).await,

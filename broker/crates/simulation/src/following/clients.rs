@@ -14,7 +14,7 @@ use corelog_replica::partition::{
     Batches, DeleteRecordsCommand, Origin, ProduceCommand, ProduceOutcome, TransactionContext,
 };
 use corelog_runtime::{now, unix_millis};
-use corelog_types::{Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
+use corelog_types::{Marker, ProducerIdAndEpoch, TransactionVersion, TransactionalProducer};
 
 use super::broker::BrokerProcess;
 use super::model::{Coverage, Record};

@@ -238,10 +238,7 @@ impl Cluster {
 
     pub(super) fn check_holders(&self) {
         let metadata = self.metadata.borrow();
-        for process in metadata
-            .isr_and_elr()
-            .filter_map(|id| self.process(id))
-        {
+        for process in metadata.isr_and_elr().filter_map(|id| self.process(id)) {
             let start = process.log.log_start_offset().get();
             let end = process.log.end_offset_at(self.plan.config.durability).get();
             self.check(|model| match start >= model.deleted_below && end >= model.high_watermark {

@@ -141,11 +141,7 @@ async fn wait_and_maybe_fence(cluster: &Cluster, id: BrokerId) {
 fn crash(cluster: &Cluster, id: BrokerId, mut crash: Crash) {
     let broker = cluster.broker(id);
     if crash == Crash::NewDisk || crash == Crash::PowerCut && !cluster.plan.survives_power_cuts() {
-        let is_the_last = cluster
-            .metadata
-            .borrow()
-            .isr_and_elr()
-            .all(|it| it == id);
+        let is_the_last = cluster.metadata.borrow().isr_and_elr().all(|it| it == id);
         match is_the_last {
             true => crash = Crash::Kill,
             false => cluster.control(|it| it.fence_after_data_loss(id)),

@@ -59,7 +59,13 @@ fn the_election_waits_for_an_absent_eligible_replica_until_the_operator_gives_it
         fixture.state(),
         "nobody leads [1,2,3] eligible [2,3] unverified [2]"
     );
-    assert_eq!(fixture.partition().missing_log_reporters().collect::<Vec<_>>(), ids(&[3]));
+    assert_eq!(
+        fixture
+            .partition()
+            .missing_log_reporters()
+            .collect::<Vec<_>>(),
+        ids(&[3])
+    );
 
     let mut by_setting = fixture.clone();
     by_setting.set("unclean.leader.election.enable", Some("true"));

@@ -320,7 +320,8 @@ fn a_broker_that_is_left_alone_leads_what_it_holds_whole() {
 #[expect(clippy::disallowed_methods, reason = "prints the real duration")]
 fn a_failover_of_thousands_of_leaders_is_one_record_of_few_bytes() {
     let mut fixture = Fixture::of(3);
-    let round = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|it| PartitionImage::with_replicas(&it.map(id)));
+    let round =
+        [[1, 2, 3], [2, 3, 1], [3, 1, 2]].map(|it| PartitionImage::with_replicas(&it.map(id)));
     fixture.apply(&[MetadataRecord::TopicCreated {
         id: TopicId::from_bytes([1; 16]),
         name: "t".to_owned(),

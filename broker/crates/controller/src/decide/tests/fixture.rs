@@ -6,7 +6,7 @@ use corelog_metadata::command::{
     Reassignment, ReplicaLogInfo,
 };
 use corelog_metadata::{
-    COMPARISON_LEVEL, DirectoryId, Incarnation, PreviousShutdown, LogSummary, REPLICATION_LEVEL,
+    COMPARISON_LEVEL, DirectoryId, Incarnation, LogSummary, PreviousShutdown, REPLICATION_LEVEL,
     ShutdownKind,
 };
 use corelog_protocol::{Offset, PartitionIndex};

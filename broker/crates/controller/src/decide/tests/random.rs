@@ -50,10 +50,7 @@ impl Model {
     fn step(&mut self) {
         let broker = *BROKERS.choose(&mut self.random).unwrap();
         let fixture = &mut self.fixture;
-        let is_last = fixture
-            .partition()
-            .isr_and_elr()
-            .all(|it| it == id(broker));
+        let is_last = fixture.partition().isr_and_elr().all(|it| it == id(broker));
         match self.random.random_range(0..28) {
             0..=2 => fixture.fence(broker),
             3..=5 => fixture.unfence(broker),

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::{ProposeError, Quorum, QuorumOptions, Role};
 use super::model::Model;
-use crate::store::{EmptyStore, Member, MetadataStore, RaftNodeId, Opened};
+use crate::store::{EmptyStore, Member, MetadataStore, Opened, RaftNodeId};
 
 pub(super) const CLUSTER_ID: &str = "test-cluster";
 const PORT: u16 = 9190;

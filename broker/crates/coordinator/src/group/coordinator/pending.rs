@@ -32,7 +32,12 @@ impl Pending {
         self.0.get(&partition)?.last().map(|(_, offset)| offset)
     }
 
-    pub(super) fn add(&mut self, partition: PartitionIndex, by: ProducerId, offset: OffsetAndMetadata) {
+    pub(super) fn add(
+        &mut self,
+        partition: PartitionIndex,
+        by: ProducerId,
+        offset: OffsetAndMetadata,
+    ) {
         let pending = self.0.entry(partition).or_default();
         pending.retain(|(producer, _)| *producer != by);
         pending.push((by, offset));

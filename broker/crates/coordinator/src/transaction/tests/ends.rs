@@ -57,7 +57,10 @@ fn an_end_gets_a_response_before_its_markers_and_again_whenever_it_is_repeated()
         for (outcome, other) in [(Commit, Abort), (Abort, Commit)] {
             let (mut fixture, producer) = Fixture::ongoing(transaction_version);
             let after = identity(100, epoch_after);
-            assert_eq!(fixture.end(producer, outcome, transaction_version), Ok(after));
+            assert_eq!(
+                fixture.end(producer, outcome, transaction_version),
+                Ok(after)
+            );
             let ending = PreparedTransaction {
                 id: the_id(),
                 marker: Marker {
@@ -74,8 +77,14 @@ fn an_end_gets_a_response_before_its_markers_and_again_whenever_it_is_repeated()
                 _ => InvalidTxnState,
             };
             for markers in [vec![ending], vec![]] {
-                assert_eq!(fixture.end(producer, outcome, transaction_version), Ok(after));
-                assert_eq!(fixture.end(producer, other, transaction_version), Err(rejection));
+                assert_eq!(
+                    fixture.end(producer, outcome, transaction_version),
+                    Ok(after)
+                );
+                assert_eq!(
+                    fixture.end(producer, other, transaction_version),
+                    Err(rejection)
+                );
                 assert_eq!(fixture.write_markers(), markers);
             }
         }

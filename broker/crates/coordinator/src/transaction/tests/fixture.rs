@@ -14,8 +14,8 @@ use corelog_runtime::{Instant, now};
 use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId};
 
 use crate::transaction::{
-    Command, Coordinator, PreparedTransaction, TransactionSummary, LoadedState, RequestContext, Response,
-    TransactionConfig,
+    Command, Coordinator, LoadedState, PreparedTransaction, RequestContext, Response,
+    TransactionConfig, TransactionSummary,
 };
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -123,7 +123,9 @@ impl Fixture {
     pub(super) fn ongoing(transaction_version: TransactionVersion) -> (Self, ProducerIdAndEpoch) {
         let mut fixture = Self::new();
         let producer = fixture.init(None).unwrap();
-        fixture.add_partitions(producer, &[A0], transaction_version).unwrap();
+        fixture
+            .add_partitions(producer, &[A0], transaction_version)
+            .unwrap();
         (fixture, producer)
     }
 

@@ -21,7 +21,10 @@ fn each_new_producer_gets_the_next_epoch_and_fences_the_one_before() {
             fixture.add_partitions(first, &[A0], transaction_version),
             Err(ProducerFenced)
         );
-        assert_eq!(fixture.end(first, Abort, transaction_version), Err(ProducerFenced));
+        assert_eq!(
+            fixture.end(first, Abort, transaction_version),
+            Err(ProducerFenced)
+        );
     }
     assert_eq!(fixture.verify(first, A0), Err(ProducerFenced));
 }
@@ -58,7 +61,10 @@ fn only_an_init_makes_an_id_known() {
     );
     let described = fixture.ask(Command::Describe);
     assert_eq!(described, Err(ErrorCode::TransactionalIdNotFound));
-    assert_eq!((fixture.machine.transactional_id_count(), fixture.records), (0, 0));
+    assert_eq!(
+        (fixture.machine.transactional_id_count(), fixture.records),
+        (0, 0)
+    );
     assert_eq!(fixture.init(Some(nobody)), Ok(identity(100, 0)));
 }
 
@@ -68,8 +74,14 @@ fn a_new_producer_aborts_what_is_open_and_gets_a_response_when_the_markers_are_w
         let (mut fixture, zombie) = Fixture::ongoing(transaction_version);
         let new_owner = fixture.waits(fixture.init_of(None));
         assert_eq!(fixture.state(), TransactionState::PrepareAbort);
-        assert_eq!(fixture.end(zombie, Commit, transaction_version), Err(ProducerFenced));
-        assert_eq!(fixture.end(zombie, Abort, transaction_version), Err(ProducerFenced));
+        assert_eq!(
+            fixture.end(zombie, Commit, transaction_version),
+            Err(ProducerFenced)
+        );
+        assert_eq!(
+            fixture.end(zombie, Abort, transaction_version),
+            Err(ProducerFenced)
+        );
         assert_eq!(fixture.init(Some(zombie)), Err(ProducerFenced));
 
         let marker = fixture.write_markers()[0].marker;

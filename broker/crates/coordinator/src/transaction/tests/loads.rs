@@ -16,7 +16,9 @@ use crate::transaction::coordinator::{RELOAD_BACKOFF, TIMEOUT_GRACE};
 fn a_decided_transaction_gets_all_its_markers_again_and_its_end_the_same_response() {
     for transaction_version in [V1, V2] {
         let (mut fixture, producer) = Fixture::ongoing(transaction_version);
-        fixture.add_partitions(producer, &[B0], transaction_version).unwrap();
+        fixture
+            .add_partitions(producer, &[B0], transaction_version)
+            .unwrap();
         let response = fixture.end(producer, Commit, transaction_version);
         let prepared_transactions = fixture.prepared_transactions.clone();
         fixture.mark(&the_id(), A0);

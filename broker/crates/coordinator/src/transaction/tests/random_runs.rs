@@ -24,7 +24,7 @@ use super::fixture::{CommandResult, Fixture, Ticket};
 use super::producer::{NextRequest, Producer, TIMEOUT_MS};
 use crate::transaction::canary::{Canary, plant};
 use crate::transaction::purgatory::MAX_DELAY;
-use crate::transaction::{Command, Response, ListFilter, TransactionConfig};
+use crate::transaction::{Command, ListFilter, Response, TransactionConfig};
 
 const IDS: [&str; 2] = ["one", "two"];
 const STEPS: usize = 1500;
@@ -83,7 +83,12 @@ impl World {
             }
             2..5 => self.replace_coordinator(),
             5 => {
-                let open = self.fixture.machine.list(ListFilter::All).into_iter().next();
+                let open = self
+                    .fixture
+                    .machine
+                    .list(ListFilter::All)
+                    .into_iter()
+                    .next();
                 if let Some(it) = open {
                     let producer = it.producer;
                     self.fixture

@@ -70,7 +70,9 @@ pub(in crate::kafka) async fn replace(call: &RequestContext) -> Result<Response,
     }))
 }
 
-pub(in crate::kafka) async fn incrementally(call: &RequestContext) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn incrementally(
+    call: &RequestContext,
+) -> Result<Response, CloseReason> {
     use incremental_alter_configs::AlterConfigsResourceResponse;
     let request: IncrementalAlterConfigsRequest<'_> = call.decode()?;
     let image = call.server().router.image();

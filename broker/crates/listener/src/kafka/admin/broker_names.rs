@@ -9,7 +9,10 @@ const DOCUMENTATION: &[&str] = &["As Kafka calls it; follows from Corelog's own 
 const ALWAYS: &[&str] = &["Always so here."];
 
 /// Derives Kafka's configs from the broker's own `settings`.
-pub(super) fn describe(call: &RequestContext, settings: &[ConfigDescription]) -> Vec<ConfigDescription> {
+pub(super) fn describe(
+    call: &RequestContext,
+    settings: &[ConfigDescription],
+) -> Vec<ConfigDescription> {
     let server = call.server();
     let (config, image) = (&*server.config, server.router.image());
     let node = call.nodes(&image).of_broker(config.broker_id).next();

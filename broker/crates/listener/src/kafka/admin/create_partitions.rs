@@ -44,7 +44,10 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
     }))
 }
 
-fn more(call: &RequestContext, asked: &CreatePartitionsTopic<'_>) -> Result<MorePartitions, ApiError> {
+fn more(
+    call: &RequestContext,
+    asked: &CreatePartitionsTopic<'_>,
+) -> Result<MorePartitions, ApiError> {
     let image = call.server().router.image();
     let assignment = asked.assignments.as_ref().map(|assignments| {
         let brokers = assignments

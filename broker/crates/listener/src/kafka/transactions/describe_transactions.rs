@@ -42,7 +42,10 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
     }))
 }
 
-fn state<'a>(image: &'a MetadataImage, description: &'a TransactionSummary) -> TransactionState<'a> {
+fn state<'a>(
+    image: &'a MetadataImage,
+    description: &'a TransactionSummary,
+) -> TransactionState<'a> {
     let topics = by_topic(image, &description.partitions).map(|(topic, partitions)| TopicData {
         topic: &topic.name,
         partitions: partitions.iter().map(|it| it.get()).collect(),

@@ -7,7 +7,8 @@ use corelog_protocol::kafka::messages::{EndTxnRequest, EndTxnResponse};
 use corelog_types::{ApiError, ProducerIdAndEpoch};
 
 use super::{
-    error_code_for_version, error_of, producer_id_and_epoch, transaction_version, reply_or_disconnect,
+    error_code_for_version, error_of, producer_id_and_epoch, reply_or_disconnect,
+    transaction_version,
 };
 use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
@@ -29,7 +30,10 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
 }
 
 /// Returns the producer id and epoch for the next transaction.
-async fn end(call: &RequestContext, request: &EndTxnRequest<'_>) -> Result<ProducerIdAndEpoch, ApiError> {
+async fn end(
+    call: &RequestContext,
+    request: &EndTxnRequest<'_>,
+) -> Result<ProducerIdAndEpoch, ApiError> {
     let command = Command::End {
         producer: producer_id_and_epoch(request.producer_id, request.producer_epoch)?,
         outcome: match request.committed {

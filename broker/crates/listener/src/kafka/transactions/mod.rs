@@ -28,7 +28,8 @@ use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use corelog_types::{
-    ApiError, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion, TransactionalId,
+    ApiError, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId,
+    TransactionalProducer,
 };
 
 use super::call::{RequestContext, Response};
@@ -46,7 +47,10 @@ fn transaction_version(call: &RequestContext) -> TransactionVersion {
 }
 
 /// Identifies the sender of a transactional produce or offset commit.
-pub(super) fn txn_producer(call: &RequestContext, transactional_id: &str) -> Result<TransactionalProducer, ApiError> {
+pub(super) fn txn_producer(
+    call: &RequestContext,
+    transactional_id: &str,
+) -> Result<TransactionalProducer, ApiError> {
     Ok(TransactionalProducer {
         transactional_id: TransactionalId::try_from(transactional_id)?,
         transaction_version: transaction_version(call),

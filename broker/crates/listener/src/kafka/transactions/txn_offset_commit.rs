@@ -10,7 +10,9 @@ use corelog_protocol::kafka::messages::txn_offset_commit::{
 };
 use corelog_protocol::kafka::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
-use super::{error_code_for_version, error_of, producer_id_and_epoch, reply_or_disconnect, txn_producer};
+use super::{
+    error_code_for_version, error_of, producer_id_and_epoch, reply_or_disconnect, txn_producer,
+};
 use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::groups::{ValidatedOffsets, claim};

@@ -49,7 +49,12 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
     Ok(call.reply(&WriteTxnMarkersResponse { markers }))
 }
 
-async fn abort(call: &RequestContext, marker: &WritableTxnMarker<'_>, topic: &str, index: i32) -> ErrorCode {
+async fn abort(
+    call: &RequestContext,
+    marker: &WritableTxnMarker<'_>,
+    topic: &str,
+    index: i32,
+) -> ErrorCode {
     if marker.transaction_result {
         // Kafka's error for a client without the CLUSTER_ACTION permission.
         return ErrorCode::ClusterAuthorizationFailed;

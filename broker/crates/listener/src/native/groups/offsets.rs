@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{
-    Command, Commit, OffsetAndMetadata, CommittedTopic, CoordinatorError, MemberIdentity, Response,
+    Command, Commit, CommittedTopic, CoordinatorError, MemberIdentity, OffsetAndMetadata, Response,
 };
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::native::messages::{

@@ -22,14 +22,19 @@ pub(super) use list_transactions::handle as list;
 use corelog_coordinator::transaction::Command;
 use corelog_protocol::{ErrorCode, RouteHint};
 use corelog_runtime::Instant;
-use corelog_types::{ApiError, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion, TransactionalId};
+use corelog_types::{
+    ApiError, ProducerIdAndEpoch, TransactionVersion, TransactionalId, TransactionalProducer,
+};
 
 use super::server::Server;
 use crate::transactions::producer_of;
 
 /// Identifies the sender of a transactional produce or offset commit. `accepted_at` is its
 /// connection's accept time.
-pub(super) fn txn_producer(transactional_id: &str, accepted_at: Instant) -> Result<TransactionalProducer, ApiError> {
+pub(super) fn txn_producer(
+    transactional_id: &str,
+    accepted_at: Instant,
+) -> Result<TransactionalProducer, ApiError> {
     Ok(TransactionalProducer {
         transactional_id: TransactionalId::try_from(transactional_id)?,
         transaction_version: TransactionVersion::V2,

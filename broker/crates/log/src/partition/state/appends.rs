@@ -154,11 +154,16 @@ impl LogState {
             rest[..BATCH_HEADER_BYTES].copy_from_slice(&header);
             rest = &mut rest[size..];
         }
-        self.tail.link_reservation(reservation, trailing_block, &segment, position);
+        self.tail
+            .link_reservation(reservation, trailing_block, &segment, position);
         self.end_run(&run)
     }
 
-    fn begin_run(&mut self, offset_assignment: OffsetAssignment, clock: impl Fn() -> i64) -> AppendInProgress {
+    fn begin_run(
+        &mut self,
+        offset_assignment: OffsetAssignment,
+        clock: impl Fn() -> i64,
+    ) -> AppendInProgress {
         let offset_assignment = match offset_assignment {
             OffsetAssignment::Next(epoch) => {
                 OffsetAssignment::Next(self.assign_leader_epoch(epoch))

@@ -32,7 +32,9 @@ pub(crate) enum TruncationLocation {
 impl LogState {
     /// The truncation point for offset `to`, if the tail holds it.
     pub(crate) fn find_truncation_point(&self, to: Offset) -> Option<TruncationPoint> {
-        self.tail.batch_from(to).filter(|it| it.previous_end_offset() <= to)?;
+        self.tail
+            .batch_from(to)
+            .filter(|it| it.previous_end_offset() <= to)?;
         self.truncation_point_in_tail(to)
     }
 

@@ -145,8 +145,9 @@ impl LogState {
             write.bytes.push(chunk.slice(from, end));
             write.length += end - from;
             let more = end == chunk.len() && write.length < WRITE_BYTES;
-            let is_whole_chunk =
-                write.bytes.len() == 1 && chunk.has_nominal_size() && end - from >= WHOLE_CHUNK_BYTES;
+            let is_whole_chunk = write.bytes.len() == 1
+                && chunk.has_nominal_size()
+                && end - from >= WHOLE_CHUNK_BYTES;
             if !more || is_whole_chunk {
                 break;
             }

@@ -229,7 +229,8 @@ impl<P, F> Replica<P, F> {
         // After the durability is raised, the new level's end offset may be below the high
         // watermark. The high watermark stays, and produces wait for the new level.
         self.high_watermark = shown.max(durable_end.min(elsewhere.durable));
-        self.isr_flushed_end_offset = (self.isr_flushed_end_offset).max(flushed_end.min(elsewhere.flushed));
+        self.isr_flushed_end_offset =
+            (self.isr_flushed_end_offset).max(flushed_end.min(elsewhere.flushed));
         self.raise_last_stable_offset(log);
         debug_assert!(
             self.last_stable_offset <= self.high_watermark,

@@ -290,7 +290,8 @@ impl<P, F> Replica<P, F> {
             };
             (retry.original.last_offset < end).then(|| Outcome::ok(retry.original, offsets))
         });
-        while let Some((produced, reply)) = self.fsync_waiters.pop_flushed(self.isr_flushed_end_offset)
+        while let Some((produced, reply)) =
+            self.fsync_waiters.pop_flushed(self.isr_flushed_end_offset)
         {
             completions
                 .produces
@@ -410,7 +411,10 @@ impl<P, F> Replica<P, F> {
 
     /// Fails fast below `min.insync.replicas`, where the high watermark cannot advance.
     fn check_min_isr(&self) -> Result<(), ApiError> {
-        match self.isr_tracker().and_then(|in_sync| in_sync.under_min_isr()) {
+        match self
+            .isr_tracker()
+            .and_then(|in_sync| in_sync.under_min_isr())
+        {
             None => Ok(()),
             Some((in_sync, minimum)) => Err(ApiError::new(
                 ErrorCode::NotEnoughReplicas,

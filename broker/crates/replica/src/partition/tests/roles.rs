@@ -3,7 +3,7 @@
 use corelog_protocol::{
     BrokerId, DeleteUntil, ProducerEpoch, ProducerId, RouteHint, TransactionOutcome,
 };
-use corelog_types::{Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
+use corelog_types::{Marker, ProducerIdAndEpoch, TransactionVersion, TransactionalProducer};
 
 use super::*;
 use crate::partition::{DeleteRecordsCommand, Leader, TransactionContext};

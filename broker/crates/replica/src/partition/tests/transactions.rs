@@ -4,7 +4,8 @@ use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::{ProducerStamp, coordinator_batch};
 use corelog_protocol::{ProducerEpoch, ProducerId, Sequence, TransactionOutcome};
 use corelog_types::{
-    ApiError, Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion, TransactionalId,
+    ApiError, Marker, ProducerIdAndEpoch, TransactionVersion, TransactionalId,
+    TransactionalProducer,
 };
 
 use super::*;
@@ -45,7 +46,11 @@ impl TransactionFixture {
         self.submit_by(TransactionVersion::V2, command)
     }
 
-    fn submit_by(&self, transaction_version: TransactionVersion, command: ProduceCommand) -> SubmittedProduce {
+    fn submit_by(
+        &self,
+        transaction_version: TransactionVersion,
+        command: ProduceCommand,
+    ) -> SubmittedProduce {
         let context = TransactionContext {
             txn_producer: TransactionalProducer {
                 transactional_id: TransactionalId::try_from("id").unwrap(),
@@ -177,7 +182,8 @@ fn a_coordinator_s_rejection_reaches_all_that_waited_as_clients_expect_it() {
 #[test]
 fn a_second_batch_does_not_take_the_place_of_a_first_that_was_sent_away() {
     simulate_asking(|it| async move {
-        for (id, transaction_version) in [(1, TransactionVersion::V1), (2, TransactionVersion::V2)] {
+        for (id, transaction_version) in [(1, TransactionVersion::V1), (2, TransactionVersion::V2)]
+        {
             let send = |sequence| {
                 it.submit_by(
                     transaction_version,

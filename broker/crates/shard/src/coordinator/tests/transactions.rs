@@ -2,7 +2,7 @@
 
 use corelog_protocol::{ProducerEpoch, ProducerId, TransactionOutcome};
 use corelog_runtime::{Instant, spawn};
-use corelog_types::{Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
+use corelog_types::{Marker, ProducerIdAndEpoch, TransactionVersion, TransactionalProducer};
 use futures_util::future::join;
 
 use super::*;

@@ -82,7 +82,7 @@ impl Node {
         number: i32,
     ) -> Result<(), ErrorCode> {
         let write = async move |broker: &Broker| {
-            let sender = Sender {
+            let sender = TransactionalProducer {
                 transactional_id: "a".try_into().unwrap(),
                 transaction_version,
                 accepted_at: now(),

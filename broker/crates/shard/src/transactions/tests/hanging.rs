@@ -15,7 +15,7 @@ impl Broker {
             epoch: corelog_protocol::ProducerEpoch::ZERO,
         };
         let claim = TransactionContext {
-            sender: Sender {
+            txn_producer: TransactionalProducer {
                 transactional_id: "lost".try_into().unwrap(),
                 transaction_version: TransactionVersion::V2,
                 accepted_at: now(),
@@ -110,7 +110,7 @@ fn without_one_coordinator_those_of_the_others_are_aborted_and_none_is_called_ha
             .0
             .coordinators
             .transactions()
-            .end(COORDINATOR_LOG)
+            .unload(COORDINATOR_LOG)
             .await;
         broker.shard.run_housekeeping(MINUTE);
         let known = broker.init("a").await.unwrap();

@@ -13,8 +13,8 @@ use corelog_protocol::{Acks, Compression, ErrorCode, Sequence, TransactionOutcom
 use corelog_replica::partition::ProduceCommand;
 use corelog_runtime::{Instant, now};
 use corelog_types::{
-    ApiError, GroupId, ProducerIdAndEpoch, TransactionalProducer, TopicPartition, TransactionVersion,
-    TransactionalId,
+    ApiError, GroupId, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId,
+    TransactionalProducer,
 };
 use futures_util::future::join_all;
 

@@ -149,9 +149,7 @@ impl Model {
             "has a leader that is fenced, or not in sync"
         );
         ensure!(
-            state
-                .isr_and_elr()
-                .all(|it| state.replicas.contains(&it))
+            state.isr_and_elr().all(|it| state.replicas.contains(&it))
                 && !state.eligible.iter().any(is_in_sync),
             "has sets that do not fit its replicas"
         );

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit as Committed};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
-use corelog_types::{Marker, ProducerIdAndEpoch, TransactionalProducer, TransactionVersion};
+use corelog_types::{Marker, ProducerIdAndEpoch, TransactionVersion, TransactionalProducer};
 
 use super::classic_client::ClassicClient;
 use super::fixture::{Entry, Fixture, commit, join, member, partition};

@@ -247,7 +247,9 @@ fn retries_get_a_response_when_what_they_repeat_is_durable() {
     let mut completions = Completions::default();
     for (waiter, base) in [(11, 100), (12, 105), (13, 100)] {
         let retry = retry_of(base, base + 4, 100, Acks::All, deadline);
-        fixture.replica.acknowledge_duplicate(retry, waiter, &mut completions);
+        fixture
+            .replica
+            .acknowledge_duplicate(retry, waiter, &mut completions);
     }
     assert_eq!(completed(&completions), []);
     assert!(fixture.replica.has_waiting_produces());
@@ -277,7 +279,9 @@ fn a_retry_waits_until_its_own_deadline() {
     fixture.append(1, 5, Acks::All);
     let mut completions = Completions::default();
     let retry = retry_of(100, 104, 100, Acks::All, fixture.after(10));
-    fixture.replica.acknowledge_duplicate(retry, 11, &mut completions);
+    fixture
+        .replica
+        .acknowledge_duplicate(retry, 11, &mut completions);
     assert_eq!(fixture.replica.earliest_deadline(), Some(fixture.after(10)));
     fixture.replica.expire(fixture.after(9), &mut completions);
     assert_eq!(completed(&completions), []);
@@ -294,10 +298,14 @@ fn as_many_retries_wait_as_may_and_a_closing_replica_rejects_them() {
     let mut completions = Completions::default();
     for waiter in 0..MAX_WAITING_RETRIES {
         let waiter = u32::try_from(waiter).unwrap();
-        fixture.replica.acknowledge_duplicate(retry, waiter, &mut completions);
+        fixture
+            .replica
+            .acknowledge_duplicate(retry, waiter, &mut completions);
     }
     assert_eq!(completed(&completions), []);
-    fixture.replica.acknowledge_duplicate(retry, 77_777, &mut completions);
+    fixture
+        .replica
+        .acknowledge_duplicate(retry, 77_777, &mut completions);
     assert_eq!(
         completed(&completions),
         [(77_777, ErrorCode::RequestTimedOut)]

@@ -7,7 +7,10 @@ fn the_voters_or_all_electable_replicas_renew_the_lease() {
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         let has_lease = || fixture.partition().check_lease().is_ok();
         fixture.echoes[0].set(Some(now()));
-        fixture.quorum_confirmations.borrow_mut().add_confirmation(now(), 1);
+        fixture
+            .quorum_confirmations
+            .borrow_mut()
+            .add_confirmation(now(), 1);
         assert!(!has_lease(), "one rival, and an image that it lacks");
         for confirm in [
             LeaderFixture::followers_confirm,
@@ -27,7 +30,10 @@ fn a_broker_that_reports_a_fault_is_without_a_lease_until_it_is_confirmed_afterw
     lead(LeadershipOrigin::Uncontested, |fixture| async move {
         let has_lease = || fixture.partition().check_lease().is_ok();
         fixture.voters_confirm();
-        fixture.quorum_confirmations.borrow_mut().note_fault(now() + MOMENT);
+        fixture
+            .quorum_confirmations
+            .borrow_mut()
+            .note_fault(now() + MOMENT);
         fixture.followers_confirm();
         assert!(!has_lease());
         sleep(2 * MOMENT).await;

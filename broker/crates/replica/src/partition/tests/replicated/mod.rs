@@ -10,9 +10,9 @@ use corelog_types::{LEASE_DURATION, Marker, ProducerIdAndEpoch, QuorumConfirmati
 
 use super::*;
 use crate::partition::{
-    Divergence, DivergenceCheck, SharedLeaseProbes, FollowerCommand, FollowerOffsets, FollowerPosition, Leader,
+    Divergence, DivergenceCheck, FollowerCommand, FollowerOffsets, FollowerPosition, Leader,
     LeadershipOrigin, LeaseInputs, ListOffsetsCommand, OffsetSpec, ReadFrom, ReplicaBatch,
-    SubmittedProduce,
+    SharedLeaseProbes, SubmittedProduce,
 };
 
 mod appends;
@@ -87,7 +87,9 @@ impl LeaderFixture {
     }
 
     fn voters_confirm(&self) {
-        self.quorum_confirmations.borrow_mut().add_confirmation(now(), 0);
+        self.quorum_confirmations
+            .borrow_mut()
+            .add_confirmation(now(), 0);
     }
 
     fn followers_confirm(&self) {
