@@ -176,7 +176,9 @@ impl StreamReader {
         while self.unread.len() < length {
             let have = self.unread.len();
             let wanted = (length - have).min(PREALLOCATED_BYTES_MAX.max(have));
-            if self.unread.capacity() - have < wanted.max(READ_BYTES_MIN) {
+            if length > PREALLOCATED_BYTES_MAX {
+                self.grow_towards(length, have + wanted);
+            } else if self.unread.capacity() - have < wanted.max(READ_BYTES_MIN) {
                 self.unread.reserve(wanted.max(READ_BYTES));
             }
             let mut destination = (&mut self.unread).limit(wanted.max(READ_BYTES));
@@ -184,6 +186,20 @@ impl StreamReader {
             self.note_read(read)?;
         }
         Ok(())
+    }
+
+    /// Grows a full buffer to at most `limit`, in doublings that end at exactly `length`.
+    /// `BytesMut::reserve` could allocate twice the length, beyond the follower's memory budget.
+    fn grow_towards(&mut self, length: usize, limit: usize) {
+        if self.unread.len() == self.unread.capacity() {
+            let mut capacity = length;
+            while capacity > limit {
+                capacity = capacity.div_ceil(2);
+            }
+            let mut grown = BytesMut::with_capacity(capacity);
+            grown.extend_from_slice(&self.unread);
+            self.unread = grown;
+        }
     }
 
     fn note_read(&self, bytes: usize) -> Result<(), ConnectionError> {

@@ -1,7 +1,7 @@
 //! The broker's long deterministic simulations. A seed replays a run.
 //!
-//! This crate holds only tests, so that `broker/tests/seeds.sh` can optimise them without compiling
-//! the unit tests of any other crate.
+//! This crate holds only tests, so that they can be optimised while other crates' unit tests are
+//! not.
 //!
 //! | module | simulates |
 //! |---|---|

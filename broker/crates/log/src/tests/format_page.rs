@@ -37,7 +37,7 @@ fn constants() -> Vec<(String, String)> {
     let mut add = |name: &str, value: String| constants.push((name.to_owned(), value));
     let text = |magic: &[u8]| String::from_utf8(magic.to_vec()).unwrap();
     add(
-        "data folder: format version",
+        "data directory: format version",
         properties::FORMAT_VERSION.to_string(),
     );
     add("block: bytes", BLOCK.to_string());
