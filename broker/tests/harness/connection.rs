@@ -3,7 +3,7 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::{
@@ -375,6 +375,7 @@ impl Connection {
         mut offset: Offset,
     ) -> Result<Values, (ErrorCode, Option<String>)> {
         let mut values = Values::new();
+        let mut progressed = Instant::now();
         loop {
             let (response, payload) = self.fetch(topic_id, partition, offset, Duration::ZERO);
             if response.error != ErrorCode::None {
@@ -383,6 +384,12 @@ impl Connection {
             if offset == response.high_watermark {
                 return Ok(values);
             }
+            // A fetch that gets no memory by its deadline returns no records.
+            if payload.is_empty() {
+                assert!(progressed.elapsed() < TIMEOUT, "no records at {offset}");
+                continue;
+            }
+            progressed = Instant::now();
             let fetched = super::values_in(&payload);
             values.extend(fetched.into_iter().filter(|(at, _)| *at >= offset));
             let (last, _) = values.last().expect("below the high watermark");

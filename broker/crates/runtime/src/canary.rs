@@ -21,7 +21,7 @@ macro_rules! canaries {
 
         pub fn plant(canary: Option<Canary>) {
             if !cfg!(debug_assertions) {
-                panic!("canaries need debug assertions: use --profile seeds");
+                panic!("canaries need debug assertions: build without --release");
             }
             PLANTED.set(canary);
         }

@@ -25,7 +25,7 @@ macro_rules! observer {
         /// Calls `observer` for each of this thread's events, until the guard is dropped.
         pub fn watch(observer: impl Fn($event) + 'static) -> ObserverGuard {
             if !cfg!(debug_assertions) {
-                panic!("simulations need debug assertions: use --profile seeds");
+                panic!("simulations need debug assertions: build without --release");
             }
             OBSERVER.set(Some(std::rc::Rc::new(observer)));
             ObserverGuard
