@@ -1,23 +1,57 @@
-//! Non-blocking reads for replication, which consumers must not be able to delay.
+//! Reads that never wait: for tailing consumers, and for replication, which consumers must not be
+//! able to delay.
 
-use corelog_protocol::Offset;
+use corelog_protocol::{IsolationLevel, Offset};
 
-use super::{Bounds, ReadBatches, read_tail, tail_position};
-use crate::PartitionLog;
+use super::{Bounds, ReadBatches, ReadLimits, read_tail, tail_position};
+use crate::partition::LogState;
+use crate::{FetchPermit, PartitionLog};
 
 impl PartitionLog {
+    /// What [`PartitionLog::read_portion`] returns, if the tail holds `from` and fetch memory is
+    /// free. At `read_committed`, also returns `None` if the batches may include aborted ones.
+    #[doc(hidden)]
+    pub fn try_read(
+        &self,
+        limits: ReadLimits,
+        from: Offset,
+        until: Offset,
+        isolation: IsolationLevel,
+    ) -> Option<ReadBatches> {
+        let state = self.state();
+        let bounds = Bounds {
+            from,
+            until,
+            max_bytes: limits.max_bytes,
+            is_first: limits.may_exceed,
+            may_wait: false,
+            memory_deadline: None,
+        };
+        let mut read = read_batches(&state, &bounds)?;
+        if isolation == IsolationLevel::ReadCommitted {
+            let indexes = state.transactions().txn_indexes_for(from, read.next_offset);
+            if !indexes.is_empty() {
+                return None;
+            }
+        }
+        let memory = &self.resources.fetch_memory;
+        read.fetch_permit = memory.try_resize_permit(FetchPermit::default(), read.held_bytes())?;
+        self.resources
+            .count(|stats| stats.cached_read_bytes += read.bytes as u64);
+        Some(read)
+    }
+
     /// Reads whole batches from the tail, up to `max_bytes` but at least one. The result is empty
     /// at the log end, and `None` if the tail does not hold `from`. Takes no fetch permit: the
     /// caller limits how much it [holds](ReadBatches::held_bytes).
     #[doc(hidden)]
     pub fn read_from_tail(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
         let state = self.state();
-        let mut read = ReadBatches {
-            next_offset: from,
-            ..ReadBatches::default()
-        };
         if from == state.log_end() {
-            return Some(read);
+            return Some(ReadBatches {
+                next_offset: from,
+                ..ReadBatches::default()
+            });
         }
         let bounds = Bounds {
             from,
@@ -27,11 +61,7 @@ impl PartitionLog {
             may_wait: false,
             memory_deadline: None,
         };
-        let (slices, next_offset) =
-            read_tail(&state, &bounds).filter(|_| from >= state.log_start())?;
-        read.bytes = slices.iter().map(|slice| slice.len()).sum();
-        (read.slices, read.next_offset) = (slices, next_offset);
-        Some(read)
+        read_batches(&state, &bounds)
     }
 
     /// The log's size from offset `from` on. Outside the tail this is an estimate that assumes
@@ -54,4 +84,17 @@ impl PartitionLog {
         }
         bytes
     }
+}
+
+fn read_batches(state: &LogState, bounds: &Bounds) -> Option<ReadBatches> {
+    if bounds.from < state.log_start() {
+        return None;
+    }
+    let (slices, next_offset) = read_tail(state, bounds)?;
+    Some(ReadBatches {
+        bytes: slices.iter().map(|slice| slice.len()).sum(),
+        slices,
+        next_offset,
+        fetch_permit: FetchPermit::default(),
+    })
 }

@@ -2,6 +2,7 @@
 //! read the log directly.
 
 use std::pin::{Pin, pin};
+use std::task::Poll;
 use std::time::Duration;
 
 use corelog_log::{ReadBatches, ReadError, ReadLimits};
@@ -58,7 +59,7 @@ impl Partition {
         inner.metrics.fetch_requests.add(1);
         let mut waited = false;
         loop {
-            let (decision, marks, role_generation) = {
+            let (decision, marks) = {
                 let replica = inner.replica.borrow();
                 let request = ReadRequest {
                     leader_epoch: command.leader_epoch,
@@ -71,7 +72,7 @@ impl Partition {
                     ReadFrom::Leader => replica.check_read(request, end_of),
                     ReadFrom::AnyReplica => replica.check_follower_read(request, end_of),
                 };
-                (decision, replica.offsets(), replica.role_generation())
+                (decision, replica.offsets())
             };
             let (until, more) = match inner.apply_lease(decision, command.fetch_offset) {
                 Err(rejection) => return inner.rejected(rejection),
@@ -84,16 +85,14 @@ impl Partition {
                 }
                 Ok(ReadDecision::Read { until, more }) => (until, more),
             };
-            let read = inner
-                .unless_deposed(pin!(inner.read(&command, until, memory_deadline)))
-                .await
-                .flatten();
-            // If the role changed, the log may have been truncated during the read.
-            let still_leads = inner
-                .replica
-                .borrow()
-                .check_role_generation(role_generation);
-            let (read, aborted) = match still_leads.and(read) {
+            let read = match inner.try_read(&command, until) {
+                Poll::Ready(read) => Ok((read, Vec::new())),
+                // Boxed, so that a disk read does not enlarge every fetch's future.
+                Poll::Pending => {
+                    Box::pin(inner.read_in_role(&command, until, memory_deadline)).await
+                }
+            };
+            let (read, aborted) = match read {
                 Ok(read) => read,
                 Err(rejection) => {
                     inner.report_if_corrupt(&rejection);
@@ -256,21 +255,44 @@ impl PartitionInner {
         })
     }
 
+    /// Serves a tailing consumer. `Pending` if the read may have to wait for the disk or for memory.
+    fn try_read(&self, command: &FetchCommand, until: Offset) -> Poll<Option<ReadBatches>> {
+        let from = command.fetch_offset;
+        if from == until || command.max_bytes == 0 {
+            return Poll::Ready(None);
+        }
+        match self
+            .log
+            .try_read(limits(command), from, until, command.isolation)
+        {
+            None => Poll::Pending,
+            read => Poll::Ready(read),
+        }
+    }
+
+    /// Fails if the role changes, since the log may then have been truncated during the read.
+    async fn read_in_role(
+        &self,
+        command: &FetchCommand,
+        until: Offset,
+        memory_deadline: Option<Instant>,
+    ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), ApiError> {
+        let role_generation = self.replica.borrow().role_generation();
+        let read = pin!(self.read(command, until, memory_deadline));
+        let read = self.unless_deposed(read).await.flatten();
+        self.replica
+            .borrow()
+            .check_role_generation(role_generation)?;
+        read
+    }
+
     async fn read(
         &self,
         command: &FetchCommand,
         until: Offset,
         memory_deadline: Option<Instant>,
     ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), ApiError> {
-        if command.fetch_offset == until || command.max_bytes == 0 {
-            return Ok((None, Vec::new()));
-        }
-        let portion = ReadLimits {
-            room: command.room,
-            min_bytes: command.min_bytes,
-            max_bytes: command.max_bytes,
-            may_exceed: command.may_exceed,
-        };
+        let portion = limits(command);
         let from = command.fetch_offset;
         let read = match command.isolation {
             IsolationLevel::ReadCommitted => {
@@ -307,6 +329,15 @@ impl PartitionInner {
             tracing::error!(partition = %partition.display(), "a consumer's read has failed: {error}");
         }
         reject_read(error)
+    }
+}
+
+fn limits(command: &FetchCommand) -> ReadLimits {
+    ReadLimits {
+        room: command.room,
+        min_bytes: command.min_bytes,
+        max_bytes: command.max_bytes,
+        may_exceed: command.may_exceed,
     }
 }
 
