@@ -39,7 +39,10 @@ fn quorum(overview: &Overview) -> Option<Finding> {
     let away = voters.iter().filter(|voter| is_away(overview, voter));
     let away: Vec<i32> = away.map(|voter| voter.id).collect();
     let (all, needed) = (voters.len(), voters.len() / 2 + 1);
-    let missed = format!("voters that are away: {}", listed(&away));
+    let missed = match away.as_slice() {
+        [id] => format!("voter {id} is away"),
+        _ => format!("ids of the voters that are away: {}", listed(&away)),
+    };
     let (what, remedy) = match overview.controller {
         None if all - away.len() < needed => (
             format!(
@@ -201,7 +204,7 @@ pub(super) mod tests {
         ));
         assert_eq!(told.len(), 2, "{told:?}");
         assert!(
-            told[0].starts_with("voters that are away: 2; with one more"),
+            told[0].starts_with("voter 2 is away; with one more"),
             "{told:?}"
         );
         assert!(
