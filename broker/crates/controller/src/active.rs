@@ -17,7 +17,7 @@ use super::calls::{
 use super::decide::brokers::{check_directory, check_level};
 use super::decide::unregister::reject_running;
 use super::event_loop::ControllerEvent;
-use super::member::Controller;
+use super::handle::Controller;
 use super::node::{id_in_use, identify};
 use super::quorum::{MembersError, Quorum, Role};
 use super::store::{Member, RaftNodeId};

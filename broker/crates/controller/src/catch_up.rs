@@ -16,7 +16,7 @@ use futures_util::future::select;
 use super::active::not_a_member_message;
 use super::calls::HeartbeatResponse;
 use super::canary::{Canary, is_planted};
-use super::member::Controller;
+use super::handle::Controller;
 use super::node::{JoinError, StartupWait};
 use super::quorum::Role;
 

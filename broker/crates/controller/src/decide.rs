@@ -6,7 +6,7 @@ mod alter_settings;
 mod availability;
 pub(super) mod brokers;
 mod builder;
-mod comparison;
+mod log_comparison;
 mod create_topics;
 mod demotion;
 mod drain;
@@ -233,7 +233,7 @@ pub(crate) fn decide(
             broker,
             incarnation,
             logs,
-        } => comparison::report_logs(image, *broker, *incarnation, logs),
+        } => log_comparison::report_logs(image, *broker, *incarnation, logs),
         Command::ElectLeaders {
             elections,
             unclean,

@@ -12,7 +12,7 @@ use corelog_runtime::Instant;
 use corelog_types::LEASE_DURATION;
 
 use super::canary::{Canary, is_planted};
-use super::member::Controller;
+use super::handle::Controller;
 
 /// Session timeouts that the shards may take to apply one image, which can add thousands of
 /// partitions.

@@ -26,7 +26,7 @@ use super::canary::{Canary, is_planted};
 use super::decide::end_single_replica_recoveries;
 use super::event_loop::ControllerEvent;
 use super::health::BrokerHealth;
-use super::member::Controller;
+use super::handle::Controller;
 use super::node::identify;
 use super::quorum::Role;
 use super::sessions::Sessions;

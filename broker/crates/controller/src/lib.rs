@@ -10,7 +10,7 @@
 //! | `bootstrap` | whether an empty node creates or joins a cluster; no I/O |
 //! | `store`, `quorum` | the metadata log on disk, and its replication |
 //! | `node`, `catch_up` | startup: joining the quorum and catching up |
-//! | `member` | the handle that forwards requests to the active controller |
+//! | `handle` | the handle that forwards requests to the active controller |
 //! | `active`, `event_loop` | the active controller's request handlers and event loop |
 //! | `heartbeats`, `confirmations` | heartbeats, and the responses that renew leader leases |
 //! | `shutdown` | controlled shutdown |
@@ -32,7 +32,7 @@ mod election_stats;
 mod event_loop;
 mod health;
 mod heartbeats;
-mod member;
+mod handle;
 mod node;
 pub mod observer;
 mod quorum;
@@ -45,7 +45,7 @@ pub mod testing;
 mod warnings;
 
 pub use health::{BrokerHealth, StallTimer};
-pub use member::Controller;
+pub use handle::Controller;
 pub use node::{JoinError, LocalNode, Node};
 pub use store::{Member, MetadataError, OfflineStore, SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
 

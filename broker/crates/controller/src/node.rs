@@ -20,7 +20,7 @@ use super::bootstrap::{BootstrapStep, ProbedNode, next_step, next_step_to_rejoin
 use super::calls::{ClusterInfo, Heartbeat, Identify, Join, LeaseHeartbeat, NodeInfo};
 use super::decide::brokers::RegistrationError;
 use super::event_loop::random_id;
-use super::member::Controller;
+use super::handle::Controller;
 use super::quorum::{Quorum, QuorumOptions};
 use super::store::{EmptyStore, Member, MetadataError, MetadataStore, Opened, State};
 use crate::observer::{self, ObservedEvent};

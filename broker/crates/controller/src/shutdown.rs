@@ -9,7 +9,7 @@ use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_runtime::{now, sleep, timeout};
 use futures_util::future::{Either, LocalBoxFuture, select};
 
-use super::member::Controller;
+use super::handle::Controller;
 
 impl Controller {
     /// Returns when all possible leader transfers are done, the quorum is lost, or

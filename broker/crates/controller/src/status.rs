@@ -13,7 +13,7 @@ use futures_util::FutureExt;
 
 use self::replicas::ReplicationStats;
 use super::active::not_a_member_message;
-use super::member::Controller;
+use super::handle::Controller;
 use super::quorum::{MemberState, Role};
 
 impl Controller {

@@ -13,7 +13,7 @@ use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use super::find;
 
-/// A mutable copy of a partition. Its transitions are in `elections`, `comparison`, `in_sync` and
+/// A mutable copy of a partition. Its transitions are in `elections`, `log_comparison`, `in_sync` and
 /// `reassignments`.
 pub(super) struct PartitionBuilder<'a> {
     pub topic: &'a TopicImage,

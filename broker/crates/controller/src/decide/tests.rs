@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod brokers;
-mod comparison;
+mod log_comparison;
 mod elections;
 mod features;
 mod fixture;

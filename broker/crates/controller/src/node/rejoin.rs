@@ -15,7 +15,7 @@ use futures_util::future::LocalBoxFuture;
 use super::{JoinError, Node, StartupWait};
 use crate::bootstrap::ProbedNode;
 use crate::catch_up::Membership;
-use crate::member::Controller;
+use crate::handle::Controller;
 use crate::store::{EmptyStore, MetadataStore};
 
 impl Node {

@@ -22,7 +22,7 @@ use corelog_runtime::Instant;
 
 use super::assignment::Assignment;
 use super::canary::{Canary, is_planted};
-pub(super) use super::echo::SharedLeaseProbes;
+pub(super) use super::lease_probes::SharedLeaseProbes;
 use super::replication::{FollowerOffsets, IsrChange};
 
 /// Far longer than the interval between echoes on a healthy stream.

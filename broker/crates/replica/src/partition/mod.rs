@@ -9,7 +9,7 @@
 //!
 //! | modules | purpose |
 //! |---|---|
-//! | `appending`, `append_rules`, `producers` | Produce: validation and deduplication |
+//! | `appending`, `log_validator`, `producers` | Produce: validation and deduplication |
 //! | `verification`, `transactions` | transaction verification |
 //! | `reading`, `delayed_fetch` | Fetch and ListOffsets |
 //! | `roles` | transitions between leader and follower |
@@ -23,7 +23,7 @@
 //! An idle partition costs a parked task: no buffer and no timer. No borrow of the replica is held
 //! across an `.await`.
 
-mod append_rules;
+mod log_validator;
 mod appending;
 mod assignment;
 mod batch_end;
@@ -32,7 +32,7 @@ pub mod canary;
 mod change_notifier;
 mod delayed_fetch;
 mod delete_records;
-mod echo;
+mod lease_probes;
 mod follower;
 mod following;
 mod in_sync;
@@ -67,7 +67,7 @@ pub(crate) use batch_end::batch_end_of;
 pub use batch_end::{batch_end, next_offset};
 pub use batches::Batches;
 pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
-pub(crate) use echo::{LeaseProbes, SharedLeaseProbes};
+pub(crate) use lease_probes::{LeaseProbes, SharedLeaseProbes};
 pub(crate) use following::{FollowerResponse, ReceivePermits};
 pub use leader_lease::{LeadershipOrigin, LeaseInputs};
 pub use leader_transfer::{TransferGuard, TransferOffer};

@@ -13,7 +13,7 @@ use corelog_protocol::record::BatchView;
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 use corelog_types::ApiError;
 
-use super::append_rules::reject_batch;
+use super::log_validator::reject_batch;
 use super::canary::{Canary, is_planted};
 use super::request::Produced;
 

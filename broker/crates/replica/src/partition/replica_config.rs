@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_config::{CompressionType, TopicConfig};
 use corelog_protocol::Compression;
 
-use super::append_rules::LogValidator;
+use super::log_validator::LogValidator;
 use super::replica::ReplicaConfig;
 use super::rewriting::Codec;
 

@@ -5,7 +5,7 @@ use corelog_protocol::record::{BatchView, patch_max_timestamp, recompress, split
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
 use corelog_types::ApiError;
 
-use super::append_rules::{LogValidator, reject_batch};
+use super::log_validator::{LogValidator, reject_batch};
 
 /// A topic's compression settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

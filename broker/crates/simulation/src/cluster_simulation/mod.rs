@@ -4,7 +4,7 @@
 //! broker. The [`clients`] change topics and voters, reassign replicas, produce, fetch, commit
 //! offsets and run transactions, while [`faults`] injects power losses, crashes, network partitions
 //! and disk failures. Alternatively, [`bad_disks`] corrupts data, [`progress`] checks liveness
-//! under a permanent fault, or one of the scripted scenarios in [`scenes`] runs. Finally all faults
+//! under a permanent fault, or one of the scripted [`scenarios`] runs. Finally all faults
 //! are healed. The [`model`] checks invariants throughout and at the end;
 //! `broker/docs/testing.md` lists them. [`exactly_once`] is a workload for a cluster of one, with
 //! its own fault schedule and model.
@@ -28,7 +28,7 @@ mod process;
 mod progress;
 mod random;
 mod runner;
-mod scenes;
+mod scenarios;
 
 use std::fmt::Debug;
 

@@ -21,7 +21,7 @@ use super::cluster::Cluster;
 use super::load::{BATCH_OVERHEAD, Load};
 use super::plan::{Node, id_of};
 use super::random::{any, draw, once_in, pause, pick};
-use super::scenes::within;
+use super::scenarios::within;
 
 const TOPIC: &str = "lasting-sync";
 /// `controlled.shutdown.timeout.ms`, plus time for the later shutdown phases.

@@ -4,7 +4,7 @@ use corelog_protocol::record::BatchView;
 
 use super::*;
 use crate::partition::FollowerOffsets;
-use crate::partition::append_rules::tests::batch;
+use crate::partition::log_validator::tests::batch;
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(9);
 

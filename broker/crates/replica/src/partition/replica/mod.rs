@@ -19,14 +19,14 @@
 //! | file | contents |
 //! |---|---|
 //! | `role` | leader and follower roles, and transitions |
-//! | `produces`, `fsync_waiters` | append checks and pending produces |
+//! | `purgatory`, `fsync_waiters` | append checks and pending produces |
 //! | `reads` | read and deletion checks, delayed fetches |
 //! | `start` | whether the log start offset survives a failover |
 //! | `ended` | transactions whose markers are not committed yet |
 
 mod ended;
 mod fsync_waiters;
-mod produces;
+mod purgatory;
 mod reads;
 mod role;
 mod start;
@@ -39,16 +39,16 @@ use corelog_protocol::{Durability, ErrorCode, LeaderEpoch, Offset};
 use corelog_runtime::Instant;
 use corelog_types::ApiError;
 
-pub(crate) use produces::{Appended, DuplicateProduce};
+pub(crate) use purgatory::{Appended, DuplicateProduce};
 pub(crate) use reads::{DelayedFetchId, FetchCondition, ReadDecision, ReadRequest};
 pub(crate) use role::{RoleChange, RoleGeneration};
 
-use super::append_rules::LogValidator;
+use super::log_validator::LogValidator;
 use super::assignment::Assignment;
 use super::request::{Outcome, PartitionOffsets, ProduceOutcome, Produced};
 use ended::EndedTransactions;
 use fsync_waiters::FsyncWaiters;
-use produces::{DelayedRetry, PendingAppend};
+use purgatory::{DelayedRetry, PendingAppend};
 use reads::DelayedFetch;
 use role::Role;
 

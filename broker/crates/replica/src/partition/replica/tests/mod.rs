@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod produces;
+mod purgatory;
 mod reads;
 mod roles;
 
@@ -9,11 +9,11 @@ use std::time::Duration;
 use corelog_protocol::{Acks, DeleteUntil, IsolationLevel};
 use corelog_runtime::now;
 
-use super::produces::MAX_WAITING_RETRIES;
+use super::purgatory::MAX_WAITING_RETRIES;
 use super::reads::MAX_WAITING_FETCHES;
 use super::*;
-use crate::partition::append_rules::AppendOrigin;
-use crate::partition::append_rules::tests::{NOW, batch, rules};
+use crate::partition::log_validator::AppendOrigin;
+use crate::partition::log_validator::tests::{NOW, batch, rules};
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(5);
 

@@ -2,10 +2,10 @@
 
 use corelog_protocol::{BrokerId, RouteHint, ShardId};
 
-use super::produces::retry_of;
+use super::purgatory::retry_of;
 use super::*;
 use crate::partition::in_sync::Agreed;
-use crate::partition::replica::produces::{MAX_UNREPLICATED_APPENDS, MAX_UNREPLICATED_BYTES};
+use crate::partition::replica::purgatory::{MAX_UNREPLICATED_APPENDS, MAX_UNREPLICATED_BYTES};
 use crate::partition::{FollowerOffsets, Leader};
 
 const BOTH: [BrokerId; 2] = [BrokerId::new(1), BrokerId::new(2)];

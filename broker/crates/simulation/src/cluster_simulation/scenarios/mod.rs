@@ -33,7 +33,7 @@ fn assert_passes(default_seeds: u64, plan: fn() -> Plan, scenario: Scenario) {
 
 /// Declares one test per scenario, from its plan, its canaries, and a fragment of each expected
 /// failure message.
-macro_rules! scenes {
+macro_rules! scenarios {
     ($($file:ident::$scenario:ident, $plan:ident: $($module:ident::$canary:ident => $words:literal),+;)+) => {$(
         #[test]
         fn $scenario() {
@@ -50,7 +50,7 @@ macro_rules! scenes {
     )+};
 }
 
-scenes! {
+scenarios! {
     liveness::many_partitions_get_a_record_each, least_memory:
         corelog_log::IdleChunkKept => "stands still";
     liveness::large_batches_come_from_several_leaders, least_memory:

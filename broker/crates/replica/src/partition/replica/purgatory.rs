@@ -6,7 +6,7 @@ use corelog_runtime::Instant;
 use corelog_types::ApiError;
 
 use super::{Completions, Replica};
-use crate::partition::append_rules::{AppendOrigin, CheckedBatches};
+use crate::partition::log_validator::{AppendOrigin, CheckedBatches};
 use crate::partition::canary::{Canary, is_planted};
 use crate::partition::request::{Outcome, ProduceOutcome, Produced};
 
