@@ -302,7 +302,7 @@ async fn serve_shards_unboxed(node: &Node, mesh: &MeshPort<ShardMessage>) -> Sto
             (_, None) => {}
             (ShardMessage::Applied { offset }, Some(controller)) => {
                 let shard = u16::try_from(from).expect("shards have the lowest mesh ids");
-                controller.note_applied(ShardId::new(shard), offset);
+                controller.record_applied(ShardId::new(shard), offset);
             }
             (ShardMessage::Controller { command, reply }, Some(controller)) => {
                 respond(controller, reply, async |it| it.execute(command).await);

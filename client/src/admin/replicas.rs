@@ -55,7 +55,7 @@ impl Replicas {
     }
 
     /// Merges corrupt replicas. Awaited replicas, like leaders, come from the first response only.
-    fn note_damaged(&mut self, damage: Vec<PartitionDamage>) {
+    fn record_damaged(&mut self, damage: Vec<PartitionDamage>) {
         for reported in damage.into_iter().filter(|it| !it.damaged.is_empty()) {
             let known = self.damage.entry((reported.topic_id, reported.index));
             let known =
@@ -64,7 +64,7 @@ impl Replicas {
         }
     }
 
-    fn note_disk(&mut self, response: &DescribeReplicasResponse) {
+    fn record_disk(&mut self, response: &DescribeReplicasResponse) {
         if let Some((bytes, free_bytes)) = response.disk_bytes.zip(response.disk_free_bytes) {
             self.disks
                 .insert(response.broker, Disk { bytes, free_bytes });
@@ -133,8 +133,8 @@ impl Admin {
         let places = replicas.topics.iter().enumerate();
         let places: HashMap<_, _> = places.map(|(place, topic)| (topic.id, place)).collect();
         for response in responses.into_iter().flatten() {
-            replicas.note_disk(&response.replicas);
-            replicas.note_damaged(response.damage);
+            replicas.record_disk(&response.replicas);
+            replicas.record_damaged(response.damage);
             let broker = response.replicas.broker;
             let quarantine = response.quarantine.map(|it| (broker, it));
             replicas.quarantines.extend(quarantine);

@@ -124,7 +124,7 @@ impl Poller {
                     if result.is_ok() {
                         completed.skip_filtered();
                     }
-                    completed.note_position(shared);
+                    completed.update_position(shared);
                     let result = result.map_err(|error| completed.fail(shared, error));
                     if result.is_err() || completed.is_done() {
                         self.open = None;
@@ -309,7 +309,7 @@ impl OpenFetch {
         self.rest.is_empty() && self.batch.is_none()
     }
 
-    fn note_position(&self, shared: &Shared) {
+    fn update_position(&self, shared: &Shared) {
         if let Some(position) = self.position {
             shared.assignment().advance(
                 &self.partition,

@@ -263,7 +263,7 @@ impl Attempt<'_> {
                     self.shared
                         .membership()
                         .member_assignment
-                        .note_committed(owned, committed.offset);
+                        .record_committed(owned, committed.offset);
                 }
                 self.left.remove(&id);
             }

@@ -216,7 +216,7 @@ impl Member {
             let committed = committed.remove(&partition.name).flatten();
             if let Some(committed) = &committed {
                 let member_assignment = &mut self.shared.membership().member_assignment;
-                member_assignment.note_committed(&partition, committed.offset);
+                member_assignment.record_committed(&partition, committed.offset);
             }
             let first = self.reader.first_position(&partition.name);
             let known = known.get(&partition.name).copied();

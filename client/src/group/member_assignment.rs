@@ -233,7 +233,7 @@ impl MemberAssignment {
         held.is_some_and(|held| held.round == partition.round)
     }
 
-    pub(super) fn note_committed(&mut self, partition: &OwnedPartition, offset: Offset) {
+    pub(super) fn record_committed(&mut self, partition: &OwnedPartition, offset: Offset) {
         if self.still_owns(partition) {
             self.committed.insert(partition.id, offset);
         }

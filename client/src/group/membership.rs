@@ -39,7 +39,7 @@ pub(super) struct Subscription {
 }
 
 #[derive(Clone, Debug)]
-enum Phase {
+enum MembershipState {
     /// Not subscribed.
     Outside,
     /// Left the group after a poll timeout. The next poll rejoins.
@@ -87,7 +87,7 @@ pub(super) enum Step {
 pub(super) struct Membership {
     identity: MemberConfig,
     subscription: Subscription,
-    phase: Phase,
+    phase: MembershipState,
     pub(super) member_assignment: MemberAssignment,
     sent: Option<InFlightHeartbeat>,
     /// The fields that the coordinator has acknowledged. `None` forces a full heartbeat.
@@ -108,7 +108,7 @@ impl Membership {
         Self {
             identity,
             subscription: Subscription::default(),
-            phase: Phase::Outside,
+            phase: MembershipState::Outside,
             member_assignment: MemberAssignment::default(),
             sent: None,
             known_fields: None,
@@ -127,14 +127,14 @@ impl Membership {
     /// Sets the subscription, and joins if necessary.
     pub(super) fn subscribe(&mut self, subscription: Subscription, now: Instant) {
         self.subscription = subscription;
-        if !matches!(self.phase, Phase::Member { .. } | Phase::Joining { .. }) {
+        if !matches!(self.phase, MembershipState::Member { .. } | MembershipState::Joining { .. }) {
             self.last_poll_end = self.last_poll_end.map(|_| now);
             self.join(now);
         }
     }
 
     fn join(&mut self, now: Instant) {
-        self.phase = Phase::Joining { since: now };
+        self.phase = MembershipState::Joining { since: now };
         self.known_fields = None;
         self.due = now;
         self.not_before = now;
@@ -151,28 +151,28 @@ impl Membership {
 
     fn depart(&mut self, idle: bool, now: Instant) {
         let may_be_known = match self.phase {
-            Phase::Member { .. } | Phase::Leaving { .. } => true,
-            Phase::Joining { .. } => self.sent.is_some() || self.last_error.is_some(),
-            Phase::Outside | Phase::Idle | Phase::Failed(_) => false,
+            MembershipState::Member { .. } | MembershipState::Leaving { .. } => true,
+            MembershipState::Joining { .. } => self.sent.is_some() || self.last_error.is_some(),
+            MembershipState::Outside | MembershipState::Idle | MembershipState::Failed(_) => false,
         };
         self.phase = match (may_be_known, idle) {
-            (true, idle) => Phase::Leaving { idle },
-            (false, true) => Phase::Idle,
-            (false, false) => Phase::Outside,
+            (true, idle) => MembershipState::Leaving { idle },
+            (false, true) => MembershipState::Idle,
+            (false, false) => MembershipState::Outside,
         };
         self.due = now;
         self.not_before = now;
     }
 
     pub(super) fn is_leaving(&self) -> bool {
-        matches!(self.phase, Phase::Leaving { .. })
+        matches!(self.phase, MembershipState::Leaving { .. })
     }
 
     /// Suspends the poll timeout. Returns true if the member rejoins, so the heartbeat task must be
     /// woken.
     pub(super) fn poll_began(&mut self, now: Instant) -> bool {
         self.last_poll_end = None;
-        let was_away = matches!(self.phase, Phase::Idle | Phase::Leaving { idle: true });
+        let was_away = matches!(self.phase, MembershipState::Idle | MembershipState::Leaving { idle: true });
         if was_away {
             self.join(now);
         }
@@ -189,13 +189,13 @@ impl Membership {
         let poll_deadline = self.poll_deadline(now);
         let epoch = match self.phase {
             // The listener must see the lost partitions before any new assignment.
-            Phase::Joining { .. } if self.member_assignment.has_unreported_loss() => {
+            MembershipState::Joining { .. } if self.member_assignment.has_unreported_loss() => {
                 return Step::WaitUntil(poll_deadline);
             }
-            Phase::Outside | Phase::Idle | Phase::Failed(_) => return Step::Wait,
-            Phase::Joining { .. } => ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
-            Phase::Member { epoch } => epoch,
-            Phase::Leaving { .. } => match self.identity.instance_id {
+            MembershipState::Outside | MembershipState::Idle | MembershipState::Failed(_) => return Step::Wait,
+            MembershipState::Joining { .. } => ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
+            MembershipState::Member { epoch } => epoch,
+            MembershipState::Leaving { .. } => match self.identity.instance_id {
                 Some(_) => ConsumerGroupHeartbeatRequest::LEAVE_FOR_NOW_EPOCH,
                 None => ConsumerGroupHeartbeatRequest::LEAVE_EPOCH,
             },
@@ -207,7 +207,7 @@ impl Membership {
         };
         if now < due {
             let until = match self.phase {
-                Phase::Leaving { .. } => due,
+                MembershipState::Leaving { .. } => due,
                 _ => due.min(poll_deadline),
             };
             return Step::WaitUntil(until);
@@ -224,7 +224,7 @@ impl Membership {
     /// whether it did. The next heartbeat is a full one, which recovers the discarded response.
     pub(super) fn cancel_long_poll(&mut self, now: Instant) -> bool {
         self.check_poll_deadline(now);
-        let must_send = self.has_changes() || !matches!(self.phase, Phase::Member { .. });
+        let must_send = self.has_changes() || !matches!(self.phase, MembershipState::Member { .. });
         if !must_send || !self.sent.as_ref().is_some_and(|sent| sent.waits) {
             return false;
         }
@@ -236,7 +236,7 @@ impl Membership {
 
     /// Leaves the group if the poll deadline has passed, so that the partitions are reassigned.
     fn check_poll_deadline(&mut self, now: Instant) {
-        let is_in = matches!(self.phase, Phase::Joining { .. } | Phase::Member { .. });
+        let is_in = matches!(self.phase, MembershipState::Joining { .. } | MembershipState::Member { .. });
         if is_in && now >= self.poll_deadline(now) {
             self.on_poll_timeout(now);
         }
@@ -261,7 +261,7 @@ impl Membership {
     /// follows the backoff.
     fn has_changes(&self) -> bool {
         match (&self.phase, &self.known_fields) {
-            (Phase::Member { .. }, Some(known_fields)) => {
+            (MembershipState::Member { .. }, Some(known_fields)) => {
                 known_fields.subscription != self.subscription
                     || self.member_assignment.claimed() != known_fields.claimed
             }
@@ -367,10 +367,10 @@ impl Membership {
 
     fn matches_phase(&self, sent: &InFlightHeartbeat) -> bool {
         match self.phase {
-            Phase::Joining { .. } => sent.epoch == ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
-            Phase::Member { epoch } => sent.epoch == epoch,
-            Phase::Leaving { .. } => sent.epoch < ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
-            Phase::Outside | Phase::Idle | Phase::Failed(_) => false,
+            MembershipState::Joining { .. } => sent.epoch == ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
+            MembershipState::Member { epoch } => sent.epoch == epoch,
+            MembershipState::Leaving { .. } => sent.epoch < ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
+            MembershipState::Outside | MembershipState::Idle | MembershipState::Failed(_) => false,
         }
     }
 
@@ -384,7 +384,7 @@ impl Membership {
             self.departed();
             return;
         }
-        self.phase = Phase::Member {
+        self.phase = MembershipState::Member {
             epoch: response.member_epoch,
         };
         self.known_fields = Some(sent.known_fields);
@@ -407,8 +407,8 @@ impl Membership {
     }
 
     fn departed(&mut self) {
-        let idle = matches!(self.phase, Phase::Leaving { idle: true });
-        self.phase = if idle { Phase::Idle } else { Phase::Outside };
+        let idle = matches!(self.phase, MembershipState::Leaving { idle: true });
+        self.phase = if idle { MembershipState::Idle } else { MembershipState::Outside };
     }
 
     /// Handles a heartbeat without a response. The coordinator may or may not have processed it.
@@ -429,7 +429,7 @@ impl Membership {
     pub(super) fn fail(&mut self, error: GroupError) {
         self.sent = None;
         self.member_assignment.lose(error.to_string());
-        self.phase = Phase::Failed(error);
+        self.phase = MembershipState::Failed(error);
     }
 
     /// Makes the next heartbeat due now, subject to backoff. Called when another request reveals a
@@ -441,7 +441,7 @@ impl Membership {
     /// The member id and epoch; `None` while not in the group.
     pub(super) fn member(&self) -> Option<MemberEpoch> {
         match self.phase {
-            Phase::Member { epoch } => Some(MemberEpoch {
+            MembershipState::Member { epoch } => Some(MemberEpoch {
                 member_id: self.identity.member_id.clone(),
                 epoch,
             }),
@@ -457,11 +457,11 @@ impl Membership {
     /// taken longer than `within`.
     pub(super) fn error(&mut self, now: Instant, within: Duration) -> Option<GroupError> {
         match &mut self.phase {
-            Phase::Failed(error) => Some(error.clone()),
-            Phase::Outside => Some(GroupError::NotSubscribed {
+            MembershipState::Failed(error) => Some(error.clone()),
+            MembershipState::Outside => Some(GroupError::NotSubscribed {
                 group: self.identity.group.clone(),
             }),
-            Phase::Joining { since } if now.duration_since(*since) >= within => {
+            MembershipState::Joining { since } if now.duration_since(*since) >= within => {
                 let waited = now.duration_since(*since);
                 // Report at most once per `within`.
                 *since = now;

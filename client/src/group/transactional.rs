@@ -150,14 +150,14 @@ impl GroupOffsets {
     }
 
     /// Updates the member's cached offsets after the transaction commits.
-    pub(crate) fn note_committed(&self) {
+    pub(crate) fn record_committed(&self) {
         let Some(member) = &self.member else {
             return;
         };
         let member_assignment = &mut member.membership().member_assignment;
         for (_, entry) in self.uncommitted_entries() {
             if let Some(owned) = &entry.owned {
-                member_assignment.note_committed(owned, entry.offset.offset);
+                member_assignment.record_committed(owned, entry.offset.offset);
             }
         }
     }

@@ -38,7 +38,7 @@ impl LingerQueue {
         }
     }
 
-    pub(super) fn note(&self, accumulator: &Arc<Accumulator>, number: u64) {
+    pub(super) fn record(&self, accumulator: &Arc<Accumulator>, number: u64) {
         let mut batches = self.batches();
         batches.push_back(Entry {
             ends: Instant::now() + self.linger,

@@ -46,7 +46,7 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    pub(super) fn note(&self, latency: Duration, records: u64) {
+    pub(super) fn record(&self, latency: Duration, records: u64) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         let mut histogram = self
             .histogram
@@ -100,8 +100,8 @@ mod tests {
     fn each_record_counts_as_its_batch() {
         let latencies = Latencies::default();
         assert_eq!(latencies.summary(), DeliveryLatency::default());
-        latencies.note(Duration::from_millis(2), 98);
-        latencies.note(Duration::from_millis(100), 2);
+        latencies.record(Duration::from_millis(2), 98);
+        latencies.record(Duration::from_millis(100), 2);
         let summary = latencies.summary();
         assert!(is_about(summary.p50, Duration::from_millis(2)), "{summary}");
         assert!(is_about(summary.p90, Duration::from_millis(2)), "{summary}");
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn what_takes_longer_than_an_hour_counts_as_an_hour() {
         let latencies = Latencies::default();
-        latencies.note(Duration::MAX, 1);
+        latencies.record(Duration::MAX, 1);
         let hour = Duration::from_secs(3_600);
         assert!(is_about(latencies.summary().max, hour));
     }

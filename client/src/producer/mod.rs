@@ -610,7 +610,7 @@ fn append(
             AppendResult::Done { delivery, opened } => {
                 match opened {
                     Some(_) if settings.linger.is_zero() => shared.list(accumulator),
-                    Some(number) => shared.lingering.note(accumulator, number),
+                    Some(number) => shared.lingering.record(accumulator, number),
                     None => {}
                 }
                 return Ok(Attempt::Batched(delivery));

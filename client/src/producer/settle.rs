@@ -153,7 +153,7 @@ fn acknowledge(part: Part, written: Written, shared: &Arc<Shared>) {
     shared
         .metrics
         .latencies
-        .note(latency, u64::from(part.batch.records));
+        .record(latency, u64::from(part.batch.records));
     part.accumulator
         .acknowledged(&part.batch, part.route.topic_id);
     part.batch.settle(Ok(written));

@@ -122,7 +122,7 @@ impl TopicAccumulators {
         }
     }
 
-    fn note_leaders(&self, topic: &Topic) {
+    fn record_leaders(&self, topic: &Topic) {
         let partitions = topic
             .partitions
             .iter()
@@ -368,7 +368,7 @@ impl Shared {
     }
 
     fn route_topic(self: &Arc<Self>, accumulators: &TopicAccumulators, topic: &Topic) {
-        accumulators.note_leaders(topic);
+        accumulators.record_leaders(topic);
         for (accumulator, partition) in accumulators.accumulators.iter().zip(&topic.partitions) {
             accumulator.set_route(partition.leader.map(|node| Route {
                 queue: self.node_queue(node),

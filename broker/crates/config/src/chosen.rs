@@ -15,7 +15,7 @@ impl PartialEq for Chosen {
 }
 
 impl Chosen {
-    pub(super) fn note(&mut self, key: &'static str) {
+    pub(super) fn insert(&mut self, key: &'static str) {
         self.0.insert(key);
     }
 }

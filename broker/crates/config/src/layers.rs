@@ -151,10 +151,10 @@ impl ConfigLayers {
 
     fn set(&mut self, origin: &Origin, name: &str, value: &str) -> Result<(), ConfigError> {
         let outcome = if let Some(key) = BrokerConfig::key(name) {
-            self.config.chosen.note(key.name);
+            self.config.chosen.insert(key.name);
             key.set(&mut self.config, value)
         } else if let Some((broker_name, key)) = topic_default(name) {
-            self.config.chosen.note(broker_name);
+            self.config.chosen.insert(broker_name);
             key.set_as(broker_name, &mut self.config.topic_defaults, value)
         } else {
             return Err(ConfigError::UnknownKey {

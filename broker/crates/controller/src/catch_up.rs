@@ -62,7 +62,7 @@ impl Controller {
                 _ if self.has_caught_up() => return Ok(Membership::Current),
                 _ => {}
             }
-            waiting.tell(match self.active_controller() {
+            waiting.report_progress(match self.active_controller() {
                 Some(_) => "catching up with the controller's metadata".to_owned(),
                 None => self.why_no_controller(),
             });

@@ -21,12 +21,12 @@ pub(super) fn add_changes(
             .filter(|old| !Arc::ptr_eq(old, topic));
         let old = old.iter().flat_map(|old| &old.partitions);
         old.zip(&topic.partitions)
-            .for_each(|(old, new)| note_partition(&mut decided, old, new));
+            .for_each(|(old, new)| count_partition_change(&mut decided, old, new));
     }
     decided
 }
 
-fn note_partition(decided: &mut ControllerStats, old: &PartitionImage, new: &PartitionImage) {
+fn count_partition_change(decided: &mut ControllerStats, old: &PartitionImage, new: &PartitionImage) {
     let lacks = |one: &PartitionImage, other: &PartitionImage| {
         let members = other.in_sync_replicas.iter();
         members
@@ -71,7 +71,7 @@ mod tests {
         };
         let mut decided = ControllerStats::default();
         for step in [&whole, &failed_over, &transferred, &unclean, &unclean].windows(2) {
-            note_partition(&mut decided, step[0], step[1]);
+            count_partition_change(&mut decided, step[0], step[1]);
         }
         let expected = ControllerStats {
             clean_elections: 1,

@@ -179,7 +179,7 @@ impl Controller {
     }
 
     /// A shard reports that it has applied the image at `offset`.
-    pub fn note_applied(&self, shard: ShardId, offset: i64) {
+    pub fn record_applied(&self, shard: ShardId, offset: i64) {
         self.applied.report(shard, offset);
     }
 
@@ -318,7 +318,7 @@ impl Controller {
             }
             match response {
                 Ok(()) => {
-                    waiting.tell("catching up with the cluster".to_owned());
+                    waiting.report_progress("catching up with the cluster".to_owned());
                     // Registering again is a no-op, unless the registration was removed meanwhile.
                     if timeout(CONTROLLER_TIMEOUT, self.until(serves))
                         .await

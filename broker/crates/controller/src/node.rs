@@ -499,11 +499,11 @@ impl<'a> StartupWait<'a> {
     }
 
     pub(super) async fn pause(&mut self, message: String) {
-        self.tell(message);
+        self.report_progress(message);
         sleep(RETRY_INTERVAL).await;
     }
 
-    pub(super) fn tell(&mut self, message: String) {
+    pub(super) fn report_progress(&mut self, message: String) {
         if message != self.last_message {
             tracing::info!("{message}");
             self.local_node.progress.wait(message.clone());

@@ -115,7 +115,7 @@ impl MetadataStore {
     }
 
     /// Records a newer committed state for the next snapshot. Ignores an older one.
-    pub(crate) fn note_applied(&mut self, state: State) {
+    pub(crate) fn record_applied(&mut self, state: State) {
         if state.id > self.state.id {
             self.state = state;
         }

@@ -17,7 +17,7 @@ use futures_util::future::select;
 use super::close::{CloseMode, CloseReason};
 use super::options::ListenerOptions;
 use super::wake::WakeSlot;
-use super::watch::{Phase, Tick, TimeoutTracker, Timeouts};
+use super::watch::{ReceiverState, Tick, TimeoutTracker, Timeouts};
 
 pub(super) struct FlowControl {
     /// Counts the server's sweeps.
@@ -141,7 +141,7 @@ impl FlowControl {
             {
                 return Poll::Ready(());
             }
-            self.enter(Phase::Muted);
+            self.enter(ReceiverState::Muted);
             self.capacity_freed.park(context);
             Poll::Pending
         })
@@ -163,7 +163,7 @@ impl FlowControl {
             if self.requests_in_flight.get() == 0 {
                 return Poll::Ready(());
             }
-            self.enter(Phase::Muted);
+            self.enter(ReceiverState::Muted);
             self.capacity_freed.park(context);
             Poll::Pending
         })
@@ -171,14 +171,14 @@ impl FlowControl {
     }
 
     /// Notes what the receiver waits for, or that it made progress.
-    pub(super) fn enter(&self, phase: Phase) {
+    pub(super) fn enter(&self, phase: ReceiverState) {
         self.watch.enter(phase, self.clock.get());
     }
 
     /// Notes that the receiver is reading, with `unread` bytes of a frame buffered.
     pub(super) fn record_reading(&self, unread: usize) {
         match unread {
-            0 => self.enter(Phase::BetweenFrames),
+            0 => self.enter(ReceiverState::BetweenFrames),
             received => self.watch.enter_frame(received, self.clock.get()),
         }
     }

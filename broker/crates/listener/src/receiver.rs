@@ -13,7 +13,7 @@ use super::close::CloseReason;
 use super::flow::{FlowControl, InFlight};
 use super::frame_buffer::{FrameBuffer, FrameCharge, Framing, HEAD_STEP};
 use super::receive_budget::{ReceiveBudget, ReceiveCharge};
-use super::watch::Phase;
+use super::watch::ReceiverState;
 
 /// The most that [`discard_input`] throws away.
 const MAX_DISCARDED_BYTES: usize = 1024 * 1024;
@@ -155,7 +155,7 @@ impl<F: Framing> Receiver<F> {
         };
         if charge.bytes() < length {
             // The wait is not the peer's fault, so no timeout runs.
-            self.flow.enter(Phase::Muted);
+            self.flow.enter(ReceiverState::Muted);
             self.flow.unless_closing(charge.reserve(length)).await?;
         }
         Some(())

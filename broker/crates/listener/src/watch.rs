@@ -17,7 +17,7 @@ const HELD_UNDER_PRESSURE: Duration = Duration::from_secs(1);
 
 /// What the connection's receiver is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum ReceiverState {
     AwaitingHello,
     BetweenFrames,
     /// Part of a frame has arrived and the rest is awaited.
@@ -31,7 +31,7 @@ pub(super) type Tick = u64;
 
 #[derive(Debug)]
 pub(super) struct TimeoutTracker {
-    phase: Cell<Phase>,
+    phase: Cell<ReceiverState>,
     since: Cell<Tick>,
     /// The current frame's received bytes at `since`, in units of [`PROGRESS_BYTES`].
     steps: Cell<usize>,
@@ -43,7 +43,7 @@ pub(super) struct TimeoutTracker {
 impl TimeoutTracker {
     pub(super) fn new(now: Tick) -> Self {
         Self {
-            phase: Cell::new(Phase::AwaitingHello),
+            phase: Cell::new(ReceiverState::AwaitingHello),
             since: Cell::new(now),
             steps: Cell::new(0),
             sending_since: Cell::new(None),
@@ -53,13 +53,13 @@ impl TimeoutTracker {
 
     /// The Hello was accepted.
     pub(super) fn handshake_done(&self, now: Tick) {
-        self.phase.set(Phase::BetweenFrames);
+        self.phase.set(ReceiverState::BetweenFrames);
         self.since.set(now);
     }
 
     /// Enters `phase`. Ignored during the handshake, whose timeout never restarts.
-    pub(super) fn enter(&self, phase: Phase, now: Tick) {
-        if self.phase.get() != Phase::AwaitingHello {
+    pub(super) fn enter(&self, phase: ReceiverState, now: Tick) {
+        if self.phase.get() != ReceiverState::AwaitingHello {
             self.phase.set(phase);
             self.since.set(now);
         }
@@ -69,15 +69,15 @@ impl TimeoutTracker {
     /// [`PROGRESS_BYTES`], so trickling bytes does not extend it.
     pub(super) fn enter_frame(&self, received: usize, now: Tick) {
         let steps = received / PROGRESS_BYTES;
-        if self.phase.get() != Phase::MidFrame || self.steps.replace(steps) != steps {
+        if self.phase.get() != ReceiverState::MidFrame || self.steps.replace(steps) != steps {
             self.steps.set(steps);
-            self.enter(Phase::MidFrame, now);
+            self.enter(ReceiverState::MidFrame, now);
         }
     }
 
     /// Restarts the idle timeout when a request completes.
     pub(super) fn served(&self, now: Tick) {
-        if self.phase.get() == Phase::BetweenFrames {
+        if self.phase.get() == ReceiverState::BetweenFrames {
             self.since.set(now);
         }
     }
@@ -116,13 +116,13 @@ impl TimeoutTracker {
         }
         let since = self.since.get();
         match self.phase.get() {
-            Phase::AwaitingHello if limits.hello.has_passed(since, now) => {
+            ReceiverState::AwaitingHello if limits.hello.has_passed(since, now) => {
                 Some(CloseReason::HelloTimedOut(limits.hello.duration))
             }
-            Phase::MidFrame if limits.frame.has_passed(since, now) => {
+            ReceiverState::MidFrame if limits.frame.has_passed(since, now) => {
                 Some(CloseReason::FrameTimedOut(limits.frame.duration))
             }
-            Phase::BetweenFrames if !is_used && limits.idle.has_passed(since, now) => {
+            ReceiverState::BetweenFrames if !is_used && limits.idle.has_passed(since, now) => {
                 Some(CloseReason::Idle(limits.idle.duration))
             }
             _ => None,
@@ -232,7 +232,7 @@ mod tests {
         watch.handshake_done(0);
         watch.enter_frame(30, 0);
         assert_eq!(first_overdue(&watch, true), Some(9));
-        watch.enter(Phase::BetweenFrames, 0);
+        watch.enter(ReceiverState::BetweenFrames, 0);
         assert_eq!(first_overdue(&watch, false), Some(17));
         assert!(matches!(
             watch.expired_timeout(17, false, false, &timeouts),
@@ -261,16 +261,16 @@ mod tests {
     #[test]
     fn a_connection_that_is_used_or_held_back_is_not_idle() {
         let watch = watch_after_handshake();
-        watch.enter(Phase::BetweenFrames, 0);
+        watch.enter(ReceiverState::BetweenFrames, 0);
         assert_eq!(first_overdue(&watch, true), None);
-        watch.enter(Phase::Muted, 0);
+        watch.enter(ReceiverState::Muted, 0);
         assert_eq!(first_overdue(&watch, false), None);
     }
 
     #[test]
     fn a_connection_is_idle_from_its_last_response() {
         let watch = watch_after_handshake();
-        watch.enter(Phase::BetweenFrames, 0);
+        watch.enter(ReceiverState::BetweenFrames, 0);
         watch.served(30);
         assert_eq!(first_overdue(&watch, false), Some(30 + 17));
         watch.enter_frame(30, 40);
@@ -285,7 +285,7 @@ mod tests {
     #[test]
     fn a_peer_that_holds_records_is_overdue_only_while_others_wait_for_memory() {
         let watch = watch_after_handshake();
-        watch.enter(Phase::Muted, 0);
+        watch.enter(ReceiverState::Muted, 0);
         watch.set_holding(Some(1));
         let expired_timeout =
             |now, memory_pressure| watch.expired_timeout(now, true, memory_pressure, &timeouts());
@@ -307,7 +307,7 @@ mod tests {
     #[test]
     fn a_peer_that_takes_no_bytes_is_overdue_in_any_phase() {
         let watch = watch_after_handshake();
-        watch.enter(Phase::Muted, 0);
+        watch.enter(ReceiverState::Muted, 0);
         watch.set_sending(Some(2));
         assert_eq!(first_overdue(&watch, true), Some(2 + 13));
         watch.set_sending(None);

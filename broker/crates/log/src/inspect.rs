@@ -175,7 +175,7 @@ impl ProducersOfLog {
         marker: Option<&EndMarker>,
         now_ms: i64,
     ) {
-        self.producers.note_on_disk(header, marker, now_ms);
+        self.producers.replay_batch(header, marker, now_ms);
     }
 
     /// Replaces the state of every producer that `others` contains.

@@ -180,7 +180,7 @@ impl ShardLog {
         resources
             .producers
             .add_transactions(log.open_transactions());
-        log.note_new_producers(log.known_producers());
+        log.record_new_producers(log.known_producers());
         if is_new && log.log_end_offset() > Offset::ZERO {
             // Recovery can replay appends to an adopted log only if a checkpoint covers that log.
             self.checkpoint_now().await?;

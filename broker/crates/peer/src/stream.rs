@@ -143,7 +143,7 @@ impl StreamReader {
         self.unread.advance(early);
         while destination.has_remaining_mut() {
             let read = self.socket.read_buf(&mut destination).await?;
-            self.note_read(read)?;
+            self.record_bytes_read(read)?;
         }
         Ok(())
     }
@@ -183,7 +183,7 @@ impl StreamReader {
             }
             let mut destination = (&mut self.unread).limit(wanted.max(READ_BYTES));
             let read = self.socket.read_buf(&mut destination).await?;
-            self.note_read(read)?;
+            self.record_bytes_read(read)?;
         }
         Ok(())
     }
@@ -202,7 +202,7 @@ impl StreamReader {
         }
     }
 
-    fn note_read(&self, bytes: usize) -> Result<(), ConnectionError> {
+    fn record_bytes_read(&self, bytes: usize) -> Result<(), ConnectionError> {
         self.has_received.set(true);
         match bytes {
             0 => Err(ConnectionError::Closed),

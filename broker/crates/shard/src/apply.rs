@@ -74,7 +74,7 @@ impl ShardState {
         {
             self.replicas
                 .damaged()
-                .note(owned.id, ReplicaFault::Diverged);
+                .record(owned.id, ReplicaFault::Diverged);
             let slot = self.offline(&owned, "its earlier replica has to go to quarantine first");
             self.replicas.insert(owned.id, slot);
         }
@@ -208,7 +208,7 @@ impl ShardState {
                     .parse::<TopicId>()
                     .is_ok_and(|id| image.is_deleted(id) || self.is_dropped(id, image)) =>
             {
-                self.replicas.deferred_opens().note(owned.id, found);
+                self.replicas.deferred_opens().record(owned.id, found);
                 self.offline(
                     owned,
                     "a deleted topic of this name still has its folder; it is opened once that is removed",
@@ -216,7 +216,7 @@ impl ShardState {
             }
             // For a new partition, that shard may be removing the old directory right now.
             _ if error.is_retriable() || (found.is_none() && error.is_removal()) => {
-                self.replicas.deferred_opens().note(owned.id, found);
+                self.replicas.deferred_opens().record(owned.id, found);
                 self.offline(
                     owned,
                     &format!("{error}; it is opened once that has passed"),
@@ -229,7 +229,7 @@ impl ShardState {
                     Ok(_) => ReplicaFault::Diverged,
                     Err(_) => ReplicaFault::Damaged,
                 };
-                self.replicas.damaged().note(owned.id, fault);
+                self.replicas.damaged().record(owned.id, fault);
                 self.offline(
                     owned,
                     &format!("{error}; it is copied anew from another replica"),

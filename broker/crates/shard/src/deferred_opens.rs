@@ -27,7 +27,7 @@ pub(super) struct DeferredOpens {
 }
 
 impl DeferredOpens {
-    pub(super) fn note(&self, id: TopicPartition, found: Option<PartitionStart>) {
+    pub(super) fn record(&self, id: TopicPartition, found: Option<PartitionStart>) {
         self.partitions.borrow_mut().insert(id, found);
     }
 

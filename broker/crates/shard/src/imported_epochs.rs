@@ -34,7 +34,7 @@ pub(super) struct ImportedEpochs(RefCell<ByTopic>);
 impl ImportedEpochs {
     /// Called after a role change. Records the partition if it leads and its log has a higher
     /// epoch.
-    pub(super) fn note(&self, id: TopicPartition, partition: &Partition) {
+    pub(super) fn record(&self, id: TopicPartition, partition: &Partition) {
         let Some(leader_epoch) = partition.epoch_if_leader() else {
             return;
         };

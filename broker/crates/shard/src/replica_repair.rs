@@ -77,7 +77,7 @@ impl ShardState {
         if has_others {
             self.replicas
                 .damaged()
-                .note(owned.id, ReplicaFault::Damaged);
+                .record(owned.id, ReplicaFault::Damaged);
         }
         has_others
     }
@@ -170,7 +170,7 @@ impl ShardState {
             }
             Err(error) => {
                 tracing::error!(partition = directory, %error, "cannot quarantine the replica; retrying");
-                self.replicas.damaged().note(id, fault);
+                self.replicas.damaged().record(id, fault);
                 false
             }
         }

@@ -169,10 +169,10 @@ impl Replicas {
     }
 
     /// Records that, up to `until`, this broker may lose its leaderships without learning of it.
-    pub(super) fn note_fault(&self, until: Instant, asks_to_be_fenced: bool) {
+    pub(super) fn record_fault(&self, until: Instant, asks_to_be_fenced: bool) {
         self.quorum_confirmations.borrow_mut().outdated_until = Some(until);
         if asks_to_be_fenced {
-            self.quorum_confirmations.borrow_mut().note_fault(until);
+            self.quorum_confirmations.borrow_mut().record_fault(until);
         }
     }
 

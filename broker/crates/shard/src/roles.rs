@@ -35,7 +35,7 @@ impl ShardState {
         );
         self.update_lease_inputs(owned, &partition, None);
         emit(|| ObservedEvent::Role(owned.id, partition.epoch_if_leader()));
-        self.replicas.imported_epochs().note(owned.id, &partition);
+        self.replicas.imported_epochs().record(owned.id, &partition);
         let partition = Rc::new(partition);
         self.assign_replication_role(image, owned, &partition);
         PartitionSlot::Open(partition)
@@ -60,7 +60,7 @@ impl ShardState {
                 continue;
             }
             emit(|| ObservedEvent::Role(owned.id, partition.epoch_if_leader()));
-            self.replicas.imported_epochs().note(owned.id, &partition);
+            self.replicas.imported_epochs().record(owned.id, &partition);
             if previous_epoch.is_some() && self.coordinators.owns_topic(owned.id.topic_id) {
                 ended.push(self.coordinators.unload(owned.id));
             }

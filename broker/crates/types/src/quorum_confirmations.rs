@@ -47,7 +47,7 @@ impl QuorumConfirmations {
 
     /// Suspends leases while the node's heartbeats report a fault. The controller replaces its
     /// leaders immediately, and the node may not learn of it.
-    pub fn note_fault(&mut self, until: Instant) {
+    pub fn record_fault(&mut self, until: Instant) {
         self.faulty_until = self.faulty_until.max(Some(until));
     }
 

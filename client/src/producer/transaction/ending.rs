@@ -7,7 +7,7 @@ use corelog_protocol::TransactionOutcome;
 use futures_util::future::join_all;
 
 use super::requests;
-use super::state::{Phase, Transactions, drop_unsent};
+use super::state::{TxnState, Transactions, drop_unsent};
 use crate::error::{Remedy, TransactionError};
 use crate::producer::delivery::{BatchOutcome, Settled};
 use crate::producer::shared::Shared;
@@ -20,16 +20,16 @@ pub(super) async fn commit(
     let was_asked = {
         let mut state = transactions.state();
         match &state.phase {
-            Phase::Open => state.begin_commit(shared),
-            Phase::Writing | Phase::Committing => {}
+            TxnState::Open => state.begin_commit(shared),
+            TxnState::Writing | TxnState::Committing => {}
             other => return Err(other.to_error()),
         }
-        matches!(state.phase, Phase::Committing)
+        matches!(state.phase, TxnState::Committing)
     };
     if !was_asked {
         write_all(shared, transactions).await;
         let mut state = transactions.state();
-        if !matches!(state.phase, Phase::Writing) {
+        if !matches!(state.phase, TxnState::Writing) {
             return Err(state.phase.to_error());
         }
         if state.batches.is_empty() && state.offsets.is_empty() {
@@ -37,7 +37,7 @@ pub(super) async fn commit(
             state.ended(TransactionOutcome::Commit);
             return Ok(());
         }
-        state.phase = Phase::Committing;
+        state.phase = TxnState::Committing;
     }
     end(shared, transactions, TransactionOutcome::Commit, was_asked).await
 }
@@ -47,7 +47,7 @@ pub(super) async fn abort(
     transactions: &Transactions,
 ) -> Result<(), TransactionError> {
     let _one_at_a_time = transactions.ending.lock().await;
-    if matches!(transactions.state().phase, Phase::Committing) {
+    if matches!(transactions.state().phase, TxnState::Committing) {
         match end(shared, transactions, TransactionOutcome::Commit, true).await {
             Ok(()) => return Err(TransactionError::AlreadyCommitted),
             Err(error) if error.remedy() == Remedy::Abort => {}
@@ -57,13 +57,13 @@ pub(super) async fn abort(
     {
         let mut state = transactions.state();
         match &state.phase {
-            Phase::Idle => return Ok(()),
-            Phase::Dead(error) => return Err(error.clone()),
+            TxnState::Idle => return Ok(()),
+            TxnState::Dead(error) => return Err(error.clone()),
             // The offsets have not been sent.
-            Phase::Open => state.offsets.clear(),
-            Phase::Writing | Phase::Failed(_) | Phase::Committing | Phase::Aborting => {}
+            TxnState::Open => state.offsets.clear(),
+            TxnState::Writing | TxnState::Failed(_) | TxnState::Committing | TxnState::Aborting => {}
         }
-        state.phase = Phase::Aborting;
+        state.phase = TxnState::Aborting;
         drop_unsent(state, shared);
     }
     // In-flight batches complete within `request.timeout.ms`, leaving the accumulators empty for
@@ -124,8 +124,8 @@ async fn end(
         Err(error) => {
             match error.remedy() {
                 Remedy::Retry | Remedy::Commit | Remedy::GoOn => {}
-                Remedy::Abort | Remedy::Discard => state.phase = Phase::Failed(error.clone()),
-                Remedy::GiveUp => state.phase = Phase::Dead(error.clone()),
+                Remedy::Abort | Remedy::Discard => state.phase = TxnState::Failed(error.clone()),
+                Remedy::GiveUp => state.phase = TxnState::Dead(error.clone()),
             }
             Err(error)
         }

@@ -27,7 +27,7 @@ pub(in crate::producer) struct Transactions {
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) phase: Phase,
+    pub(super) phase: TxnState,
     accumulators: Vec<Arc<Accumulator>>,
     /// The batches that commit or abort must wait for. Empty only if the transaction had none.
     pub(super) batches: Vec<Arc<BatchOutcome>>,
@@ -36,7 +36,7 @@ pub(super) struct State {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) enum Phase {
+pub(super) enum TxnState {
     #[default]
     Idle,
     /// Accepting records and offsets.
@@ -69,10 +69,10 @@ impl Transactions {
 
     pub(super) fn begin(&self) -> Result<(), TransactionError> {
         let mut state = self.state();
-        if !matches!(state.phase, Phase::Idle) {
+        if !matches!(state.phase, TxnState::Idle) {
             return Err(state.phase.to_error());
         }
-        state.phase = Phase::Open;
+        state.phase = TxnState::Open;
         Ok(())
     }
 
@@ -106,14 +106,14 @@ impl Transactions {
     fn open(&self) -> Result<MutexGuard<'_, State>, TransactionError> {
         let state = self.state();
         match &state.phase {
-            Phase::Open => Ok(state),
+            TxnState::Open => Ok(state),
             other => Err(other.to_error()),
         }
     }
 
     pub(super) fn failure(&self) -> Option<TransactionError> {
         match &self.state().phase {
-            Phase::Failed(error) => Some(error.clone()),
+            TxnState::Failed(error) => Some(error.clone()),
             _ => None,
         }
     }
@@ -121,8 +121,8 @@ impl Transactions {
     /// Marks the transaction as failed and drops its unsent batches. The first error wins.
     pub(in crate::producer) fn fail(&self, error: TransactionError, shared: &Arc<Shared>) {
         let mut state = self.state();
-        if matches!(state.phase, Phase::Open | Phase::Writing) {
-            state.phase = Phase::Failed(error);
+        if matches!(state.phase, TxnState::Open | TxnState::Writing) {
+            state.phase = TxnState::Failed(error);
             drop_unsent(state, shared);
         }
     }
@@ -131,7 +131,7 @@ impl Transactions {
 impl State {
     /// Stops accepting records and flushes lingering batches.
     pub(super) fn begin_commit(&mut self, shared: &Shared) {
-        self.phase = Phase::Writing;
+        self.phase = TxnState::Writing;
         self.offsets.retain(|offsets| !offsets.are_committed());
         for accumulator in &self.accumulators {
             accumulator.leave(&mut self.batches);
@@ -146,9 +146,9 @@ impl State {
     /// The transaction has ended, and the next one may begin.
     pub(super) fn ended(&mut self, outcome: TransactionOutcome) {
         if outcome == TransactionOutcome::Commit {
-            self.offsets.iter().for_each(GroupOffsets::note_committed);
+            self.offsets.iter().for_each(GroupOffsets::record_committed);
         }
-        self.phase = Phase::Idle;
+        self.phase = TxnState::Idle;
         self.accumulators.clear();
         self.batches.clear();
         self.offsets.clear();
@@ -173,7 +173,7 @@ pub(super) fn drop_unsent(mut state: MutexGuard<'_, State>, shared: &Arc<Shared>
     }
 }
 
-impl Phase {
+impl TxnState {
     /// The error for a call that is invalid in this phase.
     pub(super) fn to_error(&self) -> TransactionError {
         match self {

@@ -130,15 +130,15 @@ pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding>
     of_partitions.into_iter().chain(others).flatten().collect()
 }
 
-/// Builds a finding for the matching partitions. `tell` returns the problem and the remedy.
+/// Builds a finding for the matching partitions. `explain` returns the problem and the remedy.
 fn about<'a>(
     replicas: &'a Replicas,
     is_found: impl Fn(Partition<'a>) -> bool,
-    tell: impl Fn(&[Partition<'a>]) -> (&'static str, String),
+    explain: impl Fn(&[Partition<'a>]) -> (&'static str, String),
 ) -> Option<Finding> {
     let found: Vec<Partition<'a>> = partitions(replicas).filter(|it| is_found(*it)).collect();
     (!found.is_empty()).then(|| {
-        let (what, remedy) = tell(&found);
+        let (what, remedy) = explain(&found);
         let what = format!("partitions that {what}: {}", named(found));
         Finding { what, remedy }
     })

@@ -73,12 +73,12 @@ pub(super) async fn run(arguments: &StartArguments, format: Format) -> anyhow::R
     let mut signals = Signals::listen()?;
     let layout = Layout::prepare(arguments)?;
     // Each process sends at most two events.
-    let (tell, events) = mpsc::channel(2 * layout.brokers.len());
+    let (event_sender, events) = mpsc::channel(2 * layout.brokers.len());
     let mut cluster = Running {
         processes: Vec::new(),
         layout,
         format,
-        tell,
+        event_sender,
         events,
     };
     let ran = cluster.look_after(&mut signals).await;
@@ -117,7 +117,7 @@ struct Running {
     format: Format,
     /// The running brokers.
     processes: Vec<Process>,
-    tell: mpsc::Sender<Event>,
+    event_sender: mpsc::Sender<Event>,
     events: mpsc::Receiver<Event>,
 }
 
@@ -163,7 +163,7 @@ impl Running {
     fn start_missing(&mut self) -> anyhow::Result<()> {
         for broker in &self.layout.brokers {
             if !self.processes.iter().any(|it| it.id == broker.id) {
-                let process = Process::start(&self.layout, broker, self.tell.clone())?;
+                let process = Process::start(&self.layout, broker, self.event_sender.clone())?;
                 self.processes.push(process);
             }
         }

@@ -74,7 +74,7 @@ impl Lines {
         }
     }
 
-    pub(super) fn note_damage(&mut self) {
+    pub(super) fn record_damage(&mut self) {
         self.met_damage = true;
     }
 

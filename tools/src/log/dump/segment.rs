@@ -237,7 +237,7 @@ pub(super) fn dump(
 fn print(path: &Path, batch: &Batch, with_records: bool, lines: &mut Lines) -> io::Result<()> {
     lines.item("batch", &BatchLine::of(batch))?;
     if !batch.is_intact() {
-        lines.note_damage();
+        lines.record_damage();
     }
     if !with_records {
         return Ok(());

@@ -250,13 +250,13 @@ impl JournalState {
         let (generation, salt, blocks) = saved_blocks(&bytes).ok_or("it is damaged")?;
         if self.is_current(generation, salt) {
             for (id, block) in blocks {
-                self.note_saved(id, &block);
+                self.record_saved(id, &block);
             }
         }
         Ok(())
     }
 
-    fn note_saved(&mut self, id: TopicPartition, bytes: &[u8]) {
+    fn record_saved(&mut self, id: TopicPartition, bytes: &[u8]) {
         if self
             .places
             .get(&id)
@@ -346,7 +346,7 @@ impl JournalState {
             let id = entry.topic_partition;
             self.touched.insert(id);
             if entry.position.is_multiple_of(BLOCK as u64) {
-                self.note_saved(id, bytes);
+                self.record_saved(id, bytes);
             }
             if is_covered {
                 continue;
@@ -400,7 +400,7 @@ impl Shard {
             .sort_by_key(|group| (group.sequence, !group.is_intact));
         self.groups.dedup_by_key(|group| group.sequence);
         let mut is_in_doubt = false;
-        let mut tell = |file: usize, position: Option<u64>, problem: String| {
+        let mut add_problem = |file: usize, position: Option<u64>, problem: String| {
             let what = format!("{problem}, although flushed and not yet in the segments");
             let path = self.files.get(file).cloned().unwrap_or_default();
             let finding = Finding {
@@ -424,16 +424,16 @@ impl Shard {
                 break;
             }
             if sequence > next {
-                tell(group.file, None, missing(next, sequence - 1));
+                add_problem(group.file, None, missing(next, sequence - 1));
             }
             if !group.is_intact {
                 let problem = format!("group {sequence} is damaged");
-                tell(group.file, Some(group.position), problem);
+                add_problem(group.file, Some(group.position), problem);
             }
             next = sequence + 1;
         }
         if next <= self.flushed {
-            tell(0, None, missing(next, self.flushed));
+            add_problem(0, None, missing(next, self.flushed));
         }
         is_in_doubt
     }

@@ -65,7 +65,7 @@ fn decide(
         }
         builder.reconcile(&brokers);
         if drain != Drain::Undo {
-            note(&mut drained, builder, id);
+            record_outcome(&mut drained, builder, id);
         }
     });
     if let Some(partitions) = unplaced.summary() {
@@ -104,7 +104,7 @@ pub(super) fn target_without(
     Some(target)
 }
 
-fn note(drained: &mut Drained, builder: &PartitionBuilder<'_>, id: BrokerId) {
+fn record_outcome(drained: &mut Drained, builder: &PartitionBuilder<'_>, id: BrokerId) {
     let leads = builder.leader == Some(id);
     let in_sync = &builder.in_sync_replicas;
     if leads && builder.successor.is_some() {

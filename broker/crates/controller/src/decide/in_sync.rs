@@ -115,7 +115,7 @@ impl PartitionBuilder<'_> {
         self.in_sync_replicas.retain(|it| !leaving.contains(it));
         match self.in_sync_replicas.len() < self.minimum() {
             true => self.eligible.extend(leaving),
-            false => self.note_last_known_eligible(&leaving),
+            false => self.update_last_known_eligible(&leaving),
         }
     }
 
@@ -124,7 +124,7 @@ impl PartitionBuilder<'_> {
     pub(super) fn clear_stale_elr(&mut self) {
         if self.in_sync_replicas.len() >= self.minimum() {
             let overtaken = std::mem::take(&mut self.eligible);
-            self.note_last_known_eligible(&overtaken);
+            self.update_last_known_eligible(&overtaken);
             if self.in_sync_replicas.len() > 1 {
                 self.last_known_eligible.clear();
             }
@@ -133,7 +133,7 @@ impl PartitionBuilder<'_> {
         state.unverified.retain(|it| state.eligible.contains(it));
     }
 
-    fn note_last_known_eligible(&mut self, former_holders: &[BrokerId]) {
+    fn update_last_known_eligible(&mut self, former_holders: &[BrokerId]) {
         if self.compares_logs {
             self.last_known_eligible.extend_from_slice(former_holders);
         }
@@ -150,7 +150,7 @@ impl PartitionBuilder<'_> {
                 return;
             };
             let stopping = self.in_sync_replicas.remove(at);
-            self.note_last_known_eligible(&[stopping]);
+            self.update_last_known_eligible(&[stopping]);
         }
     }
 
@@ -158,7 +158,7 @@ impl PartitionBuilder<'_> {
     /// topic's durability allows the loss, or its data directory is a stale copy.
     pub(super) fn mark_incomplete(&mut self, broker: BrokerId) {
         if self.isr_and_elr().any(|it| it == broker) {
-            self.note_last_known_eligible(&[broker]);
+            self.update_last_known_eligible(&[broker]);
         }
         if self.is_sole_complete_replica(broker) {
             self.last_known_leader.get_or_insert(broker);

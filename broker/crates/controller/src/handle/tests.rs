@@ -50,11 +50,11 @@ async fn committed(controller: &Controller) -> (Task<Result<Outcome, ControllerE
 fn a_command_completes_when_every_shard_has_applied_it() {
     run(1, 2, async |controller, _| {
         let (mut command, offset) = committed(controller).await;
-        controller.note_applied(ShardId::new(0), offset);
+        controller.record_applied(ShardId::new(0), offset);
         sleep(CONTROLLER_TIMEOUT * 2).await;
         let early = (&mut command).now_or_never();
         assert!(early.is_none(), "shard 1 does not know the topic yet");
-        controller.note_applied(ShardId::new(1), offset);
+        controller.record_applied(ShardId::new(1), offset);
         assert!(is_created(command.await));
         controller.close().await.unwrap();
     });
@@ -64,7 +64,7 @@ fn a_command_completes_when_every_shard_has_applied_it() {
 fn commands_that_wait_together_see_each_other_and_share_an_entry() {
     for seed in 0..20 {
         run(seed, 1, async |controller, _| {
-            controller.note_applied(ShardId::new(0), i64::MAX);
+            controller.record_applied(ShardId::new(0), i64::MAX);
             let before = controller.local_view().committed;
             let names = (0..100).map(|number| format!("topic-{}", number % 50));
             let outcomes = join_all(names.map(|name| controller.execute(create(&name)))).await;
@@ -128,7 +128,7 @@ fn a_failed_disk_is_reported_as_a_storage_error() {
 #[test]
 fn a_rejected_command_writes_nothing_and_waits_for_nobody() {
     run(5, 1, async |controller, disk| {
-        controller.note_applied(ShardId::new(0), controller.image().offset);
+        controller.record_applied(ShardId::new(0), controller.image().offset);
         let before = disk.counters();
         assert!(!is_created(controller.execute(create("a/b")).await));
         assert_eq!(disk.counters(), before);

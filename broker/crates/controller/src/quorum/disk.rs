@@ -73,10 +73,10 @@ impl Disk {
     }
 
     /// Takes a snapshot of `state` if one is due.
-    pub(super) async fn note_applied(&self, state: State) -> io::Result<()> {
+    pub(super) async fn record_applied(&self, state: State) -> io::Result<()> {
         let mut busy = self.take().await;
         let store = busy.store()?;
-        store.note_applied(state);
+        store.record_applied(state);
         if !store.wants_snapshot() {
             return Ok(());
         }

@@ -107,7 +107,7 @@ impl RaftStateMachine<Types> for Machine {
         for responder in waiting {
             responder.send(());
         }
-        disk.note_applied(state).await
+        disk.record_applied(state).await
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {

@@ -35,12 +35,12 @@ type VoteResults = BTreeMap<RaftNodeId, VoteResult>;
 
 /// Restricts a restarted voter until it has learned what it may have forgotten.
 pub(super) struct RestartGuard {
-    phase: Cell<Phase>,
+    phase: Cell<RestartState>,
     timeout: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum RestartState {
     Asking,
     /// Another voter has this entry, which this node may have acknowledged and lost.
     Behind(EntryId),
@@ -51,8 +51,8 @@ impl RestartGuard {
     /// A zero `timeout` disables the check.
     pub(super) fn new(timeout: Duration) -> Self {
         let phase = match timeout.is_zero() || is_planted(Canary::RestartedVoterTrusted) {
-            true => Phase::Over,
-            false => Phase::Asking,
+            true => RestartState::Over,
+            false => RestartState::Asking,
         };
         let phase = Cell::new(phase);
         Self { phase, timeout }
@@ -61,18 +61,18 @@ impl RestartGuard {
     /// Whether this node may vote for a candidate, itself included, whose last entry is `last`.
     pub(super) fn may_elect(&self, last: Option<EntryId>) -> bool {
         match self.phase.get() {
-            Phase::Asking => false,
-            Phase::Behind(furthest) => last >= Some(furthest),
-            Phase::Over => true,
+            RestartState::Asking => false,
+            RestartState::Behind(furthest) => last >= Some(furthest),
+            RestartState::Over => true,
         }
     }
 
     /// The highest index that this node may have acknowledged and lost.
     pub(super) fn forgotten_index(&self) -> u64 {
         match self.phase.get() {
-            Phase::Asking => u64::MAX,
-            Phase::Behind(furthest) => furthest.index,
-            Phase::Over => 0,
+            RestartState::Asking => u64::MAX,
+            RestartState::Behind(furthest) => furthest.index,
+            RestartState::Over => 0,
         }
     }
 }
@@ -80,7 +80,7 @@ impl RestartGuard {
 /// Takes the node through the phases.
 pub(super) async fn run(node: Rc<Node>, peers: Rc<Peers>) {
     let restart = &node.restart;
-    if restart.phase.get() == Phase::Over {
+    if restart.phase.get() == RestartState::Over {
         return;
     }
     if let Some(responses) = node.ask_voters(&peers).await {
@@ -95,7 +95,7 @@ pub(super) async fn run(node: Rc<Node>, peers: Rc<Peers>) {
             );
         }
     }
-    restart.phase.set(Phase::Over);
+    restart.phase.set(RestartState::Over);
     node.state_changed.notify_waiters();
 }
 
@@ -110,7 +110,7 @@ impl Node {
 
     /// Whether this is a restarted voter to which too few other voters have responded.
     pub(super) fn awaits_voters(&self) -> bool {
-        self.restart.phase.get() == Phase::Asking
+        self.restart.phase.get() == RestartState::Asking
             && members::is_voter(&self.newest_members(), self.number)
     }
 
@@ -121,7 +121,7 @@ impl Node {
     /// time out and elect a leader without its entries.
     async fn catch_up_with(&self, peers: &Peers, mut responses: VoteResults) {
         while let Some(end) = furthest(&responses).filter(|end| Some(*end) > self.last()) {
-            if self.restart.phase.replace(Phase::Behind(end)) != Phase::Behind(end) {
+            if self.restart.phase.replace(RestartState::Behind(end)) != RestartState::Behind(end) {
                 self.state_changed.notify_waiters();
             }
             let ahead = responses.iter().filter(|(_, it)| it.last == Some(end));

@@ -123,7 +123,7 @@ async fn append(
     state.apply(&entry)?;
     store.check_space(proposed).await?;
     store.write(None, &[entry], Some(next)).await?;
-    store.note_applied(state);
+    store.record_applied(state);
     if store.wants_snapshot()
         && let Err(error) = store.take_snapshot().await
     {

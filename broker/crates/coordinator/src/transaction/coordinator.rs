@@ -14,7 +14,7 @@ use corelog_runtime::Instant;
 use corelog_types::{Marker, TopicPartition, TransactionalId};
 
 use super::metadata::{
-    NoProducerIdAvailable, Phase, RequestContext, TransactionMetadata, TransactionStats, Transition,
+    NoProducerIdAvailable, TxnState, RequestContext, TransactionMetadata, TransactionStats, Transition,
 };
 use super::pending_records::PendingRecords;
 use super::purgatory::{DelayedCommand, Purgatory};
@@ -99,10 +99,10 @@ impl<R> Coordinator<R> {
         for (id, value) in load.values {
             let mut entry = TransactionMetadata::from_record(&value, &coordinator.config, context);
             entry.newest_connection = load.is_reload.then_some(context.now);
-            if let (Phase::Empty | Phase::Complete(_), Some(ends)) = (entry.phase, backoff_ends) {
+            if let (TxnState::Empty | TxnState::Complete(_), Some(ends)) = (entry.phase, backoff_ends) {
                 entry.due = entry.due.max(ends);
             }
-            if entry.phase == Phase::Ongoing {
+            if entry.phase == TxnState::Ongoing {
                 entry.due = entry.due.max(load.available_since + TIMEOUT_GRACE);
             }
             coordinator
@@ -165,7 +165,7 @@ impl<R> Coordinator<R> {
         while !self.is_full()
             && let Some(id) = self.schedule.take_due(context.now)
         {
-            if self.entries[&id].phase == Phase::Ongoing {
+            if self.entries[&id].phase == TxnState::Ongoing {
                 self.time_out_if_due(&id, context);
             } else {
                 self.forget(&id);
@@ -251,7 +251,7 @@ impl<R> Coordinator<R> {
     pub fn list(&self, scope: ListFilter) -> Vec<TransactionSummary> {
         let entries = self.entries.iter().filter(|(_, entry)| match scope {
             ListFilter::All => true,
-            ListFilter::Open => entry.phase == Phase::Ongoing || entry.is_preparing(),
+            ListFilter::Open => entry.phase == TxnState::Ongoing || entry.is_preparing(),
         });
         entries.map(|(id, entry)| entry.describe(id)).collect()
     }
@@ -325,7 +325,7 @@ impl<R> Coordinator<R> {
         }
         let response = Response::Producer(entry.current);
         self.insert(id, entry);
-        self.pending_records.note(id, 0);
+        self.pending_records.add(id, 0);
         Ok(response)
     }
 
@@ -380,7 +380,7 @@ impl<R> Coordinator<R> {
         if let Some(entry) = self.entries.remove(id) {
             self.memory_bytes -= memory_of(id);
             self.schedule.remove(id, entry.phase, entry.due);
-            self.pending_records.note(id, 0);
+            self.pending_records.add(id, 0);
         }
     }
 
@@ -410,12 +410,12 @@ impl<R> Coordinator<R> {
             self.prepared_transactions
                 .extend(ending(id, entry, self.epoch));
             assert!(
-                !was_ending || matches!(entry.phase, Phase::Complete(_)),
+                !was_ending || matches!(entry.phase, TxnState::Complete(_)),
                 "Prepare leads only to Complete"
             );
             match was_ending {
-                true => self.pending_records.note_complete(id, context.now),
-                false => self.pending_records.note(id, entry.partitions.bytes()),
+                true => self.pending_records.record_complete(id, context.now),
+                false => self.pending_records.add(id, entry.partitions.bytes()),
             }
         }
         Some(decided)
@@ -423,10 +423,10 @@ impl<R> Coordinator<R> {
 
     fn complete_if_markers_written(&mut self, id: &TransactionalId, context: RequestContext<'_>) {
         let is_complete = self.change(id, context, |entry, transition| {
-            if let Phase::Prepare { outcome, .. } = entry.phase
+            if let TxnState::Prepare { outcome, .. } = entry.phase
                 && entry.partitions.is_empty()
             {
-                entry.enter(Phase::Complete(outcome), transition);
+                entry.enter(TxnState::Complete(outcome), transition);
             }
             transition.is_changed
         });
@@ -437,7 +437,7 @@ impl<R> Coordinator<R> {
 
     fn time_out_if_due(&mut self, id: &TransactionalId, context: RequestContext<'_>) {
         let fenced = self.change(id, context, |entry, transition| {
-            if entry.phase == Phase::Ongoing && entry.due <= context.now {
+            if entry.phase == TxnState::Ongoing && entry.due <= context.now {
                 let (producer, timeout) = (entry.current, entry.timeout());
                 entry.fence(transition)?;
                 transition.stats.timeouts += 1;
@@ -480,7 +480,7 @@ fn ending(
     entry: &TransactionMetadata,
     epoch: LeaderEpoch,
 ) -> Option<PreparedTransaction> {
-    let Phase::Prepare { outcome, ended } = entry.phase else {
+    let TxnState::Prepare { outcome, ended } = entry.phase else {
         return None;
     };
     Some(PreparedTransaction {

@@ -22,7 +22,7 @@ pub(super) struct TransactionMetadata {
     /// takeover.
     pub last: Option<ProducerIdAndEpoch>,
     pub timeout_ms: i32,
-    pub phase: Phase,
+    pub phase: TxnState,
     /// The protocol of the open transaction. From Prepare on, V2 if ending it bumped the epoch.
     pub transaction_version: TransactionVersion,
     /// The transaction's partitions; in Prepare, those still waiting for a marker.
@@ -35,8 +35,9 @@ pub(super) struct TransactionMetadata {
     pub newest_connection: Option<Instant>,
 }
 
+/// Kafka's [`TransactionState`], with the data that each state needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum TxnState {
     Empty,
     Ongoing,
     Prepare {
@@ -113,7 +114,7 @@ impl TransactionMetadata {
             current: transition.new_producer()?,
             last: None,
             timeout_ms,
-            phase: Phase::Empty,
+            phase: TxnState::Empty,
             transaction_version: TransactionVersion::V1,
             partitions: Partitions::default(),
             started_ms: None,
@@ -121,7 +122,7 @@ impl TransactionMetadata {
             due: transition.context.now,
             newest_connection: Some(accepted_at),
         };
-        entry.enter(Phase::Empty, transition);
+        entry.enter(TxnState::Empty, transition);
         Ok(entry)
     }
 
@@ -130,35 +131,35 @@ impl TransactionMetadata {
     }
 
     pub(super) fn is_preparing(&self) -> bool {
-        matches!(self.phase, Phase::Prepare { .. })
+        matches!(self.phase, TxnState::Prepare { .. })
     }
 
     pub(super) fn state(&self) -> TransactionState {
         use TransactionOutcome::{Abort, Commit};
         match self.phase {
-            Phase::Empty => TransactionState::Empty,
-            Phase::Ongoing => TransactionState::Ongoing,
-            Phase::Prepare { outcome, .. } => match outcome {
+            TxnState::Empty => TransactionState::Empty,
+            TxnState::Ongoing => TransactionState::Ongoing,
+            TxnState::Prepare { outcome, .. } => match outcome {
                 Commit => TransactionState::PrepareCommit,
                 Abort => TransactionState::PrepareAbort,
             },
-            Phase::Complete(Commit) => TransactionState::CompleteCommit,
-            Phase::Complete(Abort) => TransactionState::CompleteAbort,
+            TxnState::Complete(Commit) => TransactionState::CompleteCommit,
+            TxnState::Complete(Abort) => TransactionState::CompleteAbort,
         }
     }
 
     /// How the latest transaction ended, if it has.
     pub(super) fn outcome(&self) -> Option<TransactionOutcome> {
         match self.phase {
-            Phase::Empty | Phase::Ongoing => None,
-            Phase::Prepare { outcome, .. } | Phase::Complete(outcome) => Some(outcome),
+            TxnState::Empty | TxnState::Ongoing => None,
+            TxnState::Prepare { outcome, .. } | TxnState::Complete(outcome) => Some(outcome),
         }
     }
 
     /// The producer id and epoch for records and descriptions; in Prepare, those of the markers.
     pub(super) fn recorded_producer(&self) -> ProducerIdAndEpoch {
         match self.phase {
-            Phase::Prepare { ended, .. } if ended != self.current => bumped(ended),
+            TxnState::Prepare { ended, .. } if ended != self.current => bumped(ended),
             _ => self.current,
         }
     }
@@ -179,12 +180,12 @@ impl TransactionMetadata {
     /// Resets the id to Empty.
     pub(super) fn clear(&mut self, transition: &mut Transition<'_>) {
         assert!(
-            matches!(self.phase, Phase::Empty | Phase::Complete(_)),
+            matches!(self.phase, TxnState::Empty | TxnState::Complete(_)),
             "no transaction is open"
         );
         self.started_ms = None;
         self.transaction_version = TransactionVersion::V1;
-        self.enter(Phase::Empty, transition);
+        self.enter(TxnState::Empty, transition);
     }
 
     pub(super) fn begin(
@@ -193,12 +194,12 @@ impl TransactionMetadata {
         transition: &mut Transition<'_>,
     ) {
         assert!(
-            matches!(self.phase, Phase::Empty | Phase::Complete(_)),
+            matches!(self.phase, TxnState::Empty | TxnState::Complete(_)),
             "no transaction is open"
         );
         self.started_ms = Some(transition.context.unix_millis);
         self.transaction_version = transaction_version;
-        self.enter(Phase::Ongoing, transition);
+        self.enter(TxnState::Ongoing, transition);
     }
 
     /// Commits or aborts the transaction. V2 also bumps the epoch.
@@ -222,8 +223,8 @@ impl TransactionMetadata {
             TransactionOutcome::Abort => transition.stats.aborts += 1,
         }
         match self.partitions.is_empty() {
-            true => self.enter(Phase::Complete(outcome), transition),
-            false => self.enter(Phase::Prepare { outcome, ended }, transition),
+            true => self.enter(TxnState::Complete(outcome), transition),
+            false => self.enter(TxnState::Prepare { outcome, ended }, transition),
         }
         Ok(())
     }
@@ -235,7 +236,7 @@ impl TransactionMetadata {
         transition: &mut Transition<'_>,
     ) -> Result<(), NoProducerIdAvailable> {
         assert!(
-            self.phase == Phase::Ongoing,
+            self.phase == TxnState::Ongoing,
             "only an open transaction is fenced"
         );
         self.end(
@@ -245,13 +246,13 @@ impl TransactionMetadata {
         )
     }
 
-    pub(super) fn enter(&mut self, phase: Phase, transition: &mut Transition<'_>) {
+    pub(super) fn enter(&mut self, phase: TxnState, transition: &mut Transition<'_>) {
         self.phase = phase;
         self.due = transition.context.now
             + match phase {
-                Phase::Ongoing => self.timeout(),
-                Phase::Prepare { .. } => Duration::ZERO,
-                Phase::Empty | Phase::Complete(_) => transition.config.id_expiration,
+                TxnState::Ongoing => self.timeout(),
+                TxnState::Prepare { .. } => Duration::ZERO,
+                TxnState::Empty | TxnState::Complete(_) => transition.config.id_expiration,
             };
         self.touch(transition);
     }

@@ -30,7 +30,7 @@ pub(super) struct PendingRecords {
 }
 
 impl PendingRecords {
-    pub(super) fn note(&mut self, id: &TransactionalId, partition_bytes: usize) {
+    pub(super) fn add(&mut self, id: &TransactionalId, partition_bytes: usize) {
         if self.complete.remove(id) && self.complete.is_empty() {
             self.due = None;
         }
@@ -39,7 +39,7 @@ impl PendingRecords {
         self.bytes -= self.awaited.insert(id.clone(), bytes).unwrap_or(0);
     }
 
-    pub(super) fn note_complete(&mut self, id: &TransactionalId, now: Instant) {
+    pub(super) fn record_complete(&mut self, id: &TransactionalId, now: Instant) {
         self.complete.insert(id.clone());
         let soonest = self.linger_until.unwrap_or(now);
         self.due.get_or_insert(soonest.max(now + COMPLETE_LINGER));

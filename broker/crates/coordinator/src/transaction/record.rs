@@ -10,7 +10,7 @@ use corelog_protocol::{ProducerEpoch, Timestamp, TransactionOutcome, Transaction
 use corelog_types::{ProducerIdAndEpoch, TransactionVersion};
 
 use super::TransactionConfig;
-use super::metadata::{LAST_EPOCH, Phase, RequestContext, TransactionMetadata};
+use super::metadata::{LAST_EPOCH, TxnState, RequestContext, TransactionMetadata};
 use super::partitions::Partitions;
 
 /// The first `transaction.version` in which EndTxn bumps the epoch.
@@ -61,14 +61,14 @@ impl TransactionMetadata {
             EPOCH_BUMP_VERSION.. => (TransactionVersion::V2, previous_epoch(recorded_producer)),
             _ => (TransactionVersion::V1, recorded_producer),
         };
-        let prepare = |outcome| Phase::Prepare { outcome, ended };
+        let prepare = |outcome| TxnState::Prepare { outcome, ended };
         let phase = match value.state {
-            TransactionState::Empty => Phase::Empty,
-            TransactionState::Ongoing => Phase::Ongoing,
+            TransactionState::Empty => TxnState::Empty,
+            TransactionState::Ongoing => TxnState::Ongoing,
             TransactionState::PrepareCommit => prepare(TransactionOutcome::Commit),
             TransactionState::PrepareAbort => prepare(TransactionOutcome::Abort),
-            TransactionState::CompleteCommit => Phase::Complete(TransactionOutcome::Commit),
-            TransactionState::CompleteAbort => Phase::Complete(TransactionOutcome::Abort),
+            TransactionState::CompleteCommit => TxnState::Complete(TransactionOutcome::Commit),
+            TransactionState::CompleteAbort => TxnState::Complete(TransactionOutcome::Abort),
         };
         let mut entry = Self {
             current,
@@ -93,9 +93,9 @@ impl TransactionMetadata {
             all.saturating_sub(Duration::from_millis(passed.unwrap_or(0)))
         };
         match self.phase {
-            Phase::Ongoing => left(self.timeout(), self.started_ms.unwrap_or(self.updated_ms)),
-            Phase::Prepare { .. } => Duration::ZERO,
-            Phase::Empty | Phase::Complete(_) => left(config.id_expiration, self.updated_ms),
+            TxnState::Ongoing => left(self.timeout(), self.started_ms.unwrap_or(self.updated_ms)),
+            TxnState::Prepare { .. } => Duration::ZERO,
+            TxnState::Empty | TxnState::Complete(_) => left(config.id_expiration, self.updated_ms),
         }
     }
 }

@@ -20,7 +20,7 @@ use corelog_runtime::Instant;
 use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId};
 
 use super::canary::{Canary, is_planted};
-use super::metadata::{NoProducerIdAvailable, Phase, TransactionMetadata, Transition};
+use super::metadata::{NoProducerIdAvailable, TxnState, TransactionMetadata, Transition};
 use super::{Command, Response, TransactionConfig, TransactionError, TransactionSummary};
 
 /// Why a command did not complete.
@@ -124,7 +124,7 @@ impl TransactionMetadata {
                 partition,
             } => {
                 self.validate_producer_epoch(producer, TransactionVersion::V1)?;
-                match self.phase == Phase::Ongoing && self.partitions.contains(partition) {
+                match self.phase == TxnState::Ongoing && self.partitions.contains(partition) {
                     true => Ok(Response::Done),
                     false => Err(TransactionError::PartitionNotAdded(producer).into()),
                 }
@@ -186,7 +186,7 @@ impl TransactionMetadata {
         if is_retry {
             return Ok(Response::Producer(self.current));
         }
-        if self.phase == Phase::Ongoing {
+        if self.phase == TxnState::Ongoing {
             self.fence(transition)?;
             transition.stats.fenced += u64::from(expected_producer.is_none());
         } else {
@@ -202,12 +202,12 @@ impl TransactionMetadata {
     /// Completes the Init that bumped the epoch.
     fn complete_init(&mut self, transition: &mut Transition<'_>) -> Result<Response, NotCompleted> {
         match self.phase {
-            Phase::Prepare { .. } => {
+            TxnState::Prepare { .. } => {
                 return Err(NotCompleted::Delayed(DelayReason::EpochFence(self.current)));
             }
-            Phase::Empty | Phase::Complete(_) => self.clear(transition),
+            TxnState::Empty | TxnState::Complete(_) => self.clear(transition),
             // A retry of this Init completed first, and the producer has begun a transaction.
-            Phase::Ongoing => {}
+            TxnState::Ongoing => {}
         }
         Ok(Response::Producer(self.current))
     }
@@ -222,7 +222,7 @@ impl TransactionMetadata {
             return Err(NotCompleted::Delayed(DelayReason::Markers));
         }
         let has_grown = self.partitions.add(partitions, transition.context.image)?;
-        if self.phase != Phase::Ongoing {
+        if self.phase != TxnState::Ongoing {
             self.begin(transaction_version, transition);
         } else if has_grown {
             self.touch(transition);
@@ -237,9 +237,9 @@ impl TransactionMetadata {
         transition: &mut Transition<'_>,
     ) -> Result<Response, NotCompleted> {
         match (self.phase, transaction_version) {
-            (Phase::Ongoing, _) => self.end(outcome, transaction_version, transition)?,
+            (TxnState::Ongoing, _) => self.end(outcome, transaction_version, transition)?,
             (_, TransactionVersion::V1) if self.outcome() == Some(outcome) => {}
-            (Phase::Prepare { .. }, TransactionVersion::V2) => {
+            (TxnState::Prepare { .. }, TransactionVersion::V2) => {
                 return Err(NotCompleted::Delayed(DelayReason::Markers));
             }
             // A batch may be in flight to a partition that was not added yet. The epoch bump fences
@@ -273,18 +273,18 @@ impl TransactionMetadata {
     ) -> Result<Response, NotCompleted> {
         use TransactionOutcome::Abort;
         let is_latest = match self.phase {
-            Phase::Prepare { ended, .. } => producer == ended,
+            TxnState::Prepare { ended, .. } => producer == ended,
             _ => producer == self.current || self.was_ended_with_epoch_bump(producer),
         };
         if !is_latest {
             return Err(self.not_the_owner(producer).into());
         }
-        if self.phase == Phase::Ongoing {
+        if self.phase == TxnState::Ongoing {
             self.fence(transition)?;
         }
         match self.phase {
-            Phase::Prepare { outcome: Abort, .. } => Err(NotCompleted::Delayed(DelayReason::Abort)),
-            Phase::Complete(Abort) => Ok(Response::Done),
+            TxnState::Prepare { outcome: Abort, .. } => Err(NotCompleted::Delayed(DelayReason::Abort)),
+            TxnState::Complete(Abort) => Ok(Response::Done),
             _ => Err(self.nothing_to_end(Abort)),
         }
     }

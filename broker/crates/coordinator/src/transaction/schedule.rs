@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use corelog_runtime::Instant;
 use corelog_types::TransactionalId;
 
-use super::metadata::{Phase, TransactionMetadata};
+use super::metadata::{TxnState, TransactionMetadata};
 
 type ByDue = BTreeSet<(Instant, TransactionalId)>;
 
@@ -20,12 +20,12 @@ pub(super) struct Schedule {
 
 impl Schedule {
     pub(super) fn add(&mut self, id: &TransactionalId, entry: &TransactionMetadata) {
-        self.ongoing += usize::from(entry.phase == Phase::Ongoing);
+        self.ongoing += usize::from(entry.phase == TxnState::Ongoing);
         self.of(entry.phase).insert((entry.due, id.clone()));
     }
 
-    pub(super) fn remove(&mut self, id: &TransactionalId, phase: Phase, due: Instant) {
-        self.ongoing -= usize::from(phase == Phase::Ongoing);
+    pub(super) fn remove(&mut self, id: &TransactionalId, phase: TxnState, due: Instant) {
+        self.ongoing -= usize::from(phase == TxnState::Ongoing);
         self.of(phase).remove(&(due, id.clone()));
     }
 
@@ -51,11 +51,11 @@ impl Schedule {
         self.expiries.iter().map(|(_, id)| id)
     }
 
-    fn of(&mut self, phase: Phase) -> &mut ByDue {
+    fn of(&mut self, phase: TxnState) -> &mut ByDue {
         match phase {
-            Phase::Ongoing => &mut self.timeouts,
-            Phase::Prepare { .. } => &mut self.ending,
-            Phase::Empty | Phase::Complete(_) => &mut self.expiries,
+            TxnState::Ongoing => &mut self.timeouts,
+            TxnState::Prepare { .. } => &mut self.ending,
+            TxnState::Empty | TxnState::Complete(_) => &mut self.expiries,
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::close::CloseReason;
 
 const FIRST_WITH_FEATURES: i16 = 3;
 
-pub(super) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
+pub(super) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let api_keys = KafkaApi::ALL.iter().map(|api| {
         let versions = api.advertised_versions();
         ApiVersion {
@@ -24,48 +24,48 @@ pub(super) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
         api_keys: api_keys.collect(),
         ..Default::default()
     };
-    let image = call.server().router.image();
-    if call.version >= FIRST_WITH_FEATURES {
+    let image = context.server().router.image();
+    if context.version >= FIRST_WITH_FEATURES {
         // Version 3 clients reject a feature whose minimum version is 0.
         let is_advertised =
-            |it: &&Feature| call.version > FIRST_WITH_FEATURES || *it.versions.start() > 0;
+            |it: &&Feature| context.version > FIRST_WITH_FEATURES || *it.versions.start() > 0;
         let features = features::of(&image);
         let supported = features.iter().filter(is_advertised);
         response.supported_features = supported.map(Feature::supported).collect();
         response.finalized_features = features.iter().filter_map(Feature::finalized).collect();
         response.finalized_features_epoch = image.offset;
     }
-    if !KafkaApi::ApiVersions.versions().contains(&call.version) {
+    if !KafkaApi::ApiVersions.versions().contains(&context.version) {
         // KIP-511: respond in version 0, which every client can parse, so that it can retry.
-        response.error_code = call.record_error(ErrorCode::UnsupportedVersion);
-        return Ok(call.reply_in(0, &response, Vec::new()));
+        response.error_code = context.record_error(ErrorCode::UnsupportedVersion);
+        return Ok(context.reply_in(0, &response, Vec::new()));
     }
-    let request: ApiVersionsRequest<'_> = call.decode()?;
-    if call.version >= 3
+    let request: ApiVersionsRequest<'_> = context.decode()?;
+    if context.version >= 3
         && !(is_a_name(request.client_software_name) && is_a_name(request.client_software_version))
     {
-        response = error_response(call, ErrorCode::InvalidRequest);
-    } else if is_meant_for_another(call, &request) {
-        response = error_response(call, ErrorCode::RebootstrapRequired);
+        response = error_response(context, ErrorCode::InvalidRequest);
+    } else if is_meant_for_another(context, &request) {
+        response = error_response(context, ErrorCode::RebootstrapRequired);
     }
-    Ok(call.reply(&response))
+    Ok(context.reply(&response))
 }
 
-fn error_response(call: &RequestContext, error: ErrorCode) -> ApiVersionsResponse<'static> {
+fn error_response(context: &RequestContext, error: ErrorCode) -> ApiVersionsResponse<'static> {
     ApiVersionsResponse {
-        error_code: call.record_error(error),
+        error_code: context.record_error(error),
         ..Default::default()
     }
 }
 
 /// Whether the client expects a different broker or cluster at this address (KIP-1242).
-fn is_meant_for_another(call: &RequestContext, request: &ApiVersionsRequest<'_>) -> bool {
-    let server = call.server();
+fn is_meant_for_another(context: &RequestContext, request: &ApiVersionsRequest<'_>) -> bool {
+    let server = context.server();
     let image = server.router.image();
     let is_other_cluster = request
         .cluster_id
         .is_some_and(|id| id != &*image.cluster_id);
-    let meant = call.nodes(&image).broker(request.node_id);
+    let meant = context.nodes(&image).broker(request.node_id);
     let is_other_node = request.node_id >= 0 && meant != Some(server.router.broker_id());
     is_other_cluster || is_other_node
 }

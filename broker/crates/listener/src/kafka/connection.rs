@@ -98,8 +98,8 @@ impl Connection {
         ));
         loop {
             match self.next_call(&mut receiver, &requests).await {
-                Ok(Some((call, in_flight))) => {
-                    requests.add(call.api, request::start(call, in_flight));
+                Ok(Some((context, in_flight))) => {
+                    requests.add(context.api, request::start(context, in_flight));
                     self.flow.sender.wake();
                 }
                 Ok(None) => break,
@@ -135,16 +135,16 @@ impl Connection {
             return Ok(None);
         };
         let bytes = frame.len();
-        let mut call = RequestContext::new(self, frame)?;
-        let is_pipelined = call.api == KafkaApi::Produce && requests.are_all_produces();
+        let mut context = RequestContext::new(self, frame)?;
+        let is_pipelined = context.api == KafkaApi::Produce && requests.are_all_produces();
         if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
             return Ok(None);
         }
         let admitted = receiver.admit(bytes).await;
         Ok(admitted.map(|(memory_permit, mut in_flight)| {
-            in_flight.start_timer(RequestKind::Kafka(call.api));
-            call.charge(memory_permit);
-            (call, in_flight)
+            in_flight.start_timer(RequestKind::Kafka(context.api));
+            context.charge(memory_permit);
+            (context, in_flight)
         }))
     }
 }

@@ -67,9 +67,9 @@ impl Feature {
 }
 
 /// UpdateFeatures: all updates or none, as in Kafka 4.
-pub(super) async fn update(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: UpdateFeaturesRequest<'_> = call.decode()?;
-    let rejection = execute(&call.server().router, &request).await.err();
+pub(super) async fn update(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: UpdateFeaturesRequest<'_> = context.decode()?;
+    let rejection = execute(&context.server().router, &request).await.err();
     let done = request
         .feature_updates
         .iter()
@@ -79,8 +79,8 @@ pub(super) async fn update(call: &RequestContext) -> Result<Response, CloseReaso
         error_code: ErrorCode::None.code(),
         error_message: None,
     });
-    Ok(call.reply(&UpdateFeaturesResponse {
-        error_code: call.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+    Ok(context.reply(&UpdateFeaturesResponse {
+        error_code: context.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
         error_message: rejection.as_ref().map(|it| &*it.message),
         results: results.collect(),
         ..Default::default()

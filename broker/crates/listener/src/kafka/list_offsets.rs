@@ -38,22 +38,22 @@ const FIRST_WITH_PENDING_UPLOAD: i16 = 11;
 /// Older clients do not know OFFSET_NOT_AVAILABLE and treat it as fatal (KIP-207).
 const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
-pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: ListOffsetsRequest<'_> = call.decode()?;
-    let isolation = isolation_level(call, request.isolation_level)?;
-    let (image, received_at) = (call.server().router.image(), now());
+pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: ListOffsetsRequest<'_> = context.decode()?;
+    let isolation = isolation_level(context, request.isolation_level)?;
+    let (image, received_at) = (context.server().router.image(), now());
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let found = image.topic(topic.name).map(|found| &**found);
         let partitions = stream::iter(&topic.partitions)
-            .map(|partition| list(call, found, isolation, partition, received_at))
+            .map(|partition| list(context, found, isolation, partition, received_at))
             .buffered(CONCURRENT_PARTITIONS);
         topics.push(ListOffsetsTopicResponse {
             name: topic.name,
             partitions: partitions.collect().await,
         });
     }
-    Ok(call.reply(&ListOffsetsResponse {
+    Ok(context.reply(&ListOffsetsResponse {
         topics,
         ..Default::default()
     }))
@@ -64,26 +64,26 @@ pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReaso
 /// # Errors
 /// The level is unknown. Responses cannot express that, so the connection is closed.
 pub(super) fn isolation_level(
-    call: &RequestContext,
+    context: &RequestContext,
     level: i8,
 ) -> Result<IsolationLevel, CloseReason> {
     let known = u8::try_from(level).ok().and_then(IsolationLevel::from_id);
     known.ok_or_else(|| CloseReason::InvalidRequest {
-        api: call.api,
+        api: context.api,
         what: format!("isolation level {level} is neither 0 nor 1"),
     })
 }
 
 async fn list(
-    call: &RequestContext,
+    context: &RequestContext,
     topic: Option<&TopicImage>,
     isolation: IsolationLevel,
     asked: &ListOffsetsPartition,
     received_at: Instant,
 ) -> ListOffsetsPartitionResponse {
-    let outcome = match command(call.version, topic, isolation, asked) {
+    let outcome = match command(context.version, topic, isolation, asked) {
         Ok(Some(command)) => {
-            call.server()
+            context.server()
                 .router
                 .list_offsets(command, received_at)
                 .await
@@ -92,12 +92,12 @@ async fn list(
         Err(rejection) => ListOffsetsOutcome::rejected(rejection, None),
     };
     let error = match outcome.error_code() {
-        ErrorCode::OffsetNotAvailable if call.version < FIRST_WITH_OFFSET_NOT_AVAILABLE => {
+        ErrorCode::OffsetNotAvailable if context.version < FIRST_WITH_OFFSET_NOT_AVAILABLE => {
             ErrorCode::LeaderNotAvailable
         }
         error => error,
     };
-    let mut response = nothing(asked, call.record_error(error));
+    let mut response = nothing(asked, context.record_error(error));
     if let Ok(listed) = outcome.result
         && let Some(offset) = listed.offset
     {

@@ -21,11 +21,11 @@ use crate::close::CloseReason;
 /// Before this version an empty list asks for all topics, as there was no null.
 const FIRST_WITH_NULL: i16 = 1;
 
-pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: MetadataRequest<'_> = call.decode()?;
-    let server = call.server();
+pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: MetadataRequest<'_> = context.decode()?;
+    let server = context.server();
     let asked = match request.topics {
-        Some(topics) if topics.is_empty() && call.version < FIRST_WITH_NULL => None,
+        Some(topics) if topics.is_empty() && context.version < FIRST_WITH_NULL => None,
         asked => asked.map(each_once),
     };
     let mut rejected = BTreeMap::new();
@@ -33,10 +33,10 @@ pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReaso
         && request.allow_auto_topic_creation
         && server.config.auto_create_topics_enable
     {
-        rejected = create_missing(call, asked).await;
+        rejected = create_missing(context, asked).await;
     }
     if let Some(asked) = &asked {
-        reject_if_behind(call, asked, &mut rejected).await;
+        reject_if_behind(context, asked, &mut rejected).await;
         // Wait for a failover in progress: librdkafka refreshes once when the leader's connection
         // closes, then not again for up to a second.
         let leads = |image: &MetadataImage, broker| {
@@ -47,7 +47,7 @@ pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReaso
         server.router.wait_for_successors(leads).await;
     }
     let image = server.router.image();
-    let nodes = call.nodes(&image);
+    let nodes = context.nodes(&image);
     let mut is_outdated = false;
     let mut is_replaced = |partition: &PartitionImage| {
         let is_replaced = server.router.is_replaced_as_leader(partition);
@@ -63,7 +63,7 @@ pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReaso
             .iter()
             .map(|asked| match find(&image, asked) {
                 Some(topic) => describe(nodes, topic, &mut is_replaced),
-                None => missing(call, asked, &rejected),
+                None => missing(context, asked, &rejected),
             })
             .collect(),
     };
@@ -97,7 +97,7 @@ pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReaso
         topic.topic_authorized_operations =
             operations::of_topic(request.include_topic_authorized_operations);
     }
-    Ok(match call.reply(&response) {
+    Ok(match context.reply(&response) {
         Response::Reply(reply) if is_outdated => {
             Response::Last(reply, Box::new(CloseReason::OutdatedMetadata))
         }
@@ -118,10 +118,10 @@ fn each_once(mut topics: Vec<MetadataRequestTopic<'_>>) -> Vec<MetadataRequestTo
 
 /// Auto-creates missing topics. Returns the errors by name.
 async fn create_missing(
-    call: &RequestContext,
+    context: &RequestContext,
     asked: &[MetadataRequestTopic<'_>],
 ) -> BTreeMap<String, ErrorCode> {
-    let router = &call.server().router;
+    let router = &context.server().router;
     let image = router.image();
     let names = asked.iter().filter_map(|topic| topic.name);
     let names = names.filter(|name| image.topic(name).is_none() && !is_internal(name));
@@ -164,11 +164,11 @@ async fn create_missing(
 /// A broker with stale metadata cannot know that a topic does not exist, so it returns the
 /// retriable LEADER_NOT_AVAILABLE.
 async fn reject_if_behind(
-    call: &RequestContext,
+    context: &RequestContext,
     asked: &[MetadataRequestTopic<'_>],
     rejected: &mut BTreeMap<String, ErrorCode>,
 ) {
-    let router = &call.server().router;
+    let router = &context.server().router;
     let image = router.image();
     let names = asked.iter().filter_map(|topic| topic.name);
     let unknown: Vec<&str> = names
@@ -192,7 +192,7 @@ fn find<'a>(image: &'a MetadataImage, asked: &MetadataRequestTopic<'_>) -> Optio
 }
 
 fn missing<'a>(
-    call: &RequestContext,
+    context: &RequestContext,
     asked: &MetadataRequestTopic<'a>,
     rejected: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic<'a> {
@@ -207,11 +207,11 @@ fn missing<'a>(
             };
             (rejected.get(name).copied().unwrap_or(unknown), Some(name))
         }
-        _ if call.version < FIRST_WITHOUT_NAME => (ErrorCode::UnknownTopicId, Some("")),
+        _ if context.version < FIRST_WITHOUT_NAME => (ErrorCode::UnknownTopicId, Some("")),
         _ => (ErrorCode::UnknownTopicId, None),
     };
     MetadataResponseTopic {
-        error_code: call.record_error(code),
+        error_code: context.record_error(code),
         name,
         topic_id: asked.topic_id,
         ..Default::default()

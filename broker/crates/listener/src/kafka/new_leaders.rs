@@ -16,25 +16,25 @@ fn is_behind(error: i16) -> bool {
     error == ErrorCode::NotLeaderOrFollower.code() || error == ErrorCode::FencedLeaderEpoch.code()
 }
 
-pub(super) fn produce_needs_hints(call: &RequestContext, response: &ProduceResponse<'_>) -> bool {
+pub(super) fn produce_needs_hints(context: &RequestContext, response: &ProduceResponse<'_>) -> bool {
     let mut partitions = response
         .responses
         .iter()
         .flat_map(|it| &it.partition_responses);
-    call.version >= FIRST_PRODUCE && partitions.any(|it| is_behind(it.error_code))
+    context.version >= FIRST_PRODUCE && partitions.any(|it| is_behind(it.error_code))
 }
 
-pub(super) fn fetch_needs_hints(call: &RequestContext, response: &FetchResponse<'_>) -> bool {
+pub(super) fn fetch_needs_hints(context: &RequestContext, response: &FetchResponse<'_>) -> bool {
     let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
-    call.version >= FIRST_FETCH && partitions.any(|it| is_behind(it.error_code))
+    context.version >= FIRST_FETCH && partitions.any(|it| is_behind(it.error_code))
 }
 
 pub(super) fn in_produce<'a>(
-    call: &'a RequestContext,
+    context: &'a RequestContext,
     image: &'a MetadataImage,
     mut response: ProduceResponse<'a>,
 ) -> ProduceResponse<'a> {
-    let mut leaders = Leaders::new(call, image);
+    let mut leaders = Leaders::new(context, image);
     for topic in &mut response.responses {
         let id = image.topic(topic.name).map_or(topic.topic_id, |it| it.id);
         for it in &mut topic.partition_responses {
@@ -57,11 +57,11 @@ pub(super) fn in_produce<'a>(
 }
 
 pub(super) fn in_fetch<'a>(
-    call: &'a RequestContext,
+    context: &'a RequestContext,
     image: &'a MetadataImage,
     mut response: FetchResponse<'a>,
 ) -> FetchResponse<'a> {
-    let mut leaders = Leaders::new(call, image);
+    let mut leaders = Leaders::new(context, image);
     for topic in &mut response.responses {
         for it in &mut topic.partitions {
             let leader = leaders.of(topic.topic_id, it.partition_index, it.error_code);
@@ -85,16 +85,16 @@ pub(super) fn in_fetch<'a>(
 
 /// Collects the leaders hinted at in one response.
 struct Leaders<'a> {
-    call: &'a RequestContext,
+    context: &'a RequestContext,
     image: &'a MetadataImage,
     /// Without duplicates.
     named: Vec<Node<'a>>,
 }
 
 impl<'a> Leaders<'a> {
-    fn new(call: &'a RequestContext, image: &'a MetadataImage) -> Self {
+    fn new(context: &'a RequestContext, image: &'a MetadataImage) -> Self {
         Self {
-            call,
+            context,
             image,
             named: Vec::new(),
         }
@@ -110,11 +110,11 @@ impl<'a> Leaders<'a> {
         let leader = partition.leader?;
         // This broker is about to become leader. A hint would make the client retry without
         // backoff.
-        let is_here = leader == self.call.server().router.broker_id();
+        let is_here = leader == self.context.server().router.broker_id();
         if is_here && error == ErrorCode::NotLeaderOrFollower.code() {
             return None;
         }
-        let node = self.call.nodes(self.image).serving(topic, index, leader)?;
+        let node = self.context.nodes(self.image).serving(topic, index, leader)?;
         if !self.named.contains(&node) {
             self.named.push(node);
         }

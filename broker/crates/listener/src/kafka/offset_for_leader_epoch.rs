@@ -15,18 +15,18 @@ use corelog_types::TopicPartition;
 use super::call::{RequestContext, Response};
 use crate::close::CloseReason;
 
-pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: OffsetForLeaderEpochRequest<'_> = call.decode()?;
-    let image = call.server().router.image();
+pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: OffsetForLeaderEpochRequest<'_> = context.decode()?;
+    let image = context.server().router.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let found = image.topic(topic.topic).map(|found| &**found);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
-            let end = match end_of_epoch(call, found, asked).await {
+            let end = match end_of_epoch(context, found, asked).await {
                 Ok(end) => end,
                 Err(code) => EpochEndOffset {
-                    error_code: call.record_error(code),
+                    error_code: context.record_error(code),
                     ..Default::default()
                 },
             };
@@ -40,14 +40,14 @@ pub(super) async fn handle(call: &RequestContext) -> Result<Response, CloseReaso
             partitions,
         });
     }
-    Ok(call.reply(&OffsetForLeaderEpochResponse {
+    Ok(context.reply(&OffsetForLeaderEpochResponse {
         topics,
         ..Default::default()
     }))
 }
 
 async fn end_of_epoch(
-    call: &RequestContext,
+    context: &RequestContext,
     topic: Option<&TopicImage>,
     asked: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {
@@ -67,7 +67,7 @@ async fn end_of_epoch(
         isolation: IsolationLevel::ReadUncommitted,
         query: OffsetSpec::EpochEnd(epoch),
     };
-    let outcome = call.server().router.list_offsets(command, now()).await;
+    let outcome = context.server().router.list_offsets(command, now()).await;
     let found = outcome.result.map_err(|rejection| rejection.code)?;
     Ok(EpochEndOffset {
         leader_epoch: LeaderEpoch::to_sentinel(found.leader_epoch),

@@ -37,35 +37,35 @@ struct Topic {
 }
 
 /// Queues each partition's batches. Offsets are assigned in call order.
-pub(super) fn start(mut call: RequestContext) -> LocalBoxFuture<'static, Response> {
-    let (acks, topics) = match enqueue(&call) {
+pub(super) fn start(mut context: RequestContext) -> LocalBoxFuture<'static, Response> {
+    let (acks, topics) = match enqueue(&context) {
         Ok(queued) => queued,
         Err(close) => return std::future::ready(Response::Close(close)).boxed_local(),
     };
     // Each partition keeps its own slice of the body.
-    call.body = Bytes::new();
+    context.body = Bytes::new();
     match acks {
-        Acks::None => watch_acks_zero(call, topics).boxed_local(),
-        _ => respond(call, topics).boxed_local(),
+        Acks::None => watch_acks_zero(context, topics).boxed_local(),
+        _ => respond(context, topics).boxed_local(),
     }
 }
 
-fn enqueue(call: &RequestContext) -> Result<(Acks, Vec<Topic>), CloseReason> {
-    let request: ProduceRequest<'_> = call.decode()?;
+fn enqueue(context: &RequestContext) -> Result<(Acks, Vec<Topic>), CloseReason> {
+    let request: ProduceRequest<'_> = context.decode()?;
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
-    let context = ProduceContext {
-        call,
-        image: &call.server().router.image(),
+    let produce_context = ProduceContext {
+        context,
+        image: &context.server().router.image(),
         // An invalid `acks` still gets a response.
         acks: acks.unwrap_or(Acks::All),
         deadlines: Deadlines::new(corelog_runtime::now(), request.timeout_ms),
-        txn_producer: txn_producer(call, &request, acks),
+        txn_producer: txn_producer(context, &request, acks),
     };
     let topics = request
         .topic_data
         .iter()
-        .map(|topic| context.enqueue_topic(topic));
-    Ok((context.acks, topics.collect()))
+        .map(|topic| produce_context.enqueue_topic(topic));
+    Ok((produce_context.acks, topics.collect()))
 }
 
 /// The transactional sender, if the produce has one.
@@ -73,7 +73,7 @@ fn enqueue(call: &RequestContext) -> Result<(Acks, Vec<Topic>), CloseReason> {
 /// # Errors
 /// `acks` or the transactional id is invalid, which fails every partition.
 fn txn_producer(
-    call: &RequestContext,
+    context: &RequestContext,
     request: &ProduceRequest<'_>,
     acks: Option<Acks>,
 ) -> Result<Option<TransactionalProducer>, ApiError> {
@@ -87,12 +87,12 @@ fn txn_producer(
         return Ok(None);
     };
     check_acks(acks)?;
-    transactions::txn_producer(call, id).map(Some)
+    transactions::txn_producer(context, id).map(Some)
 }
 
 /// State shared by all partitions of a request.
 struct ProduceContext<'a> {
-    call: &'a RequestContext,
+    context: &'a RequestContext,
     image: &'a MetadataImage,
     acks: Acks,
     deadlines: Deadlines,
@@ -103,7 +103,7 @@ impl ProduceContext<'_> {
     fn enqueue_topic(&self, topic: &TopicProduceData<'_>) -> Topic {
         /// Names topics by their ids.
         const FIRST_WITH_IDS: i16 = 13;
-        let found = match self.call.version {
+        let found = match self.context.version {
             FIRST_WITH_IDS.. => self
                 .image
                 .topic_by_id(topic.topic_id)
@@ -141,7 +141,7 @@ impl ProduceContext<'_> {
             ApiError::new(ErrorCode::UnknownTopicOrPartition, error.to_string())
         })?;
         let records = partition.records.unwrap_or_default();
-        let router = &self.call.server().router;
+        let router = &self.context.server().router;
         // In a transaction, acks=1 waits for the ISR too.
         let deadline = match self.acks == Acks::All || txn_producer.is_some() {
             true => self.deadlines.for_in_sync_replicas(topic.partition(index)),
@@ -154,12 +154,12 @@ impl ProduceContext<'_> {
             },
             leader_epoch: None,
             acks: self.acks,
-            batches: self.call.body.slice_ref(records),
+            batches: self.context.body.slice_ref(records),
             deadline,
         };
         let pending = router.produce(command, txn_producer);
         if let Some(backpressure) = pending.backpressure() {
-            self.call.connection.flow.mute_until(backpressure);
+            self.context.connection.flow.mute_until(backpressure);
         }
         Ok(pending)
     }
@@ -174,7 +174,7 @@ impl PartitionProduce {
     }
 }
 
-async fn respond(call: RequestContext, topics: Vec<Topic>) -> Response {
+async fn respond(context: RequestContext, topics: Vec<Topic>) -> Response {
     let mut completed = Vec::with_capacity(topics.len());
     for topic in topics {
         let mut outcomes = Vec::with_capacity(topic.partitions.len());
@@ -189,7 +189,7 @@ async fn respond(call: RequestContext, topics: Vec<Topic>) -> Response {
             name,
             topic_id: *id,
             partition_responses: partitions
-                .map(|(index, outcome)| partition_response(&call, *index, outcome))
+                .map(|(index, outcome)| partition_response(&context, *index, outcome))
                 .collect(),
         }
     });
@@ -197,21 +197,21 @@ async fn respond(call: RequestContext, topics: Vec<Topic>) -> Response {
         responses: responses.collect(),
         ..Default::default()
     };
-    if new_leaders::produce_needs_hints(&call, &response) {
-        let image = call.server().router.latest_image();
-        return call.reply(&new_leaders::in_produce(&call, &image, response));
+    if new_leaders::produce_needs_hints(&context, &response) {
+        let image = context.server().router.latest_image();
+        return context.reply(&new_leaders::in_produce(&context, &image, response));
     }
-    call.reply(&response)
+    context.reply(&response)
 }
 
 fn partition_response<'a>(
-    call: &RequestContext,
+    context: &RequestContext,
     index: i32,
     outcome: &'a ProduceOutcome,
 ) -> PartitionProduceResponse<'a> {
     let mut response = PartitionProduceResponse {
         index,
-        error_code: transactions::error_code_for_version(call, outcome.error_code()),
+        error_code: transactions::error_code_for_version(context, outcome.error_code()),
         base_offset: -1,
         ..Default::default()
     };
@@ -238,11 +238,11 @@ fn partition_response<'a>(
 }
 
 /// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
-async fn watch_acks_zero(call: RequestContext, topics: Vec<Topic>) -> Response {
+async fn watch_acks_zero(context: RequestContext, topics: Vec<Topic>) -> Response {
     let mut response = Response::Nothing;
     for (_, produce) in topics.into_iter().flat_map(|topic| topic.partitions) {
         if let Err(rejection) = produce.outcome().await.result {
-            call.record_error(rejection.code);
+            context.record_error(rejection.code);
             response = Response::Close(CloseReason::AcksZeroFailure(rejection));
         }
     }

@@ -9,18 +9,18 @@ use corelog_protocol::kafka::messages::{
 use super::call::{RequestContext, Response};
 use crate::close::CloseReason;
 
-pub(super) fn handshake(call: &RequestContext) -> Result<Response, CloseReason> {
-    let _: SaslHandshakeRequest<'_> = call.decode()?;
-    Ok(call.reply(&SaslHandshakeResponse {
-        error_code: call.record_error(ErrorCode::IllegalSaslState),
+pub(super) fn handshake(context: &RequestContext) -> Result<Response, CloseReason> {
+    let _: SaslHandshakeRequest<'_> = context.decode()?;
+    Ok(context.reply(&SaslHandshakeResponse {
+        error_code: context.record_error(ErrorCode::IllegalSaslState),
         mechanisms: Vec::new(),
     }))
 }
 
-pub(super) fn authenticate(call: &RequestContext) -> Result<Response, CloseReason> {
-    let _: SaslAuthenticateRequest<'_> = call.decode()?;
-    Ok(call.reply(&SaslAuthenticateResponse {
-        error_code: call.record_error(ErrorCode::IllegalSaslState),
+pub(super) fn authenticate(context: &RequestContext) -> Result<Response, CloseReason> {
+    let _: SaslAuthenticateRequest<'_> = context.decode()?;
+    Ok(context.reply(&SaslAuthenticateResponse {
+        error_code: context.record_error(ErrorCode::IllegalSaslState),
         error_message: Some(
             "SASL is not enabled: connect without SASL (security.protocol=PLAINTEXT)",
         ),

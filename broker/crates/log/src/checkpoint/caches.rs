@@ -32,7 +32,7 @@ pub(super) async fn write(
     files.push(log.epochs_file());
     if is_written(log.dir(), storage.write_caches(files).await) {
         for segment in indexed.into_iter().filter(|segment| segment.is_sealed()) {
-            indexes.note_use(segment);
+            indexes.mark_used(segment);
         }
     }
 }

@@ -58,7 +58,7 @@ impl<'a> Job<'a> {
         let mut round = Round::new(map, last_batches, self.first_dirty, now, retention);
         let mut yield_budget = YieldBudget::default();
         let mut scratch = ScratchMemory::take(&self.compaction.resources.memory).await?;
-        self.note_keys(&mut round, end, &mut scratch, &mut yield_budget)
+        self.collect_keys(&mut round, end, &mut scratch, &mut yield_budget)
             .await?;
         let fill = round.map().fill_percent();
         self.compaction.map_fill_percent.set(fill);
@@ -158,7 +158,7 @@ impl<'a> Job<'a> {
     }
 
     /// The first pass: the newest offset of every key in the dirty section.
-    async fn note_keys(
+    async fn collect_keys(
         &self,
         round: &mut Round,
         end: Offset,
@@ -180,7 +180,7 @@ impl<'a> Job<'a> {
                     let position = run.position + (run.bytes.len() - rest.len()) as u64;
                     let (batch, after) = self.read_batch(segment, position, rest, &mut follows)?;
                     let noted = scratch
-                        .with(round, &batch, |round, limit| round.note(&batch, limit))
+                        .with(round, &batch, |round, limit| round.scan_batch(&batch, limit))
                         .await?
                         .map_err(|error| {
                             CleanerError::uncleanable(segment.path(), position, error)

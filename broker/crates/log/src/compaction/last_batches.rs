@@ -28,7 +28,7 @@ impl LastBatches {
     }
 
     /// Observes a batch of the dirty section, which supersedes its producer's earlier batches.
-    pub(super) fn note(&mut self, batch: &BatchView<'_>) {
+    pub(super) fn scan_batch(&mut self, batch: &BatchView<'_>) {
         if let Some((epoch, from)) = batch.producer_id().and_then(|id| self.0.get_mut(&id))
             && batch.producer_epoch() == Some(*epoch)
             && !batch.is_control()

@@ -1,6 +1,6 @@
 //! Decides which records compaction retains. No I/O; the caller passes in the time.
 //!
-//! A round has two passes. [`Round::note`] records the latest offset of every key in the dirty
+//! A round has two passes. [`Round::scan_batch`] records the latest offset of every key in the dirty
 //! section. [`Round::rewrite`] then filters all closed segments, starting with the first.
 //!
 //! - A record is removed if the offset map has a later offset for its key. A record without a key,
@@ -111,7 +111,7 @@ impl Round {
 
     /// First pass: adds a batch's keys to the map, decompressing at most `limit` bytes. Returns
     /// `false` if the map is full, which ends the round there.
-    pub(super) fn note(
+    pub(super) fn scan_batch(
         &mut self,
         batch: &BatchView<'_>,
         limit: usize,
@@ -119,7 +119,7 @@ impl Round {
         if batch.next_offset() <= self.first_dirty {
             return Ok(true);
         }
-        self.last_batches.note(batch);
+        self.last_batches.scan_batch(batch);
         if batch.is_control() || self.transactions.is_aborted(batch) {
             self.end = batch.next_offset();
             return Ok(true);

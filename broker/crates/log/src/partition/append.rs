@@ -382,7 +382,7 @@ impl PartitionLog {
             count.add_transactions(appended.new_transactions);
         }
         if appended.new_producers > 0 {
-            self.note_new_producers(appended.new_producers);
+            self.record_new_producers(appended.new_producers);
         }
     }
 }

@@ -47,7 +47,7 @@ impl OpenLogs {
 
 impl PartitionLog {
     /// Counts `more` new producers and enforces the limit. No log's state may be borrowed.
-    pub(crate) fn note_new_producers(&self, more: usize) {
+    pub(crate) fn record_new_producers(&self, more: usize) {
         let count = &self.resources.producers;
         count.add(more);
         if count.may_exceed_bound()

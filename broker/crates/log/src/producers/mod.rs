@@ -110,7 +110,7 @@ impl Producers {
 
     /// Records a data batch appended at `base_offset`, whose sequence was validated. Returns
     /// whether the producer is new.
-    pub fn note(&mut self, header: &BatchHeader, base_offset: Offset, now_ms: i64) -> bool {
+    pub fn apply_batch(&mut self, header: &BatchHeader, base_offset: Offset, now_ms: i64) -> bool {
         let attributes = Attributes::from_bits(header.attributes.get());
         let id = ProducerId::from_sentinel(header.producer_id.get());
         let epoch = ProducerEpoch::from_sentinel(header.producer_epoch.get());
@@ -151,7 +151,7 @@ impl Producers {
 
     /// Records a marker appended at `offset`, and adopts its producer epoch. Returns `None` if no
     /// transaction was open.
-    pub(crate) fn note_marker(
+    pub(crate) fn apply_marker(
         &mut self,
         marker: &EndMarker,
         offset: Offset,
@@ -289,16 +289,16 @@ impl Producers {
 
     /// Applies a batch read from disk and its marker, without an undo entry. Returns the
     /// transaction that it aborts.
-    pub(crate) fn note_on_disk(
+    pub(crate) fn replay_batch(
         &mut self,
         header: &BatchHeader,
         marker: Option<&EndMarker>,
         now_ms: i64,
     ) -> Option<Aborted> {
         let base_offset = Offset::from_sentinel(header.base_offset.get())?;
-        self.note(header, base_offset, now_ms);
+        self.apply_batch(header, base_offset, now_ms);
         let marker = ending(header, marker);
-        let ended = marker.and_then(|marker| self.note_marker(&marker, base_offset, now_ms));
+        let ended = marker.and_then(|marker| self.apply_marker(&marker, base_offset, now_ms));
         self.unwritten.clear();
         ended?.aborted
     }

@@ -14,12 +14,12 @@ use super::{Producers, RebuiltProducers, is_coherent};
 /// The bytes of two producers, one of whose batches the leader stamped.
 pub(crate) fn example_producers() -> Bytes {
     let mut producers = Producers::default();
-    note(&mut producers, (7, 2, 40, 3), 120, 1_700_000_000_000);
-    note(&mut producers, (7, 2, 43, 1), 130, 1_700_000_000_500);
+    apply_batch(&mut producers, (7, 2, 40, 3), 120, 1_700_000_000_000);
+    apply_batch(&mut producers, (7, 2, 43, 1), 130, 1_700_000_000_500);
     let mut stamped = batch(9, 0, i32::MAX, 2);
     patch_log_append_time(&mut stamped, Timestamp::new(1_700_000_001_000));
     let (stamped, _) = BatchView::parse(&stamped).unwrap();
-    producers.note(stamped.header(), Offset::new(188), 1_700_000_001_000);
+    producers.apply_batch(stamped.header(), Offset::new(188), 1_700_000_001_000);
     producers.encode_at(Offset::new(190))
 }
 
@@ -39,7 +39,7 @@ fn open(producers: &mut Producers, id: i64, offset: i64) {
         ProducerEpoch::ZERO,
     );
     let (batch, _) = BatchView::parse(&bytes).unwrap();
-    producers.note(batch.header(), Offset::new(offset), 1_700_000_002_000);
+    producers.apply_batch(batch.header(), Offset::new(offset), 1_700_000_002_000);
 }
 
 fn end(producers: &mut Producers, id: i64, epoch: i16, offset: i64) {
@@ -49,7 +49,7 @@ fn end(producers: &mut Producers, id: i64, epoch: i16, offset: i64) {
         outcome: TransactionOutcome::Commit,
         coordinator_epoch: 6,
     };
-    producers.note_marker(&marker, Offset::new(offset), 1_700_000_003_000);
+    producers.apply_marker(&marker, Offset::new(offset), 1_700_000_003_000);
 }
 
 fn batch(id: i64, epoch: i16, sequence: i32, records: usize) -> Vec<u8> {
@@ -68,7 +68,7 @@ fn batch(id: i64, epoch: i16, sequence: i32, records: usize) -> Vec<u8> {
     builder.finish(Some(stamp)).to_vec()
 }
 
-fn note(
+fn apply_batch(
     producers: &mut Producers,
     (id, epoch, sequence, records): (i64, i16, i32, usize),
     base_offset: i64,
@@ -76,7 +76,7 @@ fn note(
 ) -> bool {
     let bytes = batch(id, epoch, sequence, records);
     let (batch, _) = BatchView::parse(&bytes).unwrap();
-    producers.note(batch.header(), Offset::new(base_offset), now_ms)
+    producers.apply_batch(batch.header(), Offset::new(base_offset), now_ms)
 }
 
 /// Id, epoch, and sequence, offset and last offset of each run, in the order of ids.
@@ -100,18 +100,18 @@ fn snapshot_of(producers: &Producers) -> Snapshot {
 #[test]
 fn the_last_five_runs_of_an_epoch_are_remembered() {
     let mut producers = Producers::default();
-    assert!(note(&mut producers, (1, 0, 0, 2), 10, 5));
+    assert!(apply_batch(&mut producers, (1, 0, 0, 2), 10, 5));
     for number in 1..7 {
         // Another producer's record lies between.
         let offset = 10 + 3 * i64::from(number);
-        assert!(!note(&mut producers, (1, 0, number * 2, 2), offset, 6));
+        assert!(!apply_batch(&mut producers, (1, 0, number * 2, 2), offset, 6));
     }
     let last_five = (2..7).map(|n| (n * 2, 10 + 3 * i64::from(n), 11 + 3 * i64::from(n)));
     assert_eq!(snapshot_of(&producers), [(1, 0, last_five.collect())]);
     let next = producers.get(ProducerId::new(1)).unwrap().next_sequence();
     assert_eq!(next, Sequence::new(14));
 
-    assert!(!note(&mut producers, (1, 1, 0, 1), 30, 7));
+    assert!(!apply_batch(&mut producers, (1, 1, 0, 1), 30, 7));
     assert_eq!(snapshot_of(&producers), [(1, 1, vec![(0, 30, 30)])]);
 }
 
@@ -120,7 +120,7 @@ fn batches_that_follow_each_other_are_one_run_and_its_parts_are_found() {
     let mut producers = Producers::default();
     let first = i32::MAX - 2;
     for (sequence, records, offset) in [(first, 2, 10), (first + 2, 3, 12), (2, 1, 15)] {
-        note(&mut producers, (1, 0, sequence, records), offset, 0);
+        apply_batch(&mut producers, (1, 0, sequence, records), offset, 0);
     }
     assert_eq!(snapshot_of(&producers), [(1, 0, vec![(first, 10, 15)])]);
     let run = producers.get(ProducerId::new(1)).unwrap().runs()[0];
@@ -152,7 +152,7 @@ fn what_comes_next_never_lies_within_what_is_remembered() {
             assert_eq!(repeated, None, "offset {offset}");
             header.base_sequence.set(next.get());
         }
-        producers.note(&header, Offset::new(offset), 0);
+        producers.apply_batch(&header, Offset::new(offset), 0);
         offset += i64::from(records);
     }
     let remembered = producers.get(ProducerId::new(1)).unwrap().runs();
@@ -163,14 +163,14 @@ fn what_comes_next_never_lies_within_what_is_remembered() {
 fn a_truncation_within_a_run_leaves_what_is_before_it() {
     let mut producers = Producers::default();
     for number in 0..3 {
-        note(
+        apply_batch(
             &mut producers,
             (1, 0, number * 2, 2),
             i64::from(number) * 2,
             0,
         );
     }
-    note(&mut producers, (2, 0, 0, 1), 6, 0);
+    apply_batch(&mut producers, (2, 0, 0, 1), 6, 0);
     assert_eq!(
         producers.emptied_by_truncation(Offset::new(4)),
         [ProducerId::new(2)]
@@ -182,7 +182,7 @@ fn a_truncation_within_a_run_leaves_what_is_before_it() {
 #[test]
 fn a_sequence_goes_on_at_zero_behind_the_largest() {
     let mut producers = Producers::default();
-    note(&mut producers, (1, 0, i32::MAX - 1, 4), 0, 0);
+    apply_batch(&mut producers, (1, 0, i32::MAX - 1, 4), 0, 0);
     let producer = producers.get(ProducerId::new(1)).unwrap();
     assert_eq!(producer.next_sequence(), Sequence::new(2));
     assert_eq!(producer.runs()[0].last_offset(), Offset::new(3));
@@ -217,7 +217,7 @@ fn encoded_producers_come_back_and_damage_is_noticed() {
 fn an_idle_producer_expires_and_the_others_are_still_found() {
     let mut producers = Producers::default();
     for id in 0..6 {
-        note(&mut producers, (id, 0, 0, 1), id, 100 + id % 3);
+        apply_batch(&mut producers, (id, 0, 0, 1), id, 100 + id % 3);
     }
     assert_eq!(producers.evict_idle(101, 1), 3, "0, 3 and one of 1 and 4");
     assert_eq!(producers.len(), 3);
@@ -283,7 +283,7 @@ proptest! {
             if step.raises_epoch {
                 (*epoch, *sequence) = (*epoch + 1, 0);
             }
-            note(&mut producers, (step.id, *epoch, *sequence, step.records), end, end);
+            apply_batch(&mut producers, (step.id, *epoch, *sequence, step.records), end, end);
             let records = i32::try_from(step.records).unwrap();
             *sequence += records;
             end += i64::from(records);

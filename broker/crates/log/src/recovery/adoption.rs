@@ -282,7 +282,7 @@ impl Adoption<'_> {
         let is_ours = self.origin == Origin::Unacknowledged;
         let note = |header: &BatchHeader, marker: Option<&EndMarker>| {
             if is_ours {
-                found.producers.note_on_disk(header, marker, now);
+                found.producers.replay_batch(header, marker, now);
             }
             if let Some(aborted) = found.transactions.note(header, marker) {
                 found.lists.entry(base).or_default().push(&aborted);

@@ -26,7 +26,7 @@ fn describe(number: u64) -> String {
 }
 
 /// Records a generation whose `start.checkpoint` is durable. Best effort.
-pub(super) async fn note_generation(storage: &Storage, number: u64, rules: RecoveryRules) {
+pub(super) async fn record_generation(storage: &Storage, number: u64, rules: RecoveryRules) {
     let path = Path::new(NEWEST_GENERATION);
     let noted = match rules.has_replicas {
         true => {

@@ -44,7 +44,7 @@ use last_run::{LastRun, LastShard, journal_quarantine_dir};
 pub use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
-use lost_checkpoints::{note_generation, without_checkpoint};
+use lost_checkpoints::{record_generation, without_checkpoint};
 use omitted::find_omitted;
 use replay::{Replay, ShardJournal};
 pub use rules::RecoveryRules;
@@ -220,7 +220,7 @@ async fn replay_journals(
     }
     let generation = last_run.generation.next(storage.boot());
     begin_generation(storage, generation, &outcome, rules).await?;
-    note_generation(storage, generation.number, rules).await;
+    record_generation(storage, generation.number, rules).await;
     if disk_failed {
         let removed = failure_marker::remove(storage).await;
         removed.map_err(RecoveryError::io("remove a mark in", mark))?;

@@ -291,7 +291,7 @@ impl PartitionReplay {
                 dense: !self.with_gaps.contains(&base),
             };
             let note = |header: &BatchHeader, marker: Option<&EndMarker>| {
-                replayed_state.note(base, header, marker)
+                replayed_state.apply_batch(base, header, marker)
             };
             let walked = read_back(disk, &dir, base, from, rest, note).await?;
             if let Some(reason) = walked.stopped {
@@ -370,7 +370,7 @@ struct ReplayedState {
 
 impl ReplayedState {
     /// Applies the next batch, from the segment at `base`.
-    fn note(&mut self, base: Offset, header: &BatchHeader, marker: Option<&EndMarker>) {
+    fn apply_batch(&mut self, base: Offset, header: &BatchHeader, marker: Option<&EndMarker>) {
         let attributes = Attributes::from_bits(header.attributes.get());
         let is_in_transaction = attributes.is_transactional() && !attributes.is_control();
         if is_planted(Canary::ProducersNotReplayed)
@@ -387,7 +387,7 @@ impl ReplayedState {
             let records = i64::from(header.last_offset_delta.get()) + 1;
             self.transactions.end = Offset::new(header.base_offset.get() + records);
         }
-        if let Some(aborted) = self.producers.note_on_disk(header, marker, self.now_ms) {
+        if let Some(aborted) = self.producers.replay_batch(header, marker, self.now_ms) {
             let list = self.transactions.lists.entry(base).or_default();
             let first = (list.bytes(), Vec::new());
             let (_, entries) = self.entries.entry(base).or_insert(first);

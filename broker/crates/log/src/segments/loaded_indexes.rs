@@ -41,7 +41,7 @@ impl IndexCache {
     /// Loads a segment's index for a lookup.
     pub(crate) async fn load(&self, segment: &Rc<Segment>) {
         segment.load_index(&self.storage).await;
-        self.note_use(segment);
+        self.mark_used(segment);
     }
 
     /// The largest timestamp of a segment's records. Reads its index the first time.
@@ -55,22 +55,22 @@ impl IndexCache {
 
     /// Marks a closed segment's index as recently used, and evicts others beyond the limit. Ignores
     /// a segment that is not fully written out, whose index would be reloaded from stale data.
-    pub(crate) fn note_use(&self, segment: &Rc<Segment>) {
+    pub(crate) fn mark_used(&self, segment: &Rc<Segment>) {
         if !segment.may_evict_index() {
             return;
         }
         let bytes = segment.index.borrow().memory_bytes();
         let loaded = Loaded::Index(Rc::downgrade(segment));
-        self.note(loaded, &segment.index_used, bytes);
+        self.track(loaded, &segment.index_used, bytes);
     }
 
     /// Marks a transaction index as recently used. Unpersisted entries are never evicted.
     pub(crate) fn touch_txn_index(&self, list: &Rc<TransactionIndex>) {
         let loaded = Loaded::List(Rc::downgrade(list));
-        self.note(loaded, &list.used, list.memory_bytes());
+        self.track(loaded, &list.used, list.memory_bytes());
     }
 
-    fn note(&self, loaded: Loaded, used: &Cell<u64>, bytes: usize) {
+    fn track(&self, loaded: Loaded, used: &Cell<u64>, bytes: usize) {
         self.clock.set(self.clock.get() + 1);
         let last_use = used.replace(self.clock.get());
         let mut by_use = self.by_use.borrow_mut();

@@ -104,7 +104,7 @@ impl OpenFiles {
         given_up
     }
 
-    fn note_use(&self, slot: &FileSlot) {
+    fn mark_used(&self, slot: &FileSlot) {
         self.clock.set(self.clock.get() + 1);
         slot.last_use.set(self.clock.get());
     }
@@ -221,7 +221,7 @@ impl SegmentFile {
         let file = Rc::new(storage.open(path, mode).await?);
         drop(opening);
         self.slot.file.replace(Some(Rc::clone(&file)));
-        self.open_files.note_use(&self.slot);
+        self.open_files.mark_used(&self.slot);
         admission.is_open = true;
         Ok(self.in_use(file))
     }
@@ -236,7 +236,7 @@ impl SegmentFile {
     /// The file, unless it is closed.
     pub(crate) fn if_open(&self) -> Option<FileGuard> {
         let file = self.slot.file.borrow().clone()?;
-        self.open_files.note_use(&self.slot);
+        self.open_files.mark_used(&self.slot);
         Some(self.in_use(file))
     }
 

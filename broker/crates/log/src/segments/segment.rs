@@ -238,7 +238,7 @@ impl Segment {
     }
 
     /// Records the next batch, which begins with `header`.
-    pub(crate) fn note_batch(
+    pub(crate) fn track_batch(
         &self,
         header: &[u8],
         size: usize,
@@ -351,19 +351,19 @@ impl Segment {
         }
         // Allocation always covers the file from its start.
         self.may_have_holes.set(false);
-        self.note_change();
+        self.mark_changed();
         Ok(())
     }
 
     pub(crate) fn mark_written(&self) {
-        self.note_change();
+        self.mark_changed();
     }
 
-    fn note_change(&self) {
+    fn mark_changed(&self) {
         self.changes.set(self.changes.get() + 1);
     }
 
-    fn note_synced(&self, changes: u64) {
+    fn mark_synced(&self, changes: u64) {
         let known = self.synced_changes.get();
         self.synced_changes.set(known.max(changes));
     }
@@ -378,7 +378,7 @@ impl Segment {
         if self.synced_changes.get() < changes {
             let file = self.file(storage).await?;
             file.sync_data().await?;
-            self.note_synced(changes);
+            self.mark_synced(changes);
             flushed = file.flushes();
         }
         if self.has_unsynced_name() {
@@ -410,7 +410,7 @@ impl Segment {
         let files: Vec<&Path> = unsynced.iter().map(|(it, _)| it.path()).collect();
         if storage.sync_together(&files).await? {
             for (segment, changes) in unsynced {
-                segment.note_synced(changes);
+                segment.mark_synced(changes);
                 segment.dir_unsynced.set(false);
             }
         }
@@ -428,7 +428,7 @@ impl Segment {
             let file = self.file(storage).await?;
             file.truncate(self.size.get()).await?;
             self.allocated.set(self.size.get());
-            self.note_change();
+            self.mark_changed();
         }
         Ok(())
     }
@@ -459,7 +459,7 @@ impl Segment {
             let file = self.file(storage).await?;
             file.truncate(kept).await?;
             self.allocated.set(kept);
-            self.note_change();
+            self.mark_changed();
         }
         Ok(())
     }

@@ -72,7 +72,7 @@ impl Transactions {
     }
 
     /// Records a transaction that ended in the segment with this base offset and path.
-    pub(crate) fn note_ended(&mut self, ended: Ended, base: Offset, segment: &Path) {
+    pub(crate) fn record_ended(&mut self, ended: Ended, base: Offset, segment: &Path) {
         self.unflushed
             .push_back((ended.marker_offset, ended.stable_before));
         if let Some(aborted) = ended.aborted {

@@ -100,7 +100,7 @@ impl PartitionLog {
         let (mut found, mut seen) = (Producers::default(), Ids::new());
         let read = self.each_batch(from, until, |batch, marker| {
             if let Some(id) = batch.producer_id().filter(|id| wanted.contains(id)) {
-                found.note_on_disk(batch.header(), marker, now);
+                found.replay_batch(batch.header(), marker, now);
                 seen.insert(id);
             }
         });

@@ -23,7 +23,7 @@ pub enum ReplicaFault {
 
 impl Damaged {
     /// Records a faulty replica. Returns false if it was already recorded.
-    pub fn note(&self, id: TopicPartition, harm: ReplicaFault) -> bool {
+    pub fn record(&self, id: TopicPartition, harm: ReplicaFault) -> bool {
         let is_new = !self.contains(id);
         if is_new {
             self.replicas.borrow_mut().insert(id, harm);

@@ -339,7 +339,7 @@ impl FollowerSessions {
         if has_diverged || is_damaged {
             self.give_up(number, id);
             if has_diverged {
-                context.parts.damaged.note(id, ReplicaFault::Diverged);
+                context.parts.damaged.record(id, ReplicaFault::Diverged);
             } else {
                 context.report_corrupt(id, &rejection.message);
             }

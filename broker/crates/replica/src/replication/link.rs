@@ -102,7 +102,7 @@ impl LeaderLink {
                     if matches!(ended, StreamError::Retired) {
                         continue;
                     }
-                    context.lost_leaders.borrow_mut().note(leader, now());
+                    context.lost_leaders.borrow_mut().record(leader, now());
                     context.metrics().replication_streams_broken.increment();
                     context.warn(format_args!(
                         "the stream from broker {leader} has ended: {ended}"

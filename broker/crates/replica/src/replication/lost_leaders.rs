@@ -14,7 +14,7 @@ pub const FAILOVER_WAIT: Duration = Duration::from_millis(250);
 pub(super) struct LostLeaders(BTreeMap<BrokerId, Instant>);
 
 impl LostLeaders {
-    pub(super) fn note(&mut self, leader: BrokerId, now: Instant) {
+    pub(super) fn record(&mut self, leader: BrokerId, now: Instant) {
         self.0.retain(|_, until| now < *until);
         self.0.entry(leader).or_insert(now + FAILOVER_WAIT);
     }
@@ -41,9 +41,9 @@ mod tests {
         Simulator::new(0).run(async {
             let ([first, second], began) = ([1, 2].map(BrokerId::new), now());
             let (mut lost, later) = (LostLeaders::default(), began + FAILOVER_WAIT / 2);
-            lost.note(first, began);
-            lost.note(first, later);
-            lost.note(second, later);
+            lost.record(first, began);
+            lost.record(first, later);
+            lost.record(second, later);
             assert!(lost.at(later).eq([first, second]));
             assert!(lost.at(began + FAILOVER_WAIT).eq([second]));
             lost.forget(second);

@@ -262,7 +262,7 @@ impl ReplicationContext {
     }
 
     fn report_corrupt(&self, id: TopicPartition, reason: &str) {
-        if self.parts.damaged.note(id, ReplicaFault::Damaged) {
+        if self.parts.damaged.record(id, ReplicaFault::Damaged) {
             tracing::error!(
                 partition = self.name_of(id),
                 reason,

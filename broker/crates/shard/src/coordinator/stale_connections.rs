@@ -61,17 +61,17 @@ impl NewestConnections {
                 ),
             ));
         }
-        self.note(producer, accepted_at, now);
+        self.record(producer, accepted_at, now);
         Ok(())
     }
 
     /// Rejects the producer's commits on all connections accepted before `now`.
     pub(super) fn fence_older_connections(&mut self, producer: ProducerIdAndEpoch, now: Instant) {
         self.forget_silent(now);
-        self.note(producer, now, now);
+        self.record(producer, now, now);
     }
 
-    fn note(&mut self, producer: ProducerIdAndEpoch, accepted_at: Instant, used: Instant) {
+    fn record(&mut self, producer: ProducerIdAndEpoch, accepted_at: Instant, used: Instant) {
         if let Some(before) = self
             .by_producer
             .insert(producer, Newest { accepted_at, used })

@@ -237,7 +237,7 @@ impl EventLoop<'_> {
             .coordinators
             .transactions()
             .id_limit_warnings
-            .note(evicted_ids, rejected_ids);
+            .record(evicted_ids, rejected_ids);
         let metrics = &shard.metrics;
         metrics.transactions_committed.add(commits);
         metrics.transactions_aborted.add(aborts);

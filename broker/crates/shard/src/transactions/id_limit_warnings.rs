@@ -23,7 +23,7 @@ struct Unlogged {
 }
 
 impl IdLimitWarnings {
-    pub(super) fn note(&self, evicted: u64, rejected: u64) {
+    pub(super) fn record(&self, evicted: u64, rejected: u64) {
         let now = now();
         if let Some(count) = self.evicted.add(evicted, now) {
             tracing::warn!(

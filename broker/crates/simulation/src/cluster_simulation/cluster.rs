@@ -169,7 +169,7 @@ impl Cluster {
         let shards = pick(self.plan.shard_counts);
         server.shards.set(shards);
         server.machine.reset_heap_meter();
-        self.tell(node, format_args!("starts with {shards} shards"));
+        self.log_event(node, format_args!("starts with {shards} shards"));
         let list = self.list_of(node);
         let mut config = self.plan.config(node, server.machine.address(), &list);
         let hooks = self.overrides.get().map(|it| it.apply(self, &mut config));
@@ -217,7 +217,7 @@ impl Cluster {
     }
 
     fn has_started(&self, node: Node) {
-        self.tell(node, "serves");
+        self.log_event(node, "serves");
         self.model().process_runs.has_started(node);
         self.model().count("starts");
         let (server, image) = (&self.servers[node], self.model().metadata.newest());
@@ -241,7 +241,7 @@ impl Cluster {
         match result {
             Ok(()) => self.end(node, ExitKind::Stop),
             Err(error) => {
-                self.tell(node, format_args!("fails: {error}"));
+                self.log_event(node, format_args!("fails: {error}"));
                 let server = &self.servers[node];
                 server.failed_starts.set(server.failed_starts.get() + 1);
                 let needs_an_operator = self.has_given_up_on(node) && self.plan.bad_disks < 2;
@@ -256,7 +256,7 @@ impl Cluster {
     /// SIGTERM. The service manager starts it again.
     pub(super) fn ask_to_stop(&self, node: Node) {
         if let Some(stop) = &*self.servers[node].stop.borrow() {
-            self.tell(node, "is asked to stop");
+            self.log_event(node, "is asked to stop");
             stop.set();
         }
     }
@@ -283,7 +283,7 @@ impl Cluster {
             ExitKind::PowerCut => ("loses power", "power cuts"),
         };
         self.check_memory(node);
-        self.tell(node, message);
+        self.log_event(node, message);
         self.model().count(counted);
         self.model().end(node, exit_kind);
         if exit_kind == ExitKind::Kill && server.will_lose_power.get() {
@@ -303,7 +303,7 @@ impl Cluster {
         let peak = server.machine.peak_heap_bytes();
         assert!(peak > 0, "the global allocator measures the heap");
         let budget = load.memory_budget(&self.plan, server.shards.get().into());
-        self.tell(node, format_args!("has used {peak} of {budget} bytes"));
+        self.log_event(node, format_args!("has used {peak} of {budget} bytes"));
         if peak > budget {
             let broker = id_of(node);
             self.fail(format!(
@@ -332,7 +332,7 @@ impl Cluster {
         self.last_seen.get()
     }
 
-    pub(super) fn tell(&self, node: Node, what: impl Display) {
+    pub(super) fn log_event(&self, node: Node, what: impl Display) {
         self.note(format_args!("node {} {what}", id_of(node)));
     }
 

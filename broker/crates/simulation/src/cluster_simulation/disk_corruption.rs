@@ -277,7 +277,7 @@ impl BadDisk {
 }
 
 fn report_corruption(cluster: &Cluster, node: Node, kind: &'static str, what: impl Display) {
-    cluster.tell(node, format_args!("has DISK CORRUPTION: the disk {what}"));
+    cluster.log_event(node, format_args!("has DISK CORRUPTION: the disk {what}"));
     cluster.servers[node].may_fail.set(true);
     cluster.model().record_corruption(node);
     cluster.model().count(kind);

@@ -104,18 +104,18 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
         3..6 => take_down(cluster, &[node], ExitKind::Kill).await,
         6 => cluster.ask_to_stop(node),
         7 => {
-            cluster.tell(node, "has a stalled disk");
+            cluster.log_event(node, "has a stalled disk");
             cluster.model().count("stalled disks");
             let disk = machine.disk();
             disk.stall();
             fault_duration().await;
-            cluster.tell(node, "has its disk back");
+            cluster.log_event(node, "has its disk back");
             disk.resume();
         }
         // Detached, to outlive `heal`: a broker needs a restart after a disk failure.
         8 => spawn(fail_the_disk(Rc::clone(cluster), node)).detach(),
         9 => {
-            cluster.tell(node, "has its wall clock set");
+            cluster.log_event(node, "has its wall clock set");
             machine.step_wall_clock(draw(0..20_000) as i64 - 10_000);
         }
         10 => {
@@ -123,11 +123,11 @@ async fn one_fault(cluster: Rc<Cluster>, node: Node) {
             take_down(cluster, &all, ExitKind::PowerCut).await;
         }
         11..13 => {
-            cluster.tell(node, "is paused");
+            cluster.log_event(node, "is paused");
             cluster.model().count("pauses");
             machine.pause();
             fault_duration().await;
-            cluster.tell(node, "goes on");
+            cluster.log_event(node, "goes on");
             machine.resume();
         }
         13 => crash_ahead_of_the_followers(cluster, node).await,
@@ -145,7 +145,7 @@ async fn crash_ahead_of_the_followers(cluster: &Rc<Cluster>, node: Node) {
             .filter(|it| *it != node)
             .map(|it| cluster.machine(it))
     };
-    cluster.tell(node, "cannot send to any node");
+    cluster.log_event(node, "cannot send to any node");
     others().for_each(|there| world.cut_one_way(here, there));
     pause(50..400).await;
     cluster.end(node, ExitKind::Kill);
@@ -184,10 +184,10 @@ async fn inject_network_fault(cluster: &Cluster, node: Node) {
         }
     }
     let ids: Vec<i32> = others.iter().map(|other| id_of(*other).get()).collect();
-    cluster.tell(node, format_args!("{kind} {ids:?}"));
+    cluster.log_event(node, format_args!("{kind} {ids:?}"));
     cluster.model().count("cuts and delays");
     fault_duration().await;
-    cluster.tell(node, format_args!("has its routes to {ids:?} back"));
+    cluster.log_event(node, format_args!("has its routes to {ids:?} back"));
     for other in others {
         world.heal(here, cluster.machine(other));
     }
@@ -203,7 +203,7 @@ async fn fail_the_disk(cluster: Rc<Cluster>, node: Node) {
         server.machine.disk(),
         pick(&[Operation::Write, Operation::SyncData]),
     );
-    cluster.tell(node, format_args!("will see a {operation:?} fail"));
+    cluster.log_event(node, format_args!("will see a {operation:?} fail"));
     cluster.model().count("failing disks");
     disk.fail_nth(operation, draw(1..6), Fault::Device);
     server.will_lose_power.set(true);
@@ -226,7 +226,7 @@ async fn lose_the_disk(cluster: &Rc<Cluster>, node: Node) {
     let is_permanent = cluster.brokers().count() > 3 && once_in(2) && is_formed;
     replace_the_disk(cluster, node);
     if is_permanent {
-        cluster.tell(node, "is gone for good");
+        cluster.log_event(node, "is gone for good");
     }
     server.is_in_service.set(!is_permanent);
     spawn(operator::give_up(Rc::clone(cluster), node)).detach();
@@ -238,7 +238,7 @@ async fn lose_the_disk(cluster: &Rc<Cluster>, node: Node) {
 pub(super) fn replace_the_disk(cluster: &Cluster, node: Node) {
     let server = &cluster.servers[node];
     cluster.end(node, ExitKind::PowerCut);
-    cluster.tell(node, "loses its disk");
+    cluster.log_event(node, "loses its disk");
     cluster.model().count("lost disks");
     cluster.model().metadata.loses_its_disk(node);
     server.machine.replace_disk();

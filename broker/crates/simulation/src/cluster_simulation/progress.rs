@@ -50,7 +50,7 @@ pub(super) struct Producers {
     bystanders: Vec<Client>,
 }
 
-pub(super) async fn tell(cluster: &Rc<Cluster>) {
+pub(super) async fn check_under_permanent_fault(cluster: &Rc<Cluster>) {
     let (kind, load) = Load::draw(&cluster.plan);
     cluster.model().count(kind);
     let mut producers = Producers::start(cluster, load).await;
@@ -147,16 +147,16 @@ impl LastingFault {
     pub(super) fn begin(self, cluster: &Cluster, node: Node) {
         let (world, here) = (&cluster.world, cluster.machine(node));
         let there = |what, other| {
-            cluster.tell(node, format_args!("{what} {} from now on", id_of(other)));
+            cluster.log_event(node, format_args!("{what} {} from now on", id_of(other)));
             cluster.machine(other)
         };
         match self {
             Self::FullDisk => {
-                cluster.tell(node, "has a full disk from now on");
+                cluster.log_event(node, "has a full disk from now on");
                 here.disk().leave_room(Some(0));
             }
             Self::StalledDisk => {
-                cluster.tell(node, "has a stalled disk from now on");
+                cluster.log_event(node, "has a stalled disk from now on");
                 here.disk().stall();
             }
             Self::CannotSendTo(other) => world.cut_one_way(here, there("cannot send to", other)),

@@ -50,7 +50,7 @@ async fn random_scenario(cluster: &Rc<Cluster>) {
         return bad_disks::run(cluster).await;
     }
     if cluster.plan.checks_progress {
-        return progress::tell(cluster).await;
+        return progress::check_under_permanent_fault(cluster).await;
     }
     let _clients = clients::start(cluster).await;
     match cluster.plan.is_planned_only {

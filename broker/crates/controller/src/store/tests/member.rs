@@ -132,7 +132,7 @@ fn a_snapshot_keeps_the_vote_and_the_entries_behind_it() {
     simulator
         .run(store.write(None, &[], Some(id(1, 1, 4))))
         .unwrap();
-    store.note_applied(after(&log()[..2]));
+    store.record_applied(after(&log()[..2]));
     simulator.run(store.take_snapshot()).unwrap();
     let store = restart(&mut simulator);
     assert_eq!(store.snapshot_id(), Some(id(1, 1, 3)));

@@ -86,7 +86,7 @@ fn keeps_acknowledged_writes(seed: u64) -> bool {
                 for entry in &next.log[held.committed..next.committed] {
                     state.apply(entry).unwrap();
                 }
-                store.note_applied(state);
+                store.record_applied(state);
                 if store.wants_snapshot() {
                     store.take_snapshot().await.unwrap();
                 }

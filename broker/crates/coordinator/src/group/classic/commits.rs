@@ -6,7 +6,7 @@ use corelog_runtime::Instant;
 use corelog_types::MemberId;
 
 use super::error::ClassicError;
-use super::group::{ClassicGroup, Phase};
+use super::group::{ClassicGroup, ClassicState};
 
 /// The protocol type of consumer groups.
 pub const CONSUMER: &str = "consumer";
@@ -44,10 +44,10 @@ impl ClassicGroup {
         now: Instant,
         claim: &CommitIdentity,
     ) -> Result<(), ClassicError> {
-        if self.phase == Phase::Dead {
+        if self.phase == ClassicState::Dead {
             return Err(ClassicError::Removed(self.id.clone()));
         }
-        if claim.generation.is_none() && self.phase == Phase::Empty {
+        if claim.generation.is_none() && self.phase == ClassicState::Empty {
             return Ok(());
         }
         let instance_id = claim.instance_id.as_deref();
@@ -63,7 +63,7 @@ impl ClassicGroup {
         let claimed = claim.member_id.as_ref().unwrap_or(&nobody);
         let member_id = self.check_member(claimed, instance_id)?;
         self.check_generation(claim.generation.unwrap_or(-1))?;
-        let completing = matches!(self.phase, Phase::CompletingRebalance { .. });
+        let completing = matches!(self.phase, ClassicState::CompletingRebalance { .. });
         if completing && !claim.is_transactional {
             return Err(ClassicError::RebalanceInProgress);
         }
@@ -104,8 +104,8 @@ impl ClassicGroup {
             };
         }
         match self.phase {
-            Phase::Empty => OffsetExpiry::SinceEmpty(self.state_timestamp),
-            Phase::Stable { .. } => match self.subscribed_topics(parse) {
+            ClassicState::Empty => OffsetExpiry::SinceEmpty(self.state_timestamp),
+            ClassicState::Stable { .. } => match self.subscribed_topics(parse) {
                 Some(subscribed) => OffsetExpiry::SinceCommit { subscribed },
                 None => OffsetExpiry::Never,
             },

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use corelog_types::{GroupId, MemberId};
 
-use super::group::{ClassicGroup, Phase};
+use super::group::{ClassicGroup, ClassicState};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct GroupDescription {
@@ -48,11 +48,11 @@ impl fmt::Display for GroupState {
 impl ClassicGroup {
     pub(crate) fn state(&self) -> GroupState {
         match self.phase {
-            Phase::Empty => GroupState::Empty,
-            Phase::PreparingRebalance { .. } => GroupState::PreparingRebalance,
-            Phase::CompletingRebalance { .. } => GroupState::CompletingRebalance,
-            Phase::Stable { .. } => GroupState::Stable,
-            Phase::Dead => GroupState::Dead,
+            ClassicState::Empty => GroupState::Empty,
+            ClassicState::PreparingRebalance { .. } => GroupState::PreparingRebalance,
+            ClassicState::CompletingRebalance { .. } => GroupState::CompletingRebalance,
+            ClassicState::Stable { .. } => GroupState::Stable,
+            ClassicState::Dead => GroupState::Dead,
         }
     }
 

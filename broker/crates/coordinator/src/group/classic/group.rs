@@ -21,7 +21,7 @@ use super::request::{Protocol, RequestContext};
 pub(crate) struct ClassicGroup {
     pub(super) id: GroupId,
     pub(super) config: ClassicConfig,
-    pub(super) phase: Phase,
+    pub(super) phase: ClassicState,
     /// Incremented at the end of each join phase.
     pub(super) generation: i32,
     /// After a downgrade from the consumer protocol, the member epochs that are accepted as
@@ -44,7 +44,7 @@ pub(crate) struct ClassicGroup {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Phase {
+pub(super) enum ClassicState {
     Empty,
     /// JoinGroup requests are parked until all members have joined or the deadline passes.
     PreparingRebalance {
@@ -78,7 +78,7 @@ impl ClassicGroup {
         Self {
             id,
             config,
-            phase: Phase::Empty,
+            phase: ClassicState::Empty,
             generation: 0,
             migrated_epochs: None,
             protocol_type: None,
@@ -116,7 +116,7 @@ impl ClassicGroup {
         match &record.metadata {
             Some(metadata) => self.apply_metadata(metadata),
             None => {
-                self.phase = Phase::Dead;
+                self.phase = ClassicState::Dead;
                 self.members.clear();
                 self.instances.clear();
                 self.pending_members.clear();
@@ -155,12 +155,12 @@ impl ClassicGroup {
         self.state_timestamp = metadata.state_timestamp;
         self.is_recorded = true;
         self.phase = match self.phase {
-            _ if self.members.is_empty() => Phase::Empty,
-            Phase::CompletingRebalance { sync_deadline } => Phase::Stable {
+            _ if self.members.is_empty() => ClassicState::Empty,
+            ClassicState::CompletingRebalance { sync_deadline } => ClassicState::Stable {
                 sync_deadline: Some(sync_deadline),
             },
-            Phase::Stable { sync_deadline } => Phase::Stable { sync_deadline },
-            _ => Phase::Stable {
+            ClassicState::Stable { sync_deadline } => ClassicState::Stable { sync_deadline },
+            _ => ClassicState::Stable {
                 sync_deadline: None,
             },
         };
@@ -178,7 +178,7 @@ impl ClassicGroup {
             // generation.
             self.leader = self.members.keys().next().cloned();
             self.migrated_epochs = Some(0..=self.generation);
-            self.phase = Phase::PreparingRebalance {
+            self.phase = ClassicState::PreparingRebalance {
                 deadline: now + self.rebalance_timeout(),
                 initial: None,
             };
@@ -188,8 +188,8 @@ impl ClassicGroup {
     /// Deletes an empty group, for DeleteGroups or because its offsets expired.
     pub(crate) fn remove(&mut self) -> Result<Outcome, ClassicError> {
         match self.phase {
-            Phase::Dead => return Err(ClassicError::Removed(self.id.clone())),
-            Phase::Empty => {}
+            ClassicState::Dead => return Err(ClassicError::Removed(self.id.clone())),
+            ClassicState::Empty => {}
             _ => return Err(ClassicError::NotEmpty(self.id.clone())),
         }
         let mut outcome = Outcome::default();
@@ -277,7 +277,7 @@ impl ClassicGroup {
     /// compared with its old protocols, so even a sole member cannot replace its only protocol.
     pub(super) fn supports(&self, protocol_type: &str, offered: &[Protocol]) -> bool {
         match self.phase {
-            Phase::Empty => !protocol_type.is_empty() && !offered.is_empty(),
+            ClassicState::Empty => !protocol_type.is_empty() && !offered.is_empty(),
             _ => {
                 self.protocol_type.as_deref() == Some(protocol_type)
                     && !self.shared(offered).is_empty()
@@ -313,7 +313,7 @@ impl ClassicGroup {
 
     /// Clears the sync deadline once every member has sent SyncGroup.
     pub(super) fn settle_sync_deadline(&mut self) {
-        if let Phase::Stable { sync_deadline } = &mut self.phase
+        if let ClassicState::Stable { sync_deadline } = &mut self.phase
             && !self.members.values().any(|member| member.is_pending_sync)
         {
             *sync_deadline = None;

@@ -1,5 +1,5 @@
 use super::error::ClassicError;
-use super::group::{ClassicGroup, Phase};
+use super::group::{ClassicGroup, ClassicState};
 use super::reply::{Outcome, Reply};
 use super::request::{HeartbeatRequest, RequestContext, Token};
 
@@ -23,7 +23,7 @@ impl ClassicGroup {
         at: RequestContext,
         request: &HeartbeatRequest,
     ) -> Result<(), ClassicError> {
-        if self.phase == Phase::Dead {
+        if self.phase == ClassicState::Dead {
             return Err(ClassicError::Removed(self.id.clone()));
         }
         let member_id = self.check_member(&request.member_id, request.instance_id.as_deref())?;
@@ -32,7 +32,7 @@ impl ClassicGroup {
             member.renew_session(at.now);
         }
         match self.phase {
-            Phase::PreparingRebalance { .. } => Err(ClassicError::RebalanceInProgress),
+            ClassicState::PreparingRebalance { .. } => Err(ClassicError::RebalanceInProgress),
             // In CompletingRebalance the member should sync, not rejoin.
             _ => Ok(()),
         }

@@ -6,7 +6,7 @@ use corelog_types::MemberId;
 use uuid::Uuid;
 
 use super::error::ClassicError;
-use super::group::{ClassicGroup, Phase};
+use super::group::{ClassicGroup, ClassicState};
 use super::member::Member;
 use super::reply::{Joined, Outcome, Reply};
 use super::request::{JoinRequest, RequestContext, Token};
@@ -47,7 +47,7 @@ impl ClassicGroup {
         new_uuid: &mut dyn FnMut() -> Uuid,
         outcome: &mut Outcome,
     ) -> Result<(), ClassicError> {
-        if self.phase == Phase::Dead {
+        if self.phase == ClassicState::Dead {
             return Err(ClassicError::Removed(self.id.clone()));
         }
         self.config.check_session_timeout(request.session_timeout)?;
@@ -81,8 +81,8 @@ impl ClassicGroup {
     fn has_capacity_for(&self, member_id: Option<&MemberId>) -> bool {
         let known = member_id.and_then(|id| self.members.get(id));
         match self.phase {
-            Phase::Empty | Phase::Dead => true,
-            Phase::PreparingRebalance { .. } => {
+            ClassicState::Empty | ClassicState::Dead => true,
+            ClassicState::PreparingRebalance { .. } => {
                 let waiting = self
                     .members
                     .values()
@@ -90,7 +90,7 @@ impl ClassicGroup {
                 known.is_some_and(Member::waits_for_join)
                     || waiting.count() < self.config.max_members
             }
-            Phase::CompletingRebalance { .. } | Phase::Stable { .. } => {
+            ClassicState::CompletingRebalance { .. } | ClassicState::Stable { .. } => {
                 known.is_some() || self.members.len() < self.config.max_members
             }
         }
@@ -181,7 +181,7 @@ impl ClassicGroup {
                 .insert(instance_id.clone(), member_id.clone());
         }
         self.leader.get_or_insert_with(|| member_id.clone());
-        if let Phase::PreparingRebalance {
+        if let ClassicState::PreparingRebalance {
             initial: Some(initial),
             ..
         } = &mut self.phase
@@ -209,12 +209,12 @@ impl ClassicGroup {
         };
         let is_unchanged = member.protocols == request.protocols;
         let asks_to_rebalance = match self.phase {
-            Phase::PreparingRebalance { .. } => true,
+            ClassicState::PreparingRebalance { .. } => true,
             // The response may have been lost: resend it unless the protocols changed.
-            Phase::CompletingRebalance { .. } => !is_unchanged,
+            ClassicState::CompletingRebalance { .. } => !is_unchanged,
             // The leader rejoins when the assignment must change, for example for new partitions.
-            Phase::Stable { .. } => leads || !is_unchanged,
-            Phase::Empty | Phase::Dead => {
+            ClassicState::Stable { .. } => leads || !is_unchanged,
+            ClassicState::Empty | ClassicState::Dead => {
                 return Err(ClassicError::UnknownMember(member_id.to_string()));
             }
         };
@@ -271,7 +271,7 @@ impl ClassicGroup {
             self.leader = Some(new_id.clone());
         }
         match self.phase {
-            Phase::Stable { .. } if self.choose_protocol() == self.protocol => {
+            ClassicState::Stable { .. } if self.choose_protocol() == self.protocol => {
                 self.record(at, outcome);
                 let joined = self.rejoined(old_id, &new_id, leads, supports_skip_assignment);
                 if let Some(member) = self.members.get_mut(&new_id) {

@@ -1,5 +1,5 @@
 use super::error::ClassicError;
-use super::group::{ClassicGroup, Phase};
+use super::group::{ClassicGroup, ClassicState};
 use super::reply::{Left, Outcome, Reply};
 use super::request::{LeaveRequest, LeavingMember, RequestContext, Token};
 
@@ -13,7 +13,7 @@ impl ClassicGroup {
         request: LeaveRequest,
     ) -> Outcome {
         let mut outcome = Outcome::default();
-        if self.phase == Phase::Dead {
+        if self.phase == ClassicState::Dead {
             let error = ClassicError::Removed(self.id.clone());
             outcome.reply(token, Reply::Leave(Err(error)));
             return outcome;

@@ -7,7 +7,7 @@ use corelog_types::MemberId;
 
 use super::canary::{Canary, is_planted};
 use super::error::ClassicError;
-use super::group::{ClassicGroup, InitialDelay, Phase};
+use super::group::{ClassicGroup, InitialDelay, ClassicState};
 use super::member::Member;
 use super::reply::{Joined, JoinedMember, Outcome};
 use super::request::RequestContext;
@@ -21,10 +21,10 @@ impl ClassicGroup {
     /// timer or a state change, not for every heartbeat.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let phase = match self.phase {
-            Phase::Empty | Phase::Dead => None,
-            Phase::PreparingRebalance { deadline, .. } => Some(deadline),
-            Phase::CompletingRebalance { sync_deadline } => Some(sync_deadline),
-            Phase::Stable { sync_deadline } => sync_deadline,
+            ClassicState::Empty | ClassicState::Dead => None,
+            ClassicState::PreparingRebalance { deadline, .. } => Some(deadline),
+            ClassicState::CompletingRebalance { sync_deadline } => Some(sync_deadline),
+            ClassicState::Stable { sync_deadline } => sync_deadline,
         };
         let sessions = self
             .members
@@ -43,11 +43,11 @@ impl ClassicGroup {
         let mut outcome = Outcome::default();
         self.expire_members(at, &mut outcome);
         match self.phase {
-            Phase::PreparingRebalance { deadline, initial } if deadline <= at.now => {
+            ClassicState::PreparingRebalance { deadline, initial } if deadline <= at.now => {
                 self.end_join_wait(at, initial, &mut outcome);
             }
-            Phase::CompletingRebalance { sync_deadline }
-            | Phase::Stable {
+            ClassicState::CompletingRebalance { sync_deadline }
+            | ClassicState::Stable {
                 sync_deadline: Some(sync_deadline),
             } if sync_deadline <= at.now => self.drop_unsynced(at, &mut outcome),
             _ => {}
@@ -94,20 +94,20 @@ impl ClassicGroup {
         outcome: &mut Outcome,
     ) {
         match self.phase {
-            Phase::CompletingRebalance { .. } | Phase::Stable { .. } => {
+            ClassicState::CompletingRebalance { .. } | ClassicState::Stable { .. } => {
                 if members {
                     self.prepare_rebalance(at, reason, outcome);
                 }
             }
-            Phase::PreparingRebalance { .. } => self.complete_join_if_all_joined(at, outcome),
-            Phase::Empty | Phase::Dead => {}
+            ClassicState::PreparingRebalance { .. } => self.complete_join_if_all_joined(at, outcome),
+            ClassicState::Empty | ClassicState::Dead => {}
         }
     }
 
     /// Starts a rebalance, or tries to complete the join phase of the current one.
     pub(super) fn rebalance(&mut self, at: RequestContext, reason: &str, outcome: &mut Outcome) {
         match self.phase {
-            Phase::PreparingRebalance { .. } => self.complete_join_if_all_joined(at, outcome),
+            ClassicState::PreparingRebalance { .. } => self.complete_join_if_all_joined(at, outcome),
             _ => self.prepare_rebalance(at, reason, outcome),
         }
     }
@@ -120,10 +120,10 @@ impl ClassicGroup {
         outcome: &mut Outcome,
     ) {
         assert!(
-            self.phase != Phase::Dead,
+            self.phase != ClassicState::Dead,
             "a deleted group does not rebalance"
         );
-        let is_completing = matches!(self.phase, Phase::CompletingRebalance { .. });
+        let is_completing = matches!(self.phase, ClassicState::CompletingRebalance { .. });
         for member in self.members.values_mut() {
             member.is_pending_sync = false;
             if is_completing {
@@ -136,7 +136,7 @@ impl ClassicGroup {
         }
         let rebalance_timeout = self.rebalance_timeout();
         let (delay, initial) = match self.phase {
-            Phase::Empty => {
+            ClassicState::Empty => {
                 let delay = self.config.initial_rebalance_delay;
                 let initial = InitialDelay {
                     remaining: rebalance_timeout.saturating_sub(delay),
@@ -146,7 +146,7 @@ impl ClassicGroup {
             }
             _ => (rebalance_timeout, None),
         };
-        self.phase = Phase::PreparingRebalance {
+        self.phase = ClassicState::PreparingRebalance {
             deadline: at.now + delay,
             initial,
         };
@@ -162,7 +162,7 @@ impl ClassicGroup {
         at: RequestContext,
         outcome: &mut Outcome,
     ) {
-        let waits_for_all = matches!(self.phase, Phase::PreparingRebalance { initial: None, .. });
+        let waits_for_all = matches!(self.phase, ClassicState::PreparingRebalance { initial: None, .. });
         let all_joined = self.members.values().all(|member| member.waits_for_join());
         if waits_for_all && all_joined && self.pending_members.is_empty() {
             self.complete_join(at, outcome);
@@ -176,7 +176,7 @@ impl ClassicGroup {
         outcome: &mut Outcome,
     ) {
         if is_planted(Canary::JoinDeadlineForgotten) && initial.is_none() {
-            self.phase = Phase::PreparingRebalance {
+            self.phase = ClassicState::PreparingRebalance {
                 deadline: at.now + Duration::from_secs(3_600),
                 initial,
             };
@@ -185,7 +185,7 @@ impl ClassicGroup {
         match initial {
             Some(initial) if initial.member_joined && !initial.remaining.is_zero() => {
                 let delay = self.config.initial_rebalance_delay.min(initial.remaining);
-                self.phase = Phase::PreparingRebalance {
+                self.phase = ClassicState::PreparingRebalance {
                     deadline: at.now + delay,
                     initial: Some(InitialDelay {
                         remaining: initial.remaining - delay,
@@ -201,7 +201,7 @@ impl ClassicGroup {
     /// restarting, so they stay until their sessions expire.
     fn complete_join(&mut self, at: RequestContext, outcome: &mut Outcome) {
         assert!(
-            matches!(self.phase, Phase::PreparingRebalance { .. }),
+            matches!(self.phase, ClassicState::PreparingRebalance { .. }),
             "the join phase is in progress"
         );
         let is_late = |member: &Member| !member.waits_for_join() && !member.is_static();
@@ -214,7 +214,7 @@ impl ClassicGroup {
         if !self.elect_leader() && !self.members.is_empty() {
             // Only absent static members remain. Wait until they rejoin or their sessions expire.
             let deadline = at.now + self.rebalance_timeout().max(MIN_JOIN_WAIT);
-            self.phase = Phase::PreparingRebalance {
+            self.phase = ClassicState::PreparingRebalance {
                 deadline,
                 initial: None,
             };
@@ -229,7 +229,7 @@ impl ClassicGroup {
             tracing::info!(group = %self.id, generation = self.generation, "the group is empty");
             return;
         }
-        self.phase = Phase::CompletingRebalance {
+        self.phase = ClassicState::CompletingRebalance {
             sync_deadline: at.now + self.rebalance_timeout(),
         };
         tracing::info!(

@@ -7,7 +7,7 @@ use corelog_types::MemberId;
 
 use super::canary::{Canary, is_planted};
 use super::error::ClassicError;
-use super::group::{ClassicGroup, Phase};
+use super::group::{ClassicGroup, ClassicState};
 use super::reply::{Outcome, Reply, Synced};
 use super::request::{Assignment, RequestContext, SyncRequest, Token};
 
@@ -34,7 +34,7 @@ impl ClassicGroup {
         request: SyncRequest,
         outcome: &mut Outcome,
     ) -> Result<(), ClassicError> {
-        if self.phase == Phase::Dead {
+        if self.phase == ClassicState::Dead {
             return Err(ClassicError::Removed(self.id.clone()));
         }
         let member_id = self.check_member(&request.member_id, request.instance_id.as_deref())?;
@@ -48,21 +48,21 @@ impl ClassicGroup {
             return Err(ClassicError::UnknownMember(member_id.to_string()));
         };
         match self.phase {
-            Phase::Empty | Phase::Dead => {
+            ClassicState::Empty | ClassicState::Dead => {
                 return Err(ClassicError::UnknownMember(member_id.to_string()));
             }
-            Phase::PreparingRebalance { .. } => return Err(ClassicError::RebalanceInProgress),
-            Phase::CompletingRebalance { .. } => {
+            ClassicState::PreparingRebalance { .. } => return Err(ClassicError::RebalanceInProgress),
+            ClassicState::CompletingRebalance { .. } => {
                 member.wait_for_sync(token, outcome);
                 if leads {
                     self.take_assignments(at, &member_id, request.assignments, outcome);
                 }
             }
-            Phase::Stable { .. } if any_leader => {
+            ClassicState::Stable { .. } if any_leader => {
                 member.wait_for_sync(token, outcome);
                 self.take_assignments(at, &member_id, request.assignments, outcome);
             }
-            Phase::Stable { .. } => {
+            ClassicState::Stable { .. } => {
                 member.is_pending_sync = false;
                 member.renew_session(at.now);
                 let assignment = member.assignment.clone();

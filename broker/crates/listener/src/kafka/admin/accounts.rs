@@ -13,12 +13,12 @@ use crate::kafka::call::{RequestContext, Response};
 /// The most users per request.
 const NAMES_MAX: usize = 2000;
 
-pub(in crate::kafka) fn describe_users(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DescribeUserScramCredentialsRequest<'_> = call.decode()?;
+pub(in crate::kafka) fn describe_users(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DescribeUserScramCredentialsRequest<'_> = context.decode()?;
     let users = request.users.unwrap_or_default();
     if users.len() > NAMES_MAX {
-        return Ok(call.reply(&DescribeUserScramCredentialsResponse {
-            error_code: call.record_error(ErrorCode::InvalidRequest),
+        return Ok(context.reply(&DescribeUserScramCredentialsResponse {
+            error_code: context.record_error(ErrorCode::InvalidRequest),
             error_message: Some("too many users in one request: split it"),
             ..Default::default()
         }));
@@ -26,19 +26,19 @@ pub(in crate::kafka) fn describe_users(call: &RequestContext) -> Result<Response
     let users = users.iter();
     let results = users.map(|user| DescribeUserScramCredentialsResult {
         user: user.name,
-        error_code: call.record_error(ErrorCode::ResourceNotFound),
+        error_code: context.record_error(ErrorCode::ResourceNotFound),
         error_message: Some("there is no such user: this broker has no accounts"),
         ..Default::default()
     });
-    Ok(call.reply(&DescribeUserScramCredentialsResponse {
+    Ok(context.reply(&DescribeUserScramCredentialsResponse {
         results: results.collect(),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) fn describe_quotas(call: &RequestContext) -> Result<Response, CloseReason> {
-    let _: DescribeClientQuotasRequest<'_> = call.decode()?;
-    Ok(call.reply(&DescribeClientQuotasResponse {
+pub(in crate::kafka) fn describe_quotas(context: &RequestContext) -> Result<Response, CloseReason> {
+    let _: DescribeClientQuotasRequest<'_> = context.decode()?;
+    Ok(context.reply(&DescribeClientQuotasResponse {
         entries: Some(Vec::new()),
         ..Default::default()
     }))

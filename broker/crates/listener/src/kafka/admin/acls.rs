@@ -13,35 +13,35 @@ use crate::kafka::call::{RequestContext, Response};
 
 const WHY: Option<&str> = Some("this broker has no accounts: everybody may do everything");
 
-pub(in crate::kafka) fn describe(call: &RequestContext) -> Result<Response, CloseReason> {
-    let _: DescribeAclsRequest<'_> = call.decode()?;
-    Ok(call.reply(&DescribeAclsResponse {
-        error_code: call.record_error(ErrorCode::SecurityDisabled),
+pub(in crate::kafka) fn describe(context: &RequestContext) -> Result<Response, CloseReason> {
+    let _: DescribeAclsRequest<'_> = context.decode()?;
+    Ok(context.reply(&DescribeAclsResponse {
+        error_code: context.record_error(ErrorCode::SecurityDisabled),
         error_message: WHY,
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) fn create(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: CreateAclsRequest<'_> = call.decode()?;
+pub(in crate::kafka) fn create(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: CreateAclsRequest<'_> = context.decode()?;
     let rejected = |_| AclCreationResult {
-        error_code: call.record_error(ErrorCode::SecurityDisabled),
+        error_code: context.record_error(ErrorCode::SecurityDisabled),
         error_message: WHY,
     };
-    Ok(call.reply(&CreateAclsResponse {
+    Ok(context.reply(&CreateAclsResponse {
         results: request.creations.iter().map(rejected).collect(),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) fn delete(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DeleteAclsRequest<'_> = call.decode()?;
+pub(in crate::kafka) fn delete(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DeleteAclsRequest<'_> = context.decode()?;
     let rejected = |_| DeleteAclsFilterResult {
-        error_code: call.record_error(ErrorCode::SecurityDisabled),
+        error_code: context.record_error(ErrorCode::SecurityDisabled),
         error_message: WHY,
         ..Default::default()
     };
-    Ok(call.reply(&DeleteAclsResponse {
+    Ok(context.reply(&DeleteAclsResponse {
         filter_results: request.filters.iter().map(rejected).collect(),
         ..Default::default()
     }))

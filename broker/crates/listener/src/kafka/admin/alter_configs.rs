@@ -33,12 +33,12 @@ enum Alteration {
     Levels(Vec<ConfigChange>),
 }
 
-pub(in crate::kafka) async fn replace(call: &RequestContext) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn replace(context: &RequestContext) -> Result<Response, CloseReason> {
     use alter_configs::AlterConfigsResourceResponse;
-    let request: AlterConfigsRequest<'_> = call.decode()?;
-    let image = call.server().router.image();
+    let request: AlterConfigsRequest<'_> = context.decode()?;
+    let image = context.server().router.image();
     let alterations = request.resources.iter().map(|resource| {
-        let asked = Resource::new(call, resource.resource_type, resource.resource_name)?;
+        let asked = Resource::new(context, resource.resource_type, resource.resource_name)?;
         let mut changes: Vec<_> = resource
             .configs
             .iter()
@@ -54,30 +54,30 @@ pub(in crate::kafka) async fn replace(call: &RequestContext) -> Result<Response,
         };
         let unset = before.keys().filter(|name| !is_named(name));
         changes.extend(unset.map(|name| unset_setting(name)));
-        Ok(alteration(call.nodes(&image), asked, changes))
+        Ok(alteration(context.nodes(&image), asked, changes))
     });
-    let results = alter(call, alterations.collect(), request.validate_only).await;
+    let results = alter(context, alterations.collect(), request.validate_only).await;
     let responses = request.resources.iter().zip(&results);
     let responses = responses.map(|(resource, rejection)| AlterConfigsResourceResponse {
-        error_code: code(call, rejection),
+        error_code: code(context, rejection),
         error_message: message(rejection),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
     });
-    Ok(call.reply(&AlterConfigsResponse {
+    Ok(context.reply(&AlterConfigsResponse {
         responses: responses.collect(),
         ..Default::default()
     }))
 }
 
 pub(in crate::kafka) async fn incrementally(
-    call: &RequestContext,
+    context: &RequestContext,
 ) -> Result<Response, CloseReason> {
     use incremental_alter_configs::AlterConfigsResourceResponse;
-    let request: IncrementalAlterConfigsRequest<'_> = call.decode()?;
-    let image = call.server().router.image();
+    let request: IncrementalAlterConfigsRequest<'_> = context.decode()?;
+    let image = context.server().router.image();
     let alterations = request.resources.iter().map(|resource| {
-        let asked = Resource::new(call, resource.resource_type, resource.resource_name)?;
+        let asked = Resource::new(context, resource.resource_type, resource.resource_name)?;
         let changes_lists = resource
             .configs
             .iter()
@@ -86,9 +86,9 @@ pub(in crate::kafka) async fn incrementally(
             _ if !changes_lists => Vec::new(),
             Resource::Topic(name) => {
                 let topic = settings::find(&image, name)?;
-                settings::of_topic(call, &image, topic)
+                settings::of_topic(context, &image, topic)
             }
-            Resource::Broker(_) | Resource::AllBrokers => settings::of_broker(call, &image, asked),
+            Resource::Broker(_) | Resource::AllBrokers => settings::of_broker(context, &image, asked),
             _ => Vec::new(),
         };
         let changes = resource
@@ -96,17 +96,17 @@ pub(in crate::kafka) async fn incrementally(
             .iter()
             .map(|config| change(&effective, config));
         let changes = changes.collect::<Result<_, _>>()?;
-        Ok(alteration(call.nodes(&image), asked, changes))
+        Ok(alteration(context.nodes(&image), asked, changes))
     });
-    let results = alter(call, alterations.collect(), request.validate_only).await;
+    let results = alter(context, alterations.collect(), request.validate_only).await;
     let responses = request.resources.iter().zip(&results);
     let responses = responses.map(|(resource, rejection)| AlterConfigsResourceResponse {
-        error_code: code(call, rejection),
+        error_code: code(context, rejection),
         error_message: message(rejection),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
     });
-    Ok(call.reply(&IncrementalAlterConfigsResponse {
+    Ok(context.reply(&IncrementalAlterConfigsResponse {
         responses: responses.collect(),
         ..Default::default()
     }))
@@ -132,7 +132,7 @@ fn alteration(
 
 /// Applies the changes. Returns each resource's error, if any.
 async fn alter(
-    call: &RequestContext,
+    context: &RequestContext,
     alterations: Vec<Result<Alteration, ApiError>>,
     validate_only: bool,
 ) -> Vec<Option<ApiError>> {
@@ -154,7 +154,7 @@ async fn alter(
             topics,
             validate_only,
         };
-        execute(call, command, &positions, &mut results).await;
+        execute(context, command, &positions, &mut results).await;
     }
     let (positions, owners): (Vec<usize>, Vec<AlterSettings>) = owners.into_iter().unzip();
     if !owners.is_empty() {
@@ -162,20 +162,20 @@ async fn alter(
             owners,
             validate_only,
         };
-        execute(call, command, &positions, &mut results).await;
+        execute(context, command, &positions, &mut results).await;
     }
     results
 }
 
 /// Sends the command to the controller and stores its errors in `results` at the indexes `positions`.
 async fn execute(
-    call: &RequestContext,
+    context: &RequestContext,
     command: Command,
     positions: &[usize],
     results: &mut [Option<ApiError>],
 ) {
     let errors: Vec<Option<TopicError>> =
-        match call.server().router.send_to_controller(command).await {
+        match context.server().router.send_to_controller(command).await {
             Ok(Outcome::AlterTopicConfigs(outcomes)) => {
                 outcomes.into_iter().map(Result::err).collect()
             }
@@ -207,9 +207,9 @@ fn set_levels(levels: &[ConfigChange], validate_only: bool) -> Result<(), ApiErr
     .map_err(reject)
 }
 
-fn code(call: &RequestContext, rejection: &Option<ApiError>) -> i16 {
+fn code(context: &RequestContext, rejection: &Option<ApiError>) -> i16 {
     let code = rejection.as_ref().map_or(ErrorCode::None, |it| it.code);
-    call.record_error(code)
+    context.record_error(code)
 }
 
 fn message(rejection: &Option<ApiError>) -> Option<&str> {

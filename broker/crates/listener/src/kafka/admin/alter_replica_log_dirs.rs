@@ -11,9 +11,9 @@ use corelog_protocol::{ErrorCode, PartitionIndex};
 use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: AlterReplicaLogDirsRequest<'_> = call.decode()?;
-    let server = call.server();
+pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: AlterReplicaLogDirsRequest<'_> = context.decode()?;
+    let server = context.server();
     let image = server.router.image();
     let mut results: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for log_dir in &request.dirs {
@@ -33,7 +33,7 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
                 };
                 AlterReplicaLogDirPartitionResult {
                     partition_index: *partition,
-                    error_code: call.record_error(error),
+                    error_code: context.record_error(error),
                 }
             };
             let of_topic = results.entry(asked.name).or_default();
@@ -41,7 +41,7 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
         }
     }
     let results = results.into_iter();
-    Ok(call.reply(&AlterReplicaLogDirsResponse {
+    Ok(context.reply(&AlterReplicaLogDirsResponse {
         results: results
             .map(|(topic_name, partitions)| AlterReplicaLogDirTopicResult {
                 topic_name,

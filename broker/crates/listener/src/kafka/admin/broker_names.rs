@@ -10,12 +10,12 @@ const ALWAYS: &[&str] = &["Always so here."];
 
 /// Derives Kafka's configs from the broker's own `settings`.
 pub(super) fn describe(
-    call: &RequestContext,
+    context: &RequestContext,
     settings: &[ConfigDescription],
 ) -> Vec<ConfigDescription> {
-    let server = call.server();
+    let server = context.server();
     let (config, image) = (&*server.config, server.router.image());
-    let node = call.nodes(&image).of_broker(config.broker_id).next();
+    let node = context.nodes(&image).of_broker(config.broker_id).next();
     let advertised = node.map(|node| format!("PLAINTEXT://{}:{}", node.host, node.port));
     let listens = config.kafka_listen.as_ref();
     let listens = listens.map(|listens| format!("PLAINTEXT://{listens}"));

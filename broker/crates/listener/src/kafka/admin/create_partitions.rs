@@ -14,10 +14,10 @@ use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: CreatePartitionsRequest<'_> = call.decode()?;
-    let items = request.topics.iter().map(|topic| more(call, topic));
-    let router = &call.server().router;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: CreatePartitionsRequest<'_> = context.decode()?;
+    let items = request.topics.iter().map(|topic| more(context, topic));
+    let router = &context.server().router;
     let results = execute_valid(items.collect(), async |topics| {
         let command = Command::CreatePartitions {
             topics,
@@ -34,25 +34,25 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
         let rejection = result.as_ref().err();
         CreatePartitionsTopicResult {
             name: topic.name,
-            error_code: rejection.map_or(ErrorCode::None.code(), |it| call.record_error(it.code)),
+            error_code: rejection.map_or(ErrorCode::None.code(), |it| context.record_error(it.code)),
             error_message: rejection.map(|it| &*it.message),
         }
     });
-    Ok(call.reply(&CreatePartitionsResponse {
+    Ok(context.reply(&CreatePartitionsResponse {
         results: results.collect(),
         ..Default::default()
     }))
 }
 
 fn more(
-    call: &RequestContext,
+    context: &RequestContext,
     asked: &CreatePartitionsTopic<'_>,
 ) -> Result<MorePartitions, ApiError> {
-    let image = call.server().router.image();
+    let image = context.server().router.image();
     let assignment = asked.assignments.as_ref().map(|assignments| {
         let brokers = assignments
             .iter()
-            .map(|it| brokers_of(call.nodes(&image), &it.broker_ids));
+            .map(|it| brokers_of(context.nodes(&image), &it.broker_ids));
         brokers.collect::<Result<_, _>>()
     });
     Ok(MorePartitions {

@@ -21,11 +21,11 @@ use crate::topics;
 /// Use the broker's default, or the count implied by the assignments.
 const UNSET: i32 = -1;
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: CreateTopicsRequest<'_> = call.decode()?;
-    let server = call.server();
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: CreateTopicsRequest<'_> = context.decode()?;
+    let server = context.server();
     let image = server.router.image();
-    let nodes = call.nodes(&image);
+    let nodes = context.nodes(&image);
     let items = request.topics.iter().map(|topic| new_topic(nodes, topic));
     let results = execute_valid(items.collect(), async |topics| {
         topics::create(&server.router, topics, request.validate_only).await
@@ -39,13 +39,13 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
         Ok(created) => described(asked.name, created),
         Err(rejection) => CreatableTopicResult {
             name: asked.name,
-            error_code: call.record_error(rejection.code),
+            error_code: context.record_error(rejection.code),
             error_message: Some(&rejection.message),
             configs: Some(Vec::new()),
             ..Default::default()
         },
     });
-    Ok(call.reply(&CreateTopicsResponse {
+    Ok(context.reply(&CreateTopicsResponse {
         topics: topics.collect(),
         ..Default::default()
     }))

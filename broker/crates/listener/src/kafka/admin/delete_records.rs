@@ -20,16 +20,16 @@ const CONCURRENT_PARTITIONS: usize = 256;
 /// Delete up to the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DeleteRecordsRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DeleteRecordsRequest<'_> = context.decode()?;
     let deadlines = Deadlines::new(corelog_runtime::now(), request.timeout_ms);
-    let image = call.server().router.image();
+    let image = context.server().router.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let found = image.topic(topic.name).map(|found| &**found);
         let partitions = stream::iter(&topic.partitions)
             .map(|partition| async move {
-                let deleted = delete(call, found, partition, deadlines).await;
+                let deleted = delete(context, found, partition, deadlines).await;
                 let (low_watermark, code) = match deleted {
                     Ok(start) => (start.get(), ErrorCode::None),
                     Err(code) => (-1, code),
@@ -37,7 +37,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
                 DeleteRecordsPartitionResult {
                     partition_index: partition.partition_index,
                     low_watermark,
-                    error_code: call.record_error(code),
+                    error_code: context.record_error(code),
                 }
             })
             .buffered(CONCURRENT_PARTITIONS);
@@ -46,7 +46,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             partitions: partitions.collect().await,
         });
     }
-    Ok(call.reply(&DeleteRecordsResponse {
+    Ok(context.reply(&DeleteRecordsResponse {
         topics,
         ..Default::default()
     }))
@@ -54,7 +54,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
 
 /// Returns the new log start offset.
 async fn delete(
-    call: &RequestContext,
+    context: &RequestContext,
     topic: Option<&TopicImage>,
     asked: &DeleteRecordsPartition,
     deadlines: Deadlines,
@@ -77,7 +77,7 @@ async fn delete(
         until,
         deadline: deadlines.for_in_sync_replicas(topic.partition(partition)),
     };
-    let outcome = call.server().router.delete_records(command).await;
+    let outcome = context.server().router.delete_records(command).await;
     outcome.result.map_err(|rejection| rejection.code)?;
     let marks = outcome.marks.ok_or(ErrorCode::NotLeaderOrFollower)?;
     Ok(marks.log_start_offset)

@@ -11,15 +11,15 @@ use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DeleteTopicsRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DeleteTopicsRequest<'_> = context.decode()?;
     let named = request.topic_names.iter().map(|name| DeleteTopicState {
         name: Some(name),
         topic_id: TopicId::ZERO,
     });
     let asked: Vec<_> = request.topics.iter().cloned().chain(named).collect();
     let items = asked.iter().map(selector).collect();
-    let router = &call.server().router;
+    let router = &context.server().router;
     let results = execute_valid(items, async |topics| {
         match router
             .send_to_controller(Command::DeleteTopics { topics })
@@ -42,11 +42,11 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             Err(rejection) => DeletableTopicResult {
                 name: asked.name,
                 topic_id: asked.topic_id,
-                error_code: call.record_error(rejection.code),
+                error_code: context.record_error(rejection.code),
                 error_message: Some(&rejection.message),
             },
         });
-    Ok(call.reply(&DeleteTopicsResponse {
+    Ok(context.reply(&DeleteTopicsResponse {
         responses: responses.collect(),
         ..Default::default()
     }))

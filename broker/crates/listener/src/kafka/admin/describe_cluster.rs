@@ -12,8 +12,8 @@ use crate::kafka::operations;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DescribeClusterRequest = call.decode()?;
+pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DescribeClusterRequest = context.decode()?;
     let (error, message) = match request.endpoint_type {
         BROKERS => (ErrorCode::None, None),
         CONTROLLERS => (
@@ -26,15 +26,15 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
         ),
     };
     if error.is_error() {
-        return Ok(call.reply(&DescribeClusterResponse {
-            error_code: call.record_error(error),
+        return Ok(context.reply(&DescribeClusterResponse {
+            error_code: context.record_error(error),
             error_message: message,
             endpoint_type: BROKERS,
             ..Default::default()
         }));
     }
-    let image = call.server().router.image();
-    let nodes = call.nodes(&image);
+    let image = context.server().router.image();
+    let nodes = context.nodes(&image);
     let advertised = nodes
         .all()
         .filter(|node| !node.is_fenced || request.include_fenced_brokers);
@@ -45,7 +45,7 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
         rack: node.rack,
         is_fenced: node.is_fenced,
     });
-    Ok(call.reply(&DescribeClusterResponse {
+    Ok(context.reply(&DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: &image.cluster_id,
         controller_id: nodes.controller(),

@@ -35,12 +35,12 @@ enum Described {
     Levels(Vec<(String, &'static str)>),
 }
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DescribeConfigsRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DescribeConfigsRequest<'_> = context.decode()?;
     let mut described = Vec::with_capacity(request.resources.len());
     for (number, resource) in request.resources.iter().enumerate() {
         described.push(match number {
-            ..RESOURCES_MAX => describe(call, resource, request.include_documentation),
+            ..RESOURCES_MAX => describe(context, resource, request.include_documentation),
             _ => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("a request may name at most {RESOURCES_MAX} resources: ask in several"),
@@ -61,34 +61,34 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             Err(rejection) => (Vec::new(), Some(rejection)),
         };
         DescribeConfigsResult {
-            error_code: rejection.map_or(ErrorCode::None.code(), |it| call.record_error(it.code)),
+            error_code: rejection.map_or(ErrorCode::None.code(), |it| context.record_error(it.code)),
             error_message: rejection.map(|it| &*it.message),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,
             configs,
         }
     });
-    Ok(call.reply(&DescribeConfigsResponse {
+    Ok(context.reply(&DescribeConfigsResponse {
         results: results.collect(),
         ..Default::default()
     }))
 }
 
 fn describe(
-    call: &RequestContext,
+    context: &RequestContext,
     resource: &DescribeConfigsResource<'_>,
     with_documentation: bool,
 ) -> Result<Described, ApiError> {
-    let server = call.server();
+    let server = context.server();
     let image = server.router.image();
-    let asked = Resource::new(call, resource.resource_type, resource.resource_name)?;
+    let asked = Resource::new(context, resource.resource_type, resource.resource_name)?;
     let own = asked.owner().map(|owner| image.settings(&owner));
     let own = own.unwrap_or_else(|| image.settings(&SettingsOwner::AllBrokers));
     let mut without = Vec::new();
     let settings = match asked {
         Resource::Topic(name) => {
             let topic = settings::find(&image, name)?;
-            let mut settings = settings::of_topic(call, &image, topic);
+            let mut settings = settings::of_topic(context, &image, topic);
             without = image.describe_settings(&BTreeMap::new(), topic.replication_factor());
             let id = server.router.broker_id();
             settings::mark_dynamic_sources(&image, id, &mut settings);
@@ -102,14 +102,14 @@ fn describe(
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
         Resource::Broker(_) => {
-            let mut settings = settings::of_broker(call, &image, asked);
+            let mut settings = settings::of_broker(context, &image, asked);
             broker_names::fit_factors(&image, &mut settings);
-            let theirs = broker_names::describe(call, &settings);
+            let theirs = broker_names::describe(context, &settings);
             [settings, theirs].concat()
         }
         // Only dynamic cluster-wide defaults.
         Resource::AllBrokers => {
-            let mut settings = settings::of_broker(call, &image, asked);
+            let mut settings = settings::of_broker(context, &image, asked);
             settings.retain(|it| own.contains_key(it.name));
             settings
         }

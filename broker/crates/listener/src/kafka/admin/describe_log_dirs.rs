@@ -14,9 +14,9 @@ use corelog_types::TopicPartition;
 use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DescribeLogDirsRequest<'_> = call.decode()?;
-    let server = call.server();
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DescribeLogDirsRequest<'_> = context.decode()?;
+    let server = context.server();
     let image = server.router.image();
     let ids = match &request.topics {
         None => image.topics().map(|topic| topic.id).collect(),
@@ -31,7 +31,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
         None => {
             for topic in image.topics() {
                 let partitions = topic.indexed_partitions().map(|(index, _)| index);
-                topics.push(describe(call, &image, &logs, topic, partitions));
+                topics.push(describe(context, &image, &logs, topic, partitions));
             }
         }
         Some(asked) => {
@@ -43,7 +43,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
                 let once: HashSet<i32> = asked.partitions.iter().copied().collect();
                 let partitions = topic.indexed_partitions().map(|(index, _)| index);
                 let partitions = partitions.filter(|index| once.contains(&index.get()));
-                topics.push(describe(call, &image, &logs, topic, partitions));
+                topics.push(describe(context, &image, &logs, topic, partitions));
             }
         }
     }
@@ -52,7 +52,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
     let disk = server.router.free_space();
     // Some file systems do not report their size.
     let bytes = |number: u64| i64::try_from(number).unwrap_or(-1);
-    Ok(call.reply(&DescribeLogDirsResponse {
+    Ok(context.reply(&DescribeLogDirsResponse {
         results: vec![DescribeLogDirsResult {
             log_dir: &log_dir,
             topics,
@@ -67,14 +67,14 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
 /// Describes the partitions on the queried node. Omits those of unknown size: still opening, or in
 /// a failed log directory.
 fn describe<'a>(
-    call: &RequestContext,
+    context: &RequestContext,
     image: &MetadataImage,
     logs: &ReplicaLogs,
     topic: &'a TopicImage,
     partitions: impl Iterator<Item = PartitionIndex>,
 ) -> DescribeLogDirsTopic<'a> {
-    let server = call.server();
-    let (router, nodes) = (&server.router, call.nodes(image));
+    let server = context.server();
+    let (router, nodes) = (&server.router, context.nodes(image));
     let (broker, node) = (
         router.broker_id(),
         server.shared.nodes.of(router.shard_id()),

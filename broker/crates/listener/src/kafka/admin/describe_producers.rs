@@ -14,16 +14,16 @@ use corelog_types::{ApiError, TopicPartition};
 use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DescribeProducersRequest<'_> = call.decode()?;
-    let image = call.server().router.image();
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DescribeProducersRequest<'_> = context.decode()?;
+    let image = context.server().router.image();
     let mut described = Vec::new();
     let mut seen = HashSet::new();
     for topic in &request.topics {
         let found = image.topic(topic.name).map(|found| &**found);
         for &partition in &topic.partition_indexes {
             described.push(match seen.insert((topic.name, partition)) {
-                true => describe(call, found, partition).await,
+                true => describe(context, found, partition).await,
                 false => Err(ApiError::new(
                     ErrorCode::InvalidRequest,
                     "the request names the partition twice",
@@ -38,17 +38,17 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             .partition_indexes
             .iter()
             .zip(&mut described)
-            .map(|(&partition, described)| response(call, partition, described))
+            .map(|(&partition, described)| response(context, partition, described))
             .collect(),
     });
-    Ok(call.reply(&DescribeProducersResponse {
+    Ok(context.reply(&DescribeProducersResponse {
         topics: topics.collect(),
         ..Default::default()
     }))
 }
 
 async fn describe(
-    call: &RequestContext,
+    context: &RequestContext,
     topic: Option<&TopicImage>,
     partition: i32,
 ) -> Result<Vec<ProducerDescription>, ApiError> {
@@ -64,13 +64,13 @@ async fn describe(
         partition: PartitionIndex::try_from(partition).map_err(|_| unknown())?,
     };
     // `kafka-transactions.sh --broker-id` queries followers too.
-    let router = &call.server().router;
+    let router = &context.server().router;
     let outcome = router.describe_producers_from(ReadFrom::AnyReplica, topic_partition);
     outcome.await.result
 }
 
 fn response<'a>(
-    call: &RequestContext,
+    context: &RequestContext,
     partition: i32,
     described: &'a Result<Vec<ProducerDescription>, ApiError>,
 ) -> PartitionResponse<'a> {
@@ -88,7 +88,7 @@ fn response<'a>(
     });
     PartitionResponse {
         partition_index: partition,
-        error_code: rejection.map_or(ErrorCode::None.code(), |it| call.record_error(it.code)),
+        error_code: rejection.map_or(ErrorCode::None.code(), |it| context.record_error(it.code)),
         error_message: rejection.map(|it| &*it.message),
         active_producers: active.collect(),
     }

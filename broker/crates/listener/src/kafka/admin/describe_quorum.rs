@@ -16,25 +16,25 @@ use crate::kafka::nodes::NodeMap;
 /// Kafka's name for the log of the metadata.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let mut request: DescribeQuorumRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let mut request: DescribeQuorumRequest<'_> = context.decode()?;
     duplicates::limit(&mut request.topics, |topic| topic.topic_name);
     for topic in &mut request.topics {
         duplicates::limit(&mut topic.partitions, |it| it.partition_index);
     }
-    let router = &call.server().router;
+    let router = &context.server().router;
     let view = match router.quorum().await {
         Ok(view) => view,
         Err(error) => {
-            return Ok(call.reply(&DescribeQuorumResponse {
-                error_code: call.record_error(error.code()),
+            return Ok(context.reply(&DescribeQuorumResponse {
+                error_code: context.record_error(error.code()),
                 error_message: Some(&error.to_string()),
                 ..Default::default()
             }));
         }
     };
     let image = router.image();
-    let nodes = call.nodes(&image);
+    let nodes = context.nodes(&image);
     let no_controller = ControllerError::NoController.to_string();
     let partition = |topic: &str, index: i32| {
         let (error, message) = match view.controller {
@@ -47,7 +47,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
         };
         PartitionData {
             partition_index: index,
-            error_code: call.record_error(error),
+            error_code: context.record_error(error),
             error_message: Some(message),
             ..Default::default()
         }
@@ -61,7 +61,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             .collect(),
     });
     let voters = view.members.iter().filter(|member| member.is_voter);
-    Ok(call.reply(&DescribeQuorumResponse {
+    Ok(context.reply(&DescribeQuorumResponse {
         topics: topics.collect(),
         nodes: voters.map(|voter| node(nodes, voter)).collect(),
         ..Default::default()

@@ -19,9 +19,9 @@ use crate::kafka::operations;
 /// `max.request.partition.size.limit` of Kafka.
 const PARTITIONS_MAX: usize = 2000;
 
-pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DescribeTopicPartitionsRequest<'_> = call.decode()?;
-    let image = call.server().router.image();
+pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DescribeTopicPartitionsRequest<'_> = context.decode()?;
+    let image = context.server().router.image();
     let all = || image.topics().map(|topic| &*topic.name).collect();
     let mut names: BTreeSet<&str> = match &*request.topics {
         [] => all(),
@@ -31,7 +31,7 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
     if let Some(cursor) = &request.cursor {
         if cursor.partition_index < 0 {
             return Err(CloseReason::InvalidRequest {
-                api: call.api,
+                api: context.api,
                 what: format!("the cursor's partition is {}", cursor.partition_index),
             });
         }
@@ -46,7 +46,7 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
     let mut next_cursor = None;
     for name in names {
         let Some(topic) = image.topic(name) else {
-            topics.push(missing(call, name));
+            topics.push(missing(context, name));
             continue;
         };
         if remaining == 0 {
@@ -55,7 +55,7 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
         }
         let partitions = topic.indexed_partitions().skip(first).take(remaining);
         let partitions: Vec<_> = partitions
-            .map(|it| describe(call, &image, topic, it))
+            .map(|it| describe(context, &image, topic, it))
             .collect();
         let end = first + partitions.len();
         remaining -= partitions.len();
@@ -73,7 +73,7 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
             break;
         }
     }
-    Ok(call.reply(&DescribeTopicPartitionsResponse {
+    Ok(context.reply(&DescribeTopicPartitionsResponse {
         topics,
         next_cursor: next_cursor.map(|(topic_name, partition_index)| {
             Box::new(Cursor {
@@ -85,13 +85,13 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
     }))
 }
 
-fn missing<'a>(call: &RequestContext, name: &'a str) -> DescribeTopicPartitionsResponseTopic<'a> {
+fn missing<'a>(context: &RequestContext, name: &'a str) -> DescribeTopicPartitionsResponseTopic<'a> {
     let code = match check_name(name) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::InvalidTopicException,
     };
     DescribeTopicPartitionsResponseTopic {
-        error_code: call.record_error(code),
+        error_code: context.record_error(code),
         topic_authorized_operations: operations::of_topic(true),
         name: Some(name),
         ..Default::default()
@@ -99,12 +99,12 @@ fn missing<'a>(call: &RequestContext, name: &'a str) -> DescribeTopicPartitionsR
 }
 
 fn describe(
-    call: &RequestContext,
+    context: &RequestContext,
     image: &MetadataImage,
     topic: &TopicImage,
     (index, partition): (PartitionIndex, &PartitionImage),
 ) -> DescribeTopicPartitionsResponsePartition {
-    let map = call.nodes(image);
+    let map = context.nodes(image);
     let nodes = map.of_partition(topic.id, index, partition);
     DescribeTopicPartitionsResponsePartition {
         error_code: nodes.error().code(),

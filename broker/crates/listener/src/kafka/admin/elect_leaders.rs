@@ -29,10 +29,10 @@ const UNCLEAN: i8 = 1;
 /// A topic name, and the election result for each partition.
 type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, ApiError>)>);
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: ElectLeadersRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: ElectLeadersRequest<'_> = context.decode()?;
     let deadline = corelog_runtime::now() + max_wait(request.timeout_ms);
-    let router = &call.server().router;
+    let router = &context.server().router;
     let decided = match &request.topic_partitions {
         Some(asked) => Ok(elect_named(router, asked, request.election_type).await),
         None => elect_all(router, request.election_type).await,
@@ -40,8 +40,8 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
     let mut decided = match decided {
         Ok(decided) => decided,
         Err(rejection) => {
-            return Ok(call.reply(&ElectLeadersResponse {
-                error_code: call.record_error(rejection.code),
+            return Ok(context.reply(&ElectLeadersResponse {
+                error_code: context.record_error(rejection.code),
                 ..Default::default()
             }));
         }
@@ -52,7 +52,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             let rejection = result.as_ref().err();
             PartitionResult {
                 partition_id: *partition_id,
-                error_code: call.record_error(rejection.map_or(ErrorCode::None, |it| it.code)),
+                error_code: context.record_error(rejection.map_or(ErrorCode::None, |it| it.code)),
                 error_message: rejection.map(|it| &*it.message),
             }
         });
@@ -61,7 +61,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             partition_result: results.collect(),
         }
     });
-    Ok(call.reply(&ElectLeadersResponse {
+    Ok(context.reply(&ElectLeadersResponse {
         replica_election_results: topics.collect(),
         ..Default::default()
     }))

@@ -11,23 +11,23 @@ use crate::kafka::call::{RequestContext, Response};
 
 const ALL: &[i8] = &[TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 
-pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: ListConfigResourcesRequest = call.decode()?;
-    let image = call.server().router.image();
-    let nodes = call.nodes(&image);
+pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: ListConfigResourcesRequest = context.decode()?;
+    let image = context.server().router.image();
+    let nodes = context.nodes(&image);
     let brokers = image
         .live_brokers()
         .filter_map(|it| nodes.of_broker(it.id).next());
     let brokers: Vec<_> = brokers.map(|node| node.id.to_string()).collect();
-    let kinds = match (&request.resource_types[..], call.version) {
+    let kinds = match (&request.resource_types[..], context.version) {
         // Version 0 lists only client metrics.
         (_, 0) => &[CLIENT_METRICS][..],
         ([], _) => ALL,
         (asked, _) => asked,
     };
     if !kinds.iter().all(|kind| ALL.contains(kind)) {
-        return Ok(call.reply(&ListConfigResourcesResponse {
-            error_code: call.record_error(ErrorCode::UnsupportedVersion),
+        return Ok(context.reply(&ListConfigResourcesResponse {
+            error_code: context.record_error(ErrorCode::UnsupportedVersion),
             ..Default::default()
         }));
     }
@@ -49,7 +49,7 @@ pub(in crate::kafka) fn handle(call: &RequestContext) -> Result<Response, CloseR
         resource_name,
         resource_type,
     });
-    Ok(call.reply(&ListConfigResourcesResponse {
+    Ok(context.reply(&ListConfigResourcesResponse {
         config_resources: resources.collect(),
         ..Default::default()
     }))

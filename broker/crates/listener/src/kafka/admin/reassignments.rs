@@ -24,9 +24,9 @@ use crate::kafka::nodes::NodeMap;
 use crate::topics::wrong_outcome;
 
 /// Lists ongoing reassignments. Unknown topics and partitions are ignored.
-pub(in crate::kafka) fn list(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: ListPartitionReassignmentsRequest<'_> = call.decode()?;
-    let image = call.server().router.image();
+pub(in crate::kafka) fn list(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: ListPartitionReassignmentsRequest<'_> = context.decode()?;
+    let image = context.server().router.image();
     let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics.iter().flatten() {
         asked
@@ -44,11 +44,11 @@ pub(in crate::kafka) fn list(call: &RequestContext) -> Result<Response, CloseRea
         OngoingTopicReassignment {
             name: &topic.name,
             partitions: moving
-                .map(|it| ongoing(call.nodes(&image), topic, it))
+                .map(|it| ongoing(context.nodes(&image), topic, it))
                 .collect(),
         }
     });
-    Ok(call.reply(&ListPartitionReassignmentsResponse {
+    Ok(context.reply(&ListPartitionReassignmentsResponse {
         topics: topics.filter(|it| !it.partitions.is_empty()).collect(),
         ..Default::default()
     }))
@@ -70,9 +70,9 @@ fn ongoing(
     }
 }
 
-pub(in crate::kafka) async fn alter(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: AlterPartitionReassignmentsRequest<'_> = call.decode()?;
-    let router = &call.server().router;
+pub(in crate::kafka) async fn alter(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: AlterPartitionReassignmentsRequest<'_> = context.decode()?;
+    let router = &context.server().router;
     let image = router.image();
     let (mut items, mut named) = (Vec::new(), BTreeSet::new());
     for topic in &request.topics {
@@ -84,7 +84,7 @@ pub(in crate::kafka) async fn alter(call: &RequestContext) -> Result<Response, C
                 Ok(Reassignment {
                     partition,
                     replicas: replicas
-                        .map(|it| brokers_of(call.nodes(&image), it))
+                        .map(|it| brokers_of(context.nodes(&image), it))
                         .transpose()?,
                 })
             }));
@@ -107,7 +107,7 @@ pub(in crate::kafka) async fn alter(call: &RequestContext) -> Result<Response, C
         let partitions = topic.partitions.iter().zip(&mut rejections);
         let partitions = partitions.map(|(partition, rejection)| ReassignablePartitionResponse {
             partition_index: partition.partition_index,
-            error_code: call.record_error(rejection.map_or(ErrorCode::None, |it| it.code)),
+            error_code: context.record_error(rejection.map_or(ErrorCode::None, |it| it.code)),
             error_message: rejection.map(|it| &*it.message),
         });
         ReassignableTopicResponse {
@@ -115,7 +115,7 @@ pub(in crate::kafka) async fn alter(call: &RequestContext) -> Result<Response, C
             partitions: partitions.collect(),
         }
     });
-    Ok(call.reply(&AlterPartitionReassignmentsResponse {
+    Ok(context.reply(&AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: request.allow_replication_factor_change,
         responses: responses.collect(),
         ..Default::default()

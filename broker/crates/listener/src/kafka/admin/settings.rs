@@ -33,18 +33,18 @@ pub(super) const GROUP: i8 = 32;
 impl<'a> Resource<'a> {
     /// # Errors
     /// INVALID_REQUEST if the resource type or name is invalid on this broker.
-    pub(super) fn new(call: &RequestContext, kind: i8, name: &'a str) -> Result<Self, ApiError> {
+    pub(super) fn new(context: &RequestContext, kind: i8, name: &'a str) -> Result<Self, ApiError> {
         let reject = |message| Err(ApiError::new(ErrorCode::InvalidRequest, message));
         match (kind, name) {
             (TOPIC, name) => Ok(Self::Topic(name)),
             (BROKER, "") => Ok(Self::AllBrokers),
             (BROKER | LOGGERS, name) => {
-                let router = &call.server().router;
+                let router = &context.server().router;
                 let image = router.image();
                 match name
                     .parse()
                     .ok()
-                    .and_then(|id| call.nodes(&image).broker(id))
+                    .and_then(|id| context.nodes(&image).broker(id))
                 {
                     Some(id) if kind == BROKER => Ok(Self::Broker(id)),
                     Some(id) if id == router.broker_id() => Ok(Self::Loggers),
@@ -85,13 +85,13 @@ pub(super) fn find<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a Topic
 
 /// A topic's effective configs, with broker ids mapped to node ids.
 pub(super) fn of_topic(
-    call: &RequestContext,
+    context: &RequestContext,
     image: &MetadataImage,
     topic: &TopicImage,
 ) -> Vec<ConfigDescription> {
     let mut settings = image.describe_topic(topic);
     for setting in &mut settings {
-        setting.value = call
+        setting.value = context
             .nodes(image)
             .shown_value(topic.id, setting.name, &setting.value);
     }
@@ -100,11 +100,11 @@ pub(super) fn of_topic(
 
 /// A broker's effective configs, or the cluster-wide defaults.
 pub(super) fn of_broker(
-    call: &RequestContext,
+    context: &RequestContext,
     image: &MetadataImage,
     asked: Resource<'_>,
 ) -> Vec<ConfigDescription> {
-    let server = call.server();
+    let server = context.server();
     let all = image.settings(&SettingsOwner::AllBrokers);
     let none = Settings::new();
     let own = match asked {

@@ -11,19 +11,19 @@ use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 use crate::topics::wrong_outcome;
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: UnregisterBrokerRequest = call.decode()?;
-    let rejection = unregister(call, request.broker_id).await.err();
-    Ok(call.reply(&UnregisterBrokerResponse {
-        error_code: call.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: UnregisterBrokerRequest = context.decode()?;
+    let rejection = unregister(context, request.broker_id).await.err();
+    Ok(context.reply(&UnregisterBrokerResponse {
+        error_code: context.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
         error_message: rejection.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))
 }
 
-async fn unregister(call: &RequestContext, node: i32) -> Result<(), ApiError> {
-    let router = &call.server().router;
-    let Some(id) = call.nodes(&router.image()).member(node) else {
+async fn unregister(context: &RequestContext, node: i32) -> Result<(), ApiError> {
+    let router = &context.server().router;
+    let Some(id) = context.nodes(&router.image()).member(node) else {
         let message = format!("there is no broker {node}");
         return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message));
     };

@@ -14,41 +14,41 @@ use corelog_types::ApiError;
 use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn add(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: AddRaftVoterRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn add(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: AddRaftVoterRequest<'_> = context.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
-    let rejection = change(call, request.cluster_id, voter, true).await.err();
-    Ok(call.reply(&AddRaftVoterResponse {
-        error_code: call.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+    let rejection = change(context, request.cluster_id, voter, true).await.err();
+    Ok(context.reply(&AddRaftVoterResponse {
+        error_code: context.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
         error_message: rejection.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) async fn remove(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: RemoveRaftVoterRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn remove(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: RemoveRaftVoterRequest<'_> = context.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
-    let rejection = change(call, request.cluster_id, voter, false).await.err();
-    Ok(call.reply(&RemoveRaftVoterResponse {
-        error_code: call.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
+    let rejection = change(context, request.cluster_id, voter, false).await.err();
+    Ok(context.reply(&RemoveRaftVoterResponse {
+        error_code: context.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
         error_message: rejection.as_ref().map(|it| &*it.message),
         ..Default::default()
     }))
 }
 
 async fn change(
-    call: &RequestContext,
+    context: &RequestContext,
     cluster_id: Option<&str>,
     (id, directory): (i32, TopicId),
     votes: bool,
 ) -> Result<(), ApiError> {
-    let router = &call.server().router;
+    let router = &context.server().router;
     let image = router.image();
     if let Some(other) = cluster_id.filter(|it| *it != &*image.cluster_id) {
         let message = format!("this is cluster {}, not {other}", image.cluster_id);
         return Err(ApiError::new(ErrorCode::InconsistentClusterId, message));
     }
-    let Some(broker) = call.nodes(&image).member(id) else {
+    let Some(broker) = context.nodes(&image).member(id) else {
         let message = format!("no node has the id {id}");
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     };

@@ -19,13 +19,13 @@ use crate::groups::{self, CONCURRENT_GROUPS};
 use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::operations;
 
-pub(in crate::kafka) async fn list(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: ListGroupsRequest<'_> = call.decode()?;
-    let listed = match call.server().router.list_groups().await {
+pub(in crate::kafka) async fn list(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: ListGroupsRequest<'_> = context.decode()?;
+    let listed = match context.server().router.list_groups().await {
         Ok(listed) => listed,
         Err(rejection) => {
-            return Ok(call.reply(&ListGroupsResponse {
-                error_code: call.record_error(rejection.code),
+            return Ok(context.reply(&ListGroupsResponse {
+                error_code: context.record_error(rejection.code),
                 ..Default::default()
             }));
         }
@@ -46,7 +46,7 @@ pub(in crate::kafka) async fn list(call: &RequestContext) -> Result<Response, Cl
             group_state: state,
             group_type: kind_name(group.kind),
         });
-    Ok(call.reply(&ListGroupsResponse {
+    Ok(context.reply(&ListGroupsResponse {
         groups: groups.collect(),
         ..Default::default()
     }))
@@ -60,10 +60,10 @@ fn kind_name(kind: GroupKind) -> &'static str {
 }
 
 /// Only groups of the classic protocol are described here, as in Kafka; the others by ConsumerGroupDescribe.
-pub(in crate::kafka) async fn describe(call: &RequestContext) -> Result<Response, CloseReason> {
-    let mut request: DescribeGroupsRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn describe(context: &RequestContext) -> Result<Response, CloseReason> {
+    let mut request: DescribeGroupsRequest<'_> = context.decode()?;
     duplicates::limit(&mut request.groups, |group| *group);
-    let router = &call.server().router;
+    let router = &context.server().router;
     let described: Vec<_> = stream::iter(&request.groups)
         .map(|group| groups::call_coordinator(router, group, Command::Describe))
         .buffered(CONCURRENT_GROUPS)
@@ -84,13 +84,13 @@ pub(in crate::kafka) async fn describe(call: &RequestContext) -> Result<Response
         .collect();
     let groups = request.groups.iter().zip(&described).zip(&states);
     let groups = groups.map(|((group, described), state)| {
-        let mut response = described_group(call, group, described);
+        let mut response = described_group(context, group, described);
         response.group_state = state;
         let is_asked = request.include_authorized_operations && response.error_code == 0;
         response.authorized_operations = operations::of_group(is_asked);
         response
     });
-    Ok(call.reply(&DescribeGroupsResponse {
+    Ok(context.reply(&DescribeGroupsResponse {
         groups: groups.collect(),
         ..Default::default()
     }))
@@ -116,7 +116,7 @@ fn classic(group: &str, described: coordinator::Response) -> Result<GroupDescrip
 }
 
 fn described_group<'a>(
-    call: &RequestContext,
+    context: &RequestContext,
     group: &'a str,
     described: &'a Result<GroupDescription, ApiError>,
 ) -> DescribedGroup<'a> {
@@ -126,14 +126,14 @@ fn described_group<'a>(
         Ok(described) => described,
         Err(rejection) => {
             let error = match rejection.code {
-                ErrorCode::GroupIdNotFound if call.version < FIRST_WITH_NOT_FOUND => {
+                ErrorCode::GroupIdNotFound if context.version < FIRST_WITH_NOT_FOUND => {
                     ErrorCode::None
                 }
                 code => code,
             };
             return DescribedGroup {
                 group_id: group,
-                error_code: call.record_error(error),
+                error_code: context.record_error(error),
                 error_message: Some(&rejection.message),
                 ..Default::default()
             };
@@ -158,9 +158,9 @@ fn described_group<'a>(
     }
 }
 
-pub(in crate::kafka) async fn delete(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DeleteGroupsRequest<'_> = call.decode()?;
-    let router = &call.server().router;
+pub(in crate::kafka) async fn delete(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DeleteGroupsRequest<'_> = context.decode()?;
+    let router = &context.server().router;
     let results: Vec<_> = stream::iter(&request.groups_names)
         .map(|group| groups::delete(router, group))
         .buffered(CONCURRENT_GROUPS)
@@ -171,11 +171,11 @@ pub(in crate::kafka) async fn delete(call: &RequestContext) -> Result<Response, 
         let rejection = result.as_ref().err();
         DeletableGroupResult {
             group_id: group,
-            error_code: call.record_error(rejection.map_or(ErrorCode::None, |it| it.code)),
+            error_code: context.record_error(rejection.map_or(ErrorCode::None, |it| it.code)),
             error_message: rejection.map(|it| &*it.message),
         }
     });
-    Ok(call.reply(&DeleteGroupsResponse {
+    Ok(context.reply(&DeleteGroupsResponse {
         results: results.collect(),
         ..Default::default()
     }))

@@ -25,19 +25,19 @@ use crate::groups::{self, CONCURRENT_GROUPS, check_text, group_id, member_id};
 use crate::kafka::call::{RequestContext, Response};
 use crate::kafka::operations;
 
-pub(in crate::kafka) async fn heartbeat(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: ConsumerGroupHeartbeatRequest<'_> = call.decode()?;
-    let result = match parse_request(call, &request) {
+pub(in crate::kafka) async fn heartbeat(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: ConsumerGroupHeartbeatRequest<'_> = context.decode()?;
+    let result = match parse_request(context, &request) {
         Ok((group, heartbeat)) => {
-            call_coordinator(call, group, Command::Heartbeat(heartbeat)).await
+            call_coordinator(context, group, Command::Heartbeat(heartbeat)).await
         }
         Err(rejection) => Err(rejection),
     };
     Ok(match &result {
-        Ok(coordinator::Response::Heartbeat(reply)) => call.reply(&response_to(reply)),
+        Ok(coordinator::Response::Heartbeat(reply)) => context.reply(&response_to(reply)),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(rejection) => call.reply(&ConsumerGroupHeartbeatResponse {
-            error_code: call.record_error(rejection.code),
+        Err(rejection) => context.reply(&ConsumerGroupHeartbeatResponse {
+            error_code: context.record_error(rejection.code),
             error_message: Some(&rejection.message),
             ..Default::default()
         }),
@@ -45,7 +45,7 @@ pub(in crate::kafka) async fn heartbeat(call: &RequestContext) -> Result<Respons
 }
 
 fn parse_request(
-    call: &RequestContext,
+    context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest<'_>,
 ) -> Result<(GroupId, Heartbeat), ApiError> {
     /// In version 0 the coordinator generates the member id.
@@ -55,11 +55,11 @@ fn parse_request(
         let message = "the group id is empty: set group.id";
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
-    check_text("client id", &call.client_id)?;
+    check_text("client id", &context.client_id)?;
     let epoch = HeartbeatEpoch::from_wire(request.member_epoch)
         .map_err(|error| ApiError::new(error.code(), error.to_string()))?;
     let generates_id = request.member_id.is_empty() && request.member_epoch == JOIN;
-    let id = match generates_id && call.version < FIRST_WITH_OWN_ID {
+    let id = match generates_id && context.version < FIRST_WITH_OWN_ID {
         true => member_id(&new_uuid().to_string())?,
         false => member_id(request.member_id)?,
     };
@@ -70,8 +70,8 @@ fn parse_request(
         epoch,
         instance_id: owned(request.instance_id),
         rack_id: owned(request.rack_id),
-        client_id: call.client_id.clone(),
-        client_host: client_host(call),
+        client_id: context.client_id.clone(),
+        client_host: client_host(context),
         rebalance_timeout_ms: (request.rebalance_timeout_ms != -1)
             .then_some(request.rebalance_timeout_ms),
         subscribed_topic_names: names
@@ -137,10 +137,10 @@ fn by_topic(
     topics.into_iter()
 }
 
-pub(in crate::kafka) async fn describe(call: &RequestContext) -> Result<Response, CloseReason> {
-    let mut request: ConsumerGroupDescribeRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn describe(context: &RequestContext) -> Result<Response, CloseReason> {
+    let mut request: ConsumerGroupDescribeRequest<'_> = context.decode()?;
     duplicates::limit(&mut request.group_ids, |group| *group);
-    let router = &call.server().router;
+    let router = &context.server().router;
     let described: Vec<_> = stream::iter(&request.group_ids)
         .map(async |group| {
             // A consumer group's id cannot be empty.
@@ -194,13 +194,13 @@ pub(in crate::kafka) async fn describe(call: &RequestContext) -> Result<Response
                 ..nothing
             },
             Err(rejection) => DescribedGroup {
-                error_code: call.record_error(rejection.code),
+                error_code: context.record_error(rejection.code),
                 error_message: Some(&rejection.message),
                 ..nothing
             },
         }
     });
-    Ok(call.reply(&ConsumerGroupDescribeResponse {
+    Ok(context.reply(&ConsumerGroupDescribeResponse {
         groups: groups.collect(),
         ..Default::default()
     }))

@@ -17,18 +17,18 @@ const TRANSACTION: i8 = 1;
 /// From this version on one request names several keys.
 const FIRST_WITH_MANY: i16 = 4;
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: FindCoordinatorRequest<'_> = call.decode()?;
-    let keys = match call.version {
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: FindCoordinatorRequest<'_> = context.decode()?;
+    let keys = match context.version {
         FIRST_WITH_MANY.. => &request.coordinator_keys[..],
         _ => &[request.key],
     };
     let mut found = Vec::with_capacity(keys.len());
     for key in keys {
-        found.push(find(call, request.key_type, key).await);
+        found.push(find(context, request.key_type, key).await);
     }
-    let image = call.server().router.image();
-    let nodes = call.nodes(&image);
+    let image = context.server().router.image();
+    let nodes = context.nodes(&image);
     let found: Vec<_> = found
         .into_iter()
         .map(|location| node(nodes, location?))
@@ -39,7 +39,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             node_id: node.id,
             host: node.host,
             port: node.port.into(),
-            error_code: call.record_error(ErrorCode::None),
+            error_code: context.record_error(ErrorCode::None),
             error_message: None,
         },
         Err(rejection) => Coordinator {
@@ -47,11 +47,11 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             node_id: -1,
             host: "",
             port: -1,
-            error_code: call.record_error(rejection.code),
+            error_code: context.record_error(rejection.code),
             error_message: Some(&rejection.message),
         },
     });
-    Ok(call.reply(&match call.version {
+    Ok(context.reply(&match context.version {
         FIRST_WITH_MANY.. => FindCoordinatorResponse {
             coordinators: coordinators.collect(),
             ..Default::default()
@@ -72,11 +72,11 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
 
 /// Returns the leader and the partition of the coordinator's log for `key`.
 async fn find(
-    call: &RequestContext,
+    context: &RequestContext,
     key_type: i8,
     key: &str,
 ) -> Result<(BrokerId, TopicPartition), ApiError> {
-    let router = &call.server().router;
+    let router = &context.server().router;
     let location = match key_type {
         GROUP => router.coordinator(&group_id_or_none(key)?).await?,
         TRANSACTION => {

@@ -19,37 +19,37 @@ use crate::close::CloseReason;
 use crate::groups::{check_text, group_id, member_id};
 use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn join(mut call: RequestContext) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn join(mut context: RequestContext) -> Result<Response, CloseReason> {
     /// The first version with MEMBER_ID_REQUIRED (KIP-394).
     const FIRST_WITH_ID_FIRST: i16 = 4;
     /// The first version in which an absent protocol name is null instead of empty.
     const FIRST_WITH_NULL_PROTOCOL: i16 = 7;
     /// The first version with `skip_assignment` (KIP-814).
     const FIRST_WITH_SKIP: i16 = 9;
-    let request: JoinGroupRequest<'_> = call.decode()?;
+    let request: JoinGroupRequest<'_> = context.decode()?;
     let asked_as = request.member_id.to_owned();
-    let mut parsed = parse_join(&call, &request);
+    let mut parsed = parse_join(&context, &request);
     if let Ok((_, join)) = &mut parsed {
-        join.requires_known_member_id = call.version >= FIRST_WITH_ID_FIRST;
-        join.supports_skip_assignment = call.version >= FIRST_WITH_SKIP;
+        join.requires_known_member_id = context.version >= FIRST_WITH_ID_FIRST;
+        join.supports_skip_assignment = context.version >= FIRST_WITH_SKIP;
     }
     drop(request);
     // The request may be parked for a whole rebalance timeout.
-    call.release_copied_body();
+    context.release_copied_body();
     let result = match parsed {
         Ok((group, join)) => {
-            let _waits = call.read_in_flight();
-            call_coordinator(&call, group, Command::Join(join, new_uuid())).await
+            let _waits = context.read_in_flight();
+            call_coordinator(&context, group, Command::Join(join, new_uuid())).await
         }
         Err(rejection) => Err(rejection),
     };
-    let nothing = match call.version {
+    let nothing = match context.version {
         FIRST_WITH_NULL_PROTOCOL.. => None,
         _ => Some(""),
     };
     let error_response = |error, member_id| {
-        call.reply(&JoinGroupResponse {
-            error_code: call.record_error(error),
+        context.reply(&JoinGroupResponse {
+            error_code: context.record_error(error),
             protocol_name: nothing,
             member_id,
             ..Default::default()
@@ -68,7 +68,7 @@ pub(in crate::kafka) async fn join(mut call: RequestContext) -> Result<Response,
         group_instance_id: member.instance_id.as_deref(),
         metadata: &member.metadata,
     });
-    Ok(call.reply(&JoinGroupResponse {
+    Ok(context.reply(&JoinGroupResponse {
         generation_id: joined.generation,
         protocol_type: joined.protocol_type.as_deref(),
         protocol_name: joined.protocol.as_deref().or(nothing),
@@ -81,10 +81,10 @@ pub(in crate::kafka) async fn join(mut call: RequestContext) -> Result<Response,
 }
 
 fn parse_join(
-    call: &RequestContext,
+    context: &RequestContext,
     request: &JoinGroupRequest<'_>,
 ) -> Result<(GroupId, classic::JoinRequest), ApiError> {
-    check_text("client id", &call.client_id)?;
+    check_text("client id", &context.client_id)?;
     let session_timeout = millis(request.session_timeout_ms);
     let protocols = request.protocols.iter().map(|protocol| Protocol {
         name: protocol.name.to_owned(),
@@ -93,8 +93,8 @@ fn parse_join(
     let join = classic::JoinRequest {
         member_id: optional_member(request.member_id)?,
         instance_id: request.group_instance_id.map(str::to_owned),
-        client_id: call.client_id.clone(),
-        client_host: client_host(call),
+        client_id: context.client_id.clone(),
+        client_host: client_host(context),
         session_timeout,
         rebalance_timeout: match request.rebalance_timeout_ms {
             // Version 0 has none.
@@ -114,28 +114,28 @@ fn millis(millis: i32) -> Duration {
     Duration::from_millis(u64::try_from(millis).unwrap_or(0))
 }
 
-pub(in crate::kafka) async fn sync(mut call: RequestContext) -> Result<Response, CloseReason> {
-    let request: SyncGroupRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn sync(mut context: RequestContext) -> Result<Response, CloseReason> {
+    let request: SyncGroupRequest<'_> = context.decode()?;
     let parsed = parse_sync(&request);
     drop(request);
-    call.release_copied_body();
+    context.release_copied_body();
     let result = match parsed {
         Ok((group, sync)) => {
-            let _waits = call.read_in_flight();
-            call_coordinator(&call, group, Command::Sync(sync)).await
+            let _waits = context.read_in_flight();
+            call_coordinator(&context, group, Command::Sync(sync)).await
         }
         Err(rejection) => Err(rejection),
     };
     Ok(match &result {
-        Ok(coordinator::Response::Synced(synced)) => call.reply(&SyncGroupResponse {
+        Ok(coordinator::Response::Synced(synced)) => context.reply(&SyncGroupResponse {
             protocol_type: synced.protocol_type.as_deref(),
             protocol_name: synced.protocol.as_deref(),
             assignment: &synced.assignment,
             ..Default::default()
         }),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
-        Err(rejection) => call.reply(&SyncGroupResponse {
-            error_code: call.record_error(rejection.code),
+        Err(rejection) => context.reply(&SyncGroupResponse {
+            error_code: context.record_error(rejection.code),
             ..Default::default()
         }),
     })
@@ -159,8 +159,8 @@ fn parse_sync(request: &SyncGroupRequest<'_>) -> Result<(GroupId, classic::SyncR
     Ok((group_id(request.group_id)?, sync))
 }
 
-pub(in crate::kafka) async fn heartbeat(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: HeartbeatRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn heartbeat(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: HeartbeatRequest<'_> = context.decode()?;
     let parsed = group_id(request.group_id).and_then(|group| {
         let heartbeat = classic::HeartbeatRequest {
             member_id: member_id(request.member_id)?,
@@ -170,25 +170,25 @@ pub(in crate::kafka) async fn heartbeat(call: &RequestContext) -> Result<Respons
         Ok((group, Command::ClassicHeartbeat(heartbeat)))
     });
     let result = match parsed {
-        Ok((group, command)) => call_coordinator(call, group, command).await,
+        Ok((group, command)) => call_coordinator(context, group, command).await,
         Err(rejection) => Err(rejection),
     };
     let error = match result {
         Ok(_) => ErrorCode::None,
         Err(rejection) => rejection.code,
     };
-    Ok(call.reply(&HeartbeatResponse {
-        error_code: call.record_error(error),
+    Ok(context.reply(&HeartbeatResponse {
+        error_code: context.record_error(error),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) async fn leave(call: &RequestContext) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn leave(context: &RequestContext) -> Result<Response, CloseReason> {
     /// The first version with a batch of members, each with its own result.
     const FIRST_WITH_MANY: i16 = 3;
-    let request: LeaveGroupRequest<'_> = call.decode()?;
+    let request: LeaveGroupRequest<'_> = context.decode()?;
     let parsed = group_id(request.group_id).and_then(|group| {
-        let members = match call.version {
+        let members = match context.version {
             FIRST_WITH_MANY.. => request
                 .members
                 .iter()
@@ -209,15 +209,15 @@ pub(in crate::kafka) async fn leave(call: &RequestContext) -> Result<Response, C
         Ok((group, Command::Leave(classic::LeaveRequest { members })))
     });
     let result = match parsed {
-        Ok((group, command)) => call_coordinator(call, group, command).await,
+        Ok((group, command)) => call_coordinator(context, group, command).await,
         Err(rejection) => Err(rejection),
     };
     let left = match &result {
         Ok(coordinator::Response::Left(left)) => left,
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => {
-            return Ok(call.reply(&LeaveGroupResponse {
-                error_code: call.record_error(rejection.code),
+            return Ok(context.reply(&LeaveGroupResponse {
+                error_code: context.record_error(rejection.code),
                 ..Default::default()
             }));
         }
@@ -226,19 +226,19 @@ pub(in crate::kafka) async fn leave(call: &RequestContext) -> Result<Response, C
         Ok(()) => ErrorCode::None,
         Err(error) => error.code(),
     };
-    if call.version < FIRST_WITH_MANY {
+    if context.version < FIRST_WITH_MANY {
         let error = left.first().map_or(ErrorCode::None, code);
-        return Ok(call.reply(&LeaveGroupResponse {
-            error_code: call.record_error(error),
+        return Ok(context.reply(&LeaveGroupResponse {
+            error_code: context.record_error(error),
             ..Default::default()
         }));
     }
     let members = left.iter().map(|left| MemberResponse {
         member_id: left.member_id.as_ref().map_or("", MemberId::as_str),
         group_instance_id: left.instance_id.as_deref(),
-        error_code: call.record_error(code(left)),
+        error_code: context.record_error(code(left)),
     });
-    Ok(call.reply(&LeaveGroupResponse {
+    Ok(context.reply(&LeaveGroupResponse {
         members: members.collect(),
         ..Default::default()
     }))

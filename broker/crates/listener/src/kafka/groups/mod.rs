@@ -31,17 +31,17 @@ const NO_EPOCH: i32 = -1;
 
 /// Sends a command to the group's coordinator.
 async fn call_coordinator(
-    call: &RequestContext,
+    context: &RequestContext,
     group: GroupId,
     command: Command,
 ) -> Result<Response, ApiError> {
-    let router = &call.server().router;
+    let router = &context.server().router;
     router.group(group, command, Duration::ZERO).await.result
 }
 
 /// The client's address in Kafka's format.
-fn client_host(call: &RequestContext) -> String {
-    format!("/{}", call.connection.peer.ip())
+fn client_host(context: &RequestContext) -> String {
+    format!("/{}", context.connection.peer.ip())
 }
 
 /// The id of a member, or none where the client leaves it empty.

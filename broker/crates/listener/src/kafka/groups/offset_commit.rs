@@ -25,10 +25,10 @@ const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 10;
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: OffsetCommitRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: OffsetCommitRequest<'_> = context.decode()?;
     let (offered, own_errors) =
-        ValidatedOffsets::check(call, &request.topics, call.version >= FIRST_WITH_IDS);
+        ValidatedOffsets::check(context, &request.topics, context.version >= FIRST_WITH_IDS);
     let command = |commits| {
         let by = claim(
             Some(request.member_id),
@@ -37,10 +37,10 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
         )?;
         Ok(Command::CommitOffsets { by, commits })
     };
-    let whole = match offered.commit(call, request.group_id, command).await {
+    let whole = match offered.commit(context, request.group_id, command).await {
         Ok(()) => ErrorCode::None,
         Err(rejection) => match rejection.code {
-            ErrorCode::GroupIdNotFound if call.version < FIRST_WITH_GROUP_NOT_FOUND => {
+            ErrorCode::GroupIdNotFound if context.version < FIRST_WITH_GROUP_NOT_FOUND => {
                 ErrorCode::IllegalGeneration
             }
             code => code,
@@ -54,7 +54,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             let partitions = topic.partitions.iter().zip(own_errors);
             let partitions = partitions.map(|(partition, own)| OffsetCommitResponsePartition {
                 partition_index: partition.partition_index,
-                error_code: call.record_error(own.unwrap_or(whole)),
+                error_code: context.record_error(own.unwrap_or(whole)),
             });
             OffsetCommitResponseTopic {
                 name: topic.name,
@@ -62,7 +62,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
                 partitions: partitions.collect(),
             }
         });
-    Ok(call.reply(&OffsetCommitResponse {
+    Ok(context.reply(&OffsetCommitResponse {
         topics: topics.collect(),
         ..Default::default()
     }))
@@ -74,11 +74,11 @@ pub(in crate::kafka) struct ValidatedOffsets(Result<Vec<Commit>, ApiError>);
 impl ValidatedOffsets {
     /// Validates the offsets. Also returns each partition's error, in request order.
     pub(in crate::kafka) fn check(
-        call: &RequestContext,
+        context: &RequestContext,
         topics: &[OffsetCommitRequestTopic<'_>],
         by_id: bool,
     ) -> (Self, Vec<Vec<Option<ErrorCode>>>) {
-        let image = call.server().router.image();
+        let image = context.server().router.image();
         let mut commits = Vec::new();
         let own_errors = topics.iter().map(|topic| {
             let found = match by_id {
@@ -90,7 +90,7 @@ impl ValidatedOffsets {
                     .ok_or(ErrorCode::UnknownTopicOrPartition),
             };
             let errors = topic.partitions.iter().map(|partition| {
-                let commit = found.and_then(|topic| check_commit(call, topic, partition));
+                let commit = found.and_then(|topic| check_commit(context, topic, partition));
                 commit.map(|commit| commits.push(commit)).err()
             });
             errors.collect()
@@ -105,7 +105,7 @@ impl ValidatedOffsets {
     /// Builds a command from the offsets and sends it to the group's coordinator.
     pub(in crate::kafka) async fn commit(
         self,
-        call: &RequestContext,
+        context: &RequestContext,
         group: &str,
         command: impl FnOnce(Vec<Commit>) -> Result<Command, ApiError>,
     ) -> Result<(), ApiError> {
@@ -113,7 +113,7 @@ impl ValidatedOffsets {
         let group = group_id_or_none(group)?;
         if !commits.is_empty() {
             check_commit_bytes(&group, &commits)?;
-            call_coordinator(call, group, command(commits)?).await?;
+            call_coordinator(context, group, command(commits)?).await?;
         }
         Ok(())
     }
@@ -133,7 +133,7 @@ fn check_each_is_named_once(topics: &[OffsetCommitRequestTopic<'_>]) -> Result<(
 }
 
 fn check_commit(
-    call: &RequestContext,
+    context: &RequestContext,
     topic: &TopicImage,
     asked: &OffsetCommitRequestPartition<'_>,
 ) -> Result<Commit, ErrorCode> {
@@ -144,7 +144,7 @@ fn check_commit(
         asked.committed_offset,
         LeaderEpoch::from_sentinel(asked.committed_leader_epoch),
         asked.committed_metadata.unwrap_or_default().to_owned(),
-        &call.server().options,
+        &context.server().options,
     );
     commit.map_err(|rejection| rejection.code)
 }

@@ -46,12 +46,12 @@ struct FetchedOffset {
     metadata: String,
 }
 
-pub(in crate::kafka) async fn fetch(call: &RequestContext) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn fetch(context: &RequestContext) -> Result<Response, CloseReason> {
     /// From this version on one request is about several groups.
     const FIRST_WITH_MANY: i16 = 8;
-    let mut request: OffsetFetchRequest<'_> = call.decode()?;
+    let mut request: OffsetFetchRequest<'_> = context.decode()?;
     limit_duplicates(&mut request);
-    if call.version < FIRST_WITH_MANY {
+    if context.version < FIRST_WITH_MANY {
         let asked = GroupQuery {
             group: request.group_id,
             member: None,
@@ -64,10 +64,10 @@ pub(in crate::kafka) async fn fetch(call: &RequestContext) -> Result<Response, C
                     .collect()
             }),
         };
-        let fetched = fetch_of_group(call, &asked).await;
-        return Ok(reply_of_one(call, &asked, &fetched));
+        let fetched = fetch_of_group(context, &asked).await;
+        return Ok(reply_of_one(context, &asked, &fetched));
     }
-    let image = call.server().router.image();
+    let image = context.server().router.image();
     let asked: Vec<_> = request
         .groups
         .iter()
@@ -80,7 +80,7 @@ pub(in crate::kafka) async fn fetch(call: &RequestContext) -> Result<Response, C
                 let topics = topics.iter();
                 topics
                     .map(|topic| {
-                        let name = name_of(&image, call.version, topic);
+                        let name = name_of(&image, context.version, topic);
                         (name, &topic.partition_indexes[..])
                     })
                     .collect()
@@ -88,11 +88,11 @@ pub(in crate::kafka) async fn fetch(call: &RequestContext) -> Result<Response, C
         })
         .collect();
     let fetched: Vec<Fetched> = stream::iter(&asked)
-        .map(|asked| fetch_of_group(call, asked))
+        .map(|asked| fetch_of_group(context, asked))
         .buffered(CONCURRENT_GROUPS)
         .collect()
         .await;
-    let is_unknown = |name: &str| call.version >= FIRST_WITH_IDS && name.is_empty();
+    let is_unknown = |name: &str| context.version >= FIRST_WITH_IDS && name.is_empty();
     let groups = request.groups.iter().zip(&fetched).map(|(asked, fetched)| {
         let (topics, error) = match fetched {
             Ok(topics) => (&topics[..], ErrorCode::None),
@@ -118,7 +118,7 @@ pub(in crate::kafka) async fn fetch(call: &RequestContext) -> Result<Response, C
                             committed_offset: it.offset,
                             committed_leader_epoch: it.leader_epoch,
                             metadata: Some(&it.metadata),
-                            error_code: call.record_error(match is_unknown(name) {
+                            error_code: context.record_error(match is_unknown(name) {
                                 true => ErrorCode::UnknownTopicId,
                                 false => it.error,
                             }),
@@ -126,10 +126,10 @@ pub(in crate::kafka) async fn fetch(call: &RequestContext) -> Result<Response, C
                         .collect(),
                 })
                 .collect(),
-            error_code: call.record_error(error),
+            error_code: context.record_error(error),
         }
     });
-    Ok(call.reply(&OffsetFetchResponse {
+    Ok(context.reply(&OffsetFetchResponse {
         groups: groups.collect(),
         ..Default::default()
     }))
@@ -147,7 +147,7 @@ fn name_of<'a>(
     }
 }
 
-async fn fetch_of_group(call: &RequestContext, asked: &GroupQuery<'_>) -> Fetched {
+async fn fetch_of_group(context: &RequestContext, asked: &GroupQuery<'_>) -> Fetched {
     let command = group_id_or_none(asked.group).and_then(|group| {
         let topics = asked.topics.as_ref().map(|topics| {
             let topics = topics.iter().map(|(name, partitions)| {
@@ -170,7 +170,7 @@ async fn fetch_of_group(call: &RequestContext, asked: &GroupQuery<'_>) -> Fetche
         ))
     });
     let (group, command) = command.map_err(|rejection| rejection.code)?;
-    match call_coordinator(call, group, command).await {
+    match call_coordinator(context, group, command).await {
         Ok(coordinator::Response::Offsets(found)) => Ok(match &asked.topics {
             None => found.into_iter().map(all_of_topic).collect(),
             Some(topics) => topics
@@ -237,13 +237,13 @@ fn fetched(partition: i32, committed: Option<coordinator::OffsetAndMetadata>) ->
 
 /// Builds the response for single-group versions. The oldest has no top-level error code, so each
 /// partition repeats the error.
-fn reply_of_one(call: &RequestContext, asked: &GroupQuery<'_>, fetched: &Fetched) -> Response {
+fn reply_of_one(context: &RequestContext, asked: &GroupQuery<'_>, fetched: &Fetched) -> Response {
     let partition = |it: &'_ FetchedOffset| OffsetFetchResponsePartition {
         partition_index: it.partition,
         committed_offset: it.offset,
         committed_leader_epoch: it.leader_epoch,
         metadata: None,
-        error_code: call.record_error(it.error),
+        error_code: context.record_error(it.error),
     };
     let rejected: Vec<(String, Vec<FetchedOffset>)>;
     let (topics, error) = match fetched {
@@ -274,30 +274,30 @@ fn reply_of_one(call: &RequestContext, asked: &GroupQuery<'_>, fetched: &Fetched
                 })
                 .collect(),
         });
-    call.reply(&OffsetFetchResponse {
+    context.reply(&OffsetFetchResponse {
         topics: topics.collect(),
-        error_code: call.record_error(error),
+        error_code: context.record_error(error),
         ..Default::default()
     })
 }
 
-pub(in crate::kafka) async fn delete(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: OffsetDeleteRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn delete(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: OffsetDeleteRequest<'_> = context.decode()?;
     let outcome = match parse_deletion(&request) {
-        Ok((group, command)) => call_coordinator(call, group, command).await,
+        Ok((group, command)) => call_coordinator(context, group, command).await,
         Err(rejection) => Err(rejection),
     };
     let deleted = match outcome {
         Ok(coordinator::Response::OffsetsDeleted(deleted)) => deleted,
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => {
-            return Ok(call.reply(&OffsetDeleteResponse {
-                error_code: call.record_error(rejection.code),
+            return Ok(context.reply(&OffsetDeleteResponse {
+                error_code: context.record_error(rejection.code),
                 ..Default::default()
             }));
         }
     };
-    let image = call.server().router.image();
+    let image = context.server().router.image();
     let topics = request.topics.iter().zip(deleted).map(|(topic, deleted)| {
         let known = image.topic(topic.name);
         OffsetDeleteResponseTopic {
@@ -315,13 +315,13 @@ pub(in crate::kafka) async fn delete(call: &RequestContext) -> Result<Response, 
                     };
                     OffsetDeleteResponsePartition {
                         partition_index: partition.partition_index,
-                        error_code: call.record_error(error),
+                        error_code: context.record_error(error),
                     }
                 })
                 .collect(),
         }
     });
-    Ok(call.reply(&OffsetDeleteResponse {
+    Ok(context.reply(&OffsetDeleteResponse {
         topics: topics.collect(),
         ..Default::default()
     }))

@@ -12,22 +12,22 @@ use crate::close::CloseReason;
 use crate::groups::group_id_or_none;
 use crate::kafka::call::{RequestContext, Response};
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: AddOffsetsToTxnRequest<'_> = call.decode()?;
-    let error = error_of(&add(call, &request).await);
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: AddOffsetsToTxnRequest<'_> = context.decode()?;
+    let error = error_of(&add(context, &request).await);
     let response = AddOffsetsToTxnResponse {
-        error_code: error_code_for_version(call, error),
+        error_code: error_code_for_version(context, error),
         ..Default::default()
     };
-    Ok(reply_or_disconnect(call, error, &response))
+    Ok(reply_or_disconnect(context, error, &response))
 }
 
-async fn add(call: &RequestContext, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), ApiError> {
+async fn add(context: &RequestContext, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), ApiError> {
     let producer = producer_id_and_epoch(request.producer_id, request.producer_epoch)?;
     let group = group_id_or_none(request.group_id)?;
-    let location = call.server().router.coordinator(&group).await?;
+    let location = context.server().router.coordinator(&group).await?;
     add_to_transaction(
-        call,
+        context,
         request.transactional_id,
         producer,
         vec![location.partition],

@@ -18,16 +18,16 @@ use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 
 /// Adds all partitions or none. The response has only per-partition error codes.
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: AddPartitionsToTxnRequest<'_> = call.decode()?;
-    let image = call.server().router.image();
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: AddPartitionsToTxnRequest<'_> = context.decode()?;
+    let image = context.server().router.image();
     let named = request.topics.iter().flat_map(|topic| {
         let indexes = topic.partitions.iter();
         indexes.map(|index| writable(&image, topic.name, *index))
     });
     let whole = match named.collect::<Result<BTreeSet<_>, _>>() {
         Ok(partitions) if partitions.is_empty() => ErrorCode::None,
-        Ok(partitions) => error_of(&add(call, &request, partitions).await),
+        Ok(partitions) => error_of(&add(context, &request, partitions).await),
         Err(_) => ErrorCode::OperationNotAttempted,
     };
     let topics = request.topics.iter().map(|topic| {
@@ -35,7 +35,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             let own = writable(&image, topic.name, partition_index).err();
             AddPartitionsToTxnPartitionResult {
                 partition_index,
-                partition_error_code: error_code_for_version(call, own.unwrap_or(whole)),
+                partition_error_code: error_code_for_version(context, own.unwrap_or(whole)),
             }
         });
         AddPartitionsToTxnTopicResult {
@@ -47,7 +47,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
         results_by_topic: topics.collect(),
         ..Default::default()
     };
-    Ok(reply_or_disconnect(call, whole, &response))
+    Ok(reply_or_disconnect(context, whole, &response))
 }
 
 fn writable(image: &MetadataImage, topic: &str, index: i32) -> Result<TopicPartition, ErrorCode> {
@@ -59,11 +59,11 @@ fn writable(image: &MetadataImage, topic: &str, index: i32) -> Result<TopicParti
 }
 
 async fn add(
-    call: &RequestContext,
+    context: &RequestContext,
     request: &AddPartitionsToTxnRequest<'_>,
     partitions: BTreeSet<TopicPartition>,
 ) -> Result<(), ApiError> {
     let producer = producer_id_and_epoch(request.producer_id, request.producer_epoch)?;
     let partitions = partitions.into_iter().collect();
-    add_to_transaction(call, request.transactional_id, producer, partitions).await
+    add_to_transaction(context, request.transactional_id, producer, partitions).await
 }

@@ -14,9 +14,9 @@ use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe};
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DescribeTransactionsRequest<'_> = call.decode()?;
-    let router = &call.server().router;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: DescribeTransactionsRequest<'_> = context.decode()?;
+    let router = &context.server().router;
     // The response has no top-level error, so excess ids are dropped. Duplicates are too: one id
     // may have thousands of partitions.
     let mut seen = HashSet::new();
@@ -31,12 +31,12 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
     let states = described.iter().map(|(id, described)| match described {
         Ok(description) => state(&image, description),
         Err(rejection) => TransactionState {
-            error_code: call.record_error(rejection.code),
+            error_code: context.record_error(rejection.code),
             transactional_id: id,
             ..Default::default()
         },
     });
-    Ok(call.reply(&DescribeTransactionsResponse {
+    Ok(context.reply(&DescribeTransactionsResponse {
         transaction_states: states.collect(),
         ..Default::default()
     }))

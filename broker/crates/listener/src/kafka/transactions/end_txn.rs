@@ -14,24 +14,24 @@ use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 use crate::transactions::{call_coordinator, producer_of};
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: EndTxnRequest<'_> = call.decode()?;
-    let ended = end(call, &request).await;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: EndTxnRequest<'_> = context.decode()?;
+    let ended = end(context, &request).await;
     let error = error_of(&ended);
     let mut response = EndTxnResponse {
-        error_code: error_code_for_version(call, error),
+        error_code: error_code_for_version(context, error),
         ..Default::default()
     };
     if let Ok(next) = ended {
         response.producer_id = next.id.get();
         response.producer_epoch = next.epoch.get();
     }
-    Ok(reply_or_disconnect(call, error, &response))
+    Ok(reply_or_disconnect(context, error, &response))
 }
 
 /// Returns the producer id and epoch for the next transaction.
 async fn end(
-    call: &RequestContext,
+    context: &RequestContext,
     request: &EndTxnRequest<'_>,
 ) -> Result<ProducerIdAndEpoch, ApiError> {
     let command = Command::End {
@@ -40,9 +40,9 @@ async fn end(
             true => TransactionOutcome::Commit,
             false => TransactionOutcome::Abort,
         },
-        transaction_version: transaction_version(call),
-        accepted_at: call.connection.accepted_at,
+        transaction_version: transaction_version(context),
+        accepted_at: context.connection.accepted_at,
     };
-    let response = call_coordinator(&call.server().router, request.transactional_id, command).await;
+    let response = call_coordinator(&context.server().router, request.transactional_id, command).await;
     response.map(producer_of)
 }

@@ -8,8 +8,8 @@ use corelog_protocol::kafka::KafkaApi;
 use crate::kafka::call::RequestContext;
 
 /// Maps the error for the request's version, counts it, and returns its wire code.
-pub(in crate::kafka) fn error_code_for_version(call: &RequestContext, error: ErrorCode) -> i16 {
-    call.record_error(in_version(call.api, call.version, error))
+pub(in crate::kafka) fn error_code_for_version(context: &RequestContext, error: ErrorCode) -> i16 {
+    context.record_error(in_version(context.api, context.version, error))
 }
 
 fn in_version(api: KafkaApi, version: i16, error: ErrorCode) -> ErrorCode {

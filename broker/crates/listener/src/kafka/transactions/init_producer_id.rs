@@ -11,28 +11,28 @@ use crate::close::CloseReason;
 use crate::kafka::call::{RequestContext, Response};
 use crate::transactions::{call_coordinator, producer_of};
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: InitProducerIdRequest<'_> = call.decode()?;
-    let response = match init(call, &request).await {
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: InitProducerIdRequest<'_> = context.decode()?;
+    let response = match init(context, &request).await {
         Ok(producer) => InitProducerIdResponse {
             producer_id: producer.id.get(),
             producer_epoch: producer.epoch.get(),
             ..Default::default()
         },
         Err(rejection) => InitProducerIdResponse {
-            error_code: error_code_for_version(call, rejection.code),
+            error_code: error_code_for_version(context, rejection.code),
             producer_epoch: -1,
             ..Default::default()
         },
     };
-    Ok(call.reply(&response))
+    Ok(context.reply(&response))
 }
 
 async fn init(
-    call: &RequestContext,
+    context: &RequestContext,
     request: &InitProducerIdRequest<'_>,
 ) -> Result<ProducerIdAndEpoch, ApiError> {
-    let router = &call.server().router;
+    let router = &context.server().router;
     let current = current(request)?;
     let Some(transactional_id) = request.transactional_id else {
         let current = current.map(|it| (it.id, it.epoch));
@@ -42,7 +42,7 @@ async fn init(
     let command = Command::Init {
         current,
         timeout_ms: request.transaction_timeout_ms,
-        accepted_at: call.connection.accepted_at,
+        accepted_at: context.connection.accepted_at,
     };
     let response = call_coordinator(router, transactional_id, command).await;
     response.map(producer_of)

@@ -13,13 +13,13 @@ use crate::transactions::{Filter, list};
 /// Transient Kafka states that are valid filters but never occur here.
 const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: ListTransactionsRequest<'_> = call.decode()?;
-    let found = match of_node(call, &request).await {
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: ListTransactionsRequest<'_> = context.decode()?;
+    let found = match of_node(context, &request).await {
         Ok(found) => found,
         Err(rejection) => {
-            return Ok(call.reply(&ListTransactionsResponse {
-                error_code: call.record_error(rejection.code),
+            return Ok(context.reply(&ListTransactionsResponse {
+                error_code: context.record_error(rejection.code),
                 ..Default::default()
             }));
         }
@@ -34,7 +34,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
         !TRANSIENT_STATES.contains(name)
             && !TransactionState::ALL.iter().any(|it| it.name() == *name)
     });
-    Ok(call.reply(&ListTransactionsResponse {
+    Ok(context.reply(&ListTransactionsResponse {
         unknown_state_filters: unknown,
         transaction_states: listed.collect(),
         ..Default::default()
@@ -44,7 +44,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
 /// Lists only the ids that the queried node coordinates: clients query every node and merge the
 /// results.
 async fn of_node(
-    call: &RequestContext,
+    context: &RequestContext,
     request: &ListTransactionsRequest<'_>,
 ) -> Result<Vec<TransactionSummary>, ApiError> {
     let filter = Filter {
@@ -53,7 +53,7 @@ async fn of_node(
         older_than_ms: u64::try_from(request.duration_filter).ok(),
         pattern: request.transactional_id_pattern,
     };
-    let (router, nodes) = (&call.server().router, &call.server().shared.nodes);
+    let (router, nodes) = (&context.server().router, &context.server().shared.nodes);
     let asked = nodes.of(router.shard_id());
     let mut found = Vec::new();
     for it in list(router, &filter).await? {

@@ -37,8 +37,8 @@ use crate::close::CloseReason;
 use crate::transactions::call_coordinator;
 
 /// The transaction protocol implied by the request's version.
-fn transaction_version(call: &RequestContext) -> TransactionVersion {
-    match (call.api, call.version) {
+fn transaction_version(context: &RequestContext) -> TransactionVersion {
+    match (context.api, context.version) {
         (KafkaApi::Produce, 12..) | (KafkaApi::EndTxn | KafkaApi::TxnOffsetCommit, 5..) => {
             TransactionVersion::V2
         }
@@ -48,13 +48,13 @@ fn transaction_version(call: &RequestContext) -> TransactionVersion {
 
 /// Identifies the sender of a transactional produce or offset commit.
 pub(super) fn txn_producer(
-    call: &RequestContext,
+    context: &RequestContext,
     transactional_id: &str,
 ) -> Result<TransactionalProducer, ApiError> {
     Ok(TransactionalProducer {
         transactional_id: TransactionalId::try_from(transactional_id)?,
-        transaction_version: transaction_version(call),
-        accepted_at: call.connection.accepted_at,
+        transaction_version: transaction_version(context),
+        accepted_at: context.connection.accepted_at,
     })
 }
 
@@ -89,7 +89,7 @@ fn partition(image: &MetadataImage, topic: &str, index: i32) -> Option<TopicPart
 
 /// Adds partitions to the producer's transaction at its explicit request.
 async fn add_to_transaction(
-    call: &RequestContext,
+    context: &RequestContext,
     transactional_id: &str,
     producer: ProducerIdAndEpoch,
     partitions: Vec<TopicPartition>,
@@ -97,10 +97,10 @@ async fn add_to_transaction(
     let command = Command::AddPartitions {
         producer,
         partitions,
-        transaction_version: transaction_version(call),
-        accepted_at: call.connection.accepted_at,
+        transaction_version: transaction_version(context),
+        accepted_at: context.connection.accepted_at,
     };
-    call_coordinator(&call.server().router, transactional_id, command).await?;
+    call_coordinator(&context.server().router, transactional_id, command).await?;
     Ok(())
 }
 
@@ -114,15 +114,15 @@ fn error_of<T>(outcome: &Result<T, ApiError>) -> ErrorCode {
 /// NOT_COORDINATOR. The client would rediscover the coordinator and retry on the same connection
 /// forever, so it is closed.
 fn reply_or_disconnect<'a>(
-    call: &RequestContext,
+    context: &RequestContext,
     error: ErrorCode,
     response: &impl KafkaMessage<'a>,
 ) -> Response {
-    match (call.reply(response), error, transaction_version(call)) {
+    match (context.reply(response), error, transaction_version(context)) {
         (Response::Reply(reply), ErrorCode::NotCoordinator, TransactionVersion::V1) => {
             Response::Last(
                 reply,
-                Box::new(CloseReason::StaleConnection { api: call.api }),
+                Box::new(CloseReason::StaleConnection { api: context.api }),
             )
         }
         (response, ..) => response,

@@ -20,11 +20,11 @@ use crate::kafka::groups::{ValidatedOffsets, claim};
 /// From this version on topics are named by their ids (KIP-1319).
 const FIRST_WITH_IDS: i16 = 6;
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: TxnOffsetCommitRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: TxnOffsetCommitRequest<'_> = context.decode()?;
     let topics: Vec<_> = request.topics.iter().map(as_in_offset_commit).collect();
     let (offered, own_errors) =
-        ValidatedOffsets::check(call, &topics, call.version >= FIRST_WITH_IDS);
+        ValidatedOffsets::check(context, &topics, context.version >= FIRST_WITH_IDS);
     let command = |commits| {
         Ok(Command::CommitInTransaction {
             by: claim(
@@ -34,15 +34,15 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             )?,
             commits,
             producer: producer_id_and_epoch(request.producer_id, request.producer_epoch)?,
-            txn_producer: txn_producer(call, request.transactional_id)?,
+            txn_producer: txn_producer(context, request.transactional_id)?,
         })
     };
-    let whole = error_of(&offered.commit(call, request.group_id, command).await);
+    let whole = error_of(&offered.commit(context, request.group_id, command).await);
     let topics = topics.iter().zip(own_errors).map(|(topic, own_errors)| {
         let partitions = topic.partitions.iter().zip(own_errors);
         let partitions = partitions.map(|(partition, own)| TxnOffsetCommitResponsePartition {
             partition_index: partition.partition_index,
-            error_code: error_code_for_version(call, own.unwrap_or(whole)),
+            error_code: error_code_for_version(context, own.unwrap_or(whole)),
         });
         TxnOffsetCommitResponseTopic {
             name: topic.name,
@@ -54,7 +54,7 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
         topics: topics.collect(),
         ..Default::default()
     };
-    Ok(reply_or_disconnect(call, whole, &response))
+    Ok(reply_or_disconnect(context, whole, &response))
 }
 
 fn as_in_offset_commit<'a>(

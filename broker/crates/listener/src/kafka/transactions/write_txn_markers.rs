@@ -17,8 +17,8 @@ use crate::kafka::call::{RequestContext, Response};
 /// The most markers per request. Each one queries a partition and every coordinator.
 const MARKERS_MAX: usize = 2000;
 
-pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, CloseReason> {
-    let request: WriteTxnMarkersRequest<'_> = call.decode()?;
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+    let request: WriteTxnMarkersRequest<'_> = context.decode()?;
     let mut asked = 0;
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in &request.markers {
@@ -28,12 +28,12 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             for &partition_index in &topic.partition_indexes {
                 asked += 1;
                 let error = match asked <= MARKERS_MAX {
-                    true => abort(call, marker, topic.name, partition_index).await,
+                    true => abort(context, marker, topic.name, partition_index).await,
                     false => ErrorCode::InvalidRequest,
                 };
                 partitions.push(WritableTxnMarkerPartitionResult {
                     partition_index,
-                    error_code: call.record_error(error),
+                    error_code: context.record_error(error),
                 });
             }
             topics.push(WritableTxnMarkerTopicResult {
@@ -46,11 +46,11 @@ pub(in crate::kafka) async fn handle(call: &RequestContext) -> Result<Response, 
             topics,
         });
     }
-    Ok(call.reply(&WriteTxnMarkersResponse { markers }))
+    Ok(context.reply(&WriteTxnMarkersResponse { markers }))
 }
 
 async fn abort(
-    call: &RequestContext,
+    context: &RequestContext,
     marker: &WritableTxnMarker<'_>,
     topic: &str,
     index: i32,
@@ -59,7 +59,7 @@ async fn abort(
         // Kafka's error for a client without the CLUSTER_ACTION permission.
         return ErrorCode::ClusterAuthorizationFailed;
     }
-    let router = &call.server().router;
+    let router = &context.server().router;
     let Some(partition) = partition(&router.image(), topic, index) else {
         return ErrorCode::UnknownTopicOrPartition;
     };

@@ -68,7 +68,7 @@ impl Log {
         let batches: Vec<_> = split_batches(&self.bytes).map(Result::unwrap).collect();
         if batches
             .iter()
-            .all(|batch| round.note(batch, LIMIT).unwrap())
+            .all(|batch| round.scan_batch(batch, LIMIT).unwrap())
         {
             round.noted_all(Offset::new(self.next));
         }

@@ -127,7 +127,7 @@ impl LogState {
         let mut run = self.begin_run(offset_assignment, &clock);
         let mut rest = batches;
         while !rest.is_empty() {
-            let (header, size) = self.note_batch(rest, &mut run, &clock)?;
+            let (header, size) = self.track_batch(rest, &mut run, &clock)?;
             self.tail.write(&header);
             self.tail.write(&rest[BATCH_HEADER_BYTES..size]);
             rest = &rest[size..];
@@ -149,7 +149,7 @@ impl LogState {
         let mut run = self.begin_run(offset_assignment, &clock);
         let (_, mut rest) = reservation.parts_mut();
         while !rest.is_empty() {
-            let noted = self.note_batch(rest, &mut run, &clock);
+            let noted = self.track_batch(rest, &mut run, &clock);
             let (header, size) = noted.expect("the batches were measured before");
             rest[..BATCH_HEADER_BYTES].copy_from_slice(&header);
             rest = &mut rest[size..];
@@ -183,7 +183,7 @@ impl LogState {
 
     /// Assigns the first batch its offsets and records it. Returns the header to store and the
     /// batch size.
-    fn note_batch(
+    fn track_batch(
         &mut self,
         batches: &[u8],
         run: &mut AppendInProgress,
@@ -231,16 +231,16 @@ impl LogState {
         });
         let last_offset = Offset::new(next_offset.get() - 1);
         self.active()
-            .note_batch(&header, size, last_offset, batch.max_timestamp().get());
+            .track_batch(&header, size, last_offset, batch.max_timestamp().get());
         let is_overlooked = run.offset_assignment == OffsetAssignment::AsIs
             && is_planted(Canary::CopiedProducersNotNoted);
         if batch.producer_id().is_some() && !is_overlooked {
             let now_ms = *run.now_ms.get_or_insert_with(clock);
             if !batch.is_transactional() {
-                let is_new = self.producers.note(batch.header(), base_offset, now_ms);
+                let is_new = self.producers.apply_batch(batch.header(), base_offset, now_ms);
                 run.new_producers += usize::from(is_new);
             } else if !self.transactions.are_unknown() {
-                self.note_transactional(&batch, base_offset, now_ms, run);
+                self.track_transactional(&batch, base_offset, now_ms, run);
                 self.transactions.reach(next_offset);
             }
         }
@@ -251,7 +251,7 @@ impl LogState {
     }
 
     /// Applies a transactional batch or marker to the producer and transaction state.
-    fn note_transactional(
+    fn track_transactional(
         &mut self,
         batch: &BatchView<'_>,
         base_offset: Offset,
@@ -260,15 +260,15 @@ impl LogState {
     ) {
         let producers = &mut self.producers;
         let (known, open) = (producers.len(), producers.open_transactions().len());
-        producers.note(batch.header(), base_offset, now_ms);
+        producers.apply_batch(batch.header(), base_offset, now_ms);
         let marker = ending(batch.header(), EndMarker::of(batch).as_ref());
-        let ended = marker.and_then(|marker| producers.note_marker(&marker, base_offset, now_ms));
+        let ended = marker.and_then(|marker| producers.apply_marker(&marker, base_offset, now_ms));
         run.new_producers += producers.len().saturating_sub(known);
         run.new_transactions += producers.open_transactions().len().saturating_sub(open);
         if let Some(ended) = ended {
             let active = Rc::clone(self.active());
             self.transactions
-                .note_ended(ended, active.base_offset(), active.path());
+                .record_ended(ended, active.base_offset(), active.path());
         }
     }
 

@@ -97,7 +97,7 @@ impl Log {
         let new = &batches[batches.len() - rest.len()..];
         for (batch, sent) in rest.iter().zip(new).take(only) {
             let base_offset = Offset::new(self.end);
-            self.producers.note(batch.header(), base_offset, 0);
+            self.producers.apply_batch(batch.header(), base_offset, 0);
             self.batches.push((*sent, self.end));
             self.end += i64::from(sent.records);
         }

@@ -343,7 +343,7 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    fn note_deadline(&mut self, deadline: Instant) {
+    fn track_deadline(&mut self, deadline: Instant) {
         self.earliest_deadline = Some(
             self.earliest_deadline
                 .map_or(deadline, |earliest| earliest.min(deadline)),

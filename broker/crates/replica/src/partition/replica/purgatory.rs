@@ -109,7 +109,7 @@ impl<P, F> Replica<P, F> {
             completions.produces.push((reply, rejected));
             None
         } else if append.is_transactional {
-            self.note_deadline(deadline);
+            self.track_deadline(deadline);
             self.last_transactional = Some(produced);
             self.fsync_waiters.push(produced, reply, deadline);
             None
@@ -119,7 +119,7 @@ impl<P, F> Replica<P, F> {
                 .push((reply, Outcome::ok(produced, self.offsets())));
             None
         } else {
-            self.note_deadline(deadline);
+            self.track_deadline(deadline);
             Some((reply, deadline))
         };
         self.pending_appends.push_back(PendingAppend {
@@ -176,7 +176,7 @@ impl<P, F> Replica<P, F> {
         } else if self.retries.len() >= MAX_WAITING_RETRIES {
             Outcome::rejected(too_many_retries(original), Some(offsets))
         } else {
-            self.note_deadline(deadline);
+            self.track_deadline(deadline);
             self.retries.push(DelayedRetry {
                 original,
                 acks,
@@ -204,7 +204,7 @@ impl<P, F> Replica<P, F> {
         } else if self.fsync_waiters.len() >= MAX_WAITING_RETRIES {
             Outcome::rejected(too_many_retries(original), Some(offsets))
         } else {
-            self.note_deadline(deadline);
+            self.track_deadline(deadline);
             return self.fsync_waiters.push(original, reply, deadline);
         };
         completions.produces.push((reply, outcome));

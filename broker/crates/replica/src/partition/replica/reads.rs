@@ -245,7 +245,7 @@ impl<P, F> Replica<P, F> {
         }
         let ticket = DelayedFetchId(self.next_ticket);
         self.next_ticket += 1;
-        self.note_deadline(deadline);
+        self.track_deadline(deadline);
         self.fetches.push(DelayedFetch {
             ticket,
             wake,

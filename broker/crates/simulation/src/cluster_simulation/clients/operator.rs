@@ -70,7 +70,7 @@ pub(in super::super) async fn give_up(cluster: Rc<Cluster>, node: Node) {
             error_message,
             ..
         } = response.message;
-        cluster.tell(
+        cluster.log_event(
             node,
             format_args!("is to be removed: {error:?} {error_message:?}"),
         );

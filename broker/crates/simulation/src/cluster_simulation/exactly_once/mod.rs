@@ -195,7 +195,7 @@ async fn inject_disk_fault(cluster: &Cluster) {
     };
     let server = &cluster.servers[BROKER];
     let disk = server.machine.disk();
-    cluster.tell(BROKER, format_args!("will see a {operation:?} fail"));
+    cluster.log_event(BROKER, format_args!("will see a {operation:?} fail"));
     server.may_fail.set(operation != Read);
     match operation {
         Read => {

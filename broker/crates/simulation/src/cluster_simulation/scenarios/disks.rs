@@ -122,7 +122,7 @@ pub(super) async fn a_flipped_bit_stays_alone(cluster: &Rc<Cluster>) {
 pub(super) async fn a_disk_stalls_forever(cluster: &Rc<Cluster>) {
     let mut fixture = Fixture::set(cluster, "sync").await;
     let leader = fixture.replicas_leader_first()[0];
-    cluster.tell(leader, "has a stalled disk");
+    cluster.log_event(leader, "has a stalled disk");
     cluster.machine(leader).disk().stall();
     fixture.try_write(leader, Acks::All).await;
     let next = fixture.until_deposed(leader).await;

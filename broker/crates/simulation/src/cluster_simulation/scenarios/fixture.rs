@@ -187,19 +187,19 @@ impl Fixture {
     }
 
     pub(super) fn pause(&self, node: Node) {
-        self.cluster.tell(node, "is paused");
+        self.cluster.log_event(node, "is paused");
         self.cluster.machine(node).pause();
     }
 
     pub(super) fn resume(&self, node: Node) {
-        self.cluster.tell(node, "goes on");
+        self.cluster.log_event(node, "goes on");
         self.cluster.machine(node).resume();
     }
 
     pub(super) fn cut(&self, node: Node, others: impl IntoIterator<Item = Node>) {
         let cluster = &self.cluster;
         for other in others {
-            cluster.tell(node, format_args!("is cut from {}", id_of(other)));
+            cluster.log_event(node, format_args!("is cut from {}", id_of(other)));
             (cluster.world).cut(cluster.machine(node), cluster.machine(other));
         }
     }
@@ -211,14 +211,14 @@ impl Fixture {
 
     pub(super) fn delay(&self, from: Node, to: Node, millis: u64) {
         let (cluster, delay) = (&self.cluster, Duration::from_millis(millis));
-        cluster.tell(from, format_args!("takes {delay:?} to {}", id_of(to)));
+        cluster.log_event(from, format_args!("takes {delay:?} to {}", id_of(to)));
         (cluster.world).delay(cluster.machine(from), cluster.machine(to), delay);
     }
 
     /// Heals the routes between the node and the dedicated controllers.
     pub(super) fn reconnect_to_quorum(&self, node: Node) {
         let cluster = &self.cluster;
-        cluster.tell(node, "reaches the controllers again");
+        cluster.log_event(node, "reaches the controllers again");
         for other in cluster.plan.dedicated.clone() {
             (cluster.world).heal(cluster.machine(node), cluster.machine(other));
         }

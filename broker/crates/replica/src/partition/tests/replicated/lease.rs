@@ -33,7 +33,7 @@ fn a_broker_that_reports_a_fault_is_without_a_lease_until_it_is_confirmed_afterw
         fixture
             .quorum_confirmations
             .borrow_mut()
-            .note_fault(now() + MOMENT);
+            .record_fault(now() + MOMENT);
         fixture.followers_confirm();
         assert!(!has_lease());
         sleep(2 * MOMENT).await;
