@@ -106,7 +106,7 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> Result<String> {
     let status = head.lines().next().unwrap_or_default();
     ensure!(
         status.split(' ').nth(1) == Some("200"),
-        "the broker answered {status}"
+        "the broker responded with {status}"
     );
     Ok(body.to_owned())
 }

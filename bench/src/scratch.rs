@@ -28,7 +28,7 @@ impl Scratch {
         let folder = tempfile::Builder::new()
             .prefix(".corelog-bench-")
             .tempdir_in(parent)
-            .with_context(|| format!("cannot create a folder in {}", parent.display()))?;
+            .with_context(|| format!("cannot create a directory in {}", parent.display()))?;
         Ok(Self { folder })
     }
 
@@ -75,7 +75,7 @@ impl Scratch {
     /// Waits until the file system has nothing left to write, such as the
     /// removal of a large file, so that it does not disturb what comes next.
     pub(crate) fn settle(&self) -> Result<()> {
-        let dir = fs::File::open(self.path()).context("cannot open the run's folder")?;
+        let dir = fs::File::open(self.path()).context("cannot open the run's directory")?;
         rustix::fs::syncfs(dir).context("cannot sync the file system")
     }
 

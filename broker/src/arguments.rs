@@ -48,7 +48,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "CORES")]
     cores: Option<String>,
 
-    /// Number of this broker in its cluster; fixed at the first start in a folder [default: 1]
+    /// Number of this broker in its cluster; fixed at the first start in a data directory [default: 1]
     #[arg(long, value_name = "ID")]
     broker_id: Option<String>,
 

@@ -217,7 +217,7 @@ pub(crate) fn upgrade_format(dir: &Path, properties: &Properties) -> Result<(), 
         return Ok(());
     }
     tracing::warn!(
-        "data folder `{}` goes from format {} to {FORMAT_VERSION}: earlier versions of the broker will \
+        "data directory `{}` goes from format {} to {FORMAT_VERSION}: earlier versions of the broker will \
          refuse it",
         dir.display(),
         properties.format

@@ -51,14 +51,14 @@ pub struct CopyStatus {
 pub enum CopyError {
     #[error(transparent)]
     Folder(#[from] DataDirError),
-    #[error("`{path}` is no data folder with metadata: there is no `{missing}` in it")]
+    #[error("`{path}` is no data directory with metadata: there is no `{missing}` in it")]
     NoMetadata { path: String, missing: &'static str },
     #[error("the metadata in `{path}`: {source}")]
     Metadata {
         path: String,
         source: Box<dyn Error + Send + Sync>,
     },
-    #[error("`{path}` was never sent its cluster's metadata: recover from another node's folder")]
+    #[error("`{path}` was never sent its cluster's metadata: recover from another node's directory")]
     NoEntries { path: String },
 }
 

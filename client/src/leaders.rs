@@ -210,7 +210,7 @@ async fn ask_leaders<I: LeaderOperation>(
             let again = |name| {
                 (
                     name,
-                    PartitionOutcome::Retriable(format!("{node} does not answer")),
+                    PartitionOutcome::Retriable(format!("{node} does not respond")),
                 )
             };
             unanswered.into_iter().map(again).collect()

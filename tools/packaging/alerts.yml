@@ -7,7 +7,7 @@ groups:
         expr: up{job="corelog"} == 0 or absent(up{job="corelog"})
         for: 2m
         annotations:
-          summary: Nobody answers at /metrics. The broker's log says why it ended or does not start.
+          summary: Nobody responds at /metrics. The broker's log says why it ended or does not start.
       - alert: CorelogDoesNotWrite
         expr: max by (instance) (corelog_log_directory_failed) > 0
         annotations:
@@ -16,7 +16,7 @@ groups:
         expr: min by (instance) (corelog_shard_up) == 0
         for: 5m
         annotations:
-          summary: A shard does not answer, or the start takes long; /health says which.
+          summary: A shard does not respond, or the start takes long; /health says which.
       - alert: CorelogPartitionNotServed
         expr: sum by (instance) (corelog_partitions_unusable) > 0
         for: 5m

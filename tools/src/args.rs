@@ -156,7 +156,7 @@ pub(crate) enum Command {
     Man {
         /// The command whose page to print, or a directory for all pages (`./man` creates one)
         /// [default: the top-level page].
-        #[arg(value_name = "COMMAND|FOLDER")]
+        #[arg(value_name = "COMMAND|DIR")]
         what: Option<PathBuf>,
     },
 }

@@ -38,7 +38,7 @@ pub(crate) fn man(what: Option<&Path>) -> anyhow::Result<ExitCode> {
                 let nearest = nearest_name(&name, commands.iter().copied());
                 let nearest = nearest.map_or(String::new(), |it| format!("did you mean `{it}`? "));
                 return Err(UsageError(format!(
-                    "there is no command `{name}`: {nearest}`./{name}` would be a folder for all pages"
+                    "there is no command `{name}`: {nearest}`./{name}` would be a directory for all pages"
                 ))
                 .into());
             }

@@ -78,7 +78,7 @@ impl HealthProbes {
                 }
             }
             if self.config.broker_heartbeat_interval * probe.missed > max_wait {
-                probe.last.fault = Some("it does not answer".to_owned());
+                probe.last.fault = Some("it does not respond".to_owned());
             }
             if probe.pending.is_none() {
                 let (reply, response) = remote::channel();

@@ -16,34 +16,34 @@ pub enum DataDirError {
         source: io::Error,
     },
     #[error(
-        "data folder `{path}` is in use by process {}: stop that broker, or choose another folder \
+        "data directory `{path}` is in use by process {}: stop that broker, or choose another directory \
          with --data-dir",
         pid.as_deref().unwrap_or("unknown")
     )]
     InUse { path: String, pid: Option<String> },
     #[error(
-        "`{path}` is missing although the folder was used before (there is `{found}`): restore the \
-         file, or choose another folder with --data-dir"
+        "`{path}` is missing although the directory was used before (there is `{found}`): restore the \
+         file, or choose another directory with --data-dir"
     )]
     MetaMissing { path: String, found: String },
     #[error(
         "`{path}` holds partitions of Corelog's, and `journal`, `metadata` and `meta.properties` are missing \
-         beside it: they hold records and topics too, so restore them, or choose another folder with \
+         beside it: they hold records and topics too, so restore them, or choose another directory with \
          --data-dir"
     )]
     OnlyData { path: String },
     #[error("`{path}` cannot be used: {reason}")]
     Meta { path: String, reason: String },
     #[error(
-        "`{path}` is a data folder of Apache Kafka's and stays as it is: choose another one with \
-         --data-dir, stop Kafka, copy the folders of its partitions (such as orders-0) into `import` \
+        "`{path}` is a data directory of Apache Kafka's and stays as it is: choose another one with \
+         --data-dir, stop Kafka, copy the directories of its partitions (such as orders-0) into `import` \
          there, and start again"
     )]
     Kafkas { path: String },
     #[error("Kafka is at work in `{path}`: stop it, then start again")]
     KafkaAtWork { path: String },
     #[error(
-        "data folder `{path}` was written in format {found}, this broker knows formats up to \
+        "data directory `{path}` was written in format {found}, this broker knows formats up to \
          {newest}: start a newer broker"
     )]
     NewerFormat {
@@ -64,8 +64,8 @@ pub enum DataDirError {
         free: ByteSize,
     },
     #[error(
-        "data folder `{path}` belongs to broker {found}, but `broker.id` is {configured}: set it to \
-         {found}, or choose another folder with --data-dir"
+        "data directory `{path}` belongs to broker {found}, but `broker.id` is {configured}: set it to \
+         {found}, or choose another directory with --data-dir"
     )]
     OtherBroker {
         path: String,
@@ -73,8 +73,8 @@ pub enum DataDirError {
         configured: BrokerId,
     },
     #[error(
-        "data folder `{path}` belongs to cluster `{found}`, but `cluster.id` is `{configured}`: \
-         unset it, or choose another folder with --data-dir"
+        "data directory `{path}` belongs to cluster `{found}`, but `cluster.id` is `{configured}`: \
+         unset it, or choose another directory with --data-dir"
     )]
     OtherCluster {
         path: String,

@@ -72,7 +72,7 @@ fn regenerate_properties(dir: &Path, config: &BrokerConfig) -> Result<(), DataDi
     }
     replace(dir, META, Properties::draw(config).to_text().as_bytes())?;
     tracing::error!(
-        "`{}` and the metadata are both missing or damaged: this folder joins the cluster as a replaced disk, with \
+        "`{}` and the metadata are both missing or damaged: this directory joins the cluster as a replaced disk, with \
          a new `directory.id`",
         path.display()
     );

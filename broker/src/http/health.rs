@@ -18,7 +18,7 @@ pub(super) struct Health {
 /// 200.
 pub(super) fn evaluate(collected: &ShardSnapshots, cluster: Option<ClusterSnapshot>) -> Health {
     let cluster = cluster.unwrap_or_else(|| ClusterSnapshot {
-        failures: vec!["the metadata thread does not answer".to_owned()],
+        failures: vec!["the metadata thread does not respond".to_owned()],
         ..ClusterSnapshot::default()
     });
     let silent = collected

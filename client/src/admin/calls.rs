@@ -247,7 +247,7 @@ impl Admin {
             }
         };
         let mut backoff = Backoff::new(self.settings.connection.retry_backoff);
-        let mut reason = "no answer came".to_owned();
+        let mut reason = "no response came".to_owned();
         loop {
             let left = whole.saturating_sub(start.elapsed());
             let mut sent = false;
@@ -267,7 +267,7 @@ impl Admin {
                 Ok(Err(error)) if response_lost || error.is_retriable() => error.to_string(),
                 Ok(Err(error)) => return Err(error.into()),
                 Err(_elapsed) if response_lost => {
-                    format!("no answer came within {} ms", start.elapsed().as_millis())
+                    format!("no response came within {} ms", start.elapsed().as_millis())
                 }
                 // The previous error is more informative than the timeout.
                 Err(_elapsed) => reason,

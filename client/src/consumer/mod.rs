@@ -138,7 +138,7 @@ impl Consumer {
         let start = Instant::now();
         let within = self.shared.settings.api_timeout;
         let mut backoff = crate::backoff::Backoff::new(cluster.settings().retry_backoff);
-        let mut reason = "no broker answered".to_owned();
+        let mut reason = "no broker responded".to_owned();
         // A partition that the metadata lacks may have been added since it was fetched.
         while partitions.iter().any(|partition| !image.has(partition)) {
             let left = within.saturating_sub(start.elapsed());

@@ -79,7 +79,7 @@ pub enum ConnectError {
 
 fn outcome(last: &RequestError, waited: &Duration) -> String {
     match last.is_retriable() {
-        true => format!("answered within {} ms", waited.as_millis()),
+        true => format!("responded within {} ms", waited.as_millis()),
         false => "can be used".to_owned(),
     }
 }

@@ -48,7 +48,7 @@ pub enum ConnectionError {
         message: String,
     },
     /// The address belongs to a different broker or cluster.
-    #[error("{address}: expected {expected} but {found} answered")]
+    #[error("{address}: expected {expected} but {found} responded")]
     WrongPeer {
         /// The `host:port` of the broker.
         address: String,

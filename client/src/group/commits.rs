@@ -146,7 +146,7 @@ impl Attempt<'_> {
             let tried = match tokio::time::timeout(remaining, self.send(member)).await {
                 Ok(tried) => tried,
                 Err(_elapsed) => {
-                    CommitError::Retriable("the coordinator has not answered".to_owned())
+                    CommitError::Retriable("the coordinator has not responded".to_owned())
                 }
             };
             if self.left.is_empty() {

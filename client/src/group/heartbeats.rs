@@ -28,7 +28,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                     );
                     continue;
                 };
-                trace!(member = request.member_id, ?answer, "heartbeat answered");
+                trace!(member = request.member_id, ?answer, "heartbeat response received");
                 let now = Instant::now();
                 report_stall(&shared, &request.group, &answer);
                 let mut membership = shared.membership();
@@ -41,7 +41,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                         membership.handle_response(&response, now)
                     }
                     Err(error) if error.is_retriable() => {
-                        debug!(group = request.group, %error, "heartbeat not answered");
+                        debug!(group = request.group, %error, "no heartbeat response");
                         membership.on_request_failure(error.to_string());
                         false
                     }

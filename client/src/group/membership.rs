@@ -472,7 +472,7 @@ impl Membership {
                     reason: self
                         .last_error
                         .clone()
-                        .unwrap_or_else(|| "the coordinator has not answered".to_owned()),
+                        .unwrap_or_else(|| "the coordinator has not responded".to_owned()),
                 })
             }
             _ => None,

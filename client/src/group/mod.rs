@@ -591,7 +591,7 @@ impl GroupConsumer {
                     group: settings.group_id.clone(),
                     action: "leaving",
                     waited: start.elapsed(),
-                    reason: "the coordinator has not answered: the member's session will time out"
+                    reason: "the coordinator has not responded: the member's session will time out"
                         .to_owned(),
                 });
             }

@@ -175,7 +175,7 @@ pub(super) async fn fetch(
             .map(|(id, _)| id);
         let asking = fetch_once(shared, None, left);
         let remaining = within.saturating_sub(start.elapsed());
-        let mut reason = "the coordinator has not answered".to_owned();
+        let mut reason = "the coordinator has not responded".to_owned();
         match tokio::time::timeout(remaining, asking).await {
             Ok(Ok(fetched)) => {
                 for (id, found) in fetched.found {

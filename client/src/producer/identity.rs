@@ -49,7 +49,7 @@ impl Shared {
         }
         let start = Instant::now();
         let mut backoff = Backoff::new(self.settings.connection.retry_backoff);
-        let mut reason = "no broker answered".to_owned();
+        let mut reason = "no broker responded".to_owned();
         loop {
             let left = self.settings.max_block.saturating_sub(start.elapsed());
             let asked = tokio::time::timeout(left, async {

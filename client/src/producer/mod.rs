@@ -420,7 +420,7 @@ impl Producer {
         shared.cluster.track_topic(&name);
         let mut backoff = Backoff::new(shared.settings.connection.retry_backoff);
         let mut seen = shared.cluster.image().version;
-        let mut reason = "no broker answered".to_owned();
+        let mut reason = "no broker responded".to_owned();
         loop {
             if shared.closed.load(Ordering::Acquire) {
                 return Err(ProduceError::Closed);

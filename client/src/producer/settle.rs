@@ -50,7 +50,7 @@ pub(super) fn settle(reply: CompletedRequest, queue: &Arc<NodeQueue>, shared: &A
     let CompletedRequest { sent, result } = reply;
     match result {
         Ok(response) if shared.settings.acks == Acks::None => {
-            debug_assert!(response.partitions.is_empty(), "acks=0 has no answer");
+            debug_assert!(response.partitions.is_empty(), "acks=0 has no response");
             for part in sent.into_iter().flat_map(InFlightBatches::parts) {
                 let written = Written {
                     base_offset: None,

@@ -119,7 +119,7 @@ fn furthest(copies: &[MetadataCopy]) -> anyhow::Result<usize> {
     let furthest = reaches.rev().max_by_key(|(_, it)| (it.term, it.index));
     let furthest = furthest.filter(|(_, it)| it.index > 0);
     let (position, _) = furthest.context(
-        "no folder given was ever sent its cluster's metadata: recover from another node's folder",
+        "no directory given was ever sent its cluster's metadata: recover from another node's directory",
     )?;
     Ok(position)
 }
@@ -157,7 +157,7 @@ impl Plan {
     fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         writeln!(out, "cluster {}", self.cluster_id)?;
         let mut table = Table::new(&[
-            "FOLDER",
+            "DIRECTORY",
             "BROKER",
             "TERM",
             "INDEX",
@@ -182,7 +182,7 @@ impl Plan {
         let Some(chosen) = self.chosen() else {
             return writeln!(
                 out,
-                "A folder that joins gives up its vote and its copy of the metadata, and keeps its partitions.\n\
+                "A directory that joins gives up its vote and its copy of the metadata, and keeps its partitions.\n\
                  Those of topics that the cluster does not know are lost."
             );
         };
@@ -196,7 +196,7 @@ impl Plan {
         if !self.other_members.is_empty() {
             writeln!(
                 out,
-                "Not seen here: the folders of brokers {}. If one of them is left, compare it first (--dry-run): recover\n\
+                "Not seen here: the directories of brokers {}. If one of them is left, compare it first (--dry-run): recover\n\
                  from the highest term, and of those from the highest index. None of them may run as it is: two old\n\
                  voters would be a second cluster.",
                 listed(&self.other_members)
@@ -223,7 +223,7 @@ impl Plan {
         if !self.other_members.is_empty() {
             writeln!(
                 out,
-                "For each of brokers {}: if its folder is left, run `corelog cluster recover --join --data-dir DIR`\n\
+                "For each of brokers {}: if its directory is left, run `corelog cluster recover --join --data-dir DIR`\n\
                  before it starts; if not, run `corelog topic elect --unclean`, and then\n\
                  `corelog broker remove ID --abandon-partitions`.",
                 listed(&self.other_members)

@@ -57,7 +57,7 @@ pub(crate) fn lists(manifest: &SegmentManifest, segment: &SegmentFile) -> bool {
 
 /// What is wrong with a [foreign](foreign_segments) segment, and the remedy.
 pub(crate) const FOREIGN: &str = "it holds batches of another log: its first batch is intact, and not the one that \
-    was written there. Put the right file back, or move this one out of the folder";
+    was written there. Put the right file back, or move this one out of the directory";
 
 /// Those of `segments` that a read would reject for their first batch.
 pub(crate) fn foreign_segments<'a>(

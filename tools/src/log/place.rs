@@ -163,7 +163,7 @@ impl LogPath {
             return Ok(LogPath::File(path.to_owned()));
         }
         if !metadata.is_dir() {
-            return Err(not_a_log("is neither a file nor a folder").into());
+            return Err(not_a_log("is neither a file nor a directory").into());
         }
         let entries = list(path)?;
         if path.join(DATA_FOLDER).is_dir() || is_corelogs(path) {
@@ -174,7 +174,7 @@ impl LogPath {
         }
         let partitions: Vec<_> = entries.iter().filter(|entry| is_partition(entry)).collect();
         if partitions.is_empty() {
-            return Err(not_a_log("holds no log: neither segments nor folders of them").into());
+            return Err(not_a_log("holds no log: neither segments nor directories of them").into());
         }
         let partitions = partitions
             .into_iter()

@@ -122,7 +122,7 @@ fn candidate(partition: Partition<'_>, unclean: bool) -> Result<Option<BrokerId>
         (true, _) => match furthest(&state.logs, partition.damaged) {
             Some(log) => Ok(Some(log.broker)),
             None if !partition.damaged.is_empty() => Err(
-                "those of its replicas that answer are damaged: start another one's broker, or see `corelog log repair --help`"
+                "those of its replicas that respond are damaged: start another one's broker, or see `corelog log repair --help`"
                     .to_owned(),
             ),
             None => Err("none of its replicas answers: start one of their brokers".to_owned()),

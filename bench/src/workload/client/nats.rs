@@ -267,7 +267,7 @@ impl NatsAdmin {
         let context = connect(servers, timeout, 1).await?;
         // A server without JetStream takes connections as well.
         let first = context.stream_names().next().await.transpose();
-        first.context("JetStream does not answer: start the server with --jetstream")?;
+        first.context("JetStream does not respond: start the server with --jetstream")?;
         Ok(Self(context))
     }
 

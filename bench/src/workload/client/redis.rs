@@ -253,7 +253,7 @@ impl RedisReceiver {
         let streams = match read.query_async(&mut self.connection).await {
             Ok(Value::Nil) => return Ok(received),
             Ok(Value::Array(streams)) => streams,
-            Ok(other) => bail!("an answer to XREAD that is no list of streams: {other:?}"),
+            Ok(other) => bail!("a response to XREAD that is no list of streams: {other:?}"),
             Err(error) => return Err(error).context("a consumer failed"),
         };
         for stream in &streams {
@@ -307,7 +307,7 @@ impl RedisReceiver {
 fn list(value: &Value) -> Result<&[Value]> {
     match value {
         Value::Array(values) => Ok(values),
-        other => bail!("an answer that is no list: {other:?}"),
+        other => bail!("a response that is no list: {other:?}"),
     }
 }
 
@@ -315,7 +315,7 @@ fn list(value: &Value) -> Result<&[Value]> {
 fn named(value: &Value) -> Result<(&[u8], &Value)> {
     match list(value)? {
         [Value::BulkString(name), named] => Ok((name, named)),
-        other => bail!("an answer that is no name with its values: {other:?}"),
+        other => bail!("a response that is no name with its values: {other:?}"),
     }
 }
 

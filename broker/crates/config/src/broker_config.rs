@@ -26,7 +26,7 @@ config_table! {
         /// The data directory. Created if missing; only one broker may use it at a time.
         "data.dir" =>
             data_dir: PathBuf = PathBuf::from("corelog-data"),
-            Allowed::Text("the path of a folder");
+            Allowed::Text("the path of a directory");
 
         /// The listener for `corelog` and native clients. Port 0 picks a free port, which is
         /// printed and written to `ports.json` in the data directory.

@@ -392,8 +392,8 @@ impl Controller {
 
 pub(super) fn not_a_member_message(broker: BrokerId) -> String {
     format!(
-        "the cluster does not know this data folder as node {broker} any more: the node was removed, another folder \
-         has taken its place, or the cluster was recovered without it. Start it with an empty folder, or with its \
+        "the cluster does not know this data directory as node {broker} any more: the node was removed, another directory \
+         has taken its place, or the cluster was recovered without it. Start it with an empty directory, or with its \
          partitions after `corelog cluster recover --join`"
     )
 }

@@ -107,7 +107,7 @@ fn join(wanted: Option<&str>, probed: &[ProbedNode]) -> Option<BootstrapStep> {
     if let Some((second, other)) = members.clone().find(|(_, it)| it.id != cluster.id) {
         return Some(BootstrapStep::Wait(format!(
             "node {first} belongs to cluster `{}`, node {second} to cluster `{}`: two clusters cannot become \
-             one. Start one of them with an empty data folder, or name the one to join in `cluster.id`",
+             one. Start one of them with an empty data directory, or name the one to join in `cluster.id`",
             cluster.id, other.id
         )));
     }
@@ -118,7 +118,7 @@ fn join(wanted: Option<&str>, probed: &[ProbedNode]) -> Option<BootstrapStep> {
         },
         None => BootstrapStep::Wait(format!(
             "waiting for a controller in cluster `{}`, to which node {first} belongs: most of its voters must \
-             run. If their folders are lost for good, see `corelog cluster recover --help`",
+             run. If their directories are lost for good, see `corelog cluster recover --help`",
             cluster.id
         )),
     })

@@ -108,7 +108,7 @@ impl Controller {
     /// consequences, and shows any data loss in `/health` until the process ends.
     pub fn report_stale_directory(&self) {
         let (image, me) = (self.image(), self.local_node.config.broker_id);
-        let cause = "this data folder is older than the broker's last run, or has lost its file `last_runs`";
+        let cause = "this data directory is older than the broker's last run, or has lost its file `last_runs`";
         let mut only_here = image.topics().flat_map(|topic| {
             let partitions = topic.indexed_partitions();
             let only_here = partitions.filter(move |(_, it)| it.replicas[..] == [me]);
@@ -124,7 +124,7 @@ impl Controller {
         };
         let message = format!(
             "{cause}: records written since then are lost in the partitions that have no other replica ({}{more}). \
-             They go on from what this folder holds; if a newer copy of the folder exists, stop the broker and \
+             They go on from what this directory holds; if a newer copy of the directory exists, stop the broker and \
              restore that",
             named.join(", ")
         );

@@ -425,7 +425,7 @@ fn reject_if_recovered(store: &MetadataStore, probed: &[ProbedNode]) -> Result<(
         if cluster.is_some_and(is_later) {
             return Err(JoinError::Refused(format!(
                 "the cluster was recovered without this node, as node {broker} says: run `corelog cluster recover \
-                 --join` on this data folder, which keeps its partitions, and start again"
+                 --join` on this data directory, which keeps its partitions, and start again"
             )));
         }
     }
@@ -442,8 +442,8 @@ fn other_cluster(own: &str, probed: &[ProbedNode]) -> Option<(usize, String)> {
         .filter(|(_, it)| it.id != own)
         .max_by_key(|(_, it)| it.members)?;
     let message = format!(
-        "node {broker} belongs to cluster `{}`, and this data folder to cluster `{own}`: two clusters cannot \
-         become one. Start the node that is to join with an empty data folder",
+        "node {broker} belongs to cluster `{}`, and this data directory to cluster `{own}`: two clusters cannot \
+         become one. Start the node that is to join with an empty data directory",
         other.id
     );
     Some((other.members, message))

@@ -28,7 +28,7 @@ impl Controller {
                     return tracing::info!("drained in {} ms", began.elapsed().as_millis());
                 }
                 Ok(Either::Left((Err(error), _))) => error.to_string(),
-                Ok(Either::Right(_)) => "most voters do not answer".to_owned(),
+                Ok(Either::Right(_)) => "most voters do not respond".to_owned(),
                 Err(_) => format!(
                     "their successors have not caught up in {} ms (controlled.shutdown.timeout.ms)",
                     time_limit.as_millis()

@@ -159,7 +159,7 @@ impl Controller {
         let members = self.local_view().members.into_iter();
         let missed = members.filter(|it| it.is_voter && unreachable_voters.contains(&it.broker));
         let named = missed.map(|it| match it.address {
-            Some(address) => format!("voter {} at {address} does not answer", it.broker),
+            Some(address) => format!("voter {} at {address} does not respond", it.broker),
             None => format!("voter {} is not in `cluster.nodes`", it.broker),
         });
         let named: Vec<String> = named.collect();

@@ -271,7 +271,7 @@ pub enum RecoveryError {
     },
     /// A checkpoint that must exist is missing or damaged. Treating it as empty would throw
     /// acknowledged records away.
-    #[error("the checkpoint {} is {problem}; restore it from a backup of the data folder, or move the folder away to start empty", .path.display())]
+    #[error("the checkpoint {} is {problem}; restore it from a backup of the data directory, or move the directory away to start empty", .path.display())]
     Checkpoint {
         /// The file.
         path: PathBuf,

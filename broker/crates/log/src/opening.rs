@@ -71,7 +71,7 @@ impl ShardLog {
     ) -> LocalBoxFuture<'a, Result<Rc<PartitionLog>, LogError>> {
         Box::pin(async move {
             let view = self.look_into(vec![(dir.to_owned(), start.as_ref())]);
-            let view = view.await.pop().expect("one for each folder");
+            let view = view.await.pop().expect("one for each directory");
             self.open_viewed(id, dir, config, start, view).await
         })
     }
@@ -226,7 +226,7 @@ impl ShardLog {
         let (storage, data) = (&self.resources().storage, Path::new(DATA_FOLDER));
         let path = |partition: &NewPartition| data.join(&partition.folder);
         let created = storage.create_folders(new.iter().map(path).collect()).await;
-        let created = created.map_err(LogError::io("create folders in", data))?;
+        let created = created.map_err(LogError::io("create directories in", data))?;
         let dirs: Vec<(NewPartition, PathBuf)> = new
             .into_iter()
             .zip(created)
@@ -471,7 +471,7 @@ impl LogLoader<'_> {
         if is_known && (is_one_off || owner.parse::<TopicId>().is_err()) {
             let path = self.dir.join(PARTITION_METADATA);
             return Err(self.suspect(format!(
-                "{} is damaged; if the folder is this partition's, remove that file and restart the broker",
+                "{} is damaged; if the directory is this partition's, remove that file and restart the broker",
                 path.display()
             )));
         }

@@ -65,7 +65,7 @@ pub enum ControllerError {
     )]
     NoController,
     #[error(
-        "the controller did not answer in time, and the change may still take effect: look before you \
+        "the controller did not respond in time, and the change may still take effect: look before you \
          try again"
     )]
     Unanswered,

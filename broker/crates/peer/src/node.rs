@@ -46,7 +46,7 @@ impl Node {
         match (self.cluster_id.borrow().as_deref(), theirs) {
             (Some(ours), Some(theirs)) if ours != theirs => Err(format!(
                 "node {} belongs to cluster {ours}, and node {from} to cluster {}: correct \
-                 `cluster.nodes`, or start the one that is to change its cluster with an empty data folder",
+                 `cluster.nodes`, or start the one that is to change its cluster with an empty data directory",
                 self.id,
                 theirs.escape_debug()
             )),

@@ -26,7 +26,7 @@ impl ShardState {
             fault: match self.storage.log().failure() {
                 Some(failure) => Some(format!("the log directory refuses writes: {failure}")),
                 None => (stalled > max_wait)
-                    .then(|| format!("its disk has not answered for {} ms", stalled.as_millis())),
+                    .then(|| format!("its disk has not responded for {} ms", stalled.as_millis())),
             },
             is_disk_full: self.storage.log().short_of_room_for().is_some(),
             has_followers: (self.peers.replication().last_echo())

@@ -224,7 +224,7 @@ impl ShardState {
         if self.id() == ShardId::new(0) {
             snapshot.gauges.push((
                 "quarantined_folders",
-                "Folders in quarantine/ that may hold the last copy of acknowledged records, and stay until an \
+                "Directories in quarantine/ that may hold the last copy of acknowledged records, and stay until an \
                  operator removes them. `corelog cluster describe` names them.",
                 self.storage.quarantine().count() as u64,
             ));
@@ -236,17 +236,17 @@ impl ShardState {
             let gauges = [
                 (
                     "disk_free_bytes",
-                    "What is left of the data folder's file system.",
+                    "What is left of the data directory's file system.",
                     free.bytes,
                 ),
                 (
                     "disk_free_files",
-                    "Files that can still be made on the data folder's file system (inodes).",
+                    "Files that can still be made on the data directory's file system (inodes).",
                     free.files,
                 ),
                 (
                     "disk_total_bytes",
-                    "The size of the data folder's file system.",
+                    "The size of the data directory's file system.",
                     free.total_bytes,
                 ),
             ];

@@ -141,7 +141,7 @@ impl<'a> Attempts<'a> {
             within,
             backoff: Backoff::new(shared.settings.connection.retry_backoff),
             was_retried: false,
-            reason: "the coordinator has not answered".to_owned(),
+            reason: "the coordinator has not responded".to_owned(),
         }
     }
 

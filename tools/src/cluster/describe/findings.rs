@@ -108,8 +108,8 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
     };
     if broker.state == State::Unreachable {
         return Finding {
-            what: format!("broker {id} does not answer at {address}; {partitions}"),
-            remedy: "start it again on its data folder; if it runs, this machine cannot reach that address"
+            what: format!("broker {id} does not respond at {address}; {partitions}"),
+            remedy: "start it again on its data directory; if it runs, this machine cannot reach that address"
                 .to_owned(),
         };
     }
@@ -124,7 +124,7 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
     Finding {
         what: format!("broker {id} at {address} is fenced; {partitions}"),
         remedy: format!(
-            "start it again on its data folder; if that is lost, {remove}. If it runs and stays fenced, it cannot rejoin: \
+            "start it again on its data directory; if that is lost, {remove}. If it runs and stays fenced, it cannot rejoin: \
              its log and its `/ready` say what helps"
         ),
     }

@@ -171,7 +171,7 @@ fn problems(overview: &Overview, not_served: usize) -> Vec<String> {
         match broker.state {
             State::Live => {}
             State::Fenced => problems.push(format!("broker {} is fenced", broker.id)),
-            State::Unreachable => problems.push(format!("broker {} does not answer", broker.id)),
+            State::Unreachable => problems.push(format!("broker {} does not respond", broker.id)),
         }
     }
     for member in &overview.quorum.members {

@@ -21,11 +21,11 @@ fn finding(broker: BrokerId, quarantine: &Quarantine) -> Finding {
     };
     Finding {
         what: format!(
-            "broker {broker} keeps folders in quarantine that may hold the last copy of acknowledged records: {directories}"
+            "broker {broker} keeps directories in quarantine that may hold the last copy of acknowledged records: {directories}"
         ),
         remedy: format!(
             "on its machine, read each with `corelog log dump --records {}/FOLDER`, produce again what the topic lacks, then \
-             remove the folder. The broker never removes them",
+             remove the directory. The broker never removes them",
             quarantine.path
         ),
     }

@@ -238,7 +238,7 @@ fn write(dir: &Path, text: &str) -> anyhow::Result<()> {
         .is_ok_and(|mut entries| entries.next().is_some())
     {
         bail!(
-            "{} is not empty, and has no {FILE}: choose a new folder with --data-dir",
+            "{} is not empty, and has no {FILE}: choose a new directory with --data-dir",
             dir.display()
         );
     }

@@ -98,7 +98,7 @@ fn read(path: &Path) -> anyhow::Result<(PathBuf, Vec<u8>, Checkpoint)> {
         .with_context(|| format!("cannot read {}", path.display()))?;
     let checkpoint = Checkpoint::decode(&bytes).map_err(|problem| {
         anyhow::anyhow!(
-            "the checkpoint {} is {problem}; restore it from a backup of the data folder",
+            "the checkpoint {} is {problem}; restore it from a backup of the data directory",
             path.display()
         )
     })?;

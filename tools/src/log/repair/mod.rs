@@ -54,7 +54,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
         LogPath::Partition(folder) => match root_of(&folder.path) {
             Some(root) => match LogPath::find(&root)? {
                 LogPath::Data(data) => (data.root, data.journal, vec![folder]),
-                _ => return Err(NotALog::new(&root, "is no data folder").into()),
+                _ => return Err(NotALog::new(&root, "is no data directory").into()),
             },
             None => {
                 let parent = folder.path.parent().unwrap_or(Path::new("."));
@@ -62,7 +62,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
             }
         },
         LogPath::File(path) => {
-            let problem = "is a file: give the folder of its partition";
+            let problem = "is a file: give the directory of its partition";
             return Err(NotALog::new(&path, problem).into());
         }
     };
@@ -70,7 +70,7 @@ pub(super) fn run(arguments: &RepairArguments, format: Format) -> anyhow::Result
         for name in &arguments.partition {
             if !directories.iter().any(|folder| folder.name() == *name) {
                 let path = root.join(DATA_FOLDER).join(name);
-                return Err(NotALog::new(&path, "is no partition's folder").into());
+                return Err(NotALog::new(&path, "is no partition's directory").into());
             }
         }
         directories.retain(|folder| arguments.partition.contains(&folder.name()));

@@ -13,10 +13,10 @@ use crate::log::place::PartitionDirectory;
 
 /// No repair can make up metadata or records.
 const RESTORE_METADATA: &str = "a node of a cluster copies the metadata from the controller at its next start, after \
-                                `corelog cluster recover --join` if it has another folder's metadata; a \
+                                `corelog cluster recover --join` if it has another directory's metadata; a \
                                 single broker needs `metadata` and `meta.properties` from a backup";
 const RESTORE_PARTITION: &str = "a partition with other replicas is copied from them after the next start; \
-                                 otherwise restore its folder from a backup, or delete its topic";
+                                 otherwise restore its directory from a backup, or delete its topic";
 
 /// Checks `meta.properties` and `metadata/`. `None` if they place no partitions, or cannot be used.
 pub(super) fn check(root: &Path, findings: &mut Findings) -> Option<Assignment> {
@@ -73,7 +73,7 @@ pub(super) fn check_directories(
                 Finding::damage(&data.join(name), what).with_remedy(RESTORE_PARTITION)
             }
             (None, _) => {
-                let what = format!("no folder belongs to partition {id}, and {records}");
+                let what = format!("no directory belongs to partition {id}, and {records}");
                 Finding::damage(&data, what).with_remedy(RESTORE_PARTITION)
             }
         };

@@ -267,13 +267,13 @@ impl Verify<'_> {
                     partition,
                 }),
                 None => {
-                    let what = "it names no topic id: the folder is refused";
+                    let what = "it names no topic id: the directory is refused";
                     self.findings.add(Finding::damage(&path, what));
                     None
                 }
             },
             Err(_) if is_ours => {
-                let what = "it is missing: a broker takes the folder for one of another broker";
+                let what = "it is missing: a broker takes the directory for one of another broker";
                 self.findings.add(Finding::note(&path, what));
                 None
             }

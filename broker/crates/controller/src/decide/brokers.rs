@@ -28,8 +28,8 @@ pub(crate) enum RegistrationError {
     )]
     IdInUse { id: BrokerId, address: String },
     #[error(
-        "broker {id} had another data folder ({directory}), which holds the only complete replica of {partitions}: \
-         start it with that folder. {}",
+        "broker {id} had another data directory ({directory}), which holds the only complete replica of {partitions}: \
+         start it with that directory. {}",
         remedy_for_lost_disk(*.id)
     )]
     OtherDirectory {

@@ -128,7 +128,7 @@ fn elect_uncleanly(
     if let Some(damaged) = wanted.filter(|it| builder.has_unusable_log(*it)) {
         let message = format!(
             "broker {damaged} cannot open its log of {name}: name another replica, or stop that broker and run \
-             `corelog log repair` on its folder"
+             `corelog log repair` on its directory"
         );
         return Err(builder.rejection(ErrorCode::EligibleLeadersNotAvailable, message));
     }

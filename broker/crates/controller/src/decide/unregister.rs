@@ -85,7 +85,7 @@ fn decide(
     if let Some(partitions) = weakened.summary().filter(|_| !abandon_partitions) {
         let message = format!(
             "no other broker that serves could take broker {id}'s replica of {partitions}: add a broker, or start \
-             one with this id on an empty folder. To go on with fewer replicas, `corelog broker remove {id} \
+             one with this id on an empty directory. To go on with fewer replicas, `corelog broker remove {id} \
              --abandon-partitions`"
         );
         return Err((ErrorCode::InvalidRequest, message));

@@ -26,7 +26,7 @@ pub(super) struct Envelope {
 pub(super) enum RpcError {
     #[error("it belongs to cluster `{0}`")]
     OtherCluster(String),
-    #[error("it has another data folder now, as node {0}")]
+    #[error("it has another data directory now, as node {0}")]
     OtherNode(RaftNodeId),
     #[error("it knows the caller as removed from the quorum")]
     Removed,

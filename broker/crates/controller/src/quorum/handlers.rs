@@ -31,7 +31,7 @@ const COUNT_MAX: u64 = u64::MAX / 2;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this node has committed metadata that the controller lacks: another voter's disk went back while this node was \
-     away. To give up those changes, stop this node, run `corelog cluster recover --join` on its data folder, which \
+     away. To give up those changes, stop this node, run `corelog cluster recover --join` on its data directory, which \
      keeps its partitions, and start it again"
 )]
 struct Diverged;

@@ -65,7 +65,7 @@ pub(super) fn admit(
         // It has forgotten its votes and acknowledgements, so it must not reuse its number.
         if is_voter(members, node) || progress.begun.contains(&node) {
             return reject(format!(
-                "broker {broker} has been a member with this data folder, whose metadata is now gone: \
+                "broker {broker} has been a member with this data directory, whose metadata is now gone: \
                  it must join as a new node"
             ));
         }
@@ -151,7 +151,7 @@ pub(super) fn set_wants_vote(
     } else if voters.is_disjoint(&nodes) {
         let Some(node) = nodes.intersection(&progress.caught_up).last() else {
             return reject(format!(
-                "broker {broker} does not answer, or has not caught up with the metadata: start it, \
+                "broker {broker} does not respond, or has not caught up with the metadata: start it, \
                  and try again when `corelog cluster describe` shows that it has"
             ));
         };

@@ -261,7 +261,7 @@ fn warn_of(members: &Members, absent: &Nodes) {
     let brokers: BTreeSet<_> = absent.iter().map(|it| members.nodes[it].broker).collect();
     for broker in brokers {
         tracing::warn!(
-            "voter {broker} has not answered within `controller.quorum.restart.timeout.ms`, so this node votes \
+            "voter {broker} has not responded within `controller.quorum.restart.timeout.ms`, so this node votes \
              without having compared its metadata with that one's"
         );
     }

@@ -20,9 +20,9 @@ pub enum MetadataError {
         error: SnapshotError,
     },
     #[error(
-        "metadata/snapshot is missing although the data folder was used before (there is `{found}`): \
+        "metadata/snapshot is missing although the data directory was used before (there is `{found}`): \
          restore `metadata`; or, if this node belongs to a cluster, list the others in `cluster.nodes`, and it \
-         copies theirs; or start with an empty data folder, and lose the partitions of this one"
+         copies theirs; or start with an empty data directory, and lose the partitions of this one"
     )]
     SnapshotMissing { found: String },
     #[error("the metadata snapshot names the log `{name}`, which is missing")]
@@ -57,7 +57,7 @@ pub enum MetadataError {
     )]
     OtherDirectory { broker: BrokerId },
     #[error(
-        "this data folder waits to join cluster `{cluster_id}` again: list a running node of it in \
+        "this data directory waits to join cluster `{cluster_id}` again: list a running node of it in \
          `cluster.nodes`"
     )]
     MustJoin { cluster_id: String },

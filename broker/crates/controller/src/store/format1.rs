@@ -32,7 +32,7 @@ pub(super) async fn read(
 pub(super) async fn rewrite(storage: &Storage, snapshot: &Snapshot) -> Result<(), MetadataError> {
     tracing::info!(
         "rewriting the metadata in format 2, as a cluster of one: earlier versions of the broker cannot \
-         open this data folder"
+         open this data directory"
     );
     let bytes = snapshot.encode();
     Ok(storage.replace_file(Path::new(SNAPSHOT), &bytes).await?)

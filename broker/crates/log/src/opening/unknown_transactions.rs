@@ -24,7 +24,7 @@ use crate::{AppendError, LogError, ReadError, ShardLog};
 
 /// The extension of Kafka's producer state snapshots, written at each roll and at shutdown.
 const SNAPSHOT_EXTENSION: &str = "snapshot";
-const REPAIR: &str = "stop the broker and run `corelog log repair` on its data folder";
+const REPAIR: &str = "stop the broker and run `corelog log repair` on its data directory";
 
 /// Whether the directory has files that only Kafka writes, which adoption leaves in place.
 /// `__consumer_offsets` always qualifies: every startup reads it anyway, and an open transaction

@@ -333,7 +333,7 @@ impl SegmentDeleter {
             report(path, "close", file.close().await);
             return Ok(None);
         }
-        let dir = path.parent().expect("a segment lies in a folder");
+        let dir = path.parent().expect("a segment lies in a directory");
         match storage.sync_dir(dir).await {
             Ok(()) => Ok(Some(file)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -201,7 +201,7 @@ impl Segment {
     fn dir(&self) -> &Path {
         self.path
             .parent()
-            .expect("a segment lies in its partition's folder")
+            .expect("a segment lies in its partition's directory")
     }
 
     pub(crate) fn base_offset(&self) -> Offset {

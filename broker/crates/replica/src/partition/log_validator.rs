@@ -212,7 +212,7 @@ fn reject_old_formats(payload: &[u8]) -> Result<(), ApiError> {
         Some(magic @ (0 | 1)) => Err(ApiError::new(
             ErrorCode::InvalidRecord,
             format!(
-                "messages of format {magic} are not taken: use a client that writes record batches \
+                "messages of format {magic} are not supported: use a client that writes record batches \
                  (format 2, Kafka 0.11 and newer)"
             ),
         )),

@@ -254,7 +254,7 @@ pub(super) fn check_unknown_producer(
             false => ErrorCode::OutOfOrderSequenceNumber,
         };
         let reason = format!(
-            "this partition does not know {producer}: send the batch at sequence {lowest} again, behind any \
+            "this partition does not know {producer}: send the batch at sequence {lowest} again, after any \
              earlier one that is not acknowledged"
         );
         ApiError::new(code, reason)

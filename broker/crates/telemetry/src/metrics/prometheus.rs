@@ -123,7 +123,7 @@ impl Collector for Shards {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let mut up = encoder.encode_descriptor(
             "shard_up",
-            "1 when the shard answered this request.",
+            "1 when the shard responded to this request.",
             None,
             MetricType::Gauge,
         )?;
