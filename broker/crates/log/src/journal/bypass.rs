@@ -1,5 +1,5 @@
 //! Selects the batches of a log that go into a journal group, and which of their bytes bypass the
-//! journal and are written directly to the segment.
+//! journal and are written directly to the segment. An *extent* entry records their location.
 //!
 //! Only full chunks bypass. A chunk's first block may start with bytes that earlier groups
 //! journaled, provided that the block has never been written to the segment. If the segment already
