@@ -100,10 +100,10 @@ impl<R> Coordinator<R> {
             let mut entry = TransactionMetadata::from_record(&value, &coordinator.config, context);
             entry.newest_connection = load.is_reload.then_some(context.now);
             if let (TxnState::Empty | TxnState::Complete(_), Some(ends)) = (entry.phase, backoff_ends) {
-                entry.due = entry.due.max(ends);
+                entry.deadline = entry.deadline.max(ends);
             }
             if entry.phase == TxnState::Ongoing {
-                entry.due = entry.due.max(load.available_since + TIMEOUT_GRACE);
+                entry.deadline = entry.deadline.max(load.available_since + TIMEOUT_GRACE);
             }
             coordinator
                 .prepared_transactions
@@ -379,7 +379,7 @@ impl<R> Coordinator<R> {
     fn forget(&mut self, id: &TransactionalId) {
         if let Some(entry) = self.entries.remove(id) {
             self.memory_bytes -= memory_of(id);
-            self.schedule.remove(id, entry.phase, entry.due);
+            self.schedule.remove(id, entry.phase, entry.deadline);
             self.pending_records.add(id, 0);
         }
     }
@@ -395,7 +395,7 @@ impl<R> Coordinator<R> {
         // Use the map's own key, so that the schedule does not retain the request's allocation.
         let id = &self.entries.get_key_value(id)?.0.clone();
         let entry: &mut TransactionMetadata = self.entries.get_mut(id)?.as_mut();
-        let (phase, due, was_ending) = (entry.phase, entry.due, entry.is_preparing());
+        let (phase, due, was_ending) = (entry.phase, entry.deadline, entry.is_preparing());
         let mut transition = Transition {
             context,
             config: &self.config,
@@ -437,7 +437,7 @@ impl<R> Coordinator<R> {
 
     fn time_out_if_due(&mut self, id: &TransactionalId, context: RequestContext<'_>) {
         let fenced = self.change(id, context, |entry, transition| {
-            if entry.phase == TxnState::Ongoing && entry.due <= context.now {
+            if entry.phase == TxnState::Ongoing && entry.deadline <= context.now {
                 let (producer, timeout) = (entry.current, entry.timeout());
                 entry.fence(transition)?;
                 transition.stats.timeouts += 1;
@@ -480,13 +480,13 @@ fn ending(
     entry: &TransactionMetadata,
     epoch: LeaderEpoch,
 ) -> Option<PreparedTransaction> {
-    let TxnState::Prepare { outcome, ended } = entry.phase else {
+    let TxnState::Prepare { outcome, txn_producer } = entry.phase else {
         return None;
     };
     Some(PreparedTransaction {
         id: id.clone(),
         marker: Marker {
-            producer: ended,
+            producer: txn_producer,
             epoch_after: entry.recorded_producer().epoch,
             outcome,
             coordinator_epoch: Some(epoch),

@@ -30,7 +30,7 @@ pub(super) struct TransactionMetadata {
     pub started_ms: Option<i64>,
     pub updated_ms: i64,
     /// When the open transaction times out or the idle id expires; in Prepare, when Prepare began.
-    pub due: Instant,
+    pub deadline: Instant,
     /// The accept time of the newest connection on which `current` has sent a V1 request.
     pub newest_connection: Option<Instant>,
 }
@@ -43,7 +43,7 @@ pub(super) enum TxnState {
     Prepare {
         outcome: TransactionOutcome,
         /// The producer id and epoch that ran the transaction.
-        ended: ProducerIdAndEpoch,
+        txn_producer: ProducerIdAndEpoch,
     },
     Complete(TransactionOutcome),
 }
@@ -119,7 +119,7 @@ impl TransactionMetadata {
             partitions: Partitions::default(),
             started_ms: None,
             updated_ms: transition.context.unix_millis,
-            due: transition.context.now,
+            deadline: transition.context.now,
             newest_connection: Some(accepted_at),
         };
         entry.enter(TxnState::Empty, transition);
@@ -159,7 +159,7 @@ impl TransactionMetadata {
     /// The producer id and epoch for records and descriptions; in Prepare, those of the markers.
     pub(super) fn recorded_producer(&self) -> ProducerIdAndEpoch {
         match self.phase {
-            TxnState::Prepare { ended, .. } if ended != self.current => bumped(ended),
+            TxnState::Prepare { txn_producer, .. } if txn_producer != self.current => bumped(txn_producer),
             _ => self.current,
         }
     }
@@ -210,7 +210,7 @@ impl TransactionMetadata {
         transition: &mut Transition<'_>,
     ) -> Result<(), NoProducerIdAvailable> {
         assert!(!self.is_preparing(), "the outcome in Prepare is final");
-        let ended = self.current;
+        let txn_producer = self.current;
         self.transaction_version = match transaction_version {
             TransactionVersion::V2 if !is_planted(Canary::EpochNotRaised) => {
                 self.bump_epoch(transition)?;
@@ -224,7 +224,7 @@ impl TransactionMetadata {
         }
         match self.partitions.is_empty() {
             true => self.enter(TxnState::Complete(outcome), transition),
-            false => self.enter(TxnState::Prepare { outcome, ended }, transition),
+            false => self.enter(TxnState::Prepare { outcome, txn_producer }, transition),
         }
         Ok(())
     }
@@ -248,7 +248,7 @@ impl TransactionMetadata {
 
     pub(super) fn enter(&mut self, phase: TxnState, transition: &mut Transition<'_>) {
         self.phase = phase;
-        self.due = transition.context.now
+        self.deadline = transition.context.now
             + match phase {
                 TxnState::Ongoing => self.timeout(),
                 TxnState::Prepare { .. } => Duration::ZERO,

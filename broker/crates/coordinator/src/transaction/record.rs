@@ -57,11 +57,11 @@ impl TransactionMetadata {
                 epoch: LAST_EPOCH,
             },
         });
-        let (transaction_version, ended) = match value.client_version {
+        let (transaction_version, txn_producer) = match value.client_version {
             EPOCH_BUMP_VERSION.. => (TransactionVersion::V2, previous_epoch(recorded_producer)),
             _ => (TransactionVersion::V1, recorded_producer),
         };
-        let prepare = |outcome| TxnState::Prepare { outcome, ended };
+        let prepare = |outcome| TxnState::Prepare { outcome, txn_producer };
         let phase = match value.state {
             TransactionState::Empty => TxnState::Empty,
             TransactionState::Ongoing => TxnState::Ongoing,
@@ -79,10 +79,10 @@ impl TransactionMetadata {
             partitions: Partitions::from_record(&value.topics, context.image),
             started_ms: value.started.map(Timestamp::get),
             updated_ms: value.updated.get(),
-            due: context.now,
+            deadline: context.now,
             newest_connection: None,
         };
-        entry.due += entry.time_left(config, context.unix_millis);
+        entry.deadline += entry.time_left(config, context.unix_millis);
         entry
     }
 

@@ -273,7 +273,7 @@ impl TransactionMetadata {
     ) -> Result<Response, NotCompleted> {
         use TransactionOutcome::Abort;
         let is_latest = match self.phase {
-            TxnState::Prepare { ended, .. } => producer == ended,
+            TxnState::Prepare { txn_producer, .. } => producer == txn_producer,
             _ => producer == self.current || self.was_ended_with_epoch_bump(producer),
         };
         if !is_latest {

@@ -21,7 +21,7 @@ pub(super) struct Schedule {
 impl Schedule {
     pub(super) fn add(&mut self, id: &TransactionalId, entry: &TransactionMetadata) {
         self.ongoing += usize::from(entry.phase == TxnState::Ongoing);
-        self.of(entry.phase).insert((entry.due, id.clone()));
+        self.of(entry.phase).insert((entry.deadline, id.clone()));
     }
 
     pub(super) fn remove(&mut self, id: &TransactionalId, phase: TxnState, due: Instant) {

@@ -86,7 +86,7 @@ impl RequestContext {
         })
     }
 
-    pub(super) fn charge(&mut self, charge: ReceiveCharge) {
+    pub(super) fn hold_memory_permit(&mut self, charge: ReceiveCharge) {
         self.charge = Some(charge);
     }
 

@@ -143,7 +143,7 @@ impl Connection {
         let admitted = receiver.admit(bytes).await;
         Ok(admitted.map(|(memory_permit, mut in_flight)| {
             in_flight.start_timer(RequestKind::Kafka(context.api));
-            context.charge(memory_permit);
+            context.hold_memory_permit(memory_permit);
             (context, in_flight)
         }))
     }

@@ -191,7 +191,7 @@ impl Fixture {
         let durable = |machine: &Coordinator<Ticket>| {
             let mut entries = machine.entries.clone();
             for entry in entries.values_mut() {
-                entry.due = self.now;
+                entry.deadline = self.now;
                 entry.updated_ms = 0;
                 entry.newest_connection = None;
             }
