@@ -58,7 +58,9 @@ pub enum CopyError {
         path: String,
         source: Box<dyn Error + Send + Sync>,
     },
-    #[error("`{path}` was never sent its cluster's metadata: recover from another node's directory")]
+    #[error(
+        "`{path}` was never sent its cluster's metadata: recover from another node's directory"
+    )]
     NoEntries { path: String },
 }
 

@@ -28,7 +28,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
                     );
                     continue;
                 };
-                trace!(member = request.member_id, ?answer, "heartbeat response received");
+                trace!(
+                    member = request.member_id,
+                    ?answer,
+                    "heartbeat response received"
+                );
                 let now = Instant::now();
                 report_stall(&shared, &request.group, &answer);
                 let mut membership = shared.membership();

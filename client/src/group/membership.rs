@@ -127,7 +127,10 @@ impl Membership {
     /// Sets the subscription, and joins if necessary.
     pub(super) fn subscribe(&mut self, subscription: Subscription, now: Instant) {
         self.subscription = subscription;
-        if !matches!(self.phase, MembershipState::Member { .. } | MembershipState::Joining { .. }) {
+        if !matches!(
+            self.phase,
+            MembershipState::Member { .. } | MembershipState::Joining { .. }
+        ) {
             self.last_poll_end = self.last_poll_end.map(|_| now);
             self.join(now);
         }
@@ -172,7 +175,10 @@ impl Membership {
     /// woken.
     pub(super) fn poll_began(&mut self, now: Instant) -> bool {
         self.last_poll_end = None;
-        let was_away = matches!(self.phase, MembershipState::Idle | MembershipState::Leaving { idle: true });
+        let was_away = matches!(
+            self.phase,
+            MembershipState::Idle | MembershipState::Leaving { idle: true }
+        );
         if was_away {
             self.join(now);
         }
@@ -192,7 +198,9 @@ impl Membership {
             MembershipState::Joining { .. } if self.member_assignment.has_unreported_loss() => {
                 return Step::WaitUntil(poll_deadline);
             }
-            MembershipState::Outside | MembershipState::Idle | MembershipState::Failed(_) => return Step::Wait,
+            MembershipState::Outside | MembershipState::Idle | MembershipState::Failed(_) => {
+                return Step::Wait;
+            }
             MembershipState::Joining { .. } => ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
             MembershipState::Member { epoch } => epoch,
             MembershipState::Leaving { .. } => match self.identity.instance_id {
@@ -236,7 +244,10 @@ impl Membership {
 
     /// Leaves the group if the poll deadline has passed, so that the partitions are reassigned.
     fn check_poll_deadline(&mut self, now: Instant) {
-        let is_in = matches!(self.phase, MembershipState::Joining { .. } | MembershipState::Member { .. });
+        let is_in = matches!(
+            self.phase,
+            MembershipState::Joining { .. } | MembershipState::Member { .. }
+        );
         if is_in && now >= self.poll_deadline(now) {
             self.on_poll_timeout(now);
         }
@@ -367,9 +378,13 @@ impl Membership {
 
     fn matches_phase(&self, sent: &InFlightHeartbeat) -> bool {
         match self.phase {
-            MembershipState::Joining { .. } => sent.epoch == ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
+            MembershipState::Joining { .. } => {
+                sent.epoch == ConsumerGroupHeartbeatRequest::JOIN_EPOCH
+            }
             MembershipState::Member { epoch } => sent.epoch == epoch,
-            MembershipState::Leaving { .. } => sent.epoch < ConsumerGroupHeartbeatRequest::JOIN_EPOCH,
+            MembershipState::Leaving { .. } => {
+                sent.epoch < ConsumerGroupHeartbeatRequest::JOIN_EPOCH
+            }
             MembershipState::Outside | MembershipState::Idle | MembershipState::Failed(_) => false,
         }
     }
@@ -408,7 +423,11 @@ impl Membership {
 
     fn departed(&mut self) {
         let idle = matches!(self.phase, MembershipState::Leaving { idle: true });
-        self.phase = if idle { MembershipState::Idle } else { MembershipState::Outside };
+        self.phase = if idle {
+            MembershipState::Idle
+        } else {
+            MembershipState::Outside
+        };
     }
 
     /// Handles a heartbeat without a response. The coordinator may or may not have processed it.

@@ -26,7 +26,11 @@ pub(super) fn add_changes(
     decided
 }
 
-fn count_partition_change(decided: &mut ControllerStats, old: &PartitionImage, new: &PartitionImage) {
+fn count_partition_change(
+    decided: &mut ControllerStats,
+    old: &PartitionImage,
+    new: &PartitionImage,
+) {
     let lacks = |one: &PartitionImage, other: &PartitionImage| {
         let members = other.in_sync_replicas.iter();
         members

@@ -30,9 +30,9 @@ mod confirmations;
 mod decide;
 mod election_stats;
 mod event_loop;
+mod handle;
 mod health;
 mod heartbeats;
-mod handle;
 mod node;
 pub mod observer;
 mod quorum;
@@ -44,8 +44,8 @@ mod store;
 pub mod testing;
 mod warnings;
 
-pub use health::{BrokerHealth, StallTimer};
 pub use handle::Controller;
+pub use health::{BrokerHealth, StallTimer};
 pub use node::{JoinError, LocalNode, Node};
 pub use store::{Member, MetadataError, OfflineStore, SNAPSHOT, SNAPSHOT_MAX_BYTES, SnapshotOwner};
 

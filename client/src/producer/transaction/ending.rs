@@ -7,7 +7,7 @@ use corelog_protocol::TransactionOutcome;
 use futures_util::future::join_all;
 
 use super::requests;
-use super::state::{TxnState, Transactions, drop_unsent};
+use super::state::{Transactions, TxnState, drop_unsent};
 use crate::error::{Remedy, TransactionError};
 use crate::producer::delivery::{BatchOutcome, Settled};
 use crate::producer::shared::Shared;
@@ -61,7 +61,8 @@ pub(super) async fn abort(
             TxnState::Dead(error) => return Err(error.clone()),
             // The offsets have not been sent.
             TxnState::Open => state.offsets.clear(),
-            TxnState::Writing | TxnState::Failed(_) | TxnState::Committing | TxnState::Aborting => {}
+            TxnState::Writing | TxnState::Failed(_) | TxnState::Committing | TxnState::Aborting => {
+            }
         }
         state.phase = TxnState::Aborting;
         drop_unsent(state, shared);

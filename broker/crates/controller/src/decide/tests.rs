@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod brokers;
-mod log_comparison;
 mod elections;
 mod features;
 mod fixture;
+mod log_comparison;
 mod moves;
 mod placement;
 mod random;

@@ -14,7 +14,8 @@ use corelog_runtime::Instant;
 use corelog_types::{Marker, TopicPartition, TransactionalId};
 
 use super::metadata::{
-    NoProducerIdAvailable, TxnState, RequestContext, TransactionMetadata, TransactionStats, Transition,
+    NoProducerIdAvailable, RequestContext, TransactionMetadata, TransactionStats, Transition,
+    TxnState,
 };
 use super::pending_records::PendingRecords;
 use super::purgatory::{DelayedCommand, Purgatory};
@@ -99,7 +100,9 @@ impl<R> Coordinator<R> {
         for (id, value) in load.values {
             let mut entry = TransactionMetadata::from_record(&value, &coordinator.config, context);
             entry.newest_connection = load.is_reload.then_some(context.now);
-            if let (TxnState::Empty | TxnState::Complete(_), Some(ends)) = (entry.phase, backoff_ends) {
+            if let (TxnState::Empty | TxnState::Complete(_), Some(ends)) =
+                (entry.phase, backoff_ends)
+            {
                 entry.deadline = entry.deadline.max(ends);
             }
             if entry.phase == TxnState::Ongoing {
@@ -480,7 +483,11 @@ fn ending(
     entry: &TransactionMetadata,
     epoch: LeaderEpoch,
 ) -> Option<PreparedTransaction> {
-    let TxnState::Prepare { outcome, txn_producer } = entry.phase else {
+    let TxnState::Prepare {
+        outcome,
+        txn_producer,
+    } = entry.phase
+    else {
         return None;
     };
     Some(PreparedTransaction {

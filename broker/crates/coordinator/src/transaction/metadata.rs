@@ -159,7 +159,9 @@ impl TransactionMetadata {
     /// The producer id and epoch for records and descriptions; in Prepare, those of the markers.
     pub(super) fn recorded_producer(&self) -> ProducerIdAndEpoch {
         match self.phase {
-            TxnState::Prepare { txn_producer, .. } if txn_producer != self.current => bumped(txn_producer),
+            TxnState::Prepare { txn_producer, .. } if txn_producer != self.current => {
+                bumped(txn_producer)
+            }
             _ => self.current,
         }
     }
@@ -224,7 +226,13 @@ impl TransactionMetadata {
         }
         match self.partitions.is_empty() {
             true => self.enter(TxnState::Complete(outcome), transition),
-            false => self.enter(TxnState::Prepare { outcome, txn_producer }, transition),
+            false => self.enter(
+                TxnState::Prepare {
+                    outcome,
+                    txn_producer,
+                },
+                transition,
+            ),
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use corelog_protocol::{ProducerEpoch, Timestamp, TransactionOutcome, Transaction
 use corelog_types::{ProducerIdAndEpoch, TransactionVersion};
 
 use super::TransactionConfig;
-use super::metadata::{LAST_EPOCH, TxnState, RequestContext, TransactionMetadata};
+use super::metadata::{LAST_EPOCH, RequestContext, TransactionMetadata, TxnState};
 use super::partitions::Partitions;
 
 /// The first `transaction.version` in which EndTxn bumps the epoch.
@@ -61,7 +61,10 @@ impl TransactionMetadata {
             EPOCH_BUMP_VERSION.. => (TransactionVersion::V2, previous_epoch(recorded_producer)),
             _ => (TransactionVersion::V1, recorded_producer),
         };
-        let prepare = |outcome| TxnState::Prepare { outcome, txn_producer };
+        let prepare = |outcome| TxnState::Prepare {
+            outcome,
+            txn_producer,
+        };
         let phase = match value.state {
             TransactionState::Empty => TxnState::Empty,
             TransactionState::Ongoing => TxnState::Ongoing,

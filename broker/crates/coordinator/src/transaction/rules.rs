@@ -20,7 +20,7 @@ use corelog_runtime::Instant;
 use corelog_types::{ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId};
 
 use super::canary::{Canary, is_planted};
-use super::metadata::{NoProducerIdAvailable, TxnState, TransactionMetadata, Transition};
+use super::metadata::{NoProducerIdAvailable, TransactionMetadata, Transition, TxnState};
 use super::{Command, Response, TransactionConfig, TransactionError, TransactionSummary};
 
 /// Why a command did not complete.
@@ -283,7 +283,9 @@ impl TransactionMetadata {
             self.fence(transition)?;
         }
         match self.phase {
-            TxnState::Prepare { outcome: Abort, .. } => Err(NotCompleted::Delayed(DelayReason::Abort)),
+            TxnState::Prepare { outcome: Abort, .. } => {
+                Err(NotCompleted::Delayed(DelayReason::Abort))
+            }
             TxnState::Complete(Abort) => Ok(Response::Done),
             _ => Err(self.nothing_to_end(Abort)),
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use corelog_runtime::Instant;
 use corelog_types::TransactionalId;
 
-use super::metadata::{TxnState, TransactionMetadata};
+use super::metadata::{TransactionMetadata, TxnState};
 
 type ByDue = BTreeSet<(Instant, TransactionalId)>;
 

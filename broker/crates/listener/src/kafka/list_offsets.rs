@@ -83,7 +83,8 @@ async fn list(
 ) -> ListOffsetsPartitionResponse {
     let outcome = match command(context.version, topic, isolation, asked) {
         Ok(Some(command)) => {
-            context.server()
+            context
+                .server()
                 .router
                 .list_offsets(command, received_at)
                 .await

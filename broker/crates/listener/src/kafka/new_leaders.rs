@@ -16,7 +16,10 @@ fn is_behind(error: i16) -> bool {
     error == ErrorCode::NotLeaderOrFollower.code() || error == ErrorCode::FencedLeaderEpoch.code()
 }
 
-pub(super) fn produce_needs_hints(context: &RequestContext, response: &ProduceResponse<'_>) -> bool {
+pub(super) fn produce_needs_hints(
+    context: &RequestContext,
+    response: &ProduceResponse<'_>,
+) -> bool {
     let mut partitions = response
         .responses
         .iter()
@@ -114,7 +117,10 @@ impl<'a> Leaders<'a> {
         if is_here && error == ErrorCode::NotLeaderOrFollower.code() {
             return None;
         }
-        let node = self.context.nodes(self.image).serving(topic, index, leader)?;
+        let node = self
+            .context
+            .nodes(self.image)
+            .serving(topic, index, leader)?;
         if !self.named.contains(&node) {
             self.named.push(node);
         }

@@ -37,7 +37,10 @@ pub(super) fn start(
     execute.boxed_local()
 }
 
-async fn execute(context: RequestContext, in_flight: &mut InFlight) -> Result<Response, CloseReason> {
+async fn execute(
+    context: RequestContext,
+    in_flight: &mut InFlight,
+) -> Result<Response, CloseReason> {
     match context.api {
         KafkaApi::ApiVersions => api_versions::handle(&context),
         KafkaApi::Metadata => metadata::handle(&context).await,
@@ -89,7 +92,9 @@ async fn execute(context: RequestContext, in_flight: &mut InFlight) -> Result<Re
         KafkaApi::AlterReplicaLogDirs => admin::alter_replica_log_dirs(&context),
         KafkaApi::UnregisterBroker => admin::unregister_broker(&context).await,
         KafkaApi::UpdateFeatures => features::update(&context).await,
-        KafkaApi::AlterPartitionReassignments => admin::alter_partition_reassignments(&context).await,
+        KafkaApi::AlterPartitionReassignments => {
+            admin::alter_partition_reassignments(&context).await
+        }
         KafkaApi::ListPartitionReassignments => admin::list_partition_reassignments(&context),
         KafkaApi::SaslHandshake => sasl::handshake(&context),
         KafkaApi::SaslAuthenticate => sasl::authenticate(&context),

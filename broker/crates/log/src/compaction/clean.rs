@@ -180,7 +180,9 @@ impl<'a> Job<'a> {
                     let position = run.position + (run.bytes.len() - rest.len()) as u64;
                     let (batch, after) = self.read_batch(segment, position, rest, &mut follows)?;
                     let noted = scratch
-                        .with(round, &batch, |round, limit| round.scan_batch(&batch, limit))
+                        .with(round, &batch, |round, limit| {
+                            round.scan_batch(&batch, limit)
+                        })
                         .await?
                         .map_err(|error| {
                             CleanerError::uncleanable(segment.path(), position, error)

@@ -104,7 +104,12 @@ fn the_last_five_runs_of_an_epoch_are_remembered() {
     for number in 1..7 {
         // Another producer's record lies between.
         let offset = 10 + 3 * i64::from(number);
-        assert!(!apply_batch(&mut producers, (1, 0, number * 2, 2), offset, 6));
+        assert!(!apply_batch(
+            &mut producers,
+            (1, 0, number * 2, 2),
+            offset,
+            6
+        ));
     }
     let last_five = (2..7).map(|n| (n * 2, 10 + 3 * i64::from(n), 11 + 3 * i64::from(n)));
     assert_eq!(snapshot_of(&producers), [(1, 0, last_five.collect())]);

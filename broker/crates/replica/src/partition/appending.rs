@@ -12,8 +12,8 @@ use corelog_runtime::{Elapsed, Instant, Permit, beside, now, timeout, unix_milli
 use corelog_types::{ApiError, Marker};
 use futures_util::FutureExt;
 
-use super::log_validator::AppendOrigin;
 use super::batches::Batches;
+use super::log_validator::AppendOrigin;
 use super::mailbox::{Origin, QueuedProduce};
 use super::producers::{Duplicates, check_sequences};
 use super::replica::{Appended, DuplicateProduce, RoleGeneration};

@@ -28,8 +28,8 @@ use corelog_types::{ApiError, LEASE_DURATION, QuorumConfirmations};
 use futures_util::future::LocalBoxFuture;
 
 use super::canary::{Canary, is_planted};
-use super::lease_probes::SharedLeaseProbes;
 use super::in_sync::IsrTracker;
+use super::lease_probes::SharedLeaseProbes;
 use super::replica::RoleGeneration;
 use super::reply::ProduceReply;
 use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec};

@@ -23,7 +23,6 @@
 //! An idle partition costs a parked task: no buffer and no timer. No borrow of the replica is held
 //! across an `.await`.
 
-mod log_validator;
 mod appending;
 mod assignment;
 mod batch_end;
@@ -32,7 +31,6 @@ pub mod canary;
 mod change_notifier;
 mod delayed_fetch;
 mod delete_records;
-mod lease_probes;
 mod follower;
 mod following;
 mod in_sync;
@@ -40,7 +38,9 @@ mod leader_epochs;
 mod leader_lease;
 mod leader_replication;
 mod leader_transfer;
+mod lease_probes;
 mod log_summary;
+mod log_validator;
 mod mailbox;
 mod producers;
 mod reading;
@@ -67,10 +67,10 @@ pub(crate) use batch_end::batch_end_of;
 pub use batch_end::{batch_end, next_offset};
 pub use batches::Batches;
 pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
-pub(crate) use lease_probes::{LeaseProbes, SharedLeaseProbes};
 pub(crate) use following::{FollowerResponse, ReceivePermits};
 pub use leader_lease::{LeadershipOrigin, LeaseInputs};
 pub use leader_transfer::{TransferGuard, TransferOffer};
+pub(crate) use lease_probes::{LeaseProbes, SharedLeaseProbes};
 pub use mailbox::Origin;
 pub use reading::{ReadFrom, has_more};
 pub(crate) use replication::UrgentFields;

@@ -13,8 +13,8 @@ use corelog_protocol::record::BatchView;
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 use corelog_types::ApiError;
 
-use super::log_validator::reject_batch;
 use super::canary::{Canary, is_planted};
+use super::log_validator::reject_batch;
 use super::request::Produced;
 
 /// Which batches of a produce are already in the log.

@@ -7,7 +7,7 @@ use corelog_types::MemberId;
 
 use super::canary::{Canary, is_planted};
 use super::error::ClassicError;
-use super::group::{ClassicGroup, InitialDelay, ClassicState};
+use super::group::{ClassicGroup, ClassicState, InitialDelay};
 use super::member::Member;
 use super::reply::{Joined, JoinedMember, Outcome};
 use super::request::RequestContext;
@@ -99,7 +99,9 @@ impl ClassicGroup {
                     self.prepare_rebalance(at, reason, outcome);
                 }
             }
-            ClassicState::PreparingRebalance { .. } => self.complete_join_if_all_joined(at, outcome),
+            ClassicState::PreparingRebalance { .. } => {
+                self.complete_join_if_all_joined(at, outcome)
+            }
             ClassicState::Empty | ClassicState::Dead => {}
         }
     }
@@ -107,7 +109,9 @@ impl ClassicGroup {
     /// Starts a rebalance, or tries to complete the join phase of the current one.
     pub(super) fn rebalance(&mut self, at: RequestContext, reason: &str, outcome: &mut Outcome) {
         match self.phase {
-            ClassicState::PreparingRebalance { .. } => self.complete_join_if_all_joined(at, outcome),
+            ClassicState::PreparingRebalance { .. } => {
+                self.complete_join_if_all_joined(at, outcome)
+            }
             _ => self.prepare_rebalance(at, reason, outcome),
         }
     }
@@ -162,7 +166,10 @@ impl ClassicGroup {
         at: RequestContext,
         outcome: &mut Outcome,
     ) {
-        let waits_for_all = matches!(self.phase, ClassicState::PreparingRebalance { initial: None, .. });
+        let waits_for_all = matches!(
+            self.phase,
+            ClassicState::PreparingRebalance { initial: None, .. }
+        );
         let all_joined = self.members.values().all(|member| member.waits_for_join());
         if waits_for_all && all_joined && self.pending_members.is_empty() {
             self.complete_join(at, outcome);

@@ -51,7 +51,9 @@ impl ClassicGroup {
             ClassicState::Empty | ClassicState::Dead => {
                 return Err(ClassicError::UnknownMember(member_id.to_string()));
             }
-            ClassicState::PreparingRebalance { .. } => return Err(ClassicError::RebalanceInProgress),
+            ClassicState::PreparingRebalance { .. } => {
+                return Err(ClassicError::RebalanceInProgress);
+            }
             ClassicState::CompletingRebalance { .. } => {
                 member.wait_for_sync(token, outcome);
                 if leads {

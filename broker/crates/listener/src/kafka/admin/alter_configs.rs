@@ -88,7 +88,9 @@ pub(in crate::kafka) async fn incrementally(
                 let topic = settings::find(&image, name)?;
                 settings::of_topic(context, &image, topic)
             }
-            Resource::Broker(_) | Resource::AllBrokers => settings::of_broker(context, &image, asked),
+            Resource::Broker(_) | Resource::AllBrokers => {
+                settings::of_broker(context, &image, asked)
+            }
             _ => Vec::new(),
         };
         let changes = resource

@@ -34,7 +34,8 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
         let rejection = result.as_ref().err();
         CreatePartitionsTopicResult {
             name: topic.name,
-            error_code: rejection.map_or(ErrorCode::None.code(), |it| context.record_error(it.code)),
+            error_code: rejection
+                .map_or(ErrorCode::None.code(), |it| context.record_error(it.code)),
             error_message: rejection.map(|it| &*it.message),
         }
     });

@@ -61,7 +61,8 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
             Err(rejection) => (Vec::new(), Some(rejection)),
         };
         DescribeConfigsResult {
-            error_code: rejection.map_or(ErrorCode::None.code(), |it| context.record_error(it.code)),
+            error_code: rejection
+                .map_or(ErrorCode::None.code(), |it| context.record_error(it.code)),
             error_message: rejection.map(|it| &*it.message),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,

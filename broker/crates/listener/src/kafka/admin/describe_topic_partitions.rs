@@ -85,7 +85,10 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
     }))
 }
 
-fn missing<'a>(context: &RequestContext, name: &'a str) -> DescribeTopicPartitionsResponseTopic<'a> {
+fn missing<'a>(
+    context: &RequestContext,
+    name: &'a str,
+) -> DescribeTopicPartitionsResponseTopic<'a> {
     let code = match check_name(name) {
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
         Err(_) => ErrorCode::InvalidTopicException,

@@ -28,7 +28,9 @@ pub(in crate::kafka) async fn add(context: &RequestContext) -> Result<Response, 
 pub(in crate::kafka) async fn remove(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: RemoveRaftVoterRequest<'_> = context.decode()?;
     let voter = (request.voter_id, request.voter_directory_id);
-    let rejection = change(context, request.cluster_id, voter, false).await.err();
+    let rejection = change(context, request.cluster_id, voter, false)
+        .await
+        .err();
     Ok(context.reply(&RemoveRaftVoterResponse {
         error_code: context.record_error(rejection.as_ref().map_or(ErrorCode::None, |it| it.code)),
         error_message: rejection.as_ref().map(|it| &*it.message),

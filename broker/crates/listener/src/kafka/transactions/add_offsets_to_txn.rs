@@ -22,7 +22,10 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     Ok(reply_or_disconnect(context, error, &response))
 }
 
-async fn add(context: &RequestContext, request: &AddOffsetsToTxnRequest<'_>) -> Result<(), ApiError> {
+async fn add(
+    context: &RequestContext,
+    request: &AddOffsetsToTxnRequest<'_>,
+) -> Result<(), ApiError> {
     let producer = producer_id_and_epoch(request.producer_id, request.producer_epoch)?;
     let group = group_id_or_none(request.group_id)?;
     let location = context.server().router.coordinator(&group).await?;

@@ -43,6 +43,7 @@ async fn end(
         transaction_version: transaction_version(context),
         accepted_at: context.connection.accepted_at,
     };
-    let response = call_coordinator(&context.server().router, request.transactional_id, command).await;
+    let response =
+        call_coordinator(&context.server().router, request.transactional_id, command).await;
     response.map(producer_of)
 }

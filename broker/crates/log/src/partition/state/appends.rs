@@ -237,7 +237,9 @@ impl LogState {
         if batch.producer_id().is_some() && !is_overlooked {
             let now_ms = *run.now_ms.get_or_insert_with(clock);
             if !batch.is_transactional() {
-                let is_new = self.producers.apply_batch(batch.header(), base_offset, now_ms);
+                let is_new = self
+                    .producers
+                    .apply_batch(batch.header(), base_offset, now_ms);
                 run.new_producers += usize::from(is_new);
             } else if !self.transactions.are_unknown() {
                 self.track_transactional(&batch, base_offset, now_ms, run);

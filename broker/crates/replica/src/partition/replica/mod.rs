@@ -43,8 +43,8 @@ pub(crate) use purgatory::{Appended, DuplicateProduce};
 pub(crate) use reads::{DelayedFetchId, FetchCondition, ReadDecision, ReadRequest};
 pub(crate) use role::{RoleChange, RoleGeneration};
 
-use super::log_validator::LogValidator;
 use super::assignment::Assignment;
+use super::log_validator::LogValidator;
 use super::request::{Outcome, PartitionOffsets, ProduceOutcome, Produced};
 use ended::EndedTransactions;
 use fsync_waiters::FsyncWaiters;

@@ -6,8 +6,8 @@ use corelog_runtime::Instant;
 use corelog_types::ApiError;
 
 use super::{Completions, Replica};
-use crate::partition::log_validator::{AppendOrigin, CheckedBatches};
 use crate::partition::canary::{Canary, is_planted};
+use crate::partition::log_validator::{AppendOrigin, CheckedBatches};
 use crate::partition::request::{Outcome, ProduceOutcome, Produced};
 
 /// Limit per partition on duplicates waiting for their originals to become durable. Further ones
