@@ -1,8 +1,6 @@
 //! Counts the elections and ISR changes that this node made as the active controller, for
 //! `/metrics`.
 
-use std::sync::Arc;
-
 use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_telemetry::metrics::ControllerStats;
 
@@ -15,10 +13,8 @@ pub(super) fn add_changes(
     if after.brokers.len() < 2 {
         return decided;
     }
-    for topic in after.topics() {
-        let old = before
-            .topic_by_id(topic.id)
-            .filter(|old| !Arc::ptr_eq(old, topic));
+    for topic in after.topics_differing_from(before) {
+        let old = before.topic_by_id(topic.id);
         let old = old.iter().flat_map(|old| &old.partitions);
         old.zip(&topic.partitions)
             .for_each(|(old, new)| count_partition_change(&mut decided, old, new));

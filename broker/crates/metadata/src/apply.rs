@@ -113,8 +113,8 @@ impl MetadataImage {
                 configs,
                 partitions,
             } => {
-                let taken = self.topic_ids.contains_key(name.as_str())
-                    || self.topics.contains_key(id)
+                let taken = self.topic(name).is_some()
+                    || self.topic_by_id(*id).is_some()
                     || self.deleted_topics.contains_key(id);
                 if taken {
                     return Err(ApplyError::TopicExists {

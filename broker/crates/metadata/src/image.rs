@@ -6,6 +6,7 @@ use std::sync::Arc;
 use corelog_config::{Settings, TopicConfig};
 use corelog_protocol::{BrokerId, ProducerId, TopicId};
 
+use super::chunked_map::ChunkedMap;
 use super::defaults::{BrokerDefaults, TopicDefaults};
 use super::{
     ApplyError, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
@@ -31,8 +32,8 @@ pub struct MetadataImage {
     /// Whether groups map to partitions as in Kafka: see
     /// [`MetadataRecord::KafkaGroupPartitioning`].
     pub kafka_group_partitioning: bool,
-    pub(super) topics: BTreeMap<TopicId, Arc<TopicImage>>,
-    pub(super) topic_ids: Arc<BTreeMap<Arc<str>, TopicId>>,
+    pub(super) topics: ChunkedMap<TopicId, Arc<TopicImage>>,
+    pub(super) topic_ids: Arc<ChunkedMap<Arc<str>, TopicId>>,
     /// Tombstones of topics that a journal may still reference, with the offset of each deletion.
     pub(super) deleted_topics: Arc<BTreeMap<TopicId, i64>>,
     /// The dynamic configs of brokers, groups and client metrics subscriptions.
@@ -54,7 +55,7 @@ impl MetadataImage {
             brokers: BTreeMap::new(),
             next_producer_id: ProducerId::ZERO,
             kafka_group_partitioning: false,
-            topics: BTreeMap::new(),
+            topics: ChunkedMap::default(),
             topic_ids: Arc::default(),
             deleted_topics: Arc::default(),
             settings: Arc::default(),
@@ -102,12 +103,26 @@ impl MetadataImage {
 
     /// All topics in order of their names.
     pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<TopicImage>> {
-        self.topic_ids.values().map(|id| &self.topics[id])
+        let ids = self.topic_ids.values();
+        ids.map(|id| self.topic_by_id(*id).expect("every name has its topic"))
     }
 
     /// All topics sorted by id. Cheaper than `topics`, which does one lookup per topic.
     pub fn topics_by_id(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.topics.values()
+    }
+
+    /// The topics that `other` lacks or does not hold as the same `Arc`, in order of their names.
+    /// Against an older image these are the created and changed topics; against a newer one, the
+    /// deleted and changed ones. Skips the chunks of topics that the images share.
+    pub fn topics_differing_from(&self, other: &Self) -> Vec<&Arc<TopicImage>> {
+        let mut topics = self.topics.unshared_values(&other.topics);
+        topics.retain(|topic| {
+            let theirs = other.topic_by_id(topic.id);
+            theirs.is_none_or(|theirs| !Arc::ptr_eq(theirs, topic))
+        });
+        topics.sort_unstable_by(|left, right| left.name.cmp(&right.name));
+        topics
     }
 
     #[inline]

@@ -5,6 +5,7 @@
 //! record format.
 
 mod apply;
+mod chunked_map;
 pub mod cluster;
 pub mod cluster_id;
 mod codec;

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod comparison;
+mod differences;
 mod replication;
 
 use std::collections::BTreeMap;

@@ -52,27 +52,26 @@ impl OwnedPartition {
 }
 
 impl ShardOwnership {
-    /// Topics that did not change are the same `Arc` in both images and cost one comparison.
+    /// Visits only the topics that changed, unless this broker's registration did.
     pub(super) fn changes(self, old: &MetadataImage, new: &MetadataImage) -> Changes {
         let mut changes = Changes::default();
         let is_in = |topic: Option<&Arc<TopicImage>>, id: TopicPartition| {
             topic.is_some_and(|topic| self.holds(topic, id.partition))
         };
-        for topic in old.topics() {
+        for topic in old.topics_differing_from(new) {
             let new_topic = new.topic_by_id(topic.id);
-            if new_topic.is_none_or(|new_topic| !Arc::ptr_eq(new_topic, topic)) {
-                let ids = self.partitions(topic).map(|owned| owned.id);
-                changes
-                    .deleted
-                    .extend(ids.filter(|id| !is_in(new_topic, *id)));
-            }
+            let ids = self.partitions(topic).map(|owned| owned.id);
+            changes
+                .deleted
+                .extend(ids.filter(|id| !is_in(new_topic, *id)));
         }
         let may_lead_as_before = self.is_registered(old) == self.is_registered(new);
-        for topic in new.topics() {
+        let topics = match may_lead_as_before {
+            true => new.topics_differing_from(old),
+            false => new.topics().collect(),
+        };
+        for topic in topics {
             let old_topic = old.topic_by_id(topic.id);
-            if may_lead_as_before && old_topic.is_some_and(|old| Arc::ptr_eq(old, topic)) {
-                continue;
-            }
             // One ISR change must not touch the topic's thousands of other partitions.
             let like_before =
                 old_topic.filter(|old| may_lead_as_before && old.config == topic.config);
