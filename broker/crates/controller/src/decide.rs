@@ -35,7 +35,7 @@ use corelog_metadata::{
 use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
 pub(super) use self::demotion::{Demotion, demote};
-pub(super) use self::elections::end_single_replica_recoveries;
+pub(super) use self::elections::{end_single_replica_recoveries, is_recovering_alone};
 pub(super) use self::leaders::rebalance;
 pub(super) use self::reassignments::grow_internal_topics;
 use self::summary::{PartitionList, format_brokers};

@@ -13,7 +13,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_metadata::{DirectoryId, FeatureLevels};
+use corelog_metadata::{DirectoryId, FeatureLevels, TopicFilter};
 use corelog_peer::{Endpoint, LinkError};
 use corelog_protocol::BrokerId;
 use corelog_runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
@@ -23,7 +23,7 @@ use futures_util::future::select;
 use super::active::not_a_member_message;
 use super::calls::{Confirmation, Heartbeat, HeartbeatResponse, LeaseHeartbeat};
 use super::canary::{Canary, is_planted};
-use super::decide::end_single_replica_recoveries;
+use super::decide::is_recovering_alone;
 use super::event_loop::ControllerEvent;
 use super::handle::Controller;
 use super::health::BrokerHealth;
@@ -395,6 +395,7 @@ impl Controller {
         let config = &self.local_node.config;
         let (mut watch, mut role, mut last_check) = (self.quorum.watch(), None, now());
         let mut scanned_offset = None;
+        let mut recovering = TopicFilter::new(|it| it.partitions.iter().any(is_recovering_alone));
         loop {
             let sessions_changed = self.sessions_changed.notified();
             let was = role.replace(self.quorum.role());
@@ -423,7 +424,7 @@ impl Controller {
                 let _ = self.submit(ControllerEvent::Sessions).await;
             }
             if leads {
-                self.end_recoveries(&mut scanned_offset).await;
+                self.end_recoveries(&mut recovering, &mut scanned_offset).await;
             }
             let next = (leads && !self.is_idle_standalone())
                 .then(|| now() + config.broker_heartbeat_interval);
@@ -444,7 +445,7 @@ impl Controller {
 
     /// Clears the recovering state of single-replica partitions. Scans each image once, after all
     /// brokers have applied it; `scanned_offset` is the last offset scanned.
-    async fn end_recoveries(&self, scanned_offset: &mut Option<i64>) {
+    async fn end_recoveries(&self, recovering: &mut TopicFilter, scanned_offset: &mut Option<i64>) {
         let image = self.image();
         let is_due = *scanned_offset != Some(image.offset)
             && self
@@ -454,7 +455,7 @@ impl Controller {
         if !is_due {
             return;
         }
-        if end_single_replica_recoveries(&image).is_empty()
+        if recovering.matching(&image).is_empty()
             || self.submit(ControllerEvent::EndRecoveries).await.is_ok()
         {
             *scanned_offset = Some(image.offset);

@@ -22,6 +22,7 @@ mod record;
 mod registration;
 mod settings_owner;
 mod topic;
+mod topic_filter;
 pub mod topic_name;
 
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub use record::MetadataRecord;
 pub use registration::{BrokerRegistration, KafkaPorts};
 pub use settings_owner::SettingsOwner;
 pub use topic::TopicImage;
+pub use topic_filter::TopicFilter;
 
 /// The maximum length of a topic name. Partition directories are named after the topic, and file
 /// names are limited to 255 bytes.

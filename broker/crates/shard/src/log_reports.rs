@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command::{Command, ReplicaLogInfo};
-use corelog_metadata::{LogSummary, MetadataImage};
+use corelog_metadata::{LogSummary, PartitionImage, TopicFilter};
 use corelog_runtime::timeout;
 use futures_util::future::select;
 
@@ -25,9 +25,10 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// Runs until the shard closes.
 pub(super) async fn report_logs(shard: Rc<ShardState>) {
     shard.registered().await;
+    let mut leaderless_topics = TopicFilter::new(|it| it.partitions.iter().any(awaits_election));
     while !shard.storage.log().is_closing() {
         let image_changed = shard.metadata.changed();
-        let offline = shard.offline_partitions(&shard.image());
+        let offline = shard.offline_partitions(&mut leaderless_topics);
         if offline.is_empty() {
             select(pin!(image_changed), pin!(shard.replicas.damaged().found())).await;
             continue;
@@ -55,18 +56,22 @@ pub(super) async fn report_logs(shard: Rc<ShardState>) {
     }
 }
 
+fn awaits_election(partition: &PartitionImage) -> bool {
+    partition.leader.is_none() && partition.replicas.len() > 1
+}
+
 impl ShardState {
     /// This shard's replicated partitions that have no leader, or whose leader is a corrupt local
     /// replica.
-    fn offline_partitions(&self, image: &MetadataImage) -> Vec<OwnedPartition> {
+    fn offline_partitions(&self, leaderless_topics: &mut TopicFilter) -> Vec<OwnedPartition> {
+        let image = self.image();
         let mut offline = Vec::new();
         if !image.compares_logs() || image.brokers.len() < 2 {
             return offline;
         }
-        for topic in image.topics_by_id() {
+        for topic in leaderless_topics.matching(&image).values() {
             let leaderless = topic.indexed_partitions();
-            let leaderless =
-                leaderless.filter(|(_, it)| it.leader.is_none() && it.replicas.len() > 1);
+            let leaderless = leaderless.filter(|(_, it)| awaits_election(it));
             offline
                 .extend(leaderless.filter_map(|(index, _)| self.ownership().owned(topic, index)));
         }

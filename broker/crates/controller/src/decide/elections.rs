@@ -45,10 +45,12 @@ pub(super) fn reconcile_all(image: &MetadataImage) -> Vec<MetadataRecord> {
 /// A single-replica partition has no follower to wait for, so it stops recovering once the brokers
 /// have seen that state.
 pub(crate) fn end_single_replica_recoveries(image: &MetadataImage) -> Vec<MetadataRecord> {
-    let is_over = |it: &PartitionImage| {
-        it.recovering_since.is_some() && it.replicas.len() == 1 && it.leader.is_some()
-    };
-    update_partitions(image, is_over, |it| it.recovering_since = None)
+    update_partitions(image, is_recovering_alone, |it| it.recovering_since = None)
+}
+
+/// Whether [`end_single_replica_recoveries`] changes the partition.
+pub(crate) fn is_recovering_alone(state: &PartitionImage) -> bool {
+    state.recovering_since.is_some() && state.replicas.len() == 1 && state.leader.is_some()
 }
 
 impl PartitionBuilder<'_> {

@@ -7,7 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{configs, created, empty};
-use crate::{MetadataImage, MetadataRecord, TopicImage};
+use crate::{MetadataImage, MetadataRecord, TopicFilter, TopicImage};
 
 /// One image per step. Each creates the numbered topic, or else deletes or reconfigures it.
 fn history(steps: &[(u8, bool)]) -> Vec<Arc<MetadataImage>> {
@@ -49,6 +49,19 @@ proptest! {
                 .filter(|topic| !other.topics_by_id().any(|it| Arc::ptr_eq(it, topic)))
                 .collect();
             assert_eq!(one.topics_differing_from(other), expected);
+        }
+    }
+
+    #[test]
+    fn a_filter_finds_the_matching_topics_whichever_image_it_saw_last(
+        steps in vec((1..30_u8, any::<bool>()), 80),
+        visited in vec(0..80_usize, 10),
+    ) {
+        let images = history(&steps);
+        let mut filter = TopicFilter::new(has_overrides);
+        for at in visited {
+            let expected = images[at].topics_by_id().filter(|it| has_overrides(it));
+            assert!(filter.matching(&images[at]).values().eq(expected));
         }
     }
 }
