@@ -184,7 +184,7 @@ pub(crate) fn decide(
             topics,
             validate_only,
         } => topic_configs::alter_topic_configs(image, topics, *validate_only)
-            .and_then(image, elections::reconcile_all),
+            .and_then(image, |next| elections::reconcile_changed(image, next)),
         Command::CreatePartitions {
             topics,
             validate_only,
@@ -217,7 +217,7 @@ pub(crate) fn decide(
             owners,
             validate_only,
         } => alter_settings::alter_settings(rules, image, owners, *validate_only)
-            .and_then(image, elections::reconcile_all),
+            .and_then(image, |next| elections::reconcile_changed(image, next)),
         Command::UnregisterBroker {
             id,
             abandon_partitions,

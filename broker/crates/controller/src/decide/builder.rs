@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 use corelog_metadata::command::{NamedPartition, TopicError, TopicSelector};
 use corelog_metadata::{
@@ -147,9 +148,19 @@ impl<'a> PartitionChanges<'a> {
 pub(super) fn update_partitions<'a>(
     image: &'a MetadataImage,
     concerns: impl Fn(&PartitionImage) -> bool,
+    revise: impl FnMut(&mut PartitionBuilder<'a>),
+) -> Vec<MetadataRecord> {
+    update_partitions_of(image, image.topics_by_id(), concerns, revise)
+}
+
+/// Like [`update_partitions`], for some of the image's topics.
+pub(super) fn update_partitions_of<'a>(
+    image: &'a MetadataImage,
+    topics: impl IntoIterator<Item = &'a Arc<TopicImage>>,
+    concerns: impl Fn(&PartitionImage) -> bool,
     mut revise: impl FnMut(&mut PartitionBuilder<'a>),
 ) -> Vec<MetadataRecord> {
-    let records = image.topics_by_id().filter_map(|topic| {
+    let records = topics.into_iter().filter_map(|topic| {
         let partitions = topic.indexed_partitions().filter(|(_, it)| concerns(it));
         let changes = partitions.filter_map(|(index, before)| {
             let mut builder = PartitionBuilder::new(image, topic, index, before);

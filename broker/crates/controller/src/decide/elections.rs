@@ -18,7 +18,7 @@ use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::{BrokerId, LeaderEpoch};
 
 use super::availability::{Availability, BrokerAvailability};
-use super::builder::{PartitionBuilder, update_partitions};
+use super::builder::{PartitionBuilder, update_partitions, update_partitions_of};
 
 /// The changes to a broker's partitions when it enters `availability`.
 pub(super) fn reconcile_broker(
@@ -31,12 +31,13 @@ pub(super) fn reconcile_broker(
     update_partitions(image, has_replica, |it| it.reconcile(&brokers))
 }
 
-/// Reconciles all replicated partitions after a config change, which may allow an unclean election
-/// or complete a reassignment.
-pub(super) fn reconcile_all(image: &MetadataImage) -> Vec<MetadataRecord> {
+/// Reconciles the replicated partitions of the topics whose config has changed since `before`,
+/// which may allow an unclean election or complete a reassignment.
+pub(super) fn reconcile_changed(before: &MetadataImage, image: &MetadataImage) -> Vec<MetadataRecord> {
     let brokers = BrokerAvailability::of(image);
-    update_partitions(
+    update_partitions_of(
         image,
+        image.topics_differing_from(before),
         |it| it.replicas.len() > 1,
         |it| it.reconcile(&brokers),
     )
