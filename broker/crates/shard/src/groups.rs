@@ -18,6 +18,7 @@ use futures_util::future::LocalBoxFuture;
 use super::coordinator::GroupCoordinator;
 use super::coordinator_log::{CoordinatorLocation, KeyPartitioning, compacted_topic};
 use super::coordinators::Coordinators;
+use super::group_topics::GroupTopics;
 use super::message::ShardMessage;
 use super::router::Router;
 use super::state::ShardState;
@@ -51,8 +52,7 @@ pub(super) struct GroupCoordinators {
     config: CoordinatorConfig,
     topic: OffsetsTopicOptions,
     registry: Coordinators<GroupCoordinator>,
-    /// Cached topic metadata, rebuilt on demand when the image has changed.
-    topics: RefCell<Rc<Topics>>,
+    topics: RefCell<GroupTopics>,
 }
 
 /// The response to a group command.
@@ -147,10 +147,7 @@ impl ShardState {
     pub(super) fn topics(&self) -> Rc<Topics> {
         let image = self.image();
         let mut topics = self.coordinators.groups().topics.borrow_mut();
-        if topics.version() != image.offset {
-            *topics = Rc::new(Topics::from(&*image));
-        }
-        Rc::clone(&topics)
+        topics.of(&image)
     }
 
     /// Executes a command for a group that this shard coordinates.

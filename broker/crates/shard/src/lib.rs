@@ -28,6 +28,7 @@ mod forwarder;
 #[cfg(test)]
 mod forwarder_tests;
 mod forwarders;
+mod group_topics;
 mod groups;
 mod health;
 mod housekeeping;
