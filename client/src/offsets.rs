@@ -1,7 +1,6 @@
 //! Sends ListOffsets to partition leaders, for the earliest offset, the latest, or a timestamp.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use corelog_protocol::native::{
@@ -113,17 +112,7 @@ pub(crate) fn each_once(
     partitions: &[TopicPartition],
     query: OffsetQuery,
 ) -> Vec<(TopicPartition, OffsetQuery)> {
-    let mut queries: Vec<(TopicPartition, OffsetQuery)> = Vec::with_capacity(partitions.len());
-    for partition in partitions {
-        if !queries.iter().any(|(other, _)| other == partition) {
-            queries.push((
-                TopicPartition {
-                    topic: Arc::clone(&partition.topic),
-                    partition: partition.partition,
-                },
-                query,
-            ));
-        }
-    }
-    queries
+    let mut seen = HashSet::with_capacity(partitions.len());
+    let distinct = partitions.iter().filter(|it| seen.insert(*it));
+    distinct.map(|it| (it.clone(), query)).collect()
 }

@@ -52,6 +52,10 @@ impl FetchBuffer {
         self.completed_fetches().pop_front()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.completed_fetches().len()
+    }
+
     pub(super) fn retain(&self, wanted: impl Fn(&CompletedFetch) -> bool) {
         self.completed_fetches().retain(wanted);
     }

@@ -3,6 +3,7 @@
 //! A fetcher takes its targets from the assignment, and restarts when they change. If it loses the
 //! connection or a leader, it clears the routes so that the coordinator task looks them up again.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use corelog_protocol::native::{
     FetchResponse, Frame, SubscribeRequest,
 };
 use corelog_protocol::record::split_batches;
-use corelog_protocol::{ErrorCode, LeaderEpoch, Offset};
+use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use tokio::sync::watch;
 use tracing::debug;
 
@@ -53,6 +54,7 @@ pub(super) async fn run(node: Node, shared: Arc<Shared>) {
         let mut work = Fetcher {
             shared: &shared,
             node,
+            target_indexes: targets.iter().map(FetchTarget::id).zip(0..).collect(),
             targets,
             window: Arc::clone(&window),
         };
@@ -80,6 +82,8 @@ pub(super) async fn run(node: Node, shared: Arc<Shared>) {
 struct Fetcher<'a> {
     shared: &'a Arc<Shared>,
     node: Node,
+    /// Where each partition is in `targets`.
+    target_indexes: HashMap<(TopicId, PartitionIndex), usize>,
     targets: Vec<FetchTarget>,
     window: Arc<FetchWindow>,
 }
@@ -269,11 +273,7 @@ impl Fetcher<'_> {
             .split_payload(&frame.payload)
             .map_err(|error| connection.malformed(api, &error))?;
         for (reply, bytes) in parts {
-            let position = self
-                .targets
-                .iter()
-                .position(|target| target.id() == (reply.topic_id, reply.partition));
-            if let Some(position) = position {
+            if let Some(&position) = self.target_indexes.get(&(reply.topic_id, reply.partition)) {
                 self.take_partition(position, reply, bytes);
             }
         }

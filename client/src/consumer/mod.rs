@@ -188,7 +188,7 @@ impl Consumer {
         to: SeekTo,
     ) -> Result<(), ConsumeError> {
         self.change(partition, |assignment| assignment.seek(partition, to))?;
-        self.poller.drop_stale(&self.shared);
+        self.poller.note_seek(&self.shared);
         Ok(())
     }
 

@@ -17,6 +17,9 @@ use crate::config::AutoOffsetReset;
 use crate::error::ConsumeError;
 use crate::record::{ConsumerRecord, TopicPartition};
 
+/// How many buffered fetches a seek may check for staleness, on average.
+const CHECKS_PER_SEEK: usize = 32;
+
 /// State kept between polls.
 #[derive(Default)]
 pub(super) struct Poller {
@@ -26,6 +29,8 @@ pub(super) struct Poller {
     paused_backlog: VecDeque<Next>,
     /// An error deferred to the next poll, because earlier records had to be returned first.
     held: Option<Failure>,
+    /// The seeks since stale data was last dropped.
+    seeks: usize,
 }
 
 /// An error of one partition, which a seek or the partition's loss makes stale.
@@ -64,8 +69,19 @@ struct OpenFetch {
 }
 
 impl Poller {
+    /// Drops stale data, so that fetchers can refill their windows before the next poll. A long
+    /// buffer is checked only once in several seeks, or seeking every partition would take
+    /// quadratic time. Polling skips what is left.
+    pub(super) fn note_seek(&mut self, shared: &Shared) {
+        self.seeks += 1;
+        if self.seeks * CHECKS_PER_SEEK >= shared.buffer.len() + self.paused_backlog.len() {
+            self.drop_stale(shared);
+        }
+    }
+
     /// Drops data fetched before a seek, or for partitions that are no longer assigned.
     pub(super) fn drop_stale(&mut self, shared: &Shared) {
+        self.seeks = 0;
         let assignment = shared.assignment();
         self.paused_backlog
             .retain(|next| next.is_current(&assignment));

@@ -1,7 +1,7 @@
 //! The part of a group member that `poll` drives: the inner consumer, commits, and adding and
 //! revoking partitions.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use corelog_protocol::Offset;
@@ -96,7 +96,8 @@ impl Member {
             Some(_) => self.uncommitted(),
             None => Vec::new(),
         };
-        offsets.retain(|(owned, _)| partitions.contains(owned));
+        let revoked: HashSet<&OwnedPartition> = partitions.iter().collect();
+        offsets.retain(|(owned, _)| revoked.contains(owned));
         let has_nothing_to_wait_for = offsets.is_empty() && self.shared.commits.is_idle();
         let commit = match has_nothing_to_wait_for {
             true => None,
@@ -132,7 +133,8 @@ impl Member {
             self.abandoned = partitions.iter().find(is_ahead).cloned();
         }
         self.reader.give_up(partitions);
-        self.to_announce.retain(|name| !partitions.contains(name));
+        let removed: HashSet<&TopicPartition> = partitions.iter().collect();
+        self.to_announce.retain(|name| !removed.contains(name));
     }
 
     /// Auto-commits the positions of earlier polls, if the interval has elapsed.

@@ -20,7 +20,7 @@ pub(super) struct TopicIdPartition {
 }
 
 /// A partition that this member has or had, with its topic's name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OwnedPartition {
     pub(super) id: TopicIdPartition,
     pub(super) name: TopicPartition,

@@ -182,6 +182,26 @@ async fn a_position_outside_the_log_is_reset_or_reported() {
     }
 }
 
+#[tokio::test]
+async fn a_seek_among_many_partitions_drops_the_error_of_its_own_alone() {
+    let broker = FakeBroker::start(&[("orders", 100)]).await;
+    fill(&broker, 40, 0..3).await;
+    let config = config(&broker, "subscribe").set("auto.offset.reset", "none");
+    let mut consumer = Consumer::new(&config).await.unwrap();
+    let partitions: Vec<TopicPartition> = (0..100).map(partition).collect();
+    consumer.assign(&partitions).await.unwrap();
+    let sought = partition(40);
+    consumer.seek(&sought, SeekTo::Beginning).await.unwrap();
+    for other in partitions.iter().filter(|it| **it != sought) {
+        let error = consumer.poll(LONG).await.unwrap_err();
+        assert!(
+            matches!(&error, ConsumeError::NoPosition { partition: it, .. } if it == other),
+            "{error}"
+        );
+    }
+    assert_eq!(values(&poll(&mut consumer, 3).await), [0, 1, 2]);
+}
+
 /// The broker lost its last records in a crash, and others have taken their offsets.
 #[tokio::test]
 async fn a_log_that_was_cut_back_is_read_on_from_there() {

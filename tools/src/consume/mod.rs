@@ -6,7 +6,6 @@ mod printer;
 mod selection;
 mod template;
 
-use std::collections::HashMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -66,7 +65,8 @@ async fn consume(
         None
     };
     let mut left = arguments.max_messages.unwrap_or(u64::MAX);
-    while left > 0 && !is_at_end(&consumer, ends.as_ref())? {
+    let mut unread = ends.clone().map(Vec::from_iter);
+    while left > 0 && !is_at_end(&consumer, unread.as_mut())? {
         for record in consumer.poll(POLL).await? {
             let beyond = ends
                 .as_ref()
@@ -129,18 +129,21 @@ async fn starts(
     Ok(partitions.iter().map(|it| (it.clone(), start)).collect())
 }
 
+/// Removes partitions that have reached their end offset from `unread`, so that they are not
+/// checked after every poll.
 fn is_at_end(
     consumer: &Consumer,
-    ends: Option<&HashMap<TopicPartition, Offset>>,
+    unread: Option<&mut Vec<(TopicPartition, Offset)>>,
 ) -> anyhow::Result<bool> {
-    let Some(ends) = ends else {
+    let Some(unread) = unread else {
         return Ok(false);
     };
-    for (partition, end) in ends {
+    while let Some((partition, end)) = unread.last() {
         let position = consumer.position(partition)?;
         if position.is_none_or(|position| position < *end) {
             return Ok(false);
         }
+        unread.pop();
     }
     Ok(true)
 }

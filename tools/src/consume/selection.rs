@@ -17,6 +17,7 @@ pub(super) enum Subscription<'a> {
 
 /// The topics asked for.
 pub(super) struct Selection<'a> {
+    /// Sorted.
     names: Vec<&'a str>,
     patterns: Vec<&'a Regex>,
 }
@@ -64,7 +65,7 @@ impl<'a> Selection<'a> {
         for (name, known) in existing::partitions(admin, &names).await? {
             let count = known.len();
             let is_beyond = |index: &&i32| usize::try_from(**index).is_ok_and(|it| it >= count);
-            if self.names.contains(&name)
+            if self.names.binary_search(&name).is_ok()
                 && let Some(beyond) = only.iter().find(is_beyond)
             {
                 bail!("{name} has no partition {beyond}; it has {count}");
