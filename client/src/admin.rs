@@ -1,5 +1,6 @@
 //! The admin client: manages topics, configs, groups and transactions, and describes the cluster.
 
+mod by_topic;
 mod calls;
 mod cluster;
 mod configs;
@@ -39,6 +40,7 @@ use crate::delete_records;
 use crate::error::{AdminError, ConnectError, ConsumeError, message_or_default};
 use crate::offsets::{self, ListedOffset};
 use crate::record::TopicPartition;
+use by_topic::ByTopic;
 use calls::RetrySafety;
 
 /// Manages topics, configs, groups and transactions. Clones share their connections.
@@ -114,14 +116,15 @@ impl Admin {
             validate_only: false,
             topics: topics.to_vec(),
         };
-        let mut created = self
+        let created = self
             .call("creating topics", &request, RetrySafety::NonIdempotent)
             .await?
             .topics;
+        let mut created = ByTopic::new(created, |it| Some(it.name.clone()));
         topics
             .iter()
             .map(|topic| {
-                let response = take_first(&mut created, |created| created.name == topic.name)
+                let response = created.take(&topic.name)
                     .ok_or_else(|| missing("creating topics", &topic.name))?;
                 Ok(
                     check_error(response.error, &response.error_message, &topic.name)
@@ -144,16 +147,15 @@ impl Admin {
             timeout_ms: in_ms(self.settings.change_timeout()),
             topics: selectors(topics),
         };
-        let mut deleted = self
+        let deleted = self
             .call("deleting topics", &request, RetrySafety::NonIdempotent)
             .await?
             .topics;
+        let mut deleted = ByTopic::new(deleted, |it| it.name.clone());
         topics
             .iter()
             .map(|topic| {
-                let response = take_first(&mut deleted, |deleted| {
-                    deleted.name.as_deref() == Some(*topic)
-                })
+                let response = deleted.take(topic)
                 .ok_or_else(|| missing("deleting topics", topic))?;
                 Ok(check_error(response.error, &response.error_message, topic))
             })
@@ -227,11 +229,12 @@ impl Admin {
             validate_only,
             topics: topics.to_vec(),
         };
-        let mut grown = self.call(action, &request, repeat).await?.topics;
+        let grown = self.call(action, &request, repeat).await?.topics;
+        let mut grown = ByTopic::new(grown, |it| Some(it.name.clone()));
         topics
             .iter()
             .map(|topic| {
-                let response = take_first(&mut grown, |grown| grown.name == topic.name)
+                let response = grown.take(&topic.name)
                     .ok_or_else(|| missing(action, &topic.name))?;
                 Ok(check_error(
                     response.error,
@@ -301,11 +304,6 @@ fn selectors(topics: &[&str]) -> Vec<TopicSelector> {
         .iter()
         .map(|topic| TopicSelector::Name((*topic).to_owned()))
         .collect()
-}
-
-fn take_first<T>(responses: &mut Vec<T>, is_mine: impl Fn(&T) -> bool) -> Option<T> {
-    let position = responses.iter().position(is_mine)?;
-    Some(responses.swap_remove(position))
 }
 
 fn missing(action: &'static str, topic: &str) -> AdminError {

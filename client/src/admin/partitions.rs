@@ -8,9 +8,10 @@ use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
 use futures_util::future::join_all;
 use tracing::debug;
 
+use super::by_topic::ByTopic;
 use super::calls::{Destination, OneBroker, RetrySafety};
 use super::{
-    Admin, PartitionDescription, TopicDescription, check_error, missing, selectors, take_first,
+    Admin, PartitionDescription, TopicDescription, check_error, missing, selectors,
 };
 use crate::cluster::{Cluster, Topic};
 use crate::error::{AdminError, RequestError};
@@ -36,12 +37,13 @@ impl Admin {
         let request = MetadataRequest {
             topics: Some(selectors(topics)),
         };
-        let mut listed = self
+        let listed = self
             .call(ACTION, &request, RetrySafety::AlwaysSafe)
             .await?
             .topics;
+        let mut listed = ByTopic::new(listed, |it| Some(it.name.clone()));
         let partitions = topics.iter().map(|topic| {
-            let response = take_first(&mut listed, |listed| listed.name == *topic)
+            let response = listed.take(topic)
                 .ok_or_else(|| missing(ACTION, topic))?;
             let accepted = check_error(response.error, &None, topic);
             Ok(accepted
@@ -65,9 +67,10 @@ impl Admin {
             topics: Some(selectors(topics)),
         };
         let response = self.call_at(&Leaders, ACTION, &request, RetrySafety::AlwaysSafe);
-        let mut described = response.await?.topics;
+        let described = response.await?.topics;
+        let mut described = ByTopic::new(described, |it| Some(it.name.clone()));
         let described = topics.iter().map(|topic| {
-            let reply = take_first(&mut described, |described| described.name == *topic)
+            let reply = described.take(topic)
                 .ok_or_else(|| missing(ACTION, topic))?;
             Ok(check_error(reply.error, &reply.error_message, topic).map(|()| reply))
         });
