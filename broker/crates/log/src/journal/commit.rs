@@ -8,12 +8,11 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, sleep, timeout};
-use futures_util::future::{join_all, select};
+use corelog_runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, timeout};
+use futures_util::future::join_all;
 
 use super::files::{JournalFiles, JournalSlot};
 use super::format::ENTRY_HEADER_BYTES;
@@ -24,16 +23,13 @@ use super::unflushed::UnsyncedFiles;
 use crate::LogFailure;
 use crate::canary::{Canary, is_planted};
 use crate::partition::OpenLogs;
-use crate::resources::{Flush, Resources};
+use crate::resources::Resources;
 
 /// The most concurrent group writes. Groups with a page cache copy may exceed it.
 const GROUPS_IN_FLIGHT: usize = 4;
 /// While a write is in flight, the next group starts only with this many bytes queued or if it can
 /// be copied to the page cache. Otherwise it waits, to batch more.
 const EAGER_BYTES: usize = 256 << 10;
-/// With this many bytes unsynced, fsync as soon as the disk has been idle for `IDLE_DELAY`.
-const IDLE_FSYNC_BYTES: u64 = 64 << 20;
-const IDLE_DELAY: Duration = Duration::from_millis(200);
 /// How often a blocked shard checks whether other shards' fsyncs have completed.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The minimum interval between page cache copies once `GROUPS_IN_FLIGHT` is reached.
@@ -47,7 +43,6 @@ struct Group {
     /// The group survives a process crash: it was written, or has a copy in the page cache.
     survives_process_crash: bool,
     is_written: bool,
-    has_fsync_waiters: bool,
     partitions: Vec<PartitionEntry>,
     files: UnsyncedFiles,
 }
@@ -79,8 +74,6 @@ pub(crate) struct GroupCommitter {
     process_crash_safe: Cell<u64>,
     /// The last sequence up to which all groups are written.
     written: Cell<u64>,
-    /// Whether an `fsync_when_idle` task is running.
-    awaits_idle: Cell<bool>,
 }
 
 impl GroupCommitter {
@@ -101,7 +94,6 @@ impl GroupCommitter {
             last_began: Cell::new(None),
             flush_began: Cell::new(None),
             written: Cell::new(0),
-            awaits_idle: Cell::new(false),
         })
     }
 
@@ -179,45 +171,21 @@ impl GroupCommitter {
                 stats.bypass_bytes += bypassed;
             });
             let limit = journal_options.checkpoint_bytes;
-            resources.checkpoints.note_bypassed(bypassed, limit);
-            self.note_written(length as u64 + bypassed, group.wants_flush);
+            resources.checkpoints.count_bypassed(bypassed, limit);
+            self.schedule_fsync(length as u64 + bypassed, group.wants_flush);
             spare = Some(self.begin_write(group, slot, buffer));
         }
     }
 
     /// Accounts for a write. Data in the disk's volatile cache is bounded by both size and age.
-    fn note_written(self: &Rc<Self>, bytes: u64, wants_flush: bool) {
+    fn schedule_fsync(&self, bytes: u64, wants_flush: bool) {
         let resources = &self.resources;
-        resources.options.pace.wrote(bytes, now());
+        let delay = resources.options.pace.wrote(bytes);
         if !wants_flush && !is_planted(Canary::AgeForgotten) {
             let age = resources.options.journal.flush_age;
-            resources.commit_queue.flush_by(now() + age);
+            let delay = delay.map_or(age, |delay| delay.min(age));
+            resources.commit_queue.flush_by(now() + delay);
         }
-        let is_over_threshold = resources.options.pace.unflushed() >= IDLE_FSYNC_BYTES;
-        if is_over_threshold && !self.awaits_idle.replace(true) {
-            let commit = Rc::clone(self);
-            resources
-                .tasks
-                .spawn(async move { commit.fsync_when_idle().await });
-        }
-    }
-
-    /// Requests an fsync once the disk has been idle for `IDLE_DELAY`.
-    async fn fsync_when_idle(&self) {
-        let resources = &self.resources;
-        // A slow write in flight means that the disk is busy; an fsync would delay the next one.
-        while self.writing.get() > 0 || !resources.options.pace.is_idle_for(IDLE_DELAY, now()) {
-            select(
-                pin!(sleep(IDLE_DELAY)),
-                pin!(resources.lifecycle.wait_stopped()),
-            )
-            .await;
-            if resources.lifecycle.is_stopped() {
-                return;
-            }
-        }
-        self.awaits_idle.set(false);
-        resources.commit_queue.request_fsync();
     }
 
     fn next_group(&self) -> NextGroup {
@@ -274,7 +242,6 @@ impl GroupCommitter {
             began,
             survives_process_crash: is_copied,
             is_written: false,
-            has_fsync_waiters: group.has_fsync_waiters,
             partitions: group.partitions,
             files,
         });
@@ -316,7 +283,6 @@ impl GroupCommitter {
             return;
         }
         self.writing.set(self.writing.get() - 1);
-        self.resources.options.pace.write_ended(now());
         if self.writing.get() == 0 {
             self.page_cache_copies.reset();
         }
@@ -380,7 +346,7 @@ impl GroupCommitter {
             }
             let started = now();
             self.flush_began.set(Some(started));
-            let flush = self.begin_flush(written);
+            let flush = resources.options.pace.begin_flush(started);
             if !is_planted(Canary::FlushRemoved)
                 && let Err(failure) = self.sync_through(written).await
             {
@@ -392,7 +358,7 @@ impl GroupCommitter {
             }
             self.flush_began.set(None);
             let took = now() - started;
-            flush.end(now());
+            drop(flush);
             self.resources.flush_times.observe(took);
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
             self.resources.count(|stats| {
@@ -413,10 +379,10 @@ impl GroupCommitter {
                 entry.log.group_flushed(&entry.journal_position);
             }
             commit_queue.mark_flushed(written);
-            // A checkpoint is cheap right after an fsync. Later, it might interrupt a burst.
+            // A checkpoint is cheap right after an fsync.
             resources
                 .checkpoints
-                .note_bypassed(0, self.max_unflushed_bytes() / 2);
+                .count_bypassed(0, self.max_unflushed_bytes() / 2);
         }
     }
 
@@ -428,7 +394,7 @@ impl GroupCommitter {
                 .resources
                 .options
                 .pace
-                .is_due(self.max_unflushed_bytes(), now())
+                .is_due(self.max_unflushed_bytes())
     }
 
     fn max_unflushed_bytes(&self) -> u64 {
@@ -438,14 +404,6 @@ impl GroupCommitter {
     /// Whether writes are blocked so that a slow fsync can finish.
     fn is_paused_for_fsync(&self) -> bool {
         self.resources.options.pace.pauses_writes(now())
-    }
-
-    fn begin_flush(&self, written: u64) -> Flush<'_> {
-        let groups = self.groups.borrow();
-        let mut written = groups.iter().take_while(|group| group.sequence <= written);
-        let has_fsync_waiters = written.any(|group| group.has_fsync_waiters);
-        let pace = &self.resources.options.pace;
-        pace.begin_flush(self.max_unflushed_bytes(), has_fsync_waiters, now())
     }
 
     /// Fsyncs all files written by the groups up to `written`.

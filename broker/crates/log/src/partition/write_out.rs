@@ -182,7 +182,7 @@ impl PartitionLog {
         }
         write.segment.mark_written();
         resources.count(|stats| stats.segment_bytes += padded as u64);
-        resources.options.pace.wrote(padded as u64, now());
+        resources.options.pace.wrote(padded as u64);
         self.state_mut().written_out(write);
         Ok(())
     }

@@ -269,7 +269,6 @@ impl PartitionLog {
             let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
             self.resources
                 .count(|stats| stats.read_bytes += bytes as u64);
-            self.resources.options.pace.read(now());
             bounds = Bounds {
                 from: next_offset,
                 max_bytes: bounds.max_bytes.saturating_sub(bytes),

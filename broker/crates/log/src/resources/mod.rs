@@ -33,7 +33,6 @@ pub(crate) use commit_queue::{CommitQueue, ControlEntry};
 pub(crate) use disk_space::DiskSpace;
 pub use disk_space::MIN_RESERVED_BYTES;
 pub use fetch_memory::{FetchMemory, FetchPermit};
-pub(crate) use flush_pace::Flush;
 pub use flush_pace::FlushPace;
 pub(crate) use in_flight::TaskTracker;
 pub(crate) use lifecycle::Lifecycle;
