@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{BLOCK, now, timeout};
+use corelog_runtime::{BLOCK, now, sleep, timeout};
 
 use super::state::{LogSnapshot, NextWrite, WHOLE_CHUNK_BYTES, Write, WriteOutMode};
 use super::{OpenLogs, PartitionLog};
@@ -81,6 +81,21 @@ fn checkpoint_for_memory(resources: &Resources, running: usize) {
     }
 }
 
+/// Delays a write of `bytes`, unless memory, a checkpoint or the shutdown waits for it.
+async fn throttle(resources: &Resources, bytes: usize) {
+    if resources.write_outs.has_memory_pressure()
+        || resources.checkpoints.is_awaited()
+        || resources.lifecycle.is_closing()
+    {
+        return;
+    }
+    let journaled = resources.stats().journal_bytes;
+    let delay = resources.write_out_throttle.delay(bytes as u64, journaled);
+    if !delay.is_zero() {
+        sleep(delay).await;
+    }
+}
+
 impl PartitionLog {
     /// Writes journaled data to the segments, without fsync. Returns the snapshot for a checkpoint.
     pub(crate) async fn write_out(
@@ -121,6 +136,8 @@ impl PartitionLog {
                 self.schedule_block_backup(&write);
                 return Ok(());
             }
+            throttle(&self.resources, write.length).await;
+            self.resources.check_running()?;
             self.write(&write).await?;
         }
     }

@@ -21,6 +21,8 @@ pub(crate) struct CheckpointRequests {
     /// The numbers of the last started and the last durable checkpoint.
     begun: Cell<u64>,
     durable: WaitFor<u64>,
+    /// The number of the last checkpoint that a caller of `force` waits for.
+    forced: Cell<u64>,
     /// Bytes that bypassed the journal since they last triggered a checkpoint.
     bypassed: Cell<u64>,
     /// Whether checkpoints use the format with manifests.
@@ -37,6 +39,7 @@ impl CheckpointRequests {
             last_is_written: Cell::new(false),
             begun: Cell::new(0),
             durable: WaitFor::new(0),
+            forced: Cell::new(0),
             bypassed: Cell::new(0),
             keep_manifests: Cell::new(false),
         }
@@ -54,6 +57,7 @@ impl CheckpointRequests {
     /// The logs have stopped.
     pub(crate) async fn force(&self) -> Result<(), LogFailure> {
         let next = self.begun.get() + 1;
+        self.forced.set(next);
         self.request();
         select(
             self.durable.reached(next),
@@ -64,6 +68,11 @@ impl CheckpointRequests {
             None if self.durable.current() >= next => Ok(()),
             _ => Err(self.lifecycle.failure().unwrap_or_else(LogFailure::closed)),
         }
+    }
+
+    /// Whether a task waits for a checkpoint, or for the running one to end.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.forced.get() > self.durable.current() || self.under_way.has_line()
     }
 
     /// Counts bypassed bytes, and requests a checkpoint at `limit` to bound what recovery must

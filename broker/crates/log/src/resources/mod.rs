@@ -17,6 +17,7 @@ mod producer_count;
 mod progress;
 mod stats;
 mod write_out_queue;
+mod write_out_throttle;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -41,6 +42,7 @@ pub(crate) use producer_count::ProducerCount;
 use progress::AppendProgress;
 pub use stats::LogStats;
 pub(crate) use write_out_queue::WriteOutQueue;
+use write_out_throttle::WriteOutThrottle;
 
 /// Resources shared by a shard's logs.
 pub(crate) struct Resources {
@@ -54,6 +56,7 @@ pub(crate) struct Resources {
     pub(crate) lifecycle: Rc<Lifecycle>,
     pub(crate) commit_queue: Rc<CommitQueue>,
     pub(crate) write_outs: Rc<WriteOutQueue>,
+    pub(crate) write_out_throttle: WriteOutThrottle,
     pub(crate) checkpoints: Rc<CheckpointRequests>,
     /// Tasks that use the logs or their files.
     pub(crate) tasks: TaskTracker,
@@ -87,6 +90,7 @@ impl Resources {
             commit_queue: Rc::new(CommitQueue::new(&lifecycle)),
             checkpoints: Rc::new(CheckpointRequests::new(&lifecycle)),
             write_outs,
+            write_out_throttle: WriteOutThrottle::default(),
             lifecycle,
             tasks,
             shard,
