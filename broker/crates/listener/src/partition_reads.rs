@@ -3,11 +3,14 @@
 //! A single-partition fetch waits inside the partition. Otherwise partitions are read in request
 //! order, up to `max_bytes`. If that yields less than `min_bytes`, the fetch waits until any
 //! partition grows and reads again. It completes by the deadline, and immediately if a partition
-//! returns an error or has more than fits.
+//! returns an error or has more than fits. A partition of this shard that has nothing new is
+//! checked and waited for without a read.
 //!
 //! A waiting fetch holds no records. If fetch memory is exhausted, it queues for memory for its
 //! first non-empty partition, and reads the others only as far as memory is free.
 
+use std::future::poll_fn;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use corelog_log::MemoryWait;
@@ -17,8 +20,8 @@ use corelog_replica::partition::{self, FetchCommand, FetchOutcome, Fetched};
 use corelog_runtime::Instant;
 use corelog_shard::{Reader, Router};
 use corelog_types::TopicPartition;
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 
 use super::options::ListenerOptions;
 
@@ -91,7 +94,6 @@ impl PartitionReads {
             [only] => {
                 let command = FetchCommand {
                     min_bytes,
-                    deadline: self.deadline,
                     ..self.command(only, max_bytes)
                 };
                 let outcomes = vec![self.fetch(command).await];
@@ -114,8 +116,7 @@ impl PartitionReads {
             || self.router.preferred_read_replica(outcome).is_some()
     }
 
-    /// Builds a read that does not long-poll, limited by the given size and the partition's
-    /// `max_bytes`.
+    /// Builds a read limited by the given size and the partition's `max_bytes`.
     fn command(&self, partition: &FetchPartition, remaining: usize) -> FetchCommand {
         FetchCommand {
             topic_partition: topic_partition(partition),
@@ -125,7 +126,7 @@ impl PartitionReads {
             max_bytes: remaining.min(partition.max_bytes as usize),
             may_exceed: true,
             min_bytes: 0,
-            deadline: corelog_runtime::now(),
+            deadline: self.deadline,
             isolation: self.isolation,
             room: MemoryWait::Awaited,
         }
@@ -135,8 +136,7 @@ impl PartitionReads {
         let mut has_more = true;
         loop {
             let outcomes = self.read_present().await;
-            let lengths: Vec<usize> = outcomes.iter().map(data_length).collect();
-            if lengths.iter().sum::<usize>() >= self.min_bytes
+            if outcomes.iter().map(data_length).sum::<usize>() >= self.min_bytes
                 || outcomes.iter().any(|it| self.is_final(it))
                 || self.has_more(&outcomes)
                 || corelog_runtime::now() >= self.deadline
@@ -145,6 +145,7 @@ impl PartitionReads {
                 self.count_sent(&outcomes);
                 return outcomes;
             }
+            let lengths: Vec<usize> = outcomes.iter().map(data_length).collect();
             drop(outcomes);
             has_more = self.wait_for_more(&lengths).await;
         }
@@ -192,21 +193,29 @@ impl PartitionReads {
         let mut outcomes = Vec::with_capacity(self.partitions.len());
         let mut remaining = self.max_bytes;
         let mut is_first = true;
-        let give_up_at = corelog_runtime::now() + corelog_log::MIN_MEMORY_WAIT;
+        let mut now = corelog_runtime::now();
+        let give_up_at = now + corelog_log::MIN_MEMORY_WAIT;
         for partition in &self.partitions {
-            let fetched_bytes = self.max_bytes - remaining;
             let command = self.command(partition, remaining);
+            let reader = self.reader.as_ref();
+            if let Some(outcome) = self.router.fetch_if_caught_up(reader, &command, now) {
+                outcomes.push(outcome);
+                continue;
+            }
+            let fetched_bytes = self.max_bytes - remaining;
             let command = FetchCommand {
+                deadline: now,
                 min_bytes: self.min_bytes.saturating_sub(fetched_bytes),
                 may_exceed: is_first || !self.only_first_exceeds,
                 // The partitions' waits for memory must not add up.
-                room: match is_first && command.deadline < give_up_at {
+                room: match is_first && now < give_up_at {
                     true => MemoryWait::Awaited,
                     false => MemoryWait::IfFree,
                 },
                 ..command
             };
             let outcome = self.fetch(command).await;
+            now = corelog_runtime::now();
             remaining = remaining.saturating_sub(data_length(&outcome));
             is_first &= data_length(&outcome) == 0;
             outcomes.push(outcome);
@@ -214,30 +223,45 @@ impl PartitionReads {
         outcomes
     }
 
-    /// Waits until a partition has more than its entry in `lengths`. Returns false if none does.
+    /// Waits until a partition may have more than its entry in `lengths`, at most until the
+    /// deadline. Returns false if nothing is left to wait for.
     async fn wait_for_more(&self, lengths: &[usize]) -> bool {
-        let mut waits: FuturesUnordered<_> = self
-            .partitions
-            .iter()
-            .zip(lengths.iter().copied())
-            // Skip partitions that are already at their limit.
-            .filter(|&(partition, had)| had < self.max_bytes.min(partition.max_bytes as usize))
-            .map(|(partition, had)| async move {
-                let command = FetchCommand {
-                    min_bytes: had + 1,
-                    deadline: self.deadline,
-                    ..self.command(partition, self.max_bytes)
-                };
-                let outcome = self.fetch(command).await;
-                self.is_final(&outcome) || data_length(&outcome) > had
-            })
-            .collect();
-        while let Some(has_more) = waits.next().await {
-            if has_more {
-                return true;
+        let (reader, now) = (self.reader.as_ref(), corelog_runtime::now());
+        let mut waiters = Vec::with_capacity(lengths.len());
+        let mut fetches = FuturesUnordered::new();
+        for (partition, &had) in self.partitions.iter().zip(lengths) {
+            let command = FetchCommand {
+                min_bytes: had + 1,
+                ..self.command(partition, self.max_bytes)
+            };
+            if had >= command.max_bytes {
+                continue;
+            }
+            match self.router.wait_if_caught_up(reader, &command, now) {
+                Some(waiter) => waiters.push(waiter),
+                // Boxed, because even an empty set allocates the size of one future.
+                None => fetches.push(Box::pin(async move {
+                    let outcome = self.fetch(command).await;
+                    self.is_final(&outcome) || data_length(&outcome) > had
+                })),
             }
         }
-        false
+        poll_fn(|context| {
+            let mut each = waiters.iter_mut();
+            if each.any(|waiter| waiter.poll_unpin(context).is_ready()) {
+                return Poll::Ready(true);
+            }
+            while let Some(has_more) = ready!(fetches.poll_next_unpin(context)) {
+                if has_more {
+                    return Poll::Ready(true);
+                }
+            }
+            match waiters.is_empty() {
+                true => Poll::Ready(false),
+                false => Poll::Pending,
+            }
+        })
+        .await
     }
 }
 

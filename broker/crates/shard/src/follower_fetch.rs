@@ -9,10 +9,11 @@ use std::rc::Rc;
 
 use corelog_metadata::{BrokerRegistration, shard_of};
 use corelog_protocol::{BrokerId, RouteHint};
-use corelog_replica::partition::{FetchCommand, FetchOutcome, ReadFrom};
-use corelog_runtime::now;
+use corelog_replica::partition::{FetchCommand, FetchOutcome, FetchWaiter, Partition, ReadFrom};
+use corelog_runtime::{Instant, now};
 use corelog_types::TopicPartition;
 
+use super::replicas::PartitionSlot;
 use super::router::Router;
 use super::serve::fetch_local;
 
@@ -67,10 +68,49 @@ impl Router {
         }
     }
 
+    /// What [`Router::fetch_for`] returns without waiting, if a replica on this shard serves the
+    /// consumer and has neither records nor an error for it.
+    pub fn fetch_if_caught_up(
+        &self,
+        reader: Option<&Reader>,
+        command: &FetchCommand,
+        now: Instant,
+    ) -> Option<FetchOutcome> {
+        let (partition, source) = self.local_read_replica(reader, command.topic_partition)?;
+        partition.fetch_if_caught_up(source, command, now)
+    }
+
+    /// Like [`Router::fetch_if_caught_up`], but starts waiting for records without reading them.
+    pub fn wait_if_caught_up(
+        &self,
+        reader: Option<&Reader>,
+        command: &FetchCommand,
+        now: Instant,
+    ) -> Option<FetchWaiter> {
+        let (partition, source) = self.local_read_replica(reader, command.topic_partition)?;
+        partition.wait_if_caught_up(source, command, now)
+    }
+
     /// The broker that the consumer should fetch from next, if `outcome` redirects it.
     pub fn preferred_read_replica(&self, outcome: &FetchOutcome) -> Option<BrokerId> {
         let hint = outcome.hint.filter(|_| outcome.result.is_ok())?;
         (hint.broker != self.broker_id()).then_some(hint.broker)
+    }
+
+    /// This shard's replica, unless the consumer has a preferred read replica elsewhere.
+    fn local_read_replica(
+        &self,
+        reader: Option<&Reader>,
+        id: TopicPartition,
+    ) -> Option<(Rc<Partition>, ReadFrom)> {
+        let PartitionSlot::Open(partition) = self.shard.replicas.get(id)? else {
+            return None;
+        };
+        match reader.and_then(|reader| self.near(reader, id)) {
+            None => Some((partition, ReadFrom::Leader)),
+            Some(PreferredReplica::ThisBroker) => Some((partition, ReadFrom::AnyReplica)),
+            Some(PreferredReplica::Other(_)) => None,
+        }
     }
 
     async fn fetch_preferred(&self, near: PreferredReplica, command: FetchCommand) -> FetchOutcome {

@@ -8,19 +8,9 @@ use super::replica::{DelayedFetchId, FetchCondition};
 /// Waits until `more` is satisfied, the deadline passes or the partition closes. Returns
 /// immediately at the limit on delayed fetches. Cancel-safe.
 pub(super) async fn wait(inner: &PartitionInner, more: FetchCondition, deadline: Instant) {
-    let (wake, woken) = oneshot::channel();
-    let (ticket, timer_is_late) = {
-        let mut replica = inner.replica.borrow_mut();
-        let timer_set_to = replica.earliest_deadline();
-        let ticket = replica.wait_for(more, deadline, wake);
-        (ticket, timer_set_to.is_none_or(|set_to| deadline < set_to))
-    };
-    let Some(ticket) = ticket else {
+    let Some((ticket, woken)) = register(inner, more, deadline) else {
         return;
     };
-    if timer_is_late {
-        inner.waker.wake();
-    }
     let mut place = DelayedFetchGuard {
         inner,
         ticket: Some(ticket),
@@ -28,6 +18,22 @@ pub(super) async fn wait(inner: &PartitionInner, more: FetchCondition, deadline:
     // An error means that the replica was dropped, which also ends the wait.
     let _ = woken.await;
     place.ticket = None;
+}
+
+/// `None` if `more` is already satisfied, or at the limit on delayed fetches. A caller that stops
+/// waiting must call `Replica::forget_fetch`.
+pub(super) fn register(
+    inner: &PartitionInner,
+    more: FetchCondition,
+    deadline: Instant,
+) -> Option<(DelayedFetchId, oneshot::Receiver<()>)> {
+    let (wake, woken) = oneshot::channel();
+    let timer_set_to = inner.replica.borrow().earliest_deadline();
+    let ticket = inner.replica.borrow_mut().wait_for(more, deadline, wake)?;
+    if timer_set_to.is_none_or(|set_to| deadline < set_to) {
+        inner.waker.wake();
+    }
+    Some((ticket, woken))
 }
 
 struct DelayedFetchGuard<'a> {

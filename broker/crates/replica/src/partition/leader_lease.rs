@@ -207,6 +207,11 @@ impl Partition {
 impl PartitionInner {
     /// On a follower, only the voters can confirm that its role is current.
     pub(super) fn lease_state(&self) -> LeaseState {
+        self.lease_state_at(now)
+    }
+
+    /// Calls `now` only if the partition needs a lease.
+    pub(super) fn lease_state_at(&self, now: impl FnOnce() -> Instant) -> LeaseState {
         match &mut *self.leader_lease.borrow_mut() {
             Some(leader_lease) if !is_planted(Canary::LeaseNeverExpires) => {
                 leader_lease.lease_state(self.replica.borrow().isr_tracker(), now())

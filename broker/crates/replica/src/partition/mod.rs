@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `appending`, `log_validator`, `producers` | Produce: validation and deduplication |
 //! | `verification`, `transactions` | transaction verification |
-//! | `reading`, `delayed_fetch` | Fetch and ListOffsets |
+//! | `reading`, `caught_up`, `delayed_fetch` | Fetch and ListOffsets |
 //! | `roles` | transitions between leader and follower |
 //! | `leader_replication`, `in_sync` | serving followers; the ISR |
 //! | `following`, `follower` | truncation and appends on a follower |
@@ -28,6 +28,7 @@ mod assignment;
 mod batch_end;
 mod batches;
 pub mod canary;
+mod caught_up;
 mod change_notifier;
 mod delayed_fetch;
 mod delete_records;
@@ -66,6 +67,7 @@ pub use assignment::{Assignment, Leader};
 pub(crate) use batch_end::batch_end_of;
 pub use batch_end::{batch_end, next_offset};
 pub use batches::Batches;
+pub use caught_up::FetchWaiter;
 pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
 pub(crate) use following::{FollowerResponse, ReceivePermits};
 pub use leader_lease::{LeadershipOrigin, LeaseInputs};

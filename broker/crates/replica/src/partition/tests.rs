@@ -26,6 +26,7 @@ use corelog_types::TopicPartition;
 use super::mailbox::MAILBOX_BYTES;
 use super::{Assignment, FetchCommand, FetchOutcome, Partition, ProduceCommand};
 
+mod caught_up;
 mod replicated;
 mod retries;
 mod roles;
