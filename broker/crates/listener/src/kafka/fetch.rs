@@ -12,12 +12,12 @@ use corelog_protocol::kafka::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData,
 };
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
-use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex};
+use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_shard::Reader;
 
 use super::call::{RequestContext, Response};
-use super::fetch_session::{CachedPartition, Fetch, SentOffsets};
+use super::fetch_session::{CachedPartition, SentOffsets};
 use super::list_offsets::isolation_level;
 use super::new_leaders;
 use crate::close::CloseReason;
@@ -59,22 +59,17 @@ pub(super) async fn handle(
     };
     call.release_body();
     let image = call.server().router.image();
-    let wanted: Vec<_> = fetch
-        .partitions
-        .iter()
-        .map(|it| wanted(&image, it))
-        .collect();
+    let wanted = resolve(&image, &fetch.partitions);
     if wanted.iter().any(Result::is_err) {
         // Report partition errors immediately.
         fetch_params.max_wait = Duration::ZERO;
     }
+    let mut partitions = Vec::with_capacity(wanted.len());
+    partitions.extend(wanted.iter().flatten().copied());
     let reads = PartitionReads::new(
         call.server().router.clone(),
         reader,
-        wanted
-            .iter()
-            .filter_map(|it| it.as_ref().ok().copied())
-            .collect(),
+        partitions,
         isolation,
         fetch_params,
         &call.server().options,
@@ -83,32 +78,31 @@ pub(super) async fn handle(
     let read_guard = call.read_in_flight();
     let mut outcomes = reads.outcomes().await.into_iter();
     drop(read_guard);
-    let mut results: Vec<_> = fetch
-        .partitions
-        .iter()
-        .zip(wanted)
-        .map(|(asked, wanted)| {
-            let outcome = wanted.map(|_| outcomes.next().expect("one for each partition read"));
-            let read = wanted.ok().zip(outcome.as_ref().ok());
-            let nearer =
-                read.and_then(|(it, outcome)| preferred_read_node(&call, &image, &it, outcome));
-            let (mut data, records) =
-                partition_data(&call, asked.from.partition, isolation, outcome);
-            data.preferred_read_replica = nearer.unwrap_or(-1);
-            (data, records)
-        })
-        .collect();
-    let sent_offsets = results
-        .iter()
-        .map(|(data, records)| (sent_offsets(data), !records.is_empty()));
-    let mut sessions = call.connection.sessions.borrow_mut();
-    sessions.sent_offsets(&fetch, sent_offsets);
-    drop(sessions);
-    let records = results.iter_mut();
-    let records: Vec<_> = records
-        .map(|(_, records)| std::mem::take(records))
-        .collect();
-    Ok(reply(&call, &fetch, results, records))
+    let mut response = FetchResponse {
+        session_id: fetch.session_id,
+        ..Default::default()
+    };
+    let mut records = Vec::new();
+    let mut sent = Vec::with_capacity(wanted.len());
+    for (asked, wanted) in fetch.partitions.iter().zip(wanted) {
+        let outcome = wanted.map(|_| outcomes.next().expect("one for each partition read"));
+        let read = wanted.ok().zip(outcome.as_ref().ok());
+        let nearer =
+            read.and_then(|(it, outcome)| preferred_read_node(&call, &image, &it, outcome));
+        let (mut data, fetched) = partition_data(&call, asked.from.partition, isolation, outcome);
+        data.preferred_read_replica = nearer.unwrap_or(-1);
+        let has_records = !fetched.is_empty();
+        sent.push((sent_offsets(&data), has_records));
+        if has_records {
+            records.push(fetched);
+        }
+        if !fetch.is_incremental || has_changed(asked, &data) {
+            add_partition(&mut response, asked, data);
+        }
+    }
+    let sessions = &call.connection.sessions;
+    sessions.borrow_mut().sent_offsets(&fetch, sent.into_iter());
+    Ok(reply(&call, response, records))
 }
 
 fn fetch_params(request: &FetchRequest<'_>) -> FetchParams {
@@ -122,22 +116,33 @@ fn fetch_params(request: &FetchRequest<'_>) -> FetchParams {
     }
 }
 
-/// Resolves a requested partition against the metadata.
-///
-/// # Errors
-/// The topic is unknown, or the partition or offset is negative.
-fn wanted(image: &MetadataImage, asked: &CachedPartition) -> Result<FetchPartition, ErrorCode> {
+/// Resolves the requested partitions against the metadata. One fails if its topic is unknown, or its
+/// index or offset is negative.
+fn resolve(
+    image: &MetadataImage,
+    asked: &[CachedPartition],
+) -> Vec<Result<FetchPartition, ErrorCode>> {
+    let mut resolved = Vec::with_capacity(asked.len());
+    for of_topic in asked.chunk_by(|a, b| a.topic_id == b.topic_id && a.topic == b.topic) {
+        let topic = match &*of_topic[0].topic {
+            "" => image
+                .topic_by_id(of_topic[0].topic_id)
+                .ok_or(ErrorCode::UnknownTopicId),
+            name => image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition),
+        };
+        let topic_id = topic.map(|topic| topic.id);
+        resolved.extend(of_topic.iter().map(|it| fetch_partition(topic_id?, it)));
+    }
+    resolved
+}
+
+fn fetch_partition(
+    topic_id: TopicId,
+    asked: &CachedPartition,
+) -> Result<FetchPartition, ErrorCode> {
     let from = &asked.from;
-    let topic = match &*asked.topic {
-        "" => image
-            .topic_by_id(asked.topic_id)
-            .ok_or(ErrorCode::UnknownTopicId)?,
-        name => image
-            .topic(name)
-            .ok_or(ErrorCode::UnknownTopicOrPartition)?,
-    };
     Ok(FetchPartition {
-        topic_id: topic.id,
+        topic_id,
         partition: PartitionIndex::try_from(from.partition)
             .map_err(|_| ErrorCode::UnknownTopicOrPartition)?,
         leader_epoch: LeaderEpoch::from_sentinel(from.current_leader_epoch),
@@ -222,41 +227,41 @@ fn sent_offsets(data: &PartitionData<'_>) -> Option<SentOffsets> {
     })
 }
 
+/// Whether an incremental response must include the partition.
+fn has_changed(asked: &CachedPartition, data: &PartitionData<'_>) -> bool {
+    matches!(data.records, Records::Apart(_))
+        || data.diverging_epoch != EpochEndOffset::default()
+        || data.preferred_read_replica >= 0
+        || sent_offsets(data).is_none()
+        || sent_offsets(data) != asked.sent_offsets
+}
+
+fn add_partition<'a>(
+    response: &mut FetchResponse<'a>,
+    asked: &'a CachedPartition,
+    data: PartitionData<'a>,
+) {
+    match response.responses.last_mut() {
+        Some(last) if *last.topic == *asked.topic && last.topic_id == asked.topic_id => {
+            last.partitions.push(data);
+        }
+        _ => response.responses.push(FetchableTopicResponse {
+            topic: &asked.topic,
+            topic_id: asked.topic_id,
+            partitions: vec![data],
+        }),
+    }
+}
+
 fn reply(
     call: &RequestContext,
-    fetch: &Fetch,
-    results: Vec<(PartitionData<'static>, FetchedData)>,
+    response: FetchResponse<'_>,
     records: Vec<FetchedData>,
 ) -> Response {
-    let mut response = FetchResponse {
-        session_id: fetch.session_id,
-        ..Default::default()
-    };
-    for (asked, (data, _)) in fetch.partitions.iter().zip(results) {
-        let has_changed = matches!(data.records, Records::Apart(_))
-            || data.diverging_epoch != EpochEndOffset::default()
-            || data.preferred_read_replica >= 0
-            || sent_offsets(&data).is_none()
-            || sent_offsets(&data) != asked.sent_offsets;
-        if fetch.is_incremental && !has_changed {
-            continue;
-        }
-        match response.responses.last_mut() {
-            Some(last) if *last.topic == *asked.topic && last.topic_id == asked.topic_id => {
-                last.partitions.push(data);
-            }
-            _ => response.responses.push(FetchableTopicResponse {
-                topic: &asked.topic,
-                topic_id: asked.topic_id,
-                partitions: vec![data],
-            }),
-        }
-    }
-    let records = records.into_iter().filter(|records| !records.is_empty());
     if new_leaders::fetch_needs_hints(call, &response) {
         let image = call.server().router.latest_image();
         let response = new_leaders::in_fetch(call, &image, response);
-        return call.reply_with(&response, records.collect());
+        return call.reply_with(&response, records);
     }
-    call.reply_with(&response, records.collect())
+    call.reply_with(&response, records)
 }

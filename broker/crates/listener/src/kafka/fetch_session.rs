@@ -136,21 +136,18 @@ impl FetchSessions {
     pub(super) fn sent_offsets(
         &mut self,
         fetch: &Fetch,
-        partitions: impl Iterator<Item = (Option<SentOffsets>, bool)>,
+        mut partitions: impl Iterator<Item = (Option<SentOffsets>, bool)>,
     ) {
         let session = self.0.as_mut();
         let Some(session) = session.filter(|session| session.id == fetch.session_id) else {
             return;
         };
-        let before = std::mem::take(&mut session.partitions);
-        let mut with_records = Vec::new();
-        for (mut partition, (sent_offsets, had_records)) in before.into_iter().zip(partitions) {
+        let had_records = |partition: &mut CachedPartition| {
+            let (sent_offsets, had_records) = partitions.next().unwrap_or_default();
             partition.sent_offsets = sent_offsets;
-            match had_records {
-                true => with_records.push(partition),
-                false => session.partitions.push(partition),
-            }
-        }
+            had_records
+        };
+        let mut with_records: Vec<_> = session.partitions.extract_if(.., had_records).collect();
         session.partitions.append(&mut with_records);
     }
 }
@@ -173,10 +170,11 @@ impl Session {
     /// Adds partitions, or updates their fetch positions.
     fn take(&mut self, asked: impl Iterator<Item = CachedPartition>) {
         let mut asked: HashMap<Key, CachedPartition> = asked.map(|it| (it.key(), it)).collect();
-        if asked.is_empty() {
-            return;
-        }
-        for partition in &mut self.partitions {
+        // Positions change for the partitions that returned records, and those are last.
+        for partition in self.partitions.iter_mut().rev() {
+            if asked.is_empty() {
+                return;
+            }
             if let Some(changed) = asked.remove(&partition.key()) {
                 partition.from = changed.from;
             }
