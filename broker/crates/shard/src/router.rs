@@ -145,8 +145,8 @@ impl Router {
                 partition.fetch_from(ReadFrom::Leader, command).await
             }
             PartitionLocation::OtherShard(owner) => {
-                self.fetch_from_shard(ReadFrom::Leader, command, owner)
-                    .await
+                // Boxed, so that this path does not enlarge every fetch's future.
+                Box::pin(self.fetch_from_shard(ReadFrom::Leader, command, owner)).await
             }
             PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
             PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),

@@ -14,8 +14,7 @@ use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::{ProduceCommand, ProduceOutcome};
 use corelog_shard::PendingProduce;
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
-use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::Either;
 
 use super::call::{RequestContext, Response};
 use super::deadlines::Deadlines;
@@ -37,17 +36,19 @@ struct Topic {
 }
 
 /// Queues each partition's batches. Offsets are assigned in call order.
-pub(super) fn start(mut context: RequestContext) -> LocalBoxFuture<'static, Response> {
-    let (acks, topics) = match enqueue(&context) {
-        Ok(queued) => queued,
-        Err(close) => return std::future::ready(Response::Close(close)).boxed_local(),
-    };
+///
+/// # Errors
+/// The request is malformed.
+pub(super) fn start(
+    mut call: RequestContext,
+) -> Result<impl Future<Output = Response>, CloseReason> {
+    let (acks, topics) = enqueue(&call)?;
     // Each partition keeps its own slice of the body.
-    context.body = Bytes::new();
-    match acks {
-        Acks::None => watch_acks_zero(context, topics).boxed_local(),
-        _ => respond(context, topics).boxed_local(),
-    }
+    call.body = Bytes::new();
+    Ok(match acks {
+        Acks::None => Either::Left(watch_acks_zero(call, topics)),
+        _ => Either::Right(respond(call, topics)),
+    })
 }
 
 fn enqueue(context: &RequestContext) -> Result<(Acks, Vec<Topic>), CloseReason> {
