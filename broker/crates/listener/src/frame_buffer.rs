@@ -8,6 +8,8 @@
 //! - a frame may be read [in parts](FrameBuffer::begin_parts) only if it is at most twice as long
 //!   as the previous one.
 
+use std::cell::Cell;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::close::CloseReason;
@@ -22,6 +24,12 @@ pub(super) const HEAD_STEP: usize = 4 * 1024;
 const _: () = assert!(HEAD_STEP <= READ_STEP);
 /// The most to allocate before a header arrives, however long the previous frame was.
 const MAX_PREALLOCATION: usize = 2 * 1024 * 1024;
+
+thread_local! {
+    /// An empty buffer of `READ_STEP` bytes. A connection with small requests needs one only during
+    /// each read, so a shard's connections share it.
+    static SPARE_BUFFER: Cell<Option<BytesMut>> = const { Cell::new(None) };
+}
 
 /// How much of the current frame to charge to the shard's receive budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -174,7 +182,7 @@ impl<F: Framing> FrameBuffer<F> {
     /// received.
     pub(super) fn release_unused_memory(&mut self) {
         if self.buffer.len() < SMALL_REMAINDER && self.buffer.capacity() > 2 * SMALL_REMAINDER {
-            self.buffer = BytesMut::from(&self.buffer[..]);
+            self.shrink_to_fit();
         }
     }
 
@@ -191,7 +199,7 @@ impl<F: Framing> FrameBuffer<F> {
         if self.frame_length.unwrap_or(0).max(length) < longest
             && self.buffer.capacity() > 2 * length
         {
-            self.buffer = BytesMut::from(&self.buffer[..]);
+            self.shrink_to_fit();
         }
     }
 
@@ -210,9 +218,21 @@ impl<F: Framing> FrameBuffer<F> {
         self.buffer.capacity()
     }
 
+    fn shrink_to_fit(&mut self) {
+        let fitted = BytesMut::from(&self.buffer[..]);
+        let mut spare = std::mem::replace(&mut self.buffer, fitted);
+        if spare.capacity() == READ_STEP {
+            spare.clear();
+            SPARE_BUFFER.set(Some(spare));
+        }
+    }
+
     /// Makes space for a read of up to `read_size` bytes. `BytesMut` doubles, which could allocate twice
     /// a frame's length. So a long frame's buffer grows through a quarter and a half to its length.
     fn reserve(&mut self, read_size: usize) {
+        if read_size == READ_STEP && self.buffer.capacity() == 0 {
+            self.buffer = SPARE_BUFFER.take().unwrap_or_default();
+        }
         let Some(mut capacity) = self
             .frame_length
             .filter(|length| *length > MAX_PREALLOCATION)

@@ -227,6 +227,19 @@ mod tests {
     }
 
     #[test]
+    fn connections_share_a_read_buffer_but_not_its_bytes() {
+        let (mut first, mut second) = (reader(&[]), reader(&[]));
+        let address = first.buffer_with_capacity().as_ptr();
+        first.buffer_with_capacity().extend_from_slice(&frame(1, 0));
+        first.fit_short_read(false);
+        let buffer = second.buffer_with_capacity();
+        assert_eq!((buffer.as_ptr(), buffer.len()), (address, 0));
+        buffer.extend_from_slice(&frame(2, 0));
+        let received = first.next_frame().unwrap().unwrap();
+        assert_eq!(received.header.correlation_id, 1);
+    }
+
+    #[test]
     fn silence_costs_no_buffer() {
         let mut reader = reader(&[]);
         reader.buffer_with_capacity();
