@@ -5,6 +5,7 @@ mod bad_input;
 mod client;
 mod cluster;
 mod groups;
+mod large_produces;
 mod nodes;
 mod offsets;
 mod produce_and_fetch;

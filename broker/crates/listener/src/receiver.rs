@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::BufMut;
+use bytes::{BufMut, BytesMut};
 use corelog_runtime::ReadHalf;
 
 use super::close::CloseReason;
@@ -33,6 +33,8 @@ pub(super) struct Receiver<F> {
     bytes_since_yield: usize,
     /// Bytes received of a frame that is read in parts.
     in_parts: usize,
+    /// That frame's length.
+    parts_length: usize,
 }
 
 impl<F: Framing> Receiver<F> {
@@ -50,6 +52,7 @@ impl<F: Framing> Receiver<F> {
             charge: None,
             bytes_since_yield: 0,
             in_parts: 0,
+            parts_length: 0,
         }
     }
 
@@ -57,15 +60,10 @@ impl<F: Framing> Receiver<F> {
         (self.frames, self.socket)
     }
 
-    /// The next complete frame; `None` once the connection is closing.
+    /// Reads until `find` returns a value; `None` once the connection is closing.
     ///
     /// # Errors
     /// The stream ended, failed or is malformed, and the connection must close.
-    pub(super) async fn next_frame(&mut self) -> Result<Option<F::Frame>, CloseReason> {
-        self.read_until(FrameBuffer::next_frame).await
-    }
-
-    /// Like [`Receiver::next_frame`], but reads until `find` returns a value.
     pub(super) async fn read_until<T>(
         &mut self,
         mut find: impl FnMut(&mut FrameBuffer<F>) -> Result<Option<T>, CloseReason>,
@@ -97,6 +95,7 @@ impl<F: Framing> Receiver<F> {
     pub(super) async fn begin_parts(&mut self) -> Option<()> {
         self.in_parts = 0;
         let length = self.frames.begin_parts();
+        self.parts_length = length;
         self.charge_for(FrameCharge::Whole { length }).await
     }
 
@@ -119,6 +118,22 @@ impl<F: Framing> Receiver<F> {
             }
         }
         Ok(Some(()))
+    }
+
+    /// Like [`Receiver::fill`], but appends `limit` bytes, or the rest of the frame if that is less.
+    pub(super) async fn append(
+        &mut self,
+        bytes: &mut BytesMut,
+        limit: usize,
+    ) -> Result<Option<()>, CloseReason> {
+        let length = limit.min(self.missing_bytes());
+        bytes.reserve(length);
+        self.fill(BufMut::limit(bytes, length)).await
+    }
+
+    /// The bytes left of a frame that is read in parts.
+    pub(super) fn missing_bytes(&self) -> usize {
+        self.parts_length - self.in_parts
     }
 
     /// Releases the charge of a frame that was handled inline.

@@ -8,9 +8,10 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{
     KafkaApi, KafkaMessage, RequestHeader, Writer, encode_response_header,
 };
-use corelog_replica::partition::FetchedData;
+use corelog_replica::partition::{Batches, FetchedData};
 
 use super::connection::Connection;
+use super::large_produce::Frame;
 use super::nodes::NodeMap;
 use super::server::Server;
 use crate::close::CloseReason;
@@ -30,6 +31,8 @@ pub(super) struct RequestContext {
     pub(super) client_id: String,
     correlation_id: i32,
     pub(super) body: Bytes,
+    /// See [`Frame::partition_batches`].
+    pub(super) partition_batches: Vec<Batches>,
     /// The body's share of the receive budget.
     charge: Option<ReceiveCharge>,
 }
@@ -57,7 +60,8 @@ impl RequestContext {
     /// # Errors
     /// The header is malformed, or the API or version is unsupported. As in Kafka, the connection
     /// is then closed.
-    pub(super) fn new(connection: &Rc<Connection>, request: Bytes) -> Result<Self, CloseReason> {
+    pub(super) fn new(connection: &Rc<Connection>, frame: Frame) -> Result<Self, CloseReason> {
+        let request = frame.request;
         let (header, body) =
             RequestHeader::decode(&request).map_err(CloseReason::BadRequestHeader)?;
         let Some(api) = KafkaApi::from_key(header.api_key) else {
@@ -82,6 +86,7 @@ impl RequestContext {
             client_id: header.client_id.unwrap_or_default().to_owned(),
             correlation_id: header.correlation_id,
             body: request.slice_ref(body),
+            partition_batches: frame.partition_batches,
             charge: None,
         })
     }

@@ -18,6 +18,7 @@ use corelog_telemetry::metrics::RequestKind;
 
 use super::call::RequestContext;
 use super::framing::KafkaFraming;
+use super::large_produce;
 use super::request;
 use super::sender::{Requests, send_replies};
 use super::server::Server;
@@ -131,12 +132,12 @@ impl Connection {
         receiver: &mut Receiver<KafkaFraming>,
         requests: &Requests,
     ) -> Result<Option<(RequestContext, InFlight)>, CloseReason> {
-        let Some(frame) = receiver.next_frame().await? else {
+        let Some(frame) = large_produce::receive(&self.server.router, receiver).await? else {
             return Ok(None);
         };
-        let bytes = frame.len();
-        let mut context = RequestContext::new(self, frame)?;
-        let is_pipelined = context.api == KafkaApi::Produce && requests.are_all_produces();
+        let bytes = frame.size();
+        let mut call = RequestContext::new(self, frame)?;
+        let is_pipelined = call.api == KafkaApi::Produce && requests.are_all_produces();
         if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
             return Ok(None);
         }

@@ -6,7 +6,7 @@ use crate::close::CloseReason;
 use crate::frame_buffer::Framing;
 use crate::wrong_port::is_native;
 
-const LENGTH_BYTES: usize = 4;
+pub(super) const LENGTH_BYTES: usize = 4;
 /// The smallest request header: API key, version, correlation id and a null client id.
 const MIN_REQUEST_BYTES: usize = 10;
 

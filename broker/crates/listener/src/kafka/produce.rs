@@ -11,7 +11,7 @@ use corelog_protocol::kafka::messages::produce::{
 };
 use corelog_protocol::kafka::messages::{ProduceRequest, ProduceResponse};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
-use corelog_replica::partition::{ProduceCommand, ProduceOutcome};
+use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
 use corelog_shard::PendingProduce;
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 use futures_util::future::Either;
@@ -21,6 +21,9 @@ use super::deadlines::Deadlines;
 use super::{new_leaders, transactions};
 use crate::close::CloseReason;
 use crate::transactions::check_acks;
+
+/// From this version on topics are named by their ids.
+pub(super) const FIRST_WITH_IDS: i16 = 13;
 
 /// One partition's part of a produce.
 enum PartitionProduce {
@@ -42,7 +45,8 @@ struct Topic {
 pub(super) fn start(
     mut call: RequestContext,
 ) -> Result<impl Future<Output = Response>, CloseReason> {
-    let (acks, topics) = enqueue(&call)?;
+    let partition_batches = std::mem::take(&mut call.partition_batches);
+    let (acks, topics) = enqueue(&call, partition_batches)?;
     // Each partition keeps its own slice of the body.
     call.body = Bytes::new();
     Ok(match acks {
@@ -51,8 +55,11 @@ pub(super) fn start(
     })
 }
 
-fn enqueue(context: &RequestContext) -> Result<(Acks, Vec<Topic>), CloseReason> {
-    let request: ProduceRequest<'_> = context.decode()?;
+fn enqueue(
+    call: &RequestContext,
+    partition_batches: Vec<Batches>,
+) -> Result<(Acks, Vec<Topic>), CloseReason> {
+    let request: ProduceRequest<'_> = call.decode()?;
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
     let produce_context = ProduceContext {
         context,
@@ -62,11 +69,12 @@ fn enqueue(context: &RequestContext) -> Result<(Acks, Vec<Topic>), CloseReason> 
         deadlines: Deadlines::new(corelog_runtime::now(), request.timeout_ms),
         txn_producer: txn_producer(context, &request, acks),
     };
+    let mut partition_batches = partition_batches.into_iter();
     let topics = request
         .topic_data
         .iter()
-        .map(|topic| produce_context.enqueue_topic(topic));
-    Ok((produce_context.acks, topics.collect()))
+        .map(|topic| context.enqueue_topic(topic, &mut partition_batches));
+    Ok((context.acks, topics.collect()))
 }
 
 /// The transactional sender, if the produce has one.
@@ -101,10 +109,12 @@ struct ProduceContext<'a> {
 }
 
 impl ProduceContext<'_> {
-    fn enqueue_topic(&self, topic: &TopicProduceData<'_>) -> Topic {
-        /// Names topics by their ids.
-        const FIRST_WITH_IDS: i16 = 13;
-        let found = match self.context.version {
+    fn enqueue_topic(
+        &self,
+        topic: &TopicProduceData<'_>,
+        partition_batches: &mut impl Iterator<Item = Batches>,
+    ) -> Topic {
+        let found = match self.call.version {
             FIRST_WITH_IDS.. => self
                 .image
                 .topic_by_id(topic.topic_id)
@@ -121,7 +131,11 @@ impl ProduceContext<'_> {
             id: topic.topic_id,
             partitions: partitions
                 .map(|partition| {
-                    let produce = match self.enqueue(found, partition) {
+                    let batches = partition_batches.next().unwrap_or_else(|| {
+                        let records = partition.records.unwrap_or_default();
+                        Batches::Received(self.call.body.slice_ref(records))
+                    });
+                    let produce = match self.enqueue(found, partition, batches) {
                         Ok(pending) => PartitionProduce::Queued(pending),
                         Err(rejection) => PartitionProduce::Rejected(rejection),
                     };
@@ -135,14 +149,14 @@ impl ProduceContext<'_> {
         &self,
         topic: Result<&TopicImage, ErrorCode>,
         partition: &PartitionProduceData<'_>,
+        batches: Batches,
     ) -> Result<PendingProduce, ApiError> {
         let txn_producer = self.txn_producer.clone()?;
         let topic = topic.map_err(|code| ApiError::new(code, code.message()))?;
         let index = PartitionIndex::try_from(partition.index).map_err(|error| {
             ApiError::new(ErrorCode::UnknownTopicOrPartition, error.to_string())
         })?;
-        let records = partition.records.unwrap_or_default();
-        let router = &self.context.server().router;
+        let router = &self.call.server().router;
         // In a transaction, acks=1 waits for the ISR too.
         let deadline = match self.acks == Acks::All || txn_producer.is_some() {
             true => self.deadlines.for_in_sync_replicas(topic.partition(index)),
@@ -155,7 +169,7 @@ impl ProduceContext<'_> {
             },
             leader_epoch: None,
             acks: self.acks,
-            batches: self.context.body.slice_ref(records),
+            batches,
             deadline,
         };
         let pending = router.produce(command, txn_producer);

@@ -1,7 +1,7 @@
 //! Reads a large produce in parts: each partition's batches go straight into its log's [`AppendReservation`],
 //! which avoids a copy. Other frames and malformed produces are read whole.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use corelog_log::AppendReservation;
 use corelog_protocol::native::messages::{ProducePartition, ProduceRequest};
 use corelog_protocol::native::{ApiKey, FRAME_HEADER_BYTES, FrameHeader};
@@ -20,7 +20,10 @@ enum Arrived {
     Head(Vec<ProducePartition>),
 }
 
-/// As [`Receiver::next_frame`].
+/// The next frame; `None` once the connection is closing.
+///
+/// # Errors
+/// As [`Receiver::read_until`].
 pub(super) async fn receive(
     router: &Router,
     receiver: &mut Receiver<NativeFraming>,
@@ -119,6 +122,6 @@ async fn receive_bytes(
     length: usize,
 ) -> Result<Option<Bytes>, CloseReason> {
     let mut bytes = BytesMut::with_capacity(length);
-    let filled = receiver.fill((&mut bytes).limit(length)).await?;
+    let filled = receiver.append(&mut bytes, length).await?;
     Ok(filled.map(|()| bytes.freeze()))
 }

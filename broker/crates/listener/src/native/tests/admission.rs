@@ -81,7 +81,8 @@ fn a_request_that_has_arrived_whole_does_not_wait_for_receive_memory() {
         let flow = FlowControl::new(Rc::default(), &options, Rc::default());
         let frames = FrameBuffer::new(arrived, NativeFraming::new(options.frame_limits));
         let mut receiver = Receiver::new(flow, Rc::clone(&budget), frames, socket);
-        let frame = receiver.next_frame().await.unwrap().unwrap();
+        let frame = receiver.read_until(FrameBuffer::next_frame).await;
+        let frame = frame.unwrap().unwrap();
 
         let admitted = receiver.admit(frame.size()).now_or_never().flatten();
         let (charge, _in_flight) = admitted.expect("it is admitted at once");
