@@ -124,7 +124,8 @@ impl Admin {
         topics
             .iter()
             .map(|topic| {
-                let response = created.take(&topic.name)
+                let response = created
+                    .take(&topic.name)
                     .ok_or_else(|| missing("creating topics", &topic.name))?;
                 Ok(
                     check_error(response.error, &response.error_message, &topic.name)
@@ -155,8 +156,9 @@ impl Admin {
         topics
             .iter()
             .map(|topic| {
-                let response = deleted.take(topic)
-                .ok_or_else(|| missing("deleting topics", topic))?;
+                let response = deleted
+                    .take(topic)
+                    .ok_or_else(|| missing("deleting topics", topic))?;
                 Ok(check_error(response.error, &response.error_message, topic))
             })
             .collect()
@@ -234,7 +236,8 @@ impl Admin {
         topics
             .iter()
             .map(|topic| {
-                let response = grown.take(&topic.name)
+                let response = grown
+                    .take(&topic.name)
                     .ok_or_else(|| missing(action, &topic.name))?;
                 Ok(check_error(
                     response.error,

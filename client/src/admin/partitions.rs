@@ -10,9 +10,7 @@ use tracing::debug;
 
 use super::by_topic::ByTopic;
 use super::calls::{Destination, OneBroker, RetrySafety};
-use super::{
-    Admin, PartitionDescription, TopicDescription, check_error, missing, selectors,
-};
+use super::{Admin, PartitionDescription, TopicDescription, check_error, missing, selectors};
 use crate::cluster::{Cluster, Topic};
 use crate::error::{AdminError, RequestError};
 use crate::metadata::PartitionInfo;
@@ -43,8 +41,7 @@ impl Admin {
             .topics;
         let mut listed = ByTopic::new(listed, |it| Some(it.name.clone()));
         let partitions = topics.iter().map(|topic| {
-            let response = listed.take(topic)
-                .ok_or_else(|| missing(ACTION, topic))?;
+            let response = listed.take(topic).ok_or_else(|| missing(ACTION, topic))?;
             let accepted = check_error(response.error, &None, topic);
             Ok(accepted
                 .map(|()| PartitionInfo::list(&Topic::read((*topic).into(), response, None))))
@@ -70,7 +67,8 @@ impl Admin {
         let described = response.await?.topics;
         let mut described = ByTopic::new(described, |it| Some(it.name.clone()));
         let described = topics.iter().map(|topic| {
-            let reply = described.take(topic)
+            let reply = described
+                .take(topic)
                 .ok_or_else(|| missing(ACTION, topic))?;
             Ok(check_error(reply.error, &reply.error_message, topic).map(|()| reply))
         });

@@ -424,7 +424,8 @@ impl Controller {
                 let _ = self.submit(ControllerEvent::Sessions).await;
             }
             if leads {
-                self.end_recoveries(&mut recovering, &mut scanned_offset).await;
+                self.end_recoveries(&mut recovering, &mut scanned_offset)
+                    .await;
             }
             let next = (leads && !self.is_idle_standalone())
                 .then(|| now() + config.broker_heartbeat_interval);

@@ -33,7 +33,10 @@ pub(super) fn reconcile_broker(
 
 /// Reconciles the replicated partitions of the topics whose config has changed since `before`,
 /// which may allow an unclean election or complete a reassignment.
-pub(super) fn reconcile_changed(before: &MetadataImage, image: &MetadataImage) -> Vec<MetadataRecord> {
+pub(super) fn reconcile_changed(
+    before: &MetadataImage,
+    image: &MetadataImage,
+) -> Vec<MetadataRecord> {
     let brokers = BrokerAvailability::of(image);
     update_partitions_of(
         image,

@@ -5,7 +5,7 @@ use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::api_versions::ApiVersion;
 use corelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use super::call::{RequestContext, Response};
+use super::context::{RequestContext, Response};
 use super::features::{self, Feature};
 use crate::close::CloseReason;
 

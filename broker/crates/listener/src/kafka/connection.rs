@@ -16,7 +16,7 @@ use corelog_runtime::{Connection as Socket, Instant, WriteHalf};
 use corelog_shard::ConnectionPermit;
 use corelog_telemetry::metrics::RequestKind;
 
-use super::call::RequestContext;
+use super::context::RequestContext;
 use super::framing::KafkaFraming;
 use super::large_produce;
 use super::request;
@@ -136,8 +136,8 @@ impl Connection {
             return Ok(None);
         };
         let bytes = frame.size();
-        let mut call = RequestContext::new(self, frame)?;
-        let is_pipelined = call.api == KafkaApi::Produce && requests.are_all_produces();
+        let mut context = RequestContext::new(self, frame)?;
+        let is_pipelined = context.api == KafkaApi::Produce && requests.are_all_produces();
         if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
             return Ok(None);
         }

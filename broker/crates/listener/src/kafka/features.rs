@@ -12,7 +12,7 @@ use corelog_protocol::kafka::messages::{UpdateFeaturesRequest, UpdateFeaturesRes
 use corelog_shard::Router;
 use corelog_types::ApiError;
 
-use super::call::{RequestContext, Response};
+use super::context::{RequestContext, Response};
 use crate::close::CloseReason;
 use crate::topics::wrong_outcome;
 

@@ -16,7 +16,7 @@ use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, Partition
 use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_shard::Reader;
 
-use super::call::{RequestContext, Response};
+use super::context::{RequestContext, Response};
 use super::fetch_session::{CachedPartition, SentOffsets};
 use super::list_offsets::isolation_level;
 use super::new_leaders;
@@ -28,20 +28,20 @@ use crate::partition_reads::{FetchParams, PartitionReads};
 const FIRST_WITH_IDS: i16 = 13;
 
 pub(super) async fn handle(
-    mut call: RequestContext,
+    mut context: RequestContext,
     in_flight: &mut InFlight,
 ) -> Result<Response, CloseReason> {
     let (fetch, isolation, mut fetch_params, reader) = {
-        let request: FetchRequest<'_> = call.decode()?;
-        let isolation = isolation_level(&call, request.isolation_level)?;
-        let ids = &call.server().shared.last_session;
+        let request: FetchRequest<'_> = context.decode()?;
+        let isolation = isolation_level(&context, request.isolation_level)?;
+        let ids = &context.server().shared.last_session;
         let new_id = || {
             ids.set(ids.get().checked_add(1).unwrap_or(1));
             ids.get()
         };
-        let begun = call.connection.sessions.borrow_mut().begin(
+        let begun = context.connection.sessions.borrow_mut().begin(
             &request,
-            call.version >= FIRST_WITH_IDS,
+            context.version >= FIRST_WITH_IDS,
             new_id,
         );
         match begun {
@@ -50,15 +50,15 @@ pub(super) async fn handle(
                 (fetch, isolation, fetch_params(&request), reader)
             }
             Err(code) => {
-                return Ok(call.reply(&FetchResponse {
-                    error_code: call.record_error(code),
+                return Ok(context.reply(&FetchResponse {
+                    error_code: context.record_error(code),
                     ..Default::default()
                 }));
             }
         }
     };
-    call.release_body();
-    let image = call.server().router.image();
+    context.release_body();
+    let image = context.server().router.image();
     let wanted = resolve(&image, &fetch.partitions);
     if wanted.iter().any(Result::is_err) {
         // Report partition errors immediately.
@@ -67,15 +67,15 @@ pub(super) async fn handle(
     let mut partitions = Vec::with_capacity(wanted.len());
     partitions.extend(wanted.iter().flatten().copied());
     let reads = PartitionReads::new(
-        call.server().router.clone(),
+        context.server().router.clone(),
         reader,
         partitions,
         isolation,
         fetch_params,
-        &call.server().options,
+        &context.server().options,
     );
     in_flight.add_reply_bytes(reads.max_bytes());
-    let read_guard = call.read_in_flight();
+    let read_guard = context.read_in_flight();
     let mut outcomes = reads.outcomes().await.into_iter();
     drop(read_guard);
     let mut response = FetchResponse {
@@ -88,8 +88,9 @@ pub(super) async fn handle(
         let outcome = wanted.map(|_| outcomes.next().expect("one for each partition read"));
         let read = wanted.ok().zip(outcome.as_ref().ok());
         let nearer =
-            read.and_then(|(it, outcome)| preferred_read_node(&call, &image, &it, outcome));
-        let (mut data, fetched) = partition_data(&call, asked.from.partition, isolation, outcome);
+            read.and_then(|(it, outcome)| preferred_read_node(&context, &image, &it, outcome));
+        let (mut data, fetched) =
+            partition_data(&context, asked.from.partition, isolation, outcome);
         data.preferred_read_replica = nearer.unwrap_or(-1);
         let has_records = !fetched.is_empty();
         sent.push((sent_offsets(&data), has_records));
@@ -100,9 +101,9 @@ pub(super) async fn handle(
             add_partition(&mut response, asked, data);
         }
     }
-    let sessions = &call.connection.sessions;
+    let sessions = &context.connection.sessions;
     sessions.borrow_mut().sent_offsets(&fetch, sent.into_iter());
-    Ok(reply(&call, response, records))
+    Ok(reply(&context, response, records))
 }
 
 fn fetch_params(request: &FetchRequest<'_>) -> FetchParams {
@@ -155,21 +156,22 @@ fn fetch_partition(
 
 /// The preferred read replica in the consumer's rack (KIP-392).
 fn preferred_read_node(
-    call: &RequestContext,
+    context: &RequestContext,
     image: &MetadataImage,
     read: &FetchPartition,
     outcome: &FetchOutcome,
 ) -> Option<i32> {
-    let broker = call.server().router.preferred_read_replica(outcome)?;
+    let broker = context.server().router.preferred_read_replica(outcome)?;
     Some(
-        call.nodes(image)
+        context
+            .nodes(image)
             .of_replica(read.topic_id, read.partition, broker),
     )
 }
 
 /// Builds one partition's response, and returns it with the records.
 fn partition_data(
-    call: &RequestContext,
+    context: &RequestContext,
     partition: i32,
     isolation: IsolationLevel,
     outcome: Result<FetchOutcome, ErrorCode>,
@@ -184,11 +186,11 @@ fn partition_data(
     let outcome = match outcome {
         Ok(outcome) => outcome,
         Err(code) => {
-            data.error_code = call.record_error(code);
+            data.error_code = context.record_error(code);
             return (data, FetchedData::Empty);
         }
     };
-    data.error_code = call.record_error(outcome.error_code());
+    data.error_code = context.record_error(outcome.error_code());
     let Ok(fetched) = outcome.result else {
         return (data, FetchedData::Empty);
     };
@@ -254,14 +256,14 @@ fn add_partition<'a>(
 }
 
 fn reply(
-    call: &RequestContext,
+    context: &RequestContext,
     response: FetchResponse<'_>,
     records: Vec<FetchedData>,
 ) -> Response {
-    if new_leaders::fetch_needs_hints(call, &response) {
-        let image = call.server().router.latest_image();
-        let response = new_leaders::in_fetch(call, &image, response);
-        return call.reply_with(&response, records);
+    if new_leaders::fetch_needs_hints(context, &response) {
+        let image = context.server().router.latest_image();
+        let response = new_leaders::in_fetch(context, &image, response);
+        return context.reply_with(&response, records);
     }
-    call.reply_with(&response, records)
+    context.reply_with(&response, records)
 }

@@ -106,7 +106,8 @@ async fn receive_in_parts(
             router.reservation(topic_partition, field.length)
         });
         let head = &request[field.batches_start..];
-        let Some(batches) = receive_batches(receiver, reservation, head, field.length).await? else {
+        let Some(batches) = receive_batches(receiver, reservation, head, field.length).await?
+        else {
             return Ok(None);
         };
         partition_batches.push(batches);

@@ -12,7 +12,7 @@ use corelog_runtime::{Instant, now};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::{StreamExt, stream};
 
-use super::call::{RequestContext, Response};
+use super::context::{RequestContext, Response};
 use crate::close::CloseReason;
 
 /// How many partitions of one request are queried concurrently. A timestamp lookup may read from

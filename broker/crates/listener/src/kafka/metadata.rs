@@ -13,7 +13,7 @@ use corelog_protocol::kafka::messages::metadata::{
 use corelog_protocol::kafka::messages::{MetadataRequest, MetadataResponse};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
-use super::call::{RequestContext, Response};
+use super::context::{RequestContext, Response};
 use super::nodes::NodeMap;
 use super::operations;
 use crate::close::CloseReason;

@@ -1,6 +1,6 @@
 //! The Kafka protocol listener.
 //!
-//! `server` holds a shard's connections and `connection` serves one. `call` decodes a request and
+//! `server` holds a shard's connections and `connection` serves one. `context` decodes a request and
 //! encodes its response, `request` dispatches to the API handlers, and `nodes` maps brokers and
 //! shards to Kafka node ids. Handlers only translate to and from the router; they make no decisions
 //! about partitions or groups.
@@ -10,8 +10,8 @@
 
 mod admin;
 mod api_versions;
-mod call;
 mod connection;
+mod context;
 mod deadlines;
 mod features;
 mod fetch;

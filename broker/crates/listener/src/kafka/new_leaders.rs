@@ -4,7 +4,7 @@ use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::{FetchResponse, ProduceResponse, fetch, produce};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
-use super::call::RequestContext;
+use super::context::RequestContext;
 use super::nodes::Node;
 
 /// The first versions with `node_endpoints`.

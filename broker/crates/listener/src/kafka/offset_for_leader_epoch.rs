@@ -12,7 +12,7 @@ use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec};
 use corelog_runtime::now;
 use corelog_types::TopicPartition;
 
-use super::call::{RequestContext, Response};
+use super::context::{RequestContext, Response};
 use crate::close::CloseReason;
 
 pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {

@@ -16,7 +16,7 @@ use corelog_shard::PendingProduce;
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 use futures_util::future::Either;
 
-use super::call::{RequestContext, Response};
+use super::context::{RequestContext, Response};
 use super::deadlines::Deadlines;
 use super::{new_leaders, transactions};
 use crate::close::CloseReason;
@@ -43,23 +43,23 @@ struct Topic {
 /// # Errors
 /// The request is malformed.
 pub(super) fn start(
-    mut call: RequestContext,
+    mut context: RequestContext,
 ) -> Result<impl Future<Output = Response>, CloseReason> {
-    let partition_batches = std::mem::take(&mut call.partition_batches);
-    let (acks, topics) = enqueue(&call, partition_batches)?;
+    let partition_batches = std::mem::take(&mut context.partition_batches);
+    let (acks, topics) = enqueue(&context, partition_batches)?;
     // Each partition keeps its own slice of the body.
-    call.body = Bytes::new();
+    context.body = Bytes::new();
     Ok(match acks {
-        Acks::None => Either::Left(watch_acks_zero(call, topics)),
-        _ => Either::Right(respond(call, topics)),
+        Acks::None => Either::Left(watch_acks_zero(context, topics)),
+        _ => Either::Right(respond(context, topics)),
     })
 }
 
 fn enqueue(
-    call: &RequestContext,
+    context: &RequestContext,
     partition_batches: Vec<Batches>,
 ) -> Result<(Acks, Vec<Topic>), CloseReason> {
-    let request: ProduceRequest<'_> = call.decode()?;
+    let request: ProduceRequest<'_> = context.decode()?;
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
     let produce_context = ProduceContext {
         context,
@@ -73,8 +73,8 @@ fn enqueue(
     let topics = request
         .topic_data
         .iter()
-        .map(|topic| context.enqueue_topic(topic, &mut partition_batches));
-    Ok((context.acks, topics.collect()))
+        .map(|topic| produce_context.enqueue_topic(topic, &mut partition_batches));
+    Ok((produce_context.acks, topics.collect()))
 }
 
 /// The transactional sender, if the produce has one.
@@ -114,7 +114,7 @@ impl ProduceContext<'_> {
         topic: &TopicProduceData<'_>,
         partition_batches: &mut impl Iterator<Item = Batches>,
     ) -> Topic {
-        let found = match self.call.version {
+        let found = match self.context.version {
             FIRST_WITH_IDS.. => self
                 .image
                 .topic_by_id(topic.topic_id)
@@ -133,7 +133,7 @@ impl ProduceContext<'_> {
                 .map(|partition| {
                     let batches = partition_batches.next().unwrap_or_else(|| {
                         let records = partition.records.unwrap_or_default();
-                        Batches::Received(self.call.body.slice_ref(records))
+                        Batches::Received(self.context.body.slice_ref(records))
                     });
                     let produce = match self.enqueue(found, partition, batches) {
                         Ok(pending) => PartitionProduce::Queued(pending),
@@ -156,7 +156,7 @@ impl ProduceContext<'_> {
         let index = PartitionIndex::try_from(partition.index).map_err(|error| {
             ApiError::new(ErrorCode::UnknownTopicOrPartition, error.to_string())
         })?;
-        let router = &self.call.server().router;
+        let router = &self.context.server().router;
         // In a transaction, acks=1 waits for the ISR too.
         let deadline = match self.acks == Acks::All || txn_producer.is_some() {
             true => self.deadlines.for_in_sync_replicas(topic.partition(index)),

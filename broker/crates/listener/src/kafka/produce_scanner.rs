@@ -81,7 +81,8 @@ impl ProduceScanner {
         self.partitions_left = self.partitions_left.checked_sub(1)?;
         let partition = reader.non_negative32("index").ok()?;
         let start = self.position + reader.position();
-        let length = read_length(&mut reader).filter(|it| AppendReservation::LENGTHS.contains(it))?;
+        let length =
+            read_length(&mut reader).filter(|it| AppendReservation::LENGTHS.contains(it))?;
         let batches_start = self.position + reader.position();
         self.position = start + self.empty_field().len();
         Some(RecordsField {

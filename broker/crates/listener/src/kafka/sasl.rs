@@ -6,7 +6,7 @@ use corelog_protocol::kafka::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-use super::call::{RequestContext, Response};
+use super::context::{RequestContext, Response};
 use crate::close::CloseReason;
 
 pub(super) fn handshake(context: &RequestContext) -> Result<Response, CloseReason> {

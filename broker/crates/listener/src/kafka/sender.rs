@@ -14,8 +14,8 @@ use futures_util::Stream;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesOrdered;
 
-use super::call::{Reply, Response};
 use super::connection::Connection;
+use super::context::{Reply, Response};
 use crate::close::{CloseMode, CloseReason};
 use crate::flow::InFlight;
 use crate::server::ProtocolConnection;

@@ -8,7 +8,7 @@ use corelog_protocol::kafka::messages::{
 };
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 /// The most users per request.
 const NAMES_MAX: usize = 2000;

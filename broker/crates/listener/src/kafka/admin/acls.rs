@@ -9,7 +9,7 @@ use corelog_protocol::kafka::messages::{
 };
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 const WHY: Option<&str> = Some("this broker has no accounts: everybody may do everything");
 

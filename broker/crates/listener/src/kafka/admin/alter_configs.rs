@@ -16,7 +16,7 @@ use corelog_types::ApiError;
 use super::rejection;
 use super::settings::{self, Resource};
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics::wrong_outcome;
 

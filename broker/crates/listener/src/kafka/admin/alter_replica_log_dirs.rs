@@ -9,7 +9,7 @@ use corelog_protocol::kafka::messages::{AlterReplicaLogDirsRequest, AlterReplica
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: AlterReplicaLogDirsRequest<'_> = context.decode()?;

@@ -3,7 +3,7 @@
 use corelog_config::{Allowed, ConfigDescription, MIN_IN_SYNC, ValueSource};
 use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 
-use crate::kafka::call::RequestContext;
+use crate::kafka::context::RequestContext;
 
 const DOCUMENTATION: &[&str] = &["As Kafka calls it; follows from Corelog's own settings."];
 const ALWAYS: &[&str] = &["Always so here."];

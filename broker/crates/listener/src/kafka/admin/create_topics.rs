@@ -14,7 +14,7 @@ use corelog_types::ApiError;
 use super::assignment::brokers_of;
 use super::{execute_valid, settings};
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics;
 

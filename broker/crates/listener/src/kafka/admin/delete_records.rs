@@ -12,7 +12,7 @@ use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::deadlines::Deadlines;
 
 /// Partitions are handled concurrently, so that they share journal fsyncs.

@@ -8,7 +8,7 @@ use corelog_types::ApiError;
 
 use super::execute_valid;
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::topics::wrong_outcome;
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {

@@ -5,7 +5,7 @@ use corelog_protocol::kafka::messages::describe_cluster::DescribeClusterBroker;
 use corelog_protocol::kafka::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::operations;
 
 /// Endpoint types (KIP-919).

@@ -17,7 +17,7 @@ use corelog_types::ApiError;
 use super::broker_names;
 use super::settings::{self, Resource};
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 /// The most resources per request. With documentation, that is a response of about 20 MB.
 const RESOURCES_MAX: usize = 2000;

@@ -12,7 +12,7 @@ use corelog_shard::ReplicaLogs;
 use corelog_types::TopicPartition;
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeLogDirsRequest<'_> = context.decode()?;

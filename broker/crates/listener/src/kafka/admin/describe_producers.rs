@@ -12,7 +12,7 @@ use corelog_replica::partition::{ProducerDescription, ReadFrom};
 use corelog_types::{ApiError, TopicPartition};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeProducersRequest<'_> = context.decode()?;

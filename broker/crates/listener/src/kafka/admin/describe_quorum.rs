@@ -10,7 +10,7 @@ use corelog_runtime::unix_millis;
 
 use crate::close::CloseReason;
 use crate::duplicates;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::nodes::NodeMap;
 
 /// Kafka's name for the log of the metadata.

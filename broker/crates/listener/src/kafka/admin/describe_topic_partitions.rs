@@ -13,7 +13,7 @@ use corelog_protocol::kafka::messages::{
 use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::operations;
 
 /// `max.request.partition.size.limit` of Kafka.

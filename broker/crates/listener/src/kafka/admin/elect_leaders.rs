@@ -19,7 +19,7 @@ use corelog_types::ApiError;
 use super::{execute_valid, named_partition, rejection};
 use crate::MAX_TIMEOUT;
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::topics::wrong_outcome;
 
 /// Kafka's `ElectionType`.

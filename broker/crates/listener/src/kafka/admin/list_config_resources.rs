@@ -7,7 +7,7 @@ use corelog_protocol::kafka::messages::{ListConfigResourcesRequest, ListConfigRe
 
 use super::settings::{BROKER, CLIENT_METRICS, GROUP, LOGGERS, TOPIC};
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 const ALL: &[i8] = &[TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 

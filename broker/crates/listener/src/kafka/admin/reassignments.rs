@@ -19,7 +19,7 @@ use corelog_protocol::{ErrorCode, PartitionIndex};
 use super::assignment::brokers_of;
 use super::{execute_valid, named_partition};
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::nodes::NodeMap;
 use crate::topics::wrong_outcome;
 

@@ -7,7 +7,7 @@ use corelog_metadata::{MetadataImage, SettingsOwner, TopicImage};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_types::ApiError;
 
-use crate::kafka::call::RequestContext;
+use crate::kafka::context::RequestContext;
 
 /// Kafka's `ConfigResource`.
 #[derive(Clone, Copy)]

@@ -12,7 +12,7 @@ use corelog_protocol::{ErrorCode, TopicId};
 use corelog_types::ApiError;
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 pub(in crate::kafka) async fn add(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: AddRaftVoterRequest<'_> = context.decode()?;

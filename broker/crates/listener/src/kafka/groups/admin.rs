@@ -16,7 +16,7 @@ use futures_util::{StreamExt, stream};
 use crate::close::CloseReason;
 use crate::duplicates;
 use crate::groups::{self, CONCURRENT_GROUPS};
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::operations;
 
 pub(in crate::kafka) async fn list(context: &RequestContext) -> Result<Response, CloseReason> {

@@ -22,7 +22,7 @@ use super::{call_coordinator, client_host, new_uuid};
 use crate::close::CloseReason;
 use crate::duplicates;
 use crate::groups::{self, CONCURRENT_GROUPS, check_text, group_id, member_id};
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::operations;
 
 pub(in crate::kafka) async fn heartbeat(context: &RequestContext) -> Result<Response, CloseReason> {

@@ -7,7 +7,7 @@ use corelog_types::{ApiError, TopicPartition, TransactionalId};
 
 use crate::close::CloseReason;
 use crate::groups::group_id_or_none;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::nodes::{Node, NodeMap};
 
 /// Kinds of keys (`FindCoordinatorRequest.CoordinatorType`).

@@ -17,7 +17,7 @@ use corelog_types::{ApiError, GroupId, MemberId};
 use super::{call_coordinator, client_host, new_uuid, optional_member};
 use crate::close::CloseReason;
 use crate::groups::{check_text, group_id, member_id};
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 pub(in crate::kafka) async fn join(mut context: RequestContext) -> Result<Response, CloseReason> {
     /// The first version with MEMBER_ID_REQUIRED (KIP-394).

@@ -24,7 +24,7 @@ use corelog_runtime::random_u64;
 use corelog_types::{ApiError, GroupId, MemberId};
 use uuid::Uuid;
 
-use super::call::RequestContext;
+use super::context::RequestContext;
 
 /// The generation or member epoch that non-members send.
 const NO_EPOCH: i32 = -1;

@@ -18,7 +18,7 @@ use corelog_types::ApiError;
 use super::{call_coordinator, claim};
 use crate::close::CloseReason;
 use crate::groups::{check_commit_bytes, check_named_once, commit_of, group_id_or_none};
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 /// Older versions get ILLEGAL_GENERATION for an unknown group.
 const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;

@@ -20,7 +20,7 @@ use super::{NO_EPOCH, call_coordinator, claim};
 use crate::close::CloseReason;
 use crate::duplicates;
 use crate::groups::{CONCURRENT_GROUPS, check_deletion, check_named_once, group_id_or_none};
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 /// From this version on OffsetFetch names topics by their ids.
 const FIRST_WITH_IDS: i16 = 10;

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::close::CloseReason;
 use crate::groups::group_id_or_none;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: AddOffsetsToTxnRequest<'_> = context.decode()?;

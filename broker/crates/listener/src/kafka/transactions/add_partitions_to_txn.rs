@@ -15,7 +15,7 @@ use super::{
     reply_or_disconnect,
 };
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 /// Adds all partitions or none. The response has only per-partition error codes.
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {

@@ -11,7 +11,7 @@ use corelog_protocol::kafka::messages::{
 use futures_util::{StreamExt, stream};
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe};
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {

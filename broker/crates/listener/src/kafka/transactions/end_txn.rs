@@ -11,7 +11,7 @@ use super::{
     transaction_version,
 };
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::transactions::{call_coordinator, producer_of};
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {

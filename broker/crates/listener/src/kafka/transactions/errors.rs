@@ -5,7 +5,7 @@
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::KafkaApi;
 
-use crate::kafka::call::RequestContext;
+use crate::kafka::context::RequestContext;
 
 /// Maps the error for the request's version, counts it, and returns its wire code.
 pub(in crate::kafka) fn error_code_for_version(context: &RequestContext, error: ErrorCode) -> i16 {

@@ -7,7 +7,7 @@ use corelog_protocol::kafka::messages::{ListTransactionsRequest, ListTransaction
 use corelog_types::ApiError;
 
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::transactions::{Filter, list};
 
 /// Transient Kafka states that are valid filters but never occur here.

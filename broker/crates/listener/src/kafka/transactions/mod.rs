@@ -32,7 +32,7 @@ use corelog_types::{
     TransactionalProducer,
 };
 
-use super::call::{RequestContext, Response};
+use super::context::{RequestContext, Response};
 use crate::close::CloseReason;
 use crate::transactions::call_coordinator;
 

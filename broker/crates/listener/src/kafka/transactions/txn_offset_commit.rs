@@ -14,7 +14,7 @@ use super::{
     error_code_for_version, error_of, producer_id_and_epoch, reply_or_disconnect, txn_producer,
 };
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::groups::{ValidatedOffsets, claim};
 
 /// From this version on topics are named by their ids (KIP-1319).

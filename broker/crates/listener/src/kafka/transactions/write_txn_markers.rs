@@ -12,7 +12,7 @@ use corelog_protocol::kafka::messages::{WriteTxnMarkersRequest, WriteTxnMarkersR
 
 use super::{error_of, partition, producer_id_and_epoch};
 use crate::close::CloseReason;
-use crate::kafka::call::{RequestContext, Response};
+use crate::kafka::context::{RequestContext, Response};
 
 /// The most markers per request. Each one queries a partition and every coordinator.
 const MARKERS_MAX: usize = 2000;
