@@ -53,7 +53,8 @@ impl Comparison {
         for (number, run) in (1..).zip(&self.runs) {
             writeln!(out, "[{number}] {}: {}", run.name, run.report.command)?;
         }
-        write!(out, "\n{:<44}{:<8}", "", "")?;
+        let width = self.name_width().max(44);
+        write!(out, "\n{:<width$}{:<8}", "", "")?;
         for number in 1..=self.runs.len() {
             write!(out, "{:>12}", format!("[{number}]"))?;
         }
@@ -62,7 +63,7 @@ impl Comparison {
         }
         writeln!(out)?;
         for row in self.rows() {
-            write!(out, "{:<44}{:<8}", row.what, row.unit)?;
+            write!(out, "{:<width$}{:<8}", row.what, row.unit)?;
             for figure in &row.figures {
                 write!(out, "{:>12}", figure.map_or("-".into(), row.show))?;
             }
@@ -72,6 +73,12 @@ impl Comparison {
             writeln!(out)?;
         }
         Ok(())
+    }
+
+    /// The longest name of a row, and a space.
+    pub(super) fn name_width(&self) -> usize {
+        let widths = self.rows().into_iter().map(|row| row.what.chars().count());
+        widths.max().unwrap_or(0) + 1
     }
 
     pub(crate) fn to_html(&self) -> String {

@@ -81,13 +81,15 @@ impl SideBySide {
             1 => "One round".to_owned(),
             rounds => format!("Medians of {rounds} rounds, in turn"),
         };
+        let width = self.runs.name_width().max(38);
+        let head = width + 8;
         writeln!(
             out,
-            "{rounds:<46}{:>10}{:>10}{:>8}   lowest to highest",
+            "{rounds:<head$}{:>10}{:>10}{:>8}   lowest to highest",
             "A", "B", "A/B"
         )?;
         for pair in self.pairs() {
-            write!(out, "  {:<38}{:<6}", pair.what, pair.unit)?;
+            write!(out, "  {:<width$}{:<6}", pair.what, pair.unit)?;
             for median in pair.medians {
                 write!(out, "{:>10}", median.map_or("-".into(), pair.show))?;
             }
@@ -233,6 +235,16 @@ mod tests {
         );
         assert!(line("sync, one at a time").ends_with('-'));
         assert!(text.contains("B  kafka://a:1"));
+    }
+
+    #[test]
+    fn a_space_follows_a_long_name() {
+        let mut rounds = rounds();
+        let name = "a workload's long name, written, one at a time";
+        rounds.runs.runs[0].report.latency[0].what = name.into();
+        for text in [rounds.to_text(), rounds.runs.to_text()] {
+            assert!(text.contains(&format!("{name} p50")), "{text}");
+        }
     }
 
     #[test]
