@@ -22,6 +22,8 @@ Ceilings, measured in the same run on the same cores and disk:
                    connections and frames in flight as the producers; same file state as the
                    broker's segments (batches from 48 KiB) or journal (smaller ones). Slices
                    of broker and bare loop alternate; medians are shown.
+                   Beside `sustained` it writes as much as the broker, and both times include a
+                   flush. Beside `steady` it only writes, at the same rate, and fsyncs every 40 ms.
   direct read, send
                    the ceiling of consuming from the beginning: one thread on the broker's core
                    reads a file ahead with direct I/O and sends it over one connection to a thread
@@ -42,8 +44,8 @@ The exit code is 0 only if every record sent was acknowledged and came back as i
 /// Measure Corelog's throughput and latency against the limits of this machine.
 ///
 /// With no arguments, starts an embedded broker in a temporary directory, measures the machine's
-/// limits on the same cores and disk, and then produces, consumes and checks records. Takes about
-/// 30 seconds.
+/// limits on the same cores and disk, and then produces, consumes and checks records. Takes less
+/// than a minute.
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "corelog-bench",
@@ -93,8 +95,9 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) records: Option<u64>,
 
-    /// Approximate length of the run in seconds (3 to 3600). Default: 30; 120 to measure
-    /// --transactions. With --workload: the measured time of each workload
+    /// Approximate length of the run in seconds (3 to 3600), without the sustained and steady rows.
+    /// Default: 30; 120 to measure --transactions. With --workload: the measured time of each
+    /// workload
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(3..=3600))]
     pub(crate) duration: Option<u64>,
 

@@ -52,6 +52,8 @@ pub(crate) struct Options {
     pub(crate) session: Option<Duration>,
     /// Overrides the log cleaner's backoff.
     pub(crate) cleaner_backoff: Option<Duration>,
+    /// Checks retention every second.
+    pub(crate) needs_retention: bool,
 }
 
 impl Options {
@@ -64,6 +66,7 @@ impl Options {
             advertised_port: 0,
             session: None,
             cleaner_backoff: None,
+            needs_retention: false,
         }
     }
 }
@@ -92,6 +95,9 @@ impl Embedded {
             log_segment_delete_step_bytes: ByteSize::gib(2),
             ..BrokerConfig::default()
         };
+        if options.needs_retention {
+            config.log_retention_check_interval = Duration::from_secs(1);
+        }
         if let Some(backoff) = options.cleaner_backoff {
             config.log_cleaner_backoff = backoff;
         }

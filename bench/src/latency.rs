@@ -32,6 +32,10 @@ impl Latencies {
         self.0.add(&other.0).expect("both have the same bounds");
     }
 
+    pub(crate) fn clear(&mut self) {
+        self.0.reset();
+    }
+
     /// In nanoseconds.
     pub(crate) fn histogram(&self) -> &Histogram<u64> {
         &self.0

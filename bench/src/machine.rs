@@ -48,6 +48,11 @@ pub(crate) fn peak_memory_bytes() -> Option<u64> {
     bytes_of("/proc/self/status", "VmHWM")
 }
 
+/// Current RSS of this process.
+pub(crate) fn memory_bytes() -> Option<u64> {
+    bytes_of("/proc/self/status", "VmRSS")
+}
+
 /// A field in kB.
 fn bytes_of(path: &str, name: &str) -> Option<u64> {
     let kib = field_of(path, name)?

@@ -16,6 +16,7 @@ mod progress;
 mod quantity;
 mod report;
 mod scratch;
+mod seconds;
 mod servers;
 mod side_by_side;
 mod suite;
@@ -238,7 +239,8 @@ fn run(args: &Args) -> Result<Report> {
 fn run_embedded(plan: &Plan) -> Result<Report> {
     let scratch = Scratch::create(&plan.data_dir)?;
     interrupt::remove_at_exit(scratch.path());
-    let options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
+    let mut options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
+    options.needs_retention = plan.needs_retention();
     let broker = Embedded::start(options)?;
     let report = Suite::new(plan, Servers::Native(broker.servers()), Some(&scratch)).run();
     let figures = broker.figures();

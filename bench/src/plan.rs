@@ -17,7 +17,7 @@ use crate::servers::Servers;
 use crate::workload::payload::STAMP;
 
 pub(crate) use group::GroupPlan;
-use workload::Workload;
+use workload::{Kind, Workload};
 
 /// The most that one slice writes: a slice is read back and its topic deleted
 /// before the next one starts, which bounds the disk a run takes.
@@ -80,6 +80,8 @@ pub(crate) struct Part {
     /// If set, records are sent round-robin, and the baseline is the same load on one partition
     /// instead of the bare loop.
     pub(crate) against_one: Option<OnePartition>,
+    /// Whether a slice's time includes flushing what it wrote.
+    pub(crate) includes_flush: bool,
 }
 
 /// Settings of the single-partition baseline.
@@ -230,6 +232,11 @@ impl Plan {
         parts
     }
 
+    /// Whether a workload relies on retention to free the disk.
+    pub(crate) fn needs_retention(&self) -> bool {
+        self.workloads.iter().any(|it| it.kind == Kind::Steady)
+    }
+
     /// The largest batch of any part.
     pub(crate) fn largest_batch(&self) -> usize {
         let sizes = self.parts.iter().map(|part| part.batch_size.0);
@@ -280,6 +287,7 @@ fn parts(args: &Args, record_size: ByteSize, total: Duration) -> Vec<Part> {
                 slice,
                 warm_up: Duration::ZERO,
                 against_one: None,
+                includes_flush: false,
             }
         })
         .collect()

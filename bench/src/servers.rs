@@ -1,6 +1,7 @@
 //! Which brokers are measured, and in which protocol.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::str::FromStr;
 
 /// Bootstrap servers, `HOST:PORT,...`, with an optional scheme that selects the protocol.
@@ -73,6 +74,14 @@ impl Servers {
             #[cfg(feature = "redis")]
             Self::Redis(list) => list,
         }
+    }
+
+    /// All have a loopback address.
+    pub(crate) fn are_local(&self) -> bool {
+        self.list().split(',').all(|server| {
+            let address = server.parse::<SocketAddr>();
+            server.starts_with("localhost:") || address.is_ok_and(|it| it.ip().is_loopback())
+        })
     }
 
     /// They speak Corelog's own protocol.

@@ -65,6 +65,7 @@ pub(crate) fn run(args: &Args, against: &Against) -> Result<SideBySide> {
             interrupt::remove_at_exit(scratch.path());
             let mut options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
             options.serves_kafka = *against == Against::OwnKafkaPort;
+            options.needs_retention = plan.needs_retention();
             let broker = Embedded::start(options)?;
             let measured = against_embedded(args, plan, against, &broker, rounds, &scratch);
             // Stop the broker before its directory is removed, even if the run failed.

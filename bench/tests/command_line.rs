@@ -319,6 +319,35 @@ duration = 0.4
 }
 
 #[test]
+fn a_steady_load_runs_at_half_of_the_sustained_throughput() {
+    const FILE: &str = r#"
+[[workload]]
+kind = "steady"
+durability = "written"
+partitions = 2
+slices = 1
+duration = 0.2
+"#;
+    let dir = dir();
+    let (file, page) = (dir.path().join("mine.toml"), dir.path().join("page.html"));
+    std::fs::write(&file, FILE).unwrap();
+    let arguments = ["--workload", file.to_str().unwrap(), "--format", "json"];
+    let report = report_of(bench(dir.path(), &arguments).arg("--html").arg(&page));
+    let (sustained, steady) = (&report["sustained"][0], &report["steady"][0]);
+    assert_eq!(sustained["ceiling"]["name"], "bare loop");
+    let half = sustained["records_per_s"].as_f64().unwrap() / 2.0;
+    assert!((steady["rate"].as_f64().unwrap() - half).abs() <= 1.0);
+    assert_eq!(report["latency"][0]["what"], "steady, written, half load");
+    for side in ["broker", "bare_loop"] {
+        let p99 = steady[side]["median_second_p99_us"].as_f64().unwrap();
+        assert!(p99 > 0.0, "{steady}");
+    }
+    assert!(steady["process_memory"]["start_bytes"].is_u64(), "{steady}");
+    let page = std::fs::read_to_string(page).unwrap();
+    assert!(page.contains("flush included") && page.contains("p99 of each second"));
+}
+
+#[test]
 fn a_workload_that_cannot_be_is_rejected_before_anything_starts() {
     let dir = dir();
     let files = tempfile::tempdir().unwrap();

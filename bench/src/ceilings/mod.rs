@@ -10,6 +10,7 @@ pub(crate) mod loopback;
 pub(crate) mod memory;
 pub(crate) mod read_loop;
 pub(crate) mod ring;
+pub(crate) mod steady_writes;
 pub(crate) mod target;
 
 use std::time::{Duration, Instant};

@@ -25,6 +25,8 @@ use settings::{Described, Settings};
 
 /// Default number of slices per median.
 const SLICES: u32 = 5;
+/// The same for the sustained throughput, from which a steady load takes its rate.
+const SUSTAINED_SLICES: u32 = 3;
 /// A much longer slice would exceed `SLICE_BYTES`.
 const LONGEST_SLICE: Duration = Duration::from_secs(2);
 /// Total bytes in the open batches of all partitions: half of a producer's buffer.
@@ -55,6 +57,8 @@ pub(crate) enum Kind {
     CommitLatency,
     /// A consumer group that one more member joins and leaves.
     Rebalance,
+    /// A fixed rate for minutes, with retention, and its latency in each second.
+    Steady,
 }
 
 /// One workload, ready to be run.
@@ -179,6 +183,10 @@ impl Workload {
             self.kind != Kind::ManyPartitions,
             "workload `{name}` makes topics with many partitions and with one, but --topic {topic} stands already"
         );
+        ensure!(
+            self.kind != Kind::Steady,
+            "workload `{name}` sets the retention of its topics, but --topic {topic} exists already"
+        );
         Ok(())
     }
 
@@ -193,6 +201,7 @@ impl Workload {
                     || kind == Kind::Produce && at(Durability::Memory)
             }
             Ceiling::RoundTrip => is_timed,
+            Ceiling::ZeroFilled if kind == Kind::Steady => true,
             Ceiling::ZeroFilled => [
                 Ceiling::Write,
                 Ceiling::Read,
@@ -221,6 +230,7 @@ impl Kind {
             Self::FanOut => "fan-out",
             Self::CommitLatency => "commit-latency",
             Self::Rebalance => "rebalance",
+            Self::Steady => "steady",
         }
     }
 
@@ -250,6 +260,9 @@ fn parts(settings: &Settings, record_size: ByteSize) -> Vec<Part> {
     let limit = SLICE_BYTES / record_size.0 as u64;
     let measured = settings.duration();
     let slices = settings.slices.unwrap_or_else(|| {
+        if settings.kind == Kind::Steady {
+            return SUSTAINED_SLICES;
+        }
         let needed = measured.as_secs_f64() / LONGEST_SLICE.as_secs_f64();
         SLICES.max(needed.ceil() as u32)
     });
@@ -286,6 +299,7 @@ fn parts(settings: &Settings, record_size: ByteSize) -> Vec<Part> {
         slice,
         warm_up: settings.warm_up(),
         against_one,
+        includes_flush: false,
     };
     match &settings.durability {
         Some(levels) => levels.0.iter().copied().map(part).collect(),

@@ -16,6 +16,7 @@ use crate::cpu_time::CpuTime;
 use crate::latency::{Distribution, Latencies, LatencySummary, Micros};
 use crate::machine::{Machine, OTHERS_WORTH_SAYING, STEAL_WORTH_SAYING};
 use crate::plan::workload::Kind;
+use crate::seconds::LatencyOverTime;
 use crate::timeline::{self, Timeline};
 use crate::workload::tracker::Verdict;
 
@@ -39,6 +40,11 @@ pub(crate) struct Report {
     /// Seconds that a step of every timeline takes.
     #[serde(default = "timeline_step")]
     pub(crate) timeline_step_s: f64,
+    /// Produce throughput whose time includes flushing what was written.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) sustained: Vec<Throughput>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) steady: Vec<Steady>,
     pub(crate) throughput: Vec<Throughput>,
     pub(crate) latency: Vec<Latency>,
     /// Empty unless `--knee` was given.
@@ -144,6 +150,13 @@ pub(crate) struct Throughput {
     pub(crate) acknowledgements: Distribution,
 }
 
+impl Throughput {
+    /// Whether it is of slices that may fit into the disk's cache.
+    fn is_burst(&self) -> bool {
+        self.what.starts_with("produce, ")
+    }
+}
+
 /// The ceiling that a throughput is compared against.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RateCeiling {
@@ -209,6 +222,26 @@ pub(crate) struct Latency {
     pub(crate) ceiling: Option<LatencyCeiling>,
     #[serde(default)]
     pub(crate) distribution: Distribution,
+}
+
+/// A steady load over time. [`Report::latency`] has a line of the same name.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Steady {
+    pub(crate) what: String,
+    /// Records per second that were due.
+    pub(crate) rate: u64,
+    pub(crate) mb_per_s: f64,
+    pub(crate) broker: LatencyOverTime,
+    /// Absent for external brokers, as `process_memory` is.
+    pub(crate) bare_loop: Option<LatencyOverTime>,
+    pub(crate) process_memory: Option<ProcessMemory>,
+}
+
+/// RSS of the embedded broker and the clients together, after the warm-up and at the end.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct ProcessMemory {
+    pub(crate) start_bytes: u64,
+    pub(crate) end_bytes: u64,
 }
 
 /// The lowest latency possible on this machine, measured before and after the broker's.
@@ -324,7 +357,12 @@ impl Report {
     /// Every line about throughput, the group's as well.
     fn all_throughput(&self) -> Vec<&Throughput> {
         let group = self.group.iter().map(|group| &group.throughput);
-        self.throughput.iter().chain(group).collect()
+        let lines = self.sustained.iter().chain(&self.throughput);
+        lines.chain(group).collect()
+    }
+
+    fn is_steady(&self, line: &Latency) -> bool {
+        self.steady.iter().any(|it| it.what == line.what)
     }
 
     /// Whether CPU steal was high enough to make tail latencies meaningless.

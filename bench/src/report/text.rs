@@ -1,6 +1,7 @@
 //! The text report.
 
 mod group;
+mod steady;
 
 use std::fmt::{self, Write};
 
@@ -18,6 +19,13 @@ pub(super) fn render(report: &Report) -> String {
 
 fn write_all(report: &Report, out: &mut String) -> fmt::Result {
     write_head(report, out)?;
+    if !report.sustained.is_empty() {
+        let title = "Throughput, flush included";
+        write_throughput(title, "ceiling", &report.sustained, out)?;
+    }
+    if !report.steady.is_empty() {
+        steady::write(&report.steady, report.tails_are_void(), out)?;
+    }
     if let Some(ceilings) = &report.ceilings {
         write_ceilings(ceilings, out)?;
     }
@@ -34,7 +42,7 @@ fn write_all(report: &Report, out: &mut String) -> fmt::Result {
         let lines: Vec<_> = report
             .latency
             .iter()
-            .filter(|it| it.until == until)
+            .filter(|it| it.until == until && !report.is_steady(it))
             .collect();
         if !lines.is_empty() {
             write_latency(title, &lines, report.tails_are_void(), out)?;
@@ -147,7 +155,12 @@ fn write_throughput(
     lines: &[Throughput],
     out: &mut String,
 ) -> fmt::Result {
-    let width = width_of(lines.iter().map(|line| &*line.what));
+    let name_of = |line: &Throughput| match line.is_burst() {
+        true => format!("{}, burst", line.what),
+        false => line.what.clone(),
+    };
+    let names: Vec<String> = lines.iter().map(name_of).collect();
+    let width = width_of(names.iter().map(String::as_str));
     let head = width + 2;
     write!(out, "\n{title:<head$}{:>7}{:>12}", "MB/s", "records/s")?;
     if lines.iter().any(|line| line.ceiling.is_some()) {
@@ -157,11 +170,10 @@ fn write_throughput(
         write!(out, "   busy: broker, clients")?;
     }
     writeln!(out)?;
-    for line in lines {
+    for (line, name) in lines.iter().zip(&names) {
         write!(
             out,
-            "  {:<width$}{:>7}{:>12}",
-            line.what,
+            "  {name:<width$}{:>7}{:>12}",
             Thousands::of(line.mb_per_s),
             Thousands::of(line.records_per_s)
         )?;
@@ -190,6 +202,8 @@ fn write_throughput(
 
 /// The broker's CPU time next to that of the ceiling's server.
 fn write_cpu(lines: &[&Throughput], out: &mut String) -> fmt::Result {
+    let width = width_of(lines.iter().map(|line| &*line.what));
+    let head = width + 2;
     let reported = lines
         .iter()
         .filter_map(|line| Some((line, line.cpu_per_gb?)));
@@ -197,12 +211,12 @@ fn write_cpu(lines: &[&Throughput], out: &mut String) -> fmt::Result {
         if index == 0 {
             writeln!(
                 out,
-                "\n{:<32}{:>7}{:>12}   {:<24}{:>7}{:>10}",
+                "\n{:<head$}{:>7}{:>12}   {:<24}{:>7}{:>10}",
                 "Broker's CPU time for a GB", "user", "kernel", "beside", "user", "kernel"
             )?;
         }
         let CpuTime { user_s, kernel_s } = broker;
-        write!(out, "  {:<30}{user_s:>5.2} s{kernel_s:>10.2} s", line.what)?;
+        write!(out, "  {:<width$}{user_s:>5.2} s{kernel_s:>10.2} s", line.what)?;
         if let (Some(CpuTime { user_s, kernel_s }), Some(rate)) = (ceiling, &line.ceiling) {
             let name = &rate.name;
             write!(out, "   {name:<24}{user_s:>5.2} s{kernel_s:>8.2} s")?;

@@ -14,7 +14,7 @@ use crate::latency::Latencies;
 use crate::report::{Latency, LatencyCeiling, Until};
 use crate::workload::clients;
 use crate::workload::consume::{Consumed, OffsetRange, read_repeatedly, share_out};
-use crate::workload::end_to_end::{LatencyRun, Pace, Sent, receive, send};
+use crate::workload::end_to_end::{LatencyRun, OnArrival, Pace, Sent, receive, send};
 use crate::workload::payload::{Epoch, Payloads};
 use crate::workload::session::Topic;
 use crate::workload::start_barrier::StartBarrier;
@@ -104,7 +104,7 @@ impl Suite<'_> {
             return Ok(None);
         }
         let topic = self.topic(durability, self.plan.partitions)?;
-        let exchanged = self.exchange_on(&topic, &[], rate, time, what)?;
+        let exchanged = self.exchange_on(&topic, &[], rate, time, what, None)?;
         self.delete(&topic)?;
         Ok(exchanged)
     }
@@ -117,11 +117,12 @@ impl Suite<'_> {
         rate: Option<u64>,
         time: SendWindow,
         what: &str,
+        on_arrival: Option<OnArrival<'_>>,
     ) -> Result<Option<LatencyResult>> {
         let ends = self.ends(topic)?;
         self.progress.step(format!("latency, {what}"), time.total);
         let (outcomes, observed) = self.watched_from_start(self.plan.producers, |line| {
-            self.exchange(topic, &ends, backlog, (rate, time), line)
+            self.exchange(topic, &ends, backlog, (rate, time), line, on_arrival)
         })?;
         let mut caught_up = Vec::new();
         let mut latencies = Latencies::new();
@@ -170,6 +171,7 @@ impl Suite<'_> {
         backlog: &[OffsetRange],
         (rate, time): (Option<u64>, SendWindow),
         line: &StartBarrier<'_>,
+        on_arrival: Option<OnArrival<'_>>,
     ) -> Result<Vec<Outcome>> {
         let plan = self.plan;
         let producers = plan.producers;
@@ -188,6 +190,7 @@ impl Suite<'_> {
             received: AtomicU64::new(0),
             latencies_end: plan.until,
             recent: self.progress.latencies(),
+            on_arrival,
         };
         let pace = match rate {
             None => Pace::OneAtATime,

@@ -183,9 +183,12 @@ impl Suite<'_> {
         let least = (frames.length * frames.connections * targets.len()) as u64;
         let time = part.slice.longest();
         let limit = limit.max(least);
-        let served = bare_loop::run(cores, &mut targets, frames, ack_at, time, limit)?;
+        let mut served = bare_loop::run(cores, &mut targets, frames, ack_at, time, limit)?;
+        served.transfer.elapsed += self.flush_for(part)?;
         let (file, length) = targets[0].written();
-        self.read_loop_slice(part, &file, length, part.slice.longest() / 4)?;
+        if !part.includes_flush {
+            self.read_loop_slice(part, &file, length, part.slice.longest() / 4)?;
+        }
         drop((file, targets));
         for core in 0..cores.broker.len().max(1) {
             scratch.remove_file(&name(core))?;
@@ -242,7 +245,7 @@ impl Suite<'_> {
 }
 
 /// Runs `measure` on a thread of that core.
-fn on_core<T: Send>(core: Option<usize>, measure: impl FnOnce() -> T + Send) -> T {
+pub(super) fn on_core<T: Send>(core: Option<usize>, measure: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {
         let measuring = scope.spawn(|| {
             crate::cores::pin_this_thread(core);

@@ -9,6 +9,8 @@ mod latency;
 mod limits;
 mod read_back;
 mod slice;
+mod steady;
+mod sustained;
 mod tail;
 mod throughput;
 mod workloads;
@@ -26,7 +28,7 @@ use crate::latency::Latencies;
 use crate::machine::{CpuTimes, Machine};
 use crate::plan::{GroupPlan, KneePlan, Part, Plan};
 use crate::progress::Progress;
-use crate::report::{Group, Knee, Latency, Recording, Report, Settings, Throughput};
+use crate::report::{Group, Knee, Latency, Recording, Report, Settings, Steady, Throughput};
 use crate::scratch::Scratch;
 use crate::servers::Servers;
 use crate::timeline;
@@ -62,6 +64,8 @@ pub(crate) struct Suite<'a> {
 /// What a run has found out so far.
 #[derive(Default)]
 struct Measurements {
+    sustained: Vec<Throughput>,
+    steady: Vec<Steady>,
     throughput: Vec<Throughput>,
     latency: Vec<Latency>,
     knees: Vec<Knee>,
@@ -112,6 +116,8 @@ impl<'a> Suite<'a> {
             workloads: self.plan.workloads.iter().map(|it| self.ran(it)).collect(),
             ceilings: self.ceilings,
             timeline_step_s: timeline::STEP.as_secs_f64(),
+            sustained: figures.sustained,
+            steady: figures.steady,
             throughput: figures.throughput,
             latency: figures.latency,
             knees: figures.knees,
@@ -143,6 +149,9 @@ impl<'a> Suite<'a> {
         let beginning = self.consumed_from_the_beginning();
         figures.throughput.extend(beginning);
         self.measure_latencies(parts, figures)?;
+        for part in sustained_parts(parts) {
+            self.measure_steady(&part, None, figures)?;
+        }
         if let Some(plan) = &self.plan.group {
             figures.group = self.measure_group(plan, &parts[0])?;
         }
@@ -237,6 +246,19 @@ impl<'a> Suite<'a> {
     }
 }
 
+/// What the default suite measures with a flush: one slice at each durability. None with
+/// `--records`, which asks for a burst.
+fn sustained_parts(parts: &[Part]) -> Vec<Part> {
+    parts
+        .iter()
+        .filter(|part| part.batch_size == parts[0].batch_size && part.slice.time.is_some())
+        .map(|part| Part {
+            slices: 1,
+            ..part.clone()
+        })
+        .collect()
+}
+
 /// The distinct durabilities of `parts`.
 fn durabilities(parts: &[Part]) -> Vec<Durability> {
     let mut durabilities: Vec<_> = parts.iter().map(|part| part.durability).collect();
@@ -276,7 +298,12 @@ fn planned(plan: &Plan) -> Duration {
         .sum();
     let group = plan.group.as_ref().map(GroupPlan::expected);
     let knees = plan.knee.as_ref().map(KneePlan::expected);
+    let steady: Duration = sustained_parts(&plan.parts)
+        .iter()
+        .map(|part| part.slice.expected() * 3 + plan.times.latency * 2)
+        .sum();
     slices
+        + steady
         + knees.unwrap_or_default() * 2
         + plan.times.ceiling * 9
         + plan.times.tail * 2

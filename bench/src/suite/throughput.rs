@@ -107,7 +107,7 @@ impl Suite<'_> {
     }
 
     /// Produces one slice and reads it back; `None` if it was interrupted.
-    fn produce_slice(
+    pub(super) fn produce_slice(
         &mut self,
         part: &Part,
         topic: &Topic,
@@ -126,6 +126,7 @@ impl Suite<'_> {
         let (produced, observed) = self.watched_from_start(self.plan.producers, |line| {
             self.produce_as(part, topic, 0, Some(line))
         })?;
+        let flushing = self.flush_for(part)?;
         let all = || produced.iter().chain(&warmed_up);
         let sent: Vec<u64> = all().map(|part| part.sent).collect();
         let acknowledged = all().map(|part| part.acknowledged).sum();
@@ -144,7 +145,7 @@ impl Suite<'_> {
         let records: u64 = produced.iter().map(|part| part.measured).sum();
         let transfer = Transfer {
             bytes: records * self.plan.record_size as u64,
-            elapsed: span(produced.iter().map(|part| (part.started, part.ended))),
+            elapsed: span(produced.iter().map(|part| (part.started, part.ended))) + flushing,
         };
         Ok(Some(Slice {
             records,

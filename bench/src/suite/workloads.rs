@@ -64,6 +64,12 @@ impl Suite<'_> {
                     self.mix(part, figures)?;
                 }
             }
+            Kind::Steady => {
+                self.warn_of_retention_checks();
+                for part in parts {
+                    self.measure_steady(part, self.plan.rate, figures)?;
+                }
+            }
             Kind::Rebalance => {
                 if let Some(plan) = &self.plan.group {
                     figures.group = self.measure_group(plan, &parts[0])?;
@@ -90,7 +96,7 @@ impl Suite<'_> {
         let what = self.subtitle(pace(durability, rate));
         let before = self.shortest_way(durability)?;
         let began = Instant::now();
-        let exchanged = self.exchange_on(&topic, &backlog.stretches, rate, time, &what)?;
+        let exchanged = self.exchange_on(&topic, &backlog.stretches, rate, time, &what, None)?;
         self.delete(&topic)?;
         let Some(exchanged) = exchanged else {
             return Ok(());
@@ -157,6 +163,7 @@ pub(super) fn expected(workload: &Workload) -> Duration {
             (plan.times.latency * 5 / 4 + knee.unwrap_or_default()) * figures
         }
         Kind::Consume | Kind::FanOut => plan.times.tail * 2 * figures,
+        Kind::Steady => plan.times.latency * 2 * figures,
         Kind::Rebalance => plan
             .group
             .as_ref()

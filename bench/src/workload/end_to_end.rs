@@ -39,6 +39,9 @@ pub(crate) enum Pace {
     Every(Duration),
 }
 
+/// Takes how long after the warm-up a record arrived, and its latency.
+pub(crate) type OnArrival<'a> = &'a (dyn Fn(Duration, Duration) + Sync);
+
 /// What producers and consumers of one measurement share.
 pub(crate) struct LatencyRun<'a> {
     pub(crate) epoch: Epoch,
@@ -58,6 +61,7 @@ pub(crate) struct LatencyRun<'a> {
     pub(crate) latencies_end: Until,
     /// Feeds the progress bar.
     pub(crate) recent: &'a RecentLatencies,
+    pub(crate) on_arrival: Option<OnArrival<'a>>,
 }
 
 impl LatencyRun<'_> {
@@ -69,6 +73,16 @@ impl LatencyRun<'_> {
     fn is_measured(&self, due: Duration) -> bool {
         let started = self.line.started();
         started.is_some_and(|started| self.epoch.at(due) >= started + self.warm_up)
+    }
+
+    fn report_arrival(&self, due: Duration, now: Duration) {
+        if let Some(on_arrival) = self.on_arrival
+            && let Some(started) = self.line.started()
+            && self.is_measured(now)
+        {
+            let arrived = self.epoch.at(now) - (started + self.warm_up);
+            on_arrival(arrived, now.saturating_sub(due));
+        }
     }
 
     /// Whether to keep sending: until the time is up, and on a slow machine until one record was
@@ -264,9 +278,9 @@ pub(crate) async fn receive(
             let now = *now.get_or_insert_with(|| exchange.epoch.elapsed());
             let stamp = payloads.check(value);
             received += u64::from(tracker.enter(partition.get(), stamp));
-            if let Some(stamp) = stamp
-                && exchange.is_measured(stamp.due)
-            {
+            let Some(stamp) = stamp else { return };
+            exchange.report_arrival(stamp.due, now);
+            if exchange.is_measured(stamp.due) {
                 let latency = now.saturating_sub(stamp.due);
                 latencies.record(latency);
                 exchange.recent.record(latency);

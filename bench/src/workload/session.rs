@@ -48,6 +48,7 @@ pub(crate) struct Session<'a> {
     groups: AtomicU32,
     /// Keeps the topics and groups of two runs on one cluster apart.
     run: u32,
+    retention_bytes: Option<usize>,
 }
 
 /// A topic to send to.
@@ -67,12 +68,22 @@ impl<'a> Session<'a> {
             topics: AtomicU32::new(0),
             groups: AtomicU32::new(0),
             run: rand::random(),
+            retention_bytes: None,
         }
     }
 
     /// From now on clients get the settings of this plan, for the same brokers.
     pub(crate) fn switch_to(&mut self, plan: &'a Plan) {
         self.plan = plan;
+    }
+
+    /// From now on each partition of a new topic keeps this much.
+    pub(crate) fn set_retention(&mut self, bytes: Option<usize>) {
+        self.retention_bytes = bytes;
+    }
+
+    pub(crate) fn servers(&self) -> &Servers {
+        &self.servers
     }
 
     /// `progress` counts the bytes of records acknowledged.
@@ -89,6 +100,8 @@ impl<'a> Session<'a> {
             largest: batch_size.max(self.plan.record_size) + BATCH_OVERHEAD,
             linger_ms,
             record_size: self.plan.record_size,
+            #[cfg(feature = "redis")]
+            retention_bytes: self.retention_bytes,
         };
         Ok(match &self.servers {
             Servers::Native(_) => {
@@ -237,6 +250,7 @@ impl<'a> Session<'a> {
             partitions,
             durability,
             largest,
+            retention_bytes: self.retention_bytes,
         });
         created.await?;
         Ok(Topic {

@@ -13,7 +13,7 @@ use crate::quantity::Thousands;
 
 /// Upper bound on a producer's sequence in one slice, so that a corrupt stamp cannot cause a huge
 /// allocation.
-const MOST_RECORDS: u64 = 1 << 30;
+pub(crate) const MOST_RECORDS: u64 = 1 << 30;
 
 /// What one consumer has seen.
 #[derive(Default)]

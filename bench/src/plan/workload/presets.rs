@@ -27,6 +27,7 @@ pub(crate) const PRESETS: &[Preset] = presets![
     "fan-out",
     "mixed",
     "rebalance",
+    "steady",
 ];
 
 impl Preset {

@@ -168,7 +168,7 @@ fn flags(args: &Args) -> Result<Table> {
     Ok(flags)
 }
 
-const KINDS: [Kind; 8] = [
+const KINDS: [Kind; 9] = [
     Kind::Produce,
     Kind::Consume,
     Kind::EndToEnd,
@@ -177,6 +177,7 @@ const KINDS: [Kind; 8] = [
     Kind::FanOut,
     Kind::CommitLatency,
     Kind::Rebalance,
+    Kind::Steady,
 ];
 
 const KEYS: [&str; 17] = [
@@ -202,7 +203,10 @@ const KEYS: [&str; 17] = [
 impl Kind {
     /// Whether `key` applies to this kind.
     fn knows(self, key: &str) -> bool {
-        let is_timed = matches!(self, Self::EndToEnd | Self::CommitLatency | Self::Mixed);
+        let is_timed = matches!(
+            self,
+            Self::EndToEnd | Self::CommitLatency | Self::Mixed | Self::Steady
+        );
         let is_full_load = matches!(self, Self::Produce | Self::ManyPartitions);
         match key {
             "batch-size" => is_full_load || matches!(self, Self::Consume | Self::Rebalance),
@@ -211,7 +215,7 @@ impl Kind {
             "rate" => is_timed,
             "records" => is_full_load,
             "warm-up" => is_timed || is_full_load,
-            "slices" => is_full_load || self == Self::Consume,
+            "slices" => is_full_load || matches!(self, Self::Consume | Self::Steady),
             _ => true,
         }
     }

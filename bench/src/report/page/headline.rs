@@ -121,11 +121,10 @@ fn tiles(report: &Report) -> String {
             how.to_owned(),
         )
     });
-    let latency = report.latency.iter();
-    let latency = latency
-        .clone()
-        .find(|it| it.what.contains("sync"))
-        .or(latency.clone().next());
+    let latency = report
+        .latency
+        .iter()
+        .min_by_key(|it| (!report.is_steady(it), !it.what.contains("sync")));
     let latency = latency.map(|it| (Time(it.measured.p50_us).to_string(), waited(report, it)));
     let read = report.throughput.iter().find(|it| !it.is_produced());
     let read = read.map(|it| {

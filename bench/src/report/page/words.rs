@@ -52,6 +52,11 @@ pub(super) fn throughput(what: &str, waits: bool) -> Caption {
                 format!("{batches}, flushed before the answer"),
                 "and every record is safe on the disk before its sender hears so",
             ),
+            "written" if name.ends_with("sustained") => Caption::new(
+                "Write, flushed afterwards",
+                format!("{batches}; the time includes the flush"),
+                "written and flushed",
+            ),
             "written" => Caption::new(
                 "Write, not flushed",
                 format!("{batches}; survives the broker's death, not a power cut"),
@@ -129,7 +134,11 @@ impl Throughput {
         let whose = workloads.filter(|it| self.what.starts_with(&it.name));
         let whose = whose.max_by_key(|it| it.name.len());
         let settings = whose.map_or(&report.settings, |it| &it.settings);
-        throughput(&self.what, settings.acks != "0")
+        let mut words = throughput(&self.what, settings.acks != "0");
+        if self.is_burst() {
+            words.detail += "; a burst";
+        }
+        words
     }
 }
 

@@ -69,6 +69,8 @@ pub(in crate::report) fn report() -> Report {
             checksum_mb_per_s: Some(9_870.0),
             copy_mb_per_s: Some(5_430.0),
         }),
+        sustained: Vec::new(),
+        steady: Vec::new(),
         throughput: vec![Throughput {
             what: "produce, written, 1 MiB".into(),
             mb_per_s: 750.0,

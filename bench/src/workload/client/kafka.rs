@@ -458,6 +458,7 @@ impl KafkaAdmin {
     pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
         let largest = topic.largest.max(LEAST_MESSAGE).to_string();
         let durability = topic.durability.to_string();
+        let retention = topic.retention_configs();
         let levels = self.levels().await?;
         ensure!(levels.have(topic.durability), "{}", levels.why());
         // As many replicas as the cluster gives by default, as in Corelog's own protocol. Not every
@@ -471,13 +472,16 @@ impl KafkaAdmin {
         let replicas = TopicReplication::Fixed(if brokers > 1 { -1 } else { 1 });
         let new = NewTopic::new(topic.name, topic.partitions, replicas)
             .set("max.message.bytes", &largest);
-        let new = match (levels, topic.durability) {
+        let mut new = match (levels, topic.durability) {
             (Levels::All, _) => new.set("durability", &durability),
             (Levels::WrittenAndSync, Durability::Sync) => new.set(FLUSH, "1"),
             // Override the broker's default.
             (Levels::WrittenAndSync, _) => new.set(FLUSH, NEVER),
             (Levels::Written, _) => new,
         };
+        for (key, value) in &retention {
+            new = new.set(key, value);
+        }
         let options = AdminOptions::new().operation_timeout(Some(RESPONSE_TIMEOUT));
         let change = match self.topic(topic.name).await? {
             Some(_) => Change::CreateTaken,

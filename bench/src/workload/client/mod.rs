@@ -29,6 +29,9 @@ pub(crate) struct SenderOptions {
     pub(crate) linger_ms: u32,
     /// Bytes of each record's value.
     pub(crate) record_size: usize,
+    /// As [`TopicOptions::retention_bytes`], because in Redis the producer trims the stream.
+    #[cfg(feature = "redis")]
+    pub(crate) retention_bytes: Option<usize>,
 }
 
 /// Bytes of the largest batch of a topic, at least: Kafka's default.
@@ -43,6 +46,24 @@ pub(crate) struct TopicOptions<'a> {
     pub(crate) durability: Durability,
     /// Bytes of the largest batch.
     pub(crate) largest: usize,
+    /// What each partition keeps. `None` leaves that to the broker.
+    pub(crate) retention_bytes: Option<usize>,
+}
+
+impl TopicOptions<'_> {
+    /// The topic settings for `retention_bytes`, in Corelog and Kafka.
+    fn retention_configs(&self) -> Vec<(String, String)> {
+        let Some(bytes) = self.retention_bytes else {
+            return Vec::new();
+        };
+        // Only whole segments are deleted, and a batch must fit into one.
+        let segment = (bytes / 4).max(2 * self.largest.max(LEAST_MESSAGE));
+        vec![
+            ("retention.bytes".to_owned(), bytes.to_string()),
+            ("segment.bytes".to_owned(), segment.to_string()),
+            ("file.delete.delay.ms".to_owned(), "0".to_owned()),
+        ]
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -257,7 +257,8 @@ impl NativeAdmin {
 
     pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
         let largest = topic.largest.max(LEAST_MESSAGE).to_string();
-        let topic = NewTopic {
+        let retention = topic.retention_configs();
+        let mut topic = NewTopic {
             name: topic.name.to_owned(),
             partitions: Some(topic.partitions),
             replication_factor: None,
@@ -266,6 +267,7 @@ impl NativeAdmin {
                 ("max.message.bytes".to_owned(), largest),
             ],
         };
+        topic.configs.extend(retention);
         topics::create(&self.0, &topic).await
     }
 

@@ -285,6 +285,7 @@ impl NatsAdmin {
                     Durability::Memory => StorageType::Memory,
                     Durability::Written | Durability::Sync => StorageType::File,
                 },
+                max_bytes: topic.retention_bytes.map_or(Ok(-1), i64::try_from)?,
                 description: Some(topic.partitions.to_string()),
                 ..Config::default()
             });

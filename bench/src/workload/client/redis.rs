@@ -64,6 +64,8 @@ pub(crate) struct RedisSender<'a> {
     connection: MultiplexedConnection,
     batch_size: usize,
     linger: Duration,
+    /// Entries to which each stream is trimmed.
+    max_length: Option<usize>,
     /// The topic that was sent to last, and how many partitions it has.
     topic: (String, i32),
     /// The sticky partition for records that specify none.
@@ -84,6 +86,9 @@ impl<'a> RedisSender<'a> {
             connection: connect(server, RESPONSE_TIMEOUT).await?,
             batch_size: options.batch_size,
             linger: Duration::from_millis(options.linger_ms.into()),
+            max_length: options
+                .retention_bytes
+                .map(|bytes| bytes.div_ceil(options.record_size)),
             topic: (String::new(), 1),
             partition: 0,
             filling: Batch::new(),
@@ -115,8 +120,11 @@ impl<'a> RedisSender<'a> {
         if batch.records == 0 {
             batch.begun = Instant::now();
         }
-        let entry = batch.commands.cmd("XADD").arg(stream).arg("0-*");
-        entry.arg("v").arg(value).ignore();
+        let entry = batch.commands.cmd("XADD").arg(stream);
+        if let Some(length) = self.max_length {
+            entry.arg("MAXLEN").arg("~").arg(length);
+        }
+        entry.arg("0-*").arg("v").arg(value).ignore();
         batch.records += 1;
         batch.bytes += value.len();
         self.sent += 1;
