@@ -101,8 +101,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(3..=3600))]
     pub(crate) duration: Option<u64>,
 
-    /// Producers, each with connections of its own (1 to 1000). Default: 1
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    /// Producers, each with connections of its own (1 to 2000). Default: 1
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=2000))]
     pub(crate) producers: Option<u16>,
 
     /// Consumers that read the records back; the partitions are spread over them (1 to 1000).

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use corelog_broker::broker::Broker;
 use corelog_broker::config::{BrokerConfig, ByteSize, ConfigLayers, Cores, ListenAddress};
+pub(crate) use corelog_broker::runtime::raise_open_files_limit;
 
 use crate::broker_metrics::Samples;
 use crate::report::BrokerStats;

@@ -348,6 +348,37 @@ duration = 0.2
 }
 
 #[test]
+fn many_clients_are_measured_beside_an_echo() {
+    let dir = dir();
+    let file = dir.path().join("mine.toml");
+    let text = "[[workload]]\nkind = 'many-clients'\nproducers = 60\npartitions = 3\nduration = 0.2";
+    std::fs::write(&file, text).unwrap();
+    let arguments = ["--workload", file.to_str().unwrap(), "--format", "json"];
+    let report = report_of(&mut bench(dir.path(), &arguments));
+    for line in [&report["throughput"][0], &report["latency"][0]] {
+        assert_eq!(line["what"], "many-clients, sync, 60 in flight");
+        assert!(line["ceiling"]["share"].as_f64().unwrap() > 0.0, "{line}");
+    }
+    let measured = report["latency"][0]["count"].as_u64().unwrap();
+    assert!(measured >= 60);
+    assert!(report["verdict"]["read_back"].as_u64().unwrap() > measured);
+}
+
+#[test]
+fn more_clients_than_open_files_are_rejected_with_the_remedy() {
+    let dir = dir();
+    let output = Command::new("sh")
+        .args(["-c", "ulimit -n 1024 && exec \"$0\" --workload many-clients"])
+        .arg(env!("CARGO_BIN_EXE_corelog-bench"))
+        .current_dir(dir.path())
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    let error = stderr(&output);
+    assert!(error.contains("is 1024: raise it with `ulimit"), "{error}");
+}
+
+#[test]
 fn a_workload_that_cannot_be_is_rejected_before_anything_starts() {
     let dir = dir();
     let files = tempfile::tempdir().unwrap();

@@ -5,6 +5,7 @@
 
 pub(crate) mod bare_loop;
 pub(crate) mod disk;
+pub(crate) mod echo;
 mod generator;
 pub(crate) mod loopback;
 pub(crate) mod memory;

@@ -59,6 +59,8 @@ pub(crate) enum Kind {
     Rebalance,
     /// A fixed rate for minutes, with retention, and its latency in each second.
     Steady,
+    /// Many producers, each with one small request in flight.
+    ManyClients,
 }
 
 /// One workload, ready to be run.
@@ -141,7 +143,7 @@ impl Workload {
                 warm_up,
             },
             until: match kind {
-                Kind::CommitLatency => Until::Acknowledged,
+                Kind::CommitLatency | Kind::ManyClients => Until::Acknowledged,
                 _ => Until::Consumed,
             },
             knee: knee
@@ -231,6 +233,7 @@ impl Kind {
             Self::CommitLatency => "commit-latency",
             Self::Rebalance => "rebalance",
             Self::Steady => "steady",
+            Self::ManyClients => "many-clients",
         }
     }
 

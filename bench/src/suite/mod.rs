@@ -7,6 +7,7 @@ mod group;
 mod knee;
 mod latency;
 mod limits;
+mod many_clients;
 mod read_back;
 mod slice;
 mod steady;
@@ -176,6 +177,7 @@ impl<'a> Suite<'a> {
             if let Some(topic) = &self.existing {
                 workload.check_topic(&topic.name)?;
             }
+            self.check_open_files(workload)?;
             self.session.switch_to(&workload.plan);
             let parts = self.possible(durability, figures);
             all.push(parts.with_context(|| format!("workload `{}`", workload.name))?);

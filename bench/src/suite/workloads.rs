@@ -64,6 +64,11 @@ impl Suite<'_> {
                     self.mix(part, figures)?;
                 }
             }
+            Kind::ManyClients => {
+                for part in parts {
+                    self.measure_many_clients(part.durability, figures)?;
+                }
+            }
             Kind::Steady => {
                 self.warn_of_retention_checks();
                 for part in parts {
@@ -163,7 +168,7 @@ pub(super) fn expected(workload: &Workload) -> Duration {
             (plan.times.latency * 5 / 4 + knee.unwrap_or_default()) * figures
         }
         Kind::Consume | Kind::FanOut => plan.times.tail * 2 * figures,
-        Kind::Steady => plan.times.latency * 2 * figures,
+        Kind::Steady | Kind::ManyClients => plan.times.latency * 2 * figures,
         Kind::Rebalance => plan
             .group
             .as_ref()

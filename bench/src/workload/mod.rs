@@ -6,6 +6,7 @@ pub(crate) mod clients;
 pub(crate) mod consume;
 pub(crate) mod end_to_end;
 pub(crate) mod group;
+pub(crate) mod many_clients;
 pub(crate) mod payload;
 pub(crate) mod produce;
 pub(crate) mod session;

@@ -28,6 +28,7 @@ pub(crate) const PRESETS: &[Preset] = presets![
     "mixed",
     "rebalance",
     "steady",
+    "many-clients",
 ];
 
 impl Preset {

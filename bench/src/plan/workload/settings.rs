@@ -23,6 +23,9 @@ use crate::args::Args;
 use crate::plan::{LARGEST_BATCH, LARGEST_RECORD, SMALLEST_BATCH, SMALLEST_RECORD};
 use crate::quantity::ByteSize;
 
+/// Each of many clients holds a record, as do both ends of the echo.
+const LARGEST_OF_MANY_CLIENTS: ByteSize = ByteSize(64 << 10);
+
 /// One `[[workload]]`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -168,7 +171,7 @@ fn flags(args: &Args) -> Result<Table> {
     Ok(flags)
 }
 
-const KINDS: [Kind; 9] = [
+const KINDS: [Kind; 10] = [
     Kind::Produce,
     Kind::Consume,
     Kind::EndToEnd,
@@ -178,6 +181,7 @@ const KINDS: [Kind; 9] = [
     Kind::CommitLatency,
     Kind::Rebalance,
     Kind::Steady,
+    Kind::ManyClients,
 ];
 
 const KEYS: [&str; 17] = [
@@ -210,11 +214,12 @@ impl Kind {
         let is_full_load = matches!(self, Self::Produce | Self::ManyPartitions);
         match key {
             "batch-size" => is_full_load || matches!(self, Self::Consume | Self::Rebalance),
+            "linger-ms" if self == Self::ManyClients => false,
             "linger-ms" | "producers" => !matches!(self, Self::Consume | Self::FanOut),
             "group" => self == Self::Rebalance,
             "rate" => is_timed,
             "records" => is_full_load,
-            "warm-up" => is_timed || is_full_load,
+            "warm-up" => is_timed || is_full_load || self == Self::ManyClients,
             "slices" => is_full_load || matches!(self, Self::Consume | Self::Steady),
             _ => true,
         }
@@ -263,7 +268,11 @@ impl Settings {
             SMALLEST_BATCH..=LARGEST_BATCH,
         )?;
         within("linger-ms", self.linger_ms, 0..=60_000)?;
-        within("producers", self.producers, 1..=1000)?;
+        within("producers", self.producers, 1..=2000)?;
+        if self.kind == Kind::ManyClients {
+            let small = SMALLEST_RECORD..=LARGEST_OF_MANY_CLIENTS;
+            within("record-size", self.record_size, small)?;
+        }
         within("consumers", self.consumers, 1..=1000)?;
         within("group", self.group, 1..=100)?;
         within("rate", self.rate, 1..=10_000_000)?;
@@ -290,8 +299,10 @@ impl Settings {
             self.kind.name()
         );
         ensure!(
-            self.kind != Kind::CommitLatency || self.acks != Some(Acks::None),
-            "acks = 0: there is no acknowledgement then, and kind `commit-latency` measures how long it takes"
+            !matches!(self.kind, Kind::CommitLatency | Kind::ManyClients)
+                || self.acks != Some(Acks::None),
+            "acks = 0: there is no acknowledgement then, and kind `{}` measures how long it takes",
+            self.kind.name()
         );
         ensure!(
             self.kind != Kind::Mixed || self.rate.is_some(),

@@ -205,6 +205,7 @@ pub(super) fn beside(name: &str) -> Baseline<'_> {
             "a bare stream over the loopback network",
             true,
         ),
+        "loopback echo" => ("the bare echo", "an echo over as many connections", true),
         "direct read, send" => ("the bare read", "a bare read from the disk, sent on", true),
         "direct sequential read" => ("the bare read", "a bare read from the disk", true),
         "round trip" => (name, "a bare round trip over the loopback network", true),

@@ -10,7 +10,8 @@ pub(super) struct AckTracker<'a> {
     acknowledged: u64,
     /// Index and send time of each timed record.
     timed: VecDeque<(u64, Instant)>,
-    latencies: Latencies,
+    /// Allocated on first use, because there may be thousands of producers.
+    latencies: Option<Latencies>,
     progress: &'a AtomicU64,
     record_bytes: u64,
 }
@@ -21,7 +22,7 @@ impl<'a> AckTracker<'a> {
         Self {
             acknowledged: 0,
             timed: VecDeque::new(),
-            latencies: Latencies::new(),
+            latencies: None,
             progress,
             record_bytes: record_size as u64,
         }
@@ -45,12 +46,13 @@ impl<'a> AckTracker<'a> {
         while let Some(&(record, sent_at)) = self.timed.front()
             && record < self.acknowledged
         {
-            self.latencies.record(now - sent_at);
+            let latencies = self.latencies.get_or_insert_with(Latencies::new);
+            latencies.record(now - sent_at);
             self.timed.pop_front();
         }
     }
 
     pub(super) fn into_latencies(self) -> Latencies {
-        self.latencies
+        self.latencies.unwrap_or_else(Latencies::new)
     }
 }

@@ -247,6 +247,10 @@ impl<'a> KafkaSender<'a> {
 
     pub(crate) async fn close(mut self) -> Result<Latencies> {
         self.take_ready().await?;
+        // Dropping waits for the producer's threads, which must not hold up other producers.
+        let producer = self.producer;
+        let closed = tokio::task::spawn_blocking(move || drop(producer)).await;
+        closed.context("cannot close a producer")?;
         Ok(self.latencies)
     }
 }
