@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures Apache Kafka, Redis and NATS beside Corelog, and prints a table.
+"""Measures Apache Kafka, Redis and NATS beside Corelog, and prints two tables.
 
     cargo build --release --features corelog-bench/kafka,corelog-bench/nats,corelog-bench/redis
     bench/peers.py [--only kafka] [--rounds 5] [--seconds 1.5] [--folder DIR] [--binaries target/release]
@@ -9,8 +9,10 @@ started on free ports of 127.0.0.1 and on core 0, and warmed up. Then corelog-be
 loads in turn: A B C, C B A, and so on; first at their default settings, then at their safest. What cannot be
 installed or measured stands in the table with the reason.
 
+Then each broker runs alone for the long loads, `steady` and `many-clients`, after a warm-up that suits a JVM.
+
 The reports stay in --folder (a temporary one unless given), which must be on the disk to be measured; all data
-goes. About twenty minutes for all. Needs Python alone, and for Kafka java and mvn, for NATS go, for Redis and Valkey
+goes. Over an hour for all. Needs Python alone, and for Kafka java and mvn, for NATS go, for Redis and Valkey
 micromamba or apt-get.
 """
 
@@ -18,12 +20,14 @@ import argparse
 import json
 import os
 import re
+import resource
 import shutil
 import signal
 import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -44,6 +48,9 @@ LOADS = {
     "lone": {"kind": "end-to-end", "rate": 1000, "warm-up": 1},
     "read": {"kind": "consume", "slices": 1},
 }
+
+# Seconds of each long load before it is measured, in which a JVM on one core compiles its code.
+JVM_WARM_UP = 60
 
 
 class Failed(Exception):
@@ -202,6 +209,7 @@ def start_kafka(jars, folder, _):
         # Delete at once, so that deletions do not disturb later measurements.
         log.segment.delete.delay.ms=0
         log.initial.task.delay.ms=0
+        log.retention.check.interval.ms=1000
         # Otherwise an idle Kafka fsyncs twice a second, which stalls other writers.
         metadata.max.idle.interval.ms=0
         replica.high.watermark.checkpoint.interval.ms=3600000
@@ -235,7 +243,7 @@ def start_corelog(program, folder, scheme):
     listen = [f"--{name}=127.0.0.1:{port}" for name, port in ports.items()]
     port = kafka if scheme else native
     # Delete at once, as for Kafka above.
-    deletes_at_once = ["--set", "log.segment.delete.step.bytes=2GiB"]
+    deletes_at_once = ["--set", "log.segment.delete.step.bytes=2GiB", "--set", "log.retention.check.interval.ms=1000"]
     return [*program, "--data-dir", folder / "data", *listen, *deletes_at_once], f"{scheme}127.0.0.1:{port}"
 
 
@@ -307,8 +315,12 @@ class Broker(NamedTuple):
 
     def peak_memory(self):
         """Peak resident memory, in bytes."""
+        return self.memory("VmHWM")
+
+    def memory(self, field="VmRSS"):
+        """Resident memory, in bytes."""
         status = Path(f"/proc/{self.process.pid}/status").read_text()
-        return int(re.search(r"VmHWM:\s+(\d+) kB", status)[1]) * 1024
+        return int(re.search(rf"{field}:\s+(\d+) kB", status)[1]) * 1024
 
 
 @contextmanager
@@ -326,15 +338,28 @@ def measure(bench, broker, durability, load, seconds, report):
     # Flush the previous broker's dirty pages, so that they do not slow this one.
     run(["sync"], FLUSH)
     workload = report.with_name("workload.toml")
-    settings = {**load, "record-size": "1KiB", "duration": seconds}
+    settings = {"record-size": "1KiB", **load, "duration": seconds}
     workload.write_text("[[workload]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
     before = broker.cpu_seconds()
     command = [bench, "--brokers", broker.address, "--client-cores", f"{CLIENT_CORE},", "--durability", durability]
     command += ["--workload", workload, "--format", "json", "--output", report]
-    run(command, 120 + 20 * seconds)
+    warm_up, resident = load.get("warm-up", 0), []
+    with ExitStack() as timers:
+        # While the load runs, since it deletes its topic before it ends.
+        for delay in (warm_up, warm_up + seconds) if load["kind"] == "steady" else ():
+            timer = threading.Timer(delay, lambda: resident.append(broker.memory()))
+            timers.callback(timer.cancel)
+            timer.start()
+        run(command, 120 + warm_up + 20 * seconds)
     told = json.loads(report.read_text())
     used = {"cpu_s": broker.cpu_seconds() - before, "peak_memory_bytes": broker.peak_memory()}
+    if resident:
+        used["resident_bytes"] = resident
     report.write_text(json.dumps({**told, "broker_process": used}))
+
+
+def file_name(name, setting):
+    return re.sub(r"\W+", "-", f"{name} {setting.title}").strip("-").lower()
 
 
 class Row:
@@ -356,7 +381,7 @@ class Row:
         """Round 0 is for warming up."""
         if load not in self.reports or load in self.failures:
             return
-        options, title = self.options, re.sub(r"\W+", "-", f"{self.name} {self.setting.title}").strip("-").lower()
+        options, title = self.options, file_name(self.name, self.setting)
         print(f"{title}, {load}, round {number} of {options.rounds}", file=sys.stderr)
         report = options.folder / f"{title}-{load}-{number}.json"
         try:
@@ -426,16 +451,93 @@ def cells(row):
     yield f"{max(run['broker_process']['peak_memory_bytes'] for run in runs) / 2**20:,.0f}"
 
 
-def line(*parts):
-    parts += ("",) * (len(HEAD) - len(parts))
+def line(*parts, head=HEAD):
+    parts += ("",) * (len(head) - len(parts))
     return "| " + " | ".join(part.replace("|", "/") for part in parts) + " |"
+
+
+def print_head(head):
+    print(line(*head, head=head), "|" + "---|" * len(head), sep="\n", flush=True)
+
+
+# --- The long loads
+
+
+def percentiles(report):
+    latency = report["latency"][0]
+    return [f"{latency[name] / 1000:,.2f}" for name in ("p50_us", "p99_us", "p999_us")]
+
+
+def steady_cells(report):
+    seconds = report["steady"][0]["broker"]
+    times = ("median_second_p99_us", "worst_second_p99_us", "longest_pause_us")
+    return [
+        f"{report['latency'][0]['sent'] * report['steady'][0]['rate']:,.0f}",
+        *percentiles(report),
+        *(f"{seconds[name] / 1000:,.2f}" for name in times),
+        str(seconds["slow_seconds"]),
+        " to ".join(f"{it / 2**20:,.0f}" for it in report["broker_process"].get("resident_bytes", [])),
+    ]
+
+
+def many_clients_cells(report):
+    return [f"{report['throughput'][0]['records_per_s']:,.0f}", *percentiles(report)]
+
+
+LONG_HEAD = ["broker", "setting", "load", "records/s", "p50, ms", "p99, ms", "p99.9, ms"]
+LONG_HEAD += ["median second's p99, ms", "worst second's, ms", "longest pause, ms", "seconds above 5 ×", "RSS, MiB"]
+
+
+def long_row(peer, setting, load, seconds, cells_of, options):
+    """Measures a newly started broker, so that neither other brokers nor earlier loads show in its tail."""
+    name, kind = peer.name, load["kind"]
+    try:
+        installed, version = peer.install(options.cache)
+        name = f"{name} {version}".strip()
+        report = options.folder / f"{file_name(name, setting)}-{kind}.json"
+        print(report.stem, file=sys.stderr)
+        with serving(peer, installed, setting.value, options.folder) as broker:
+            measure(options.bench, broker, setting.asked, load, seconds, report)
+        figures = cells_of(json.loads(report.read_text()))
+    except Failed as why:
+        figures = [f"not measured: {why}"]
+    return line(name, setting.title, kind, *figures, head=LONG_HEAD)
+
+
+def print_long_loads(peers, options):
+    # For the connections of many-clients. The brokers and corelog-bench inherit it.
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    both = {"partitions": 16, "warm-up": options.warm_up}
+    steady = {"kind": "steady", "rate": options.rate, "linger-ms": 5, **both}
+    many = {"kind": "many-clients", "producers": options.clients, "record-size": "100B", **both}
+    print_head(LONG_HEAD)
+    for load, seconds, cells_of in [(steady, options.steady_seconds, steady_cells), (many, 15, many_clients_cells)]:
+        for is_safest in (False, True):
+            for peer in peers:
+                print(long_row(peer, peer.settings[is_safest], load, seconds, cells_of, options), flush=True)
+
+
+def print_short_loads(peers, options):
+    print_head(HEAD)
+    for is_safest in (False, True):
+        for row in compare(peers, is_safest, options):
+            print(line(row.name, row.setting.title, *cells(row)), flush=True)
+    if not options.only:
+        print(*(line(name, "", f"not measured: {why}") for name, why in NOT_MEASURED.items()), sep="\n")
+    print()
 
 
 def parse_arguments():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("--only", action="append", choices=[*PEERS, "corelog"], help="may be repeated")
     arguments.add_argument("--rounds", type=int, default=5)
-    arguments.add_argument("--seconds", type=float, default=1.5, help="of each load")
+    arguments.add_argument("--seconds", type=float, default=1.5, help="of each short load")
+    arguments.add_argument("--loads", choices=["short", "long", "all"], default="all")
+    arguments.add_argument("--warm-up", type=float, default=JVM_WARM_UP, help="seconds before each long load")
+    arguments.add_argument("--steady-seconds", type=float, default=120)
+    arguments.add_argument("--rate", type=int, default=20_000, help="records of 1 KiB a second, of steady")
+    arguments.add_argument("--clients", type=int, default=2000, help="of many-clients")
     arguments.add_argument("--folder", type=Path, help="for data and reports")
     arguments.add_argument("--cache", type=Path, default=Path.home() / ".cache/corelog-peers")
     arguments.add_argument("--binaries", type=Path, default=ROOT / "target/release")
@@ -459,12 +561,10 @@ def main():
     spinning = corelog("Corelog, `shard.spin.us=2000`", [*program, "--set", "shard.spin.us=2000"], loads=("lone",))
     others = {"corelog": corelog("Corelog with librdkafka", program, "kafka://"), **PEERS}
     peers = [corelog("Corelog", program), spinning, *(others[name] for name in options.only or others)]
-    print(line(*HEAD), "|" + "---|" * len(HEAD), sep="\n", flush=True)
-    for is_safest in (False, True):
-        for row in compare(peers, is_safest, options):
-            print(line(row.name, row.setting.title, *cells(row)), flush=True)
-    if not options.only:
-        print(*(line(name, "", f"not measured: {why}") for name, why in NOT_MEASURED.items()), sep="\n")
+    if options.loads != "long":
+        print_short_loads(peers, options)
+    if options.loads != "short":
+        print_long_loads([peer for peer in peers if peer is not spinning], options)
     print(f"the reports are in {options.folder}", file=sys.stderr)
 
 
