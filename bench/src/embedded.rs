@@ -53,7 +53,7 @@ pub(crate) struct Options {
     pub(crate) session: Option<Duration>,
     /// Overrides the log cleaner's backoff.
     pub(crate) cleaner_backoff: Option<Duration>,
-    /// Checks retention every second.
+    /// Checks retention every second, and frees segments in the default steps.
     pub(crate) needs_retention: bool,
 }
 
@@ -98,6 +98,8 @@ impl Embedded {
         };
         if options.needs_retention {
             config.log_retention_check_interval = Duration::from_secs(1);
+            config.log_segment_delete_step_bytes =
+                BrokerConfig::default().log_segment_delete_step_bytes;
         }
         if let Some(backoff) = options.cleaner_backoff {
             config.log_cleaner_backoff = backoff;

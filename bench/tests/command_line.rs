@@ -351,7 +351,8 @@ duration = 0.2
 fn many_clients_are_measured_beside_an_echo() {
     let dir = dir();
     let file = dir.path().join("mine.toml");
-    let text = "[[workload]]\nkind = 'many-clients'\nproducers = 60\npartitions = 3\nduration = 0.2";
+    let text =
+        "[[workload]]\nkind = 'many-clients'\nproducers = 60\npartitions = 3\nduration = 0.2";
     std::fs::write(&file, text).unwrap();
     let arguments = ["--workload", file.to_str().unwrap(), "--format", "json"];
     let report = report_of(&mut bench(dir.path(), &arguments));
@@ -368,7 +369,10 @@ fn many_clients_are_measured_beside_an_echo() {
 fn more_clients_than_open_files_are_rejected_with_the_remedy() {
     let dir = dir();
     let output = Command::new("sh")
-        .args(["-c", "ulimit -n 1024 && exec \"$0\" --workload many-clients"])
+        .args([
+            "-c",
+            "ulimit -n 1024 && exec \"$0\" --workload many-clients",
+        ])
         .arg(env!("CARGO_BIN_EXE_corelog-bench"))
         .current_dir(dir.path())
         .output()

@@ -29,6 +29,8 @@ OPTIONAL_FIELDS = (
     "corelog doctor $.findings[].mend",
     "corelog-bench $.notes",
     "corelog-bench $.throughput[].timeline_flushed_s",
+    "corelog-bench $.sustained[].timeline_flushed_s",
+    "corelog-bench $.sustained[].acknowledgements",
     "corelog-bench $.throughput[].acknowledgements",
     "corelog-bench $.latency[].distribution",
     "corelog-bench $.latency[].ceiling.distribution",

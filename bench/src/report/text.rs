@@ -216,7 +216,11 @@ fn write_cpu(lines: &[&Throughput], out: &mut String) -> fmt::Result {
             )?;
         }
         let CpuTime { user_s, kernel_s } = broker;
-        write!(out, "  {:<width$}{user_s:>5.2} s{kernel_s:>10.2} s", line.what)?;
+        write!(
+            out,
+            "  {:<width$}{user_s:>5.2} s{kernel_s:>10.2} s",
+            line.what
+        )?;
         if let (Some(CpuTime { user_s, kernel_s }), Some(rate)) = (ceiling, &line.ceiling) {
             let name = &rate.name;
             write!(out, "   {name:<24}{user_s:>5.2} s{kernel_s:>8.2} s")?;

@@ -89,7 +89,8 @@ impl Suite<'_> {
             scratch.settle()?;
         }
         let began = Instant::now();
-        let exchanged = self.exchange_on(&topic, &[], Some(rate), time, &what, Some(&on_arrival))?;
+        let exchanged =
+            self.exchange_on(&topic, &[], Some(rate), time, &what, Some(&on_arrival))?;
         let memory_at_start: Option<u64> = memory_at_start.into_inner().flatten();
         let process_memory = memory_at_start
             .zip(machine::memory_bytes())
