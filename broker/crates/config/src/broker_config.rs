@@ -274,9 +274,7 @@ config_table! {
             journal_flush: Duration = Duration::from_secs(30),
             Allowed::millis(10, 3_600_000);
 
-        /// The most bytes written without an fsync; recovery rereads them. The broker fsyncs
-        /// earlier if that would exceed 4 seconds or `journal.recovery.ms`. Lower values give
-        /// shorter, more frequent stalls.
+        /// The most bytes that bypass the journal between two checkpoints.
         "journal.checkpoint.bytes" =>
             journal_checkpoint_bytes: ByteSize = ByteSize::gib(4),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(64));

@@ -30,8 +30,7 @@ pub struct JournalOptions {
     /// Number of journal files, at least 2. Default 4. A checkpoint starts when half of them are
     /// full. Appends are throttled to its progress, and wait when all files are full.
     pub files: usize,
-    /// Bytes that may bypass the journal before a checkpoint starts, and that may be written before
-    /// an fsync. Default 4 GiB.
+    /// Bytes that may bypass the journal before a checkpoint starts. Default 4 GiB.
     pub checkpoint_bytes: u64,
     /// Written data is fsynced after this long, regardless of topic durability. Default 30 s.
     pub flush_age: Duration,

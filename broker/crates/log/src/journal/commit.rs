@@ -180,11 +180,10 @@ impl GroupCommitter {
     /// Accounts for a write. Data in the disk's volatile cache is bounded by both size and age.
     fn schedule_fsync(&self, bytes: u64, wants_flush: bool) {
         let resources = &self.resources;
-        let delay = resources.options.pace.wrote(bytes);
+        resources.options.pace.wrote(bytes);
         if !wants_flush && !is_planted(Canary::AgeForgotten) {
             let age = resources.options.journal.flush_age;
-            let delay = delay.map_or(age, |delay| delay.min(age));
-            resources.commit_queue.flush_by(now() + delay);
+            resources.commit_queue.flush_by(now() + age);
         }
     }
 

@@ -1,8 +1,8 @@
 //! Keeps the disk's write cache shallow.
 //!
 //! A disk may serve no other I/O while it flushes its cache, so a deep cache stalls producers, the
-//! metadata log and heartbeats alike. Under load the journal is therefore fsynced every
-//! [`FSYNC_INTERVAL`], whatever the topics' durability. Writes pause while an fsync is slow, which
+//! metadata log and heartbeats alike. The journal is therefore fsynced after every
+//! [`FSYNC_BYTES`], whatever the topics' durability. Writes pause while an fsync is slow, which
 //! holds producers to the rate that the disk sustains.
 //!
 //! All shards share one disk and therefore one instance. It does no I/O; callers report writes,
@@ -14,8 +14,7 @@ use std::time::Duration;
 use corelog_runtime::Instant;
 
 /// Fewer unsynced bytes than this stall nothing, and may wait for `journal.flush.ms`.
-const MIN_FSYNC_BYTES: u64 = 1 << 20;
-const FSYNC_INTERVAL: Duration = Duration::from_millis(20);
+const FSYNC_BYTES: u64 = 1 << 20;
 const PAUSE_WRITES_AFTER: Duration = Duration::from_millis(20);
 
 /// The background fsync policy of one disk: when to fsync, and when writes pause for a slow fsync.
@@ -48,7 +47,7 @@ impl FlushPace {
         let bytes = (rate * longest.as_secs_f64()) as u64;
         Self {
             state: Mutex::default(),
-            max_bytes: Some(bytes.max(MIN_FSYNC_BYTES)),
+            max_bytes: Some(bytes.max(FSYNC_BYTES)),
         }
     }
 
@@ -56,16 +55,13 @@ impl FlushPace {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a write. Returns how soon the writer must fsync, if the cache is deep enough for that.
-    pub(crate) fn wrote(&self, bytes: u64) -> Option<Duration> {
-        let mut state = self.state();
-        state.unflushed += bytes;
-        (state.unflushed >= MIN_FSYNC_BYTES).then_some(FSYNC_INTERVAL)
+    pub(crate) fn wrote(&self, bytes: u64) {
+        self.state().unflushed += bytes;
     }
 
-    /// Whether an fsync is due at once. It always is at `most` unsynced bytes.
+    /// Whether a background fsync is due. It always is at `most` unsynced bytes.
     pub(crate) fn is_due(&self, most: u64) -> bool {
-        self.state().unflushed >= self.max_bytes.map_or(most, |max| max.min(most))
+        self.state().unflushed >= FSYNC_BYTES.min(most)
     }
 
     pub(crate) fn begin_flush(&self, now: Instant) -> Flush<'_> {
@@ -79,11 +75,12 @@ impl FlushPace {
     }
 
     /// Whether writes must pause for a slow fsync, which might never finish under continuous
-    /// writes.
+    /// writes, or because the next fsync would exceed `journal.recovery.ms`.
     pub(crate) fn pauses_writes(&self, now: Instant) -> bool {
         let state = self.state();
+        let is_full = self.max_bytes.is_some_and(|max| state.unflushed >= max);
         let mut flushing = state.flushing.iter();
-        flushing.any(|began| now - *began >= PAUSE_WRITES_AFTER)
+        flushing.any(|began| is_full || now - *began >= PAUSE_WRITES_AFTER)
     }
 }
 
@@ -106,20 +103,25 @@ mod tests {
     #[test]
     fn only_a_cache_of_some_depth_is_fsynced_early() {
         let pace = FlushPace::default();
-        assert_eq!(pace.wrote(MIN_FSYNC_BYTES - 1), None);
-        assert_eq!(pace.wrote(1), Some(FSYNC_INTERVAL));
+        pace.wrote(FSYNC_BYTES - 1);
+        assert!(!pace.is_due(u64::MAX));
+        assert!(pace.is_due(FSYNC_BYTES - 1));
+        pace.wrote(1);
+        assert!(pace.is_due(u64::MAX));
         drop(pace.begin_flush(now()));
-        assert_eq!(pace.wrote(1), None);
+        assert!(!pace.is_due(u64::MAX));
     }
 
     #[test]
-    fn the_lower_of_the_two_limits_makes_an_fsync_due() {
-        let pace = FlushPace::within(Duration::from_secs(1), 100e6);
+    fn the_recovery_limit_pauses_writes_until_the_running_fsync_ends() {
+        let (pace, now) = (FlushPace::within(Duration::from_secs(1), 100e6), now());
+        let flush = pace.begin_flush(now);
         pace.wrote(99_000_000);
-        assert!(!pace.is_due(u64::MAX));
-        assert!(pace.is_due(99_000_000));
+        assert!(!pace.pauses_writes(now));
         pace.wrote(1_000_000);
-        assert!(pace.is_due(u64::MAX));
+        assert!(pace.pauses_writes(now));
+        drop(flush);
+        assert!(!pace.pauses_writes(now));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use super::AppendRate;
 
 /// Write-outs run at this multiple of the journal's rate. Above 4/3, so that a checkpoint outruns
 /// the journal's `AppendThrottle`.
-const RATE_FACTOR: f64 = 2.0;
+const RATE_FACTOR: f64 = 1.5;
 /// The rate beside a journal that is nearly idle.
 const MIN_BYTES_PER_SECOND: f64 = 128e6;
 /// How far write-outs may run ahead of their rate.
