@@ -201,6 +201,10 @@ impl GroupCommitter {
         if commit_queue.has_written_durability()
             && self.page_cache_copies.has_capacity_for(bytes + headers)
         {
+            // Writes may queue behind a background fsync, which is usually short.
+            if self.flush_began.get().is_some() && self.page_cache_copies.is_half_free() {
+                return NextGroup::Now;
+            }
             let since = self.last_began.get().map(|began| now() - began);
             return match since.and_then(|since| PAGE_CACHE_COPY_INTERVAL.checked_sub(since)) {
                 Some(left) if writing >= GROUPS_IN_FLIGHT => NextGroup::In(left),

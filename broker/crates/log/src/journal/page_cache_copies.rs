@@ -57,6 +57,10 @@ impl PageCacheCopies {
             && self.backoff_until.get().is_none_or(|until| until <= now())
     }
 
+    pub(super) fn is_half_free(&self) -> bool {
+        self.end.get() <= FILE_BYTES / 2
+    }
+
     /// Reuses the file from its start. No journal write may be in flight.
     pub(super) fn reset(&self) {
         self.end.set(0);
