@@ -128,11 +128,11 @@ impl GroupCommitter {
             // it would wait for the group's bypassing chunks.
             if !self.files.has_capacity(resources.memory.journal.budget()) {
                 resources.checkpoints.request();
-                self.files.wait_for_capacity().await;
+                self.wait_for_checkpoint().await;
                 continue;
             }
             if self.files.is_throttled() {
-                self.files.wait_for_capacity().await;
+                self.wait_for_checkpoint().await;
                 continue;
             }
             let builder = spare.take().unwrap_or_else(GroupBuilder::new);
@@ -172,19 +172,19 @@ impl GroupCommitter {
             });
             let limit = journal_options.checkpoint_bytes;
             resources.checkpoints.count_bypassed(bypassed, limit);
-            self.schedule_fsync(length as u64 + bypassed, group.wants_flush);
+            if !group.wants_flush && !is_planted(Canary::AgeForgotten) {
+                commit_queue.flush_by(now() + journal_options.flush_age);
+            }
             spare = Some(self.begin_write(group, slot, buffer));
         }
     }
 
-    /// Accounts for a write. Data in the disk's volatile cache is bounded by both size and age.
-    fn schedule_fsync(&self, bytes: u64, wants_flush: bool) {
-        let resources = &self.resources;
-        resources.options.pace.wrote(bytes);
-        if !wants_flush && !is_planted(Canary::AgeForgotten) {
-            let age = resources.options.journal.flush_age;
-            resources.commit_queue.flush_by(now() + age);
-        }
+    /// Waits for journal space. Write-outs run unthrottled meanwhile.
+    async fn wait_for_checkpoint(&self) {
+        let blocks_appends = &self.resources.checkpoints.blocks_appends;
+        blocks_appends.set(true);
+        self.files.wait_for_capacity().await;
+        blocks_appends.set(false);
     }
 
     fn next_group(&self) -> NextGroup {
@@ -267,6 +267,7 @@ impl GroupCommitter {
         buffer: AlignedBuffer,
         bypassing: Vec<BypassingChunk>,
     ) {
+        let bytes = buffer.len() + bypassing.iter().map(|it| it.bytes.len()).sum::<usize>();
         // Report a failure immediately, but wait for all writes, because their buffers are in use.
         let journal_write = async {
             if let (Err(error), _) = slot.journal.file.write_at(buffer, slot.position).await {
@@ -286,6 +287,7 @@ impl GroupCommitter {
             return;
         }
         self.writing.set(self.writing.get() - 1);
+        self.resources.options.pace.wrote(bytes as u64);
         if self.writing.get() == 0 {
             self.page_cache_copies.reset();
         }

@@ -25,6 +25,8 @@ pub(crate) struct CheckpointRequests {
     forced: Cell<u64>,
     /// Bytes that bypassed the journal since they last triggered a checkpoint.
     bypassed: Cell<u64>,
+    /// The next group waits for journal space.
+    pub(crate) blocks_appends: Cell<bool>,
     /// Whether checkpoints use the format with manifests.
     pub(crate) keep_manifests: Cell<bool>,
 }
@@ -41,6 +43,7 @@ impl CheckpointRequests {
             durable: WaitFor::new(0),
             forced: Cell::new(0),
             bypassed: Cell::new(0),
+            blocks_appends: Cell::new(false),
             keep_manifests: Cell::new(false),
         }
     }
@@ -72,7 +75,9 @@ impl CheckpointRequests {
 
     /// Whether a task waits for a checkpoint, or for the running one to end.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.forced.get() > self.durable.current() || self.under_way.has_line()
+        self.blocks_appends.get()
+            || self.forced.get() > self.durable.current()
+            || self.under_way.has_line()
     }
 
     /// Counts bypassed bytes, and requests a checkpoint at `limit` to bound what recovery must
