@@ -15,6 +15,7 @@ mod local_address;
 pub mod native;
 mod options;
 mod partition_reads;
+mod produce_slot;
 mod receive_budget;
 mod receiver;
 mod server;

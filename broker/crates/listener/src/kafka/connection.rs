@@ -100,8 +100,8 @@ impl Connection {
         loop {
             match self.next_call(&mut receiver, &requests).await {
                 Ok(Some((context, in_flight))) => {
-                    requests.add(context.api, request::start(context, in_flight));
-                    self.flow.sender.wake();
+                    let api = context.api;
+                    requests.add(api, request::start(context, in_flight), &self.flow.sender);
                 }
                 Ok(None) => break,
                 Err(close) => self.close(close),

@@ -1,6 +1,7 @@
 //! The sender task: polls in-flight requests and writes their responses in request order.
 
 use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::IoSlice;
 use std::pin::Pin;
@@ -18,8 +19,10 @@ use super::connection::Connection;
 use super::context::{Reply, Response};
 use crate::close::{CloseMode, CloseReason};
 use crate::flow::InFlight;
+use crate::produce_slot::ProduceSlot;
 use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, send_slices};
+use crate::wake::WakeSlot;
 
 /// A completed request.
 pub(super) struct Finished {
@@ -31,19 +34,33 @@ pub(super) struct Finished {
 /// A connection's in-flight requests, in arrival order.
 #[derive(Default)]
 pub(super) struct Requests {
+    /// A produce that arrived while there was no other request.
+    first: ProduceSlot<LocalBoxFuture<'static, Finished>>,
+    /// Requests that finished before `first`.
+    finished: RefCell<VecDeque<Finished>>,
     pending: RefCell<FuturesOrdered<LocalBoxFuture<'static, Finished>>>,
     others_than_produces: Cell<bool>,
 }
 
 impl Requests {
-    /// Adds a request. The caller must wake the sender to poll it.
-    pub(super) fn add(&self, api: KafkaApi, request: LocalBoxFuture<'static, Finished>) {
+    /// Adds a request, and wakes the sender if it has to poll it.
+    pub(super) fn add(
+        &self,
+        api: KafkaApi,
+        request: LocalBoxFuture<'static, Finished>,
+        sender: &WakeSlot,
+    ) {
         debug_assert!(
             api == KafkaApi::Produce || self.len() == 0,
             "only produces are pipelined"
         );
         self.others_than_produces.set(api != KafkaApi::Produce);
-        self.pending.borrow_mut().push_back(request);
+        if api == KafkaApi::Produce && self.len() == 0 {
+            self.first.insert(request, sender);
+        } else {
+            self.pending.borrow_mut().push_back(request);
+            sender.wake();
+        }
     }
 
     /// Whether only produces are in flight. Any other request runs alone.
@@ -53,18 +70,32 @@ impl Requests {
 
     /// Drops all in-flight requests.
     pub(super) fn abandon(&self) {
-        let pending = self.pending.take();
-        drop(pending);
+        self.first.clear();
+        drop((self.finished.take(), self.pending.take()));
     }
 
     fn len(&self) -> usize {
-        self.pending.borrow().len()
+        usize::from(self.first.is_occupied())
+            + self.finished.borrow().len()
+            + self.pending.borrow().len()
     }
 
     /// Polls for the oldest request's result. The queue is borrowed, so requests must not access
     /// it.
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<Finished>> {
-        Pin::new(&mut *self.pending.borrow_mut()).poll_next(context)
+        let mut finished = self.finished.borrow_mut();
+        let mut pending = self.pending.borrow_mut();
+        let Poll::Ready(first) = self.first.poll_take(context) else {
+            // Later produces hold their share of the receive budget until they are polled.
+            while let Poll::Ready(Some(later)) = Pin::new(&mut *pending).poll_next(context) {
+                finished.push_back(later);
+            }
+            return Poll::Pending;
+        };
+        match first.or_else(|| finished.pop_front()) {
+            Some(oldest) => Poll::Ready(Some(oldest)),
+            None => Pin::new(&mut *pending).poll_next(context),
+        }
     }
 }
 

@@ -209,9 +209,9 @@ impl Connection {
             write_half,
         ));
         while let Some(request) = next_request(self, &mut receiver).await {
+            let api = request.header.api_key();
             if let Some(request) = request::start(self, request) {
-                requests.add(request);
-                self.flow.sender.wake();
+                requests.add(api, request, &self.flow.sender);
             }
         }
         let limit = match self.flow.close_mode() {

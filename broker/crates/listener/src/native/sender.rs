@@ -13,8 +13,8 @@ use std::task::{Context, Poll};
 
 use bytes::BytesMut;
 use corelog_protocol::ErrorCode;
-use corelog_protocol::native::Encoder;
 use corelog_protocol::native::messages::ErrorResponse;
+use corelog_protocol::native::{ApiKey, Encoder};
 use corelog_replica::partition::FetchedData;
 use corelog_runtime::WriteHalf;
 use futures_util::Stream;
@@ -24,34 +24,54 @@ use super::connection::Connection;
 use super::outbox::{Outgoing, Reply};
 use super::request::Completion;
 use crate::close::{CloseMode, CloseReason};
+use crate::produce_slot::ProduceSlot;
 use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, MAX_SLICES, send_slices};
+use crate::wake::WakeSlot;
 
 /// The table buffer is freed after a batch if it has grown beyond this.
 const KEPT_TABLE_BYTES: usize = 64 * 1024;
 
 /// A connection's in-flight requests.
-pub(super) struct RequestSet<F>(RefCell<FuturesUnordered<F>>);
+pub(super) struct RequestSet<F: Future> {
+    produce: ProduceSlot<F>,
+    others: RefCell<FuturesUnordered<F>>,
+}
 
-impl<F> Default for RequestSet<F> {
+impl<F: Future> Default for RequestSet<F> {
     fn default() -> Self {
-        Self(RefCell::new(FuturesUnordered::new()))
+        Self {
+            produce: ProduceSlot::default(),
+            others: RefCell::new(FuturesUnordered::new()),
+        }
     }
 }
 
 impl<F: Future<Output = Completion>> RequestSet<F> {
-    /// Adds a request. The caller must wake the sender to poll it.
-    pub(super) fn add(&self, request: F) {
-        self.0.borrow().push(request);
+    /// Adds a request, and wakes the sender if it has to poll it.
+    pub(super) fn add(&self, api: Option<ApiKey>, request: F, sender: &WakeSlot) {
+        if api == Some(ApiKey::Produce) && !self.produce.is_occupied() {
+            self.produce.insert(request, sender);
+        } else {
+            self.others.borrow().push(request);
+            sender.wake();
+        }
     }
 
     fn len(&self) -> usize {
-        self.0.borrow().len()
+        usize::from(self.produce.is_occupied()) + self.others.borrow().len()
     }
 
     /// Polls for a finished request. The set is borrowed, so requests must not access it.
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<Completion>> {
-        Pin::new(&mut *self.0.borrow_mut()).poll_next(context)
+        let produce = self.produce.poll_take(context);
+        if matches!(produce, Poll::Ready(Some(_))) {
+            return produce;
+        }
+        match Pin::new(&mut *self.others.borrow_mut()).poll_next(context) {
+            Poll::Ready(None) => produce,
+            other => other,
+        }
     }
 }
 
@@ -203,7 +223,7 @@ fn encode(outgoing: &mut Outgoing, encoder: &mut Encoder, out: &mut BytesMut) ->
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use corelog_protocol::native::{ApiKey, FetchResponse, FrameLimits};
+    use corelog_protocol::native::{FetchResponse, FrameLimits};
     use futures_util::FutureExt;
 
     use super::super::outbox::Outbox;
