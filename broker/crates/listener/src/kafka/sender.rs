@@ -107,8 +107,12 @@ pub(super) async fn send_replies(
 ) {
     let mut batch = Batch::default();
     while poll_fn(|context| batch.poll_fill(&connection, &requests, context)).await == Next::Send {
-        let sent = send_slices(&connection.flow, &mut socket, &mut batch.slices()).await;
-        connection.flow.record_sending(false);
+        let flow = &connection.flow;
+        let sent = match batch.single_slice() {
+            Some(slice) => send_slices(flow, &mut socket, &mut [slice]).await,
+            None => send_slices(flow, &mut socket, &mut batch.slices()).await,
+        };
+        flow.record_sending(false);
         batch.clear(&connection);
         if let Err(error) = sent {
             connection.close(CloseReason::SocketFailed(error));
@@ -183,6 +187,17 @@ impl Batch {
             connection.flow.record_held();
         }
         self.replies.push((reply, in_flight));
+    }
+
+    /// The batch, if it is one short reply without records. This needs no allocation.
+    fn single_slice(&self) -> Option<IoSlice<'_>> {
+        let [(reply, _)] = self.replies.as_slice() else {
+            return None;
+        };
+        match reply.pieces.as_slice() {
+            [piece] if piece.len() <= BATCH_BYTES => Some(IoSlice::new(piece)),
+            _ => None,
+        }
     }
 
     /// The replies in order, in pieces of at most [`BATCH_BYTES`].

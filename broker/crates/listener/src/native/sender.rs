@@ -85,7 +85,10 @@ pub(super) async fn send_replies<F: Future<Output = Completion>>(
     while poll_fn(|context| poll_outbox(&connection, &requests, context)).await == Next::Send {
         batch.fill(&connection);
         let flow = &connection.flow;
-        let sent = send_slices(flow, &mut socket, &mut batch.slices()).await;
+        let sent = match batch.single_slice() {
+            Some(slice) => send_slices(flow, &mut socket, &mut [slice]).await,
+            None => send_slices(flow, &mut socket, &mut batch.slices()).await,
+        };
         flow.record_sending(false);
         batch.clear(&connection);
         if let Err(error) = sent {
@@ -155,6 +158,12 @@ impl Batch {
             self.table_ends.push(self.tables.len());
             self.replies.push(outgoing);
         }
+    }
+
+    /// The batch, if no reply has records. This needs no allocation.
+    fn single_slice(&self) -> Option<IoSlice<'_>> {
+        let holds_records = self.replies.iter().any(|it| it.holds_records);
+        (!holds_records).then(|| IoSlice::new(&self.tables))
     }
 
     /// The batch in order, in pieces of at most [`BATCH_BYTES`]. Tables of replies without payload
