@@ -27,7 +27,7 @@ pub(super) struct RequestContext {
     pub(super) connection: Rc<Connection>,
     pub(super) api: KafkaApi,
     pub(super) version: i16,
-    /// Empty if the client sent none.
+    /// Empty if the client sent none, and in a produce, which has no use for a copy.
     pub(super) client_id: String,
     correlation_id: i32,
     pub(super) body: Bytes,
@@ -79,11 +79,12 @@ impl RequestContext {
                 version: header.api_version,
             });
         }
+        let client_id = header.client_id.filter(|_| api != KafkaApi::Produce);
         Ok(Self {
             connection: Rc::clone(connection),
             api,
             version: header.api_version,
-            client_id: header.client_id.unwrap_or_default().to_owned(),
+            client_id: client_id.unwrap_or_default().to_owned(),
             correlation_id: header.correlation_id,
             body: request.slice_ref(body),
             partition_batches: frame.partition_batches,

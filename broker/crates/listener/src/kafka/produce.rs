@@ -14,7 +14,7 @@ use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
 use corelog_shard::PendingProduce;
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
-use futures_util::future::Either;
+use futures_util::future::{Either, MaybeDone};
 
 use super::context::{RequestContext, Response};
 use super::deadlines::Deadlines;
@@ -25,11 +25,8 @@ use crate::transactions::check_acks;
 /// From this version on topics are named by their ids.
 pub(super) const FIRST_WITH_IDS: i16 = 13;
 
-/// One partition's part of a produce.
-enum PartitionProduce {
-    Queued(PendingProduce),
-    Rejected(ApiError),
-}
+/// One partition's part of a produce, which its outcome replaces.
+type PartitionProduce = MaybeDone<PendingProduce>;
 
 /// A topic in the request, identified by name or id depending on the version.
 struct Topic {
@@ -136,8 +133,8 @@ impl ProduceContext<'_> {
                         Batches::Received(self.context.body.slice_ref(records))
                     });
                     let produce = match self.enqueue(found, partition, batches) {
-                        Ok(pending) => PartitionProduce::Queued(pending),
-                        Err(rejection) => PartitionProduce::Rejected(rejection),
+                        Ok(pending) => MaybeDone::Future(pending),
+                        Err(rejection) => MaybeDone::Done(ProduceOutcome::rejected(rejection, None)),
                     };
                     (partition.index, produce)
                 })
@@ -180,32 +177,23 @@ impl ProduceContext<'_> {
     }
 }
 
-impl PartitionProduce {
-    async fn outcome(self) -> ProduceOutcome {
-        match self {
-            Self::Queued(pending) => pending.await,
-            Self::Rejected(rejection) => ProduceOutcome::rejected(rejection, None),
+async fn respond(context: RequestContext, mut topics: Vec<Topic>) -> Response {
+    for topic in &mut topics {
+        for (_, produce) in &mut topic.partitions {
+            produce.await;
         }
     }
-}
-
-async fn respond(context: RequestContext, topics: Vec<Topic>) -> Response {
-    let mut completed = Vec::with_capacity(topics.len());
-    for topic in topics {
-        let mut outcomes = Vec::with_capacity(topic.partitions.len());
-        for (index, produce) in topic.partitions {
-            outcomes.push((index, produce.outcome().await));
-        }
-        completed.push((topic.name, topic.id, outcomes));
-    }
-    let responses = completed.iter().map(|(name, id, outcomes)| {
-        let partitions = outcomes.iter();
+    let responses = topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|(index, produce)| {
+            let MaybeDone::Done(outcome) = produce else {
+                unreachable!("every partition was awaited");
+            };
+            partition_response(&context, *index, outcome)
+        });
         TopicProduceResponse {
-            name,
-            topic_id: *id,
-            partition_responses: partitions
-                .map(|(index, outcome)| partition_response(&context, *index, outcome))
-                .collect(),
+            name: &topic.name,
+            topic_id: topic.id,
+            partition_responses: partitions.collect(),
         }
     });
     let response = ProduceResponse {
@@ -255,8 +243,11 @@ fn partition_response<'a>(
 /// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
 async fn watch_acks_zero(context: RequestContext, topics: Vec<Topic>) -> Response {
     let mut response = Response::Nothing;
-    for (_, produce) in topics.into_iter().flat_map(|topic| topic.partitions) {
-        if let Err(rejection) = produce.outcome().await.result {
+    for (_, mut produce) in topics.into_iter().flat_map(|topic| topic.partitions) {
+        (&mut produce).await;
+        if let MaybeDone::Done(outcome) = produce
+            && let Err(rejection) = outcome.result
+        {
             context.record_error(rejection.code);
             response = Response::Close(CloseReason::AcksZeroFailure(rejection));
         }
