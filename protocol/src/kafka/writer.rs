@@ -40,6 +40,8 @@ pub struct Writer {
 
 /// The bytes of a frame's length.
 const FRAME_LENGTH_BYTES: usize = 4;
+/// A frame's initial capacity: enough for a Produce or Fetch response about a few partitions.
+const FRAME_CAPACITY: usize = 256;
 
 /// String lengths are int16, and Kafka applies the same limit to compact strings.
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
@@ -54,7 +56,10 @@ impl Writer {
 
     /// An empty message with a placeholder for the frame length.
     pub fn frame() -> Self {
-        let mut writer = Self::new();
+        let mut writer = Self {
+            out: BytesMut::with_capacity(FRAME_CAPACITY),
+            ..Self::default()
+        };
         writer.int32(0);
         writer
     }
