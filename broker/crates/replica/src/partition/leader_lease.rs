@@ -259,15 +259,18 @@ impl PartitionInner {
 
     pub(super) async fn wait_for_lease(&self) -> Result<(), ApiError> {
         let role_generation = self.replica.borrow().role_generation();
-        while self.lease_state() == LeaseState::InGracePeriod {
-            self.replica.borrow().check_leads()?;
+        loop {
+            match self.lease_state() {
+                LeaseState::Valid => return Ok(()),
+                LeaseState::Expired => return Err(self.lease_expired()),
+                LeaseState::InGracePeriod => self.replica.borrow().check_leads()?,
+            }
             // Boxed, so that this rare wait does not enlarge every produce's future.
             Box::pin(sleep(POLL_INTERVAL)).await;
             self.replica
                 .borrow()
                 .check_role_generation(role_generation)?;
         }
-        self.check_lease()
     }
 
     /// Replaces a non-retriable error with NOT_LEADER_OR_FOLLOWER if the lease has expired. The
