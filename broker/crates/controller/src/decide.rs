@@ -280,13 +280,6 @@ fn allocate_producer_ids(image: &MetadataImage) -> Decision {
     }
 }
 
-fn total_partitions(image: &MetadataImage) -> usize {
-    image
-        .topics_by_id()
-        .map(|topic| topic.partitions.len())
-        .sum()
-}
-
 /// Enforces the per-topic partition limit.
 fn check_topic_bound(rules: &ControllerConfig, topic: &str, wanted: i64) -> Result<(), TopicError> {
     let most = rules.topic_partitions_max;

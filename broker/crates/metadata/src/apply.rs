@@ -6,6 +6,7 @@ use std::sync::Arc;
 use corelog_config::TopicConfigError;
 use corelog_protocol::{BrokerId, PartitionIndex, ProducerId, TopicId};
 
+use super::topic_name::{collision_key, may_collide};
 use super::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
 
 /// A record that does not apply to the image: the log is corrupt, or was written by a more
@@ -132,13 +133,10 @@ impl MetadataImage {
                     partitions: partitions.clone(),
                 };
                 self.topic_defaults.apply_to(&mut topic)?;
-                Arc::make_mut(&mut self.topic_ids).insert(Arc::clone(&topic.name), *id);
-                self.topics.insert(*id, Arc::new(topic));
+                self.insert_topic(topic);
             }
             MetadataRecord::TopicDeleted { id } => {
-                let topic = self.topics.remove(id);
-                let topic = topic.ok_or(ApplyError::UnknownTopic { id: *id })?;
-                Arc::make_mut(&mut self.topic_ids).remove(&topic.name);
+                self.remove_topic(*id)?;
                 Arc::make_mut(&mut self.deleted_topics).insert(*id, offset);
             }
             MetadataRecord::TopicConfigChanged { id, configs } => {
@@ -160,10 +158,11 @@ impl MetadataImage {
                     });
                 }
                 topic.partitions.extend_from_slice(partitions);
+                Arc::make_mut(&mut self.counts).add(partitions);
                 self.refresh_topic_config(*id)?;
             }
             MetadataRecord::PartitionsChanged { id, changes } => {
-                change_partitions(self.topic_mut(*id)?, changes)?;
+                self.change_and_recount(*id, changes)?;
                 if changes
                     .iter()
                     .any(|it| it.replicas.is_some() || it.adding.is_some())
@@ -214,6 +213,46 @@ impl MetadataImage {
             }
         }
         Ok(())
+    }
+
+    fn insert_topic(&mut self, topic: TopicImage) {
+        Arc::make_mut(&mut self.topic_ids).insert(Arc::clone(&topic.name), topic.id);
+        if may_collide(&topic.name) {
+            let key: Arc<str> = collision_key(&topic.name).into();
+            Arc::make_mut(&mut self.collision_keys).insert(key, topic.id);
+        }
+        Arc::make_mut(&mut self.counts).add(&topic.partitions);
+        self.topics.insert(topic.id, Arc::new(topic));
+    }
+
+    fn remove_topic(&mut self, id: TopicId) -> Result<(), ApplyError> {
+        let topic = self.topics.remove(&id);
+        let topic = topic.ok_or(ApplyError::UnknownTopic { id })?;
+        Arc::make_mut(&mut self.topic_ids).remove(&topic.name);
+        if may_collide(&topic.name) {
+            let key: Arc<str> = collision_key(&topic.name).into();
+            Arc::make_mut(&mut self.collision_keys).remove(&key);
+        }
+        Arc::make_mut(&mut self.counts).remove(&topic.partitions);
+        Ok(())
+    }
+
+    fn change_and_recount(
+        &mut self,
+        id: TopicId,
+        changes: &[PartitionChange],
+    ) -> Result<(), ApplyError> {
+        let topic = self.topics.get_mut(&id).map(Arc::make_mut);
+        let topic = topic.ok_or(ApplyError::UnknownTopic { id })?;
+        let keeps_target = |it: &PartitionChange| it.replicas.is_none() && it.removing.is_none();
+        if changes.iter().all(keeps_target) {
+            return change_partitions(topic, changes);
+        }
+        let counts = Arc::make_mut(&mut self.counts);
+        counts.remove(&topic.partitions);
+        let changed = change_partitions(topic, changes);
+        counts.add(&topic.partitions);
+        changed
     }
 
     /// Copies the topic if another image shares it.

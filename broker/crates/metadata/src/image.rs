@@ -8,6 +8,8 @@ use corelog_protocol::{BrokerId, ProducerId, TopicId};
 
 use super::chunked_map::ChunkedMap;
 use super::defaults::{BrokerDefaults, TopicDefaults};
+use super::partition_counts::{BrokerLoad, PartitionCounts};
+use super::topic_name::collision_key;
 use super::{
     ApplyError, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
     REPLICATION_LEVEL, SettingsOwner, TopicImage,
@@ -34,6 +36,10 @@ pub struct MetadataImage {
     pub kafka_group_partitioning: bool,
     pub(super) topics: ChunkedMap<TopicId, Arc<TopicImage>>,
     pub(super) topic_ids: Arc<ChunkedMap<Arc<str>, TopicId>>,
+    /// The topics whose names contain `.` or `_`, by `collision_key`. The controller keeps the keys
+    /// unique.
+    pub(super) collision_keys: Arc<ChunkedMap<Arc<str>, TopicId>>,
+    pub(super) counts: Arc<PartitionCounts>,
     /// Tombstones of topics that a journal may still reference, with the offset of each deletion.
     pub(super) deleted_topics: Arc<BTreeMap<TopicId, i64>>,
     /// The dynamic configs of brokers, groups and client metrics subscriptions.
@@ -57,6 +63,8 @@ impl MetadataImage {
             kafka_group_partitioning: false,
             topics: ChunkedMap::default(),
             topic_ids: Arc::default(),
+            collision_keys: Arc::default(),
+            counts: Arc::default(),
             deleted_topics: Arc::default(),
             settings: Arc::default(),
             cluster_defaults: None,
@@ -99,6 +107,22 @@ impl MetadataImage {
     #[inline]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
+    }
+
+    /// For an unused `name`: the topic whose name differs from it only in `.` and `_`.
+    pub fn colliding_topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
+        let key = collision_key(name);
+        self.topic_by_id(*self.collision_keys.get(key.as_str())?)
+    }
+
+    /// The number of partitions in all topics.
+    pub fn partition_count(&self) -> usize {
+        self.counts.total
+    }
+
+    pub fn load_of(&self, broker: BrokerId) -> BrokerLoad {
+        let load = self.counts.by_broker.get(&broker);
+        load.copied().unwrap_or_default()
     }
 
     /// All topics in order of their names.

@@ -3,6 +3,7 @@
 mod cluster;
 mod comparison;
 mod differences;
+mod indexes;
 mod replication;
 
 use std::collections::BTreeMap;

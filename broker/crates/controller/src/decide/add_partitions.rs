@@ -7,7 +7,7 @@ use corelog_protocol::{ErrorCode, PartitionIndex};
 use super::placement::ReplicaPlacer;
 use super::{
     ControllerConfig, Decision, check_cluster_bound, check_topic_bound, find, named_twice,
-    repeated, total_partitions,
+    repeated,
 };
 
 pub(super) fn add_partitions(
@@ -17,7 +17,7 @@ pub(super) fn add_partitions(
     validate_only: bool,
 ) -> Decision {
     let repeated = repeated(topics.iter().map(|topic| topic.name.as_str()));
-    let mut held = total_partitions(image);
+    let mut held = image.partition_count();
     let mut placement = ReplicaPlacer::new(image);
     let mut records = Vec::new();
     let outcomes = topics

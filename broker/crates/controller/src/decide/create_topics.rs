@@ -11,7 +11,6 @@ use super::placement::ReplicaPlacer;
 use super::topic_configs::{check_agreement, explicit_configs};
 use super::{
     ControllerConfig, Decision, check_cluster_bound, check_topic_bound, named_twice, repeated,
-    total_partitions,
 };
 
 pub(super) fn create_topics(
@@ -37,7 +36,7 @@ struct Creation<'a> {
     rules: &'a ControllerConfig,
     image: &'a MetadataImage,
     named_twice: HashSet<&'a str>,
-    /// Topic names that contain `.` or `_`, by `collision_key`.
+    /// This command's topic names that contain `.` or `_`, by `collision_key`.
     collisions: HashMap<String, String>,
     partitions: usize,
     placement: ReplicaPlacer<'a>,
@@ -46,17 +45,12 @@ struct Creation<'a> {
 
 impl<'a> Creation<'a> {
     fn new(rules: &'a ControllerConfig, image: &'a MetadataImage, topics: &'a [NewTopic]) -> Self {
-        let collisions = image
-            .topics_by_id()
-            .filter(|topic| may_collide(&topic.name))
-            .map(|topic| (collision_key(&topic.name), topic.name.to_string()))
-            .collect();
         Self {
             rules,
             image,
             named_twice: repeated(topics.iter().map(|topic| topic.name.as_str())),
-            collisions,
-            partitions: total_partitions(image),
+            collisions: HashMap::new(),
+            partitions: image.partition_count(),
             placement: ReplicaPlacer::new(image),
             records: Vec::new(),
         }
@@ -81,7 +75,9 @@ impl<'a> Creation<'a> {
                 format!("topic `{}` exists", topic.name),
             );
         }
-        if let Some(other) = self.collisions.get(&collision_key(&topic.name)) {
+        let existing = self.image.colliding_topic(&topic.name).map(|it| &*it.name);
+        let requested = self.collisions.get(&collision_key(&topic.name));
+        if let Some(other) = existing.or(requested.map(String::as_str)) {
             return reject(
                 ErrorCode::InvalidTopicException,
                 format!(

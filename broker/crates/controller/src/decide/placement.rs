@@ -14,7 +14,9 @@
 use std::collections::BTreeMap;
 
 use corelog_metadata::command::TopicError;
-use corelog_metadata::{BrokerRegistration, MetadataImage, PartitionImage, Replicas, TopicImage};
+use corelog_metadata::{
+    BrokerLoad, BrokerRegistration, MetadataImage, PartitionImage, Replicas, TopicImage,
+};
 use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 
 use super::availability::Availability;
@@ -36,22 +38,8 @@ pub(super) struct ReplicaPlacer<'a> {
 struct Candidate<'a> {
     broker: &'a BrokerRegistration,
     availability: Availability,
-    of_topic: Load,
-    of_all: Load,
-}
-
-#[derive(Clone, Copy, Default)]
-struct Load {
-    /// Partitions for which the broker is the preferred leader.
-    leaders: usize,
-    replicas: usize,
-}
-
-impl Load {
-    fn add(&mut self, leads: bool) {
-        self.leaders += usize::from(leads);
-        self.replicas += 1;
-    }
+    of_topic: BrokerLoad,
+    of_all: BrokerLoad,
 }
 
 impl<'a> ReplicaPlacer<'a> {
@@ -59,22 +47,15 @@ impl<'a> ReplicaPlacer<'a> {
         let brokers = image.brokers.values().map(|broker| Candidate {
             broker,
             availability: Availability::of(broker),
-            of_topic: Load::default(),
-            of_all: Load::default(),
+            of_topic: BrokerLoad::default(),
+            of_all: image.load_of(broker.id),
         });
-        let mut placement = Self {
+        Self {
             image,
             brokers: brokers.collect(),
             topic: None,
             second_replica_counts: BTreeMap::new(),
-        };
-        // With one broker, the load does not affect placement.
-        if placement.brokers.len() > 1 {
-            for topic in image.topics_by_id() {
-                placement.count(&topic.partitions, |it| &mut it.of_all);
-            }
         }
-        placement
     }
 
     /// Validates the arguments of [`ReplicaPlacer::place`]. Every partition in an assignment must
@@ -281,8 +262,8 @@ impl<'a> ReplicaPlacer<'a> {
 
     fn take(&mut self, at: usize, leads: bool) -> BrokerId {
         let candidate = &mut self.brokers[at];
-        candidate.of_topic.add(leads);
-        candidate.of_all.add(leads);
+        candidate.of_topic.add_replica(leads);
+        candidate.of_all.add_replica(leads);
         candidate.broker.id
     }
 
@@ -296,7 +277,7 @@ impl<'a> ReplicaPlacer<'a> {
         self.topic = id;
         self.second_replica_counts.clear();
         for candidate in &mut self.brokers {
-            candidate.of_topic = Load::default();
+            candidate.of_topic = BrokerLoad::default();
         }
         self.count(held, |it| &mut it.of_topic);
     }
@@ -304,11 +285,11 @@ impl<'a> ReplicaPlacer<'a> {
     fn count(
         &mut self,
         partitions: &[PartitionImage],
-        load: impl for<'c> Fn(&'c mut Candidate<'a>) -> &'c mut Load,
+        load: impl for<'c> Fn(&'c mut Candidate<'a>) -> &'c mut BrokerLoad,
     ) {
         for (place, broker) in partitions.iter().flat_map(|it| it.target().enumerate()) {
             if let Some(at) = self.position(broker) {
-                load(&mut self.brokers[at]).add(place == 0);
+                load(&mut self.brokers[at]).add_replica(place == 0);
             }
         }
     }
