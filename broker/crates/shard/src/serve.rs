@@ -195,7 +195,12 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             }
             ShardMessage::Snapshot { reply } => drop(reply.send(shard.snapshot())),
             ShardMessage::FollowerLags { reply } => {
-                drop(reply.send(shard.peers.replication().lags()))
+                let shard = Rc::clone(&shard);
+                spawn(async move {
+                    let lags = shard.peers.replication().lags().await;
+                    let _ = reply.send(lags);
+                })
+                .detach();
             }
             ShardMessage::Stats { offsets_max, reply } => {
                 let shard = Rc::clone(&shard);

@@ -19,8 +19,8 @@ use crate::partition::{ChangeQueue, ChangeSubscription, IsrChange, Partition};
 
 /// Shortened to a quarter of `replica.lag.time.max.ms` if that is less.
 const ISR_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Partitions checked before yielding to the shard's other tasks.
-const ISR_CHECKS_PER_YIELD: usize = 512;
+/// Partitions visited before yielding to the shard's other tasks.
+const PARTITIONS_PER_YIELD: usize = 128;
 
 pub(super) struct LeaderPartitions {
     pub(super) context: Rc<ReplicationContext>,
@@ -150,7 +150,7 @@ impl LeaderPartitions {
 
     /// Brings the periodic check forward after a new image, which may have fenced or unfenced
     /// brokers or committed ISR changes.
-    pub(super) fn check_all_isrs(&self) {
+    pub(super) fn check_changed_isrs(&self) {
         self.is_isr_check_due.set(true);
         self.wakeup.notify();
     }
@@ -165,11 +165,11 @@ impl LeaderPartitions {
             .collect()
     }
 
-    pub(super) fn lags(&self) -> FollowerLags {
+    pub(super) async fn lags(&self) -> FollowerLags {
         let mut lags = FollowerLags::default();
-        for led in self.led.borrow().values() {
-            led.partition.add_lags(&mut lags);
-        }
+        let numbers: Vec<u64> = self.numbered.borrow().keys().copied().collect();
+        self.visit(numbers, |led| led.partition.add_lags(&mut lags))
+            .await;
         lags
     }
 
@@ -185,19 +185,26 @@ impl LeaderPartitions {
         loop {
             let deadline = (!self.led.borrow().is_empty()).then_some(next);
             self.wakeup.wait(&mut alarm, deadline).await;
-            let mut numbers = self.urgent.take();
+            let mut numbers: Vec<u64> = self.urgent.take().into_iter().collect();
             if self.is_isr_check_due.take() || now() >= next {
                 numbers.extend(std::iter::from_fn(|| self.changed.pop()));
+                numbers.sort_unstable();
+                numbers.dedup();
                 next = now() + every;
             }
-            for (count, number) in (1..).zip(numbers) {
-                let led = self.numbered.borrow().get(&number).cloned();
-                if let Some(led) = led {
-                    self.check_isr(&led);
-                }
-                if count % ISR_CHECKS_PER_YIELD == 0 {
-                    yield_now().await;
-                }
+            self.visit(numbers, |led| self.check_isr(led)).await;
+        }
+    }
+
+    /// Calls `each` for those of the partitions that are still led, yielding regularly.
+    async fn visit(&self, numbers: Vec<u64>, mut each: impl FnMut(&LeaderPartition)) {
+        for (count, number) in (1..).zip(numbers) {
+            let led = self.numbered.borrow().get(&number).cloned();
+            if let Some(led) = led {
+                each(led.as_ref());
+            }
+            if count % PARTITIONS_PER_YIELD == 0 {
+                yield_now().await;
             }
         }
     }

@@ -140,7 +140,7 @@ impl Replication {
         if started.context.broker_epoch() != broker_epoch {
             started.following.reconnect_all();
         }
-        started.leading.check_all_isrs();
+        started.leading.check_changed_isrs();
     }
 
     /// Must be called when the partition changes role, without yielding in between. Otherwise a
@@ -208,9 +208,11 @@ impl Replication {
     }
 
     /// For each follower broker: its total lag in bytes and its maximum lag in time.
-    pub fn lags(&self) -> FollowerLags {
-        let lags = self.running().map(|started| started.leading.lags());
-        lags.unwrap_or_default()
+    pub async fn lags(&self) -> FollowerLags {
+        match self.running() {
+            Some(started) => started.leading.lags().await,
+            None => FollowerLags::default(),
+        }
     }
 
     /// Whether `matters` holds for any leader whose stream failed within [`FAILOVER_WAIT`] and has not

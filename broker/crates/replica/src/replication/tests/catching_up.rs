@@ -26,7 +26,7 @@ async fn far_behind(world: &World, throttle: &[(&str, &str)]) -> (Node, Node) {
 fn a_follower_catches_up_on_a_connection_of_its_own_and_then_joins() {
     World::run(1, async |world| {
         let (leader, follower) = far_behind(&world, &[]).await;
-        let lag = async |it: &Shard| it.replication.lags().0[&TWO].bytes;
+        let lag = async |it: &Shard| it.replication.lags().await.0[&TWO].bytes;
         assert!((8_000_000..8_100_000).contains(&leader.run(lag).await));
         follower.assign(Roles::WITHOUT_FOLLOWER).await;
         let joins = async |it: &Shard| {
