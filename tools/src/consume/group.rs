@@ -57,6 +57,7 @@ pub(super) async fn consume(
     let mut reading = GroupReader {
         left: arguments.max_messages.unwrap_or(u64::MAX),
         ends,
+        unread: Vec::new(),
         printer,
         unwritten: BTreeMap::new(),
         unwanted: BTreeMap::new(),
@@ -125,6 +126,8 @@ struct GroupReader {
     /// How many lines may still be printed.
     left: u64,
     ends: Option<HashMap<TopicPartition, Offset>>,
+    /// Partitions that were short of their end offsets when the whole assignment was last checked.
+    unread: Vec<TopicPartition>,
     printer: Printer,
     /// First offsets of records passed to the printer but not known to be written to stdout.
     unwritten: BTreeMap<TopicPartition, Offset>,
@@ -139,7 +142,7 @@ const ASSIGNED_WITHIN: Duration = Duration::from_secs(15);
 
 impl GroupReader {
     async fn read(&mut self, consumer: &mut GroupConsumer) -> anyhow::Result<()> {
-        while self.left > 0 && !self.is_at_end(consumer)? {
+        while self.left > 0 && !self.is_at_end(consumer) {
             for record in consumer.poll(POLL).await? {
                 let partition = partition_of(&record);
                 if self.left == 0 || self.is_beyond(&partition, record.offset) {
@@ -178,33 +181,39 @@ impl GroupReader {
         end.is_some_and(|end| offset >= *end)
     }
 
-    fn is_at_end(&mut self, consumer: &GroupConsumer) -> anyhow::Result<bool> {
+    /// Checks the whole assignment, which may have grown, only once `unread` is exhausted.
+    fn is_at_end(&mut self, consumer: &GroupConsumer) -> bool {
         let Some(ends) = &self.ends else {
-            return Ok(false);
+            return false;
         };
+        let is_unread = |partition: &TopicPartition| {
+            match (consumer.position(partition), ends.get(partition)) {
+                (Ok(position), Some(end)) => position.is_none_or(|position| position < *end),
+                // Revoked, or created after the end offsets were listed.
+                _ => false,
+            }
+        };
+        while let Some(partition) = self.unread.last() {
+            if is_unread(partition) {
+                return false;
+            }
+            self.unread.pop();
+        }
         let assigned = consumer.assignment();
         if !assigned.is_empty() {
             self.without_partitions_since = None;
-        }
-        for partition in &assigned {
-            let position = consumer.position(partition)?;
-            let end = ends.get(partition);
-            if end.is_some_and(|end| position.is_none_or(|position| position < *end)) {
-                return Ok(false);
-            }
-        }
-        if !assigned.is_empty() {
-            return Ok(true);
+            self.unread = assigned.into_iter().filter(is_unread).collect();
+            return self.unread.is_empty();
         }
         let since = *self
             .without_partitions_since
             .get_or_insert_with(Instant::now);
         if since.elapsed() < ASSIGNED_WITHIN {
-            return Ok(false);
+            return false;
         }
         output::print_stderr(
             "corelog: no partition is assigned to this member: others of its group have them",
         );
-        Ok(true)
+        true
     }
 }
