@@ -53,6 +53,15 @@ pub(super) struct FetchParams {
     pub(super) only_first_exceeds: bool,
 }
 
+/// Why a fetch stopped waiting.
+enum WaitEnd {
+    /// A partition may have more, or the deadline has passed.
+    Changed,
+    /// The partition at this index returned more records.
+    Read(usize, FetchOutcome),
+    NothingToWaitFor,
+}
+
 impl PartitionReads {
     pub(super) fn new(
         router: Router,
@@ -133,21 +142,22 @@ impl PartitionReads {
     }
 
     async fn read_all(&self) -> Vec<FetchOutcome> {
-        let mut has_more = true;
+        let mut wait_end = WaitEnd::Changed;
         loop {
-            let outcomes = self.read_present().await;
+            let is_last = matches!(wait_end, WaitEnd::NothingToWaitFor);
+            let outcomes = self.read_present(wait_end).await;
             if outcomes.iter().map(data_length).sum::<usize>() >= self.min_bytes
                 || outcomes.iter().any(|it| self.is_final(it))
                 || self.has_more(&outcomes)
                 || corelog_runtime::now() >= self.deadline
-                || !has_more
+                || is_last
             {
                 self.count_sent(&outcomes);
                 return outcomes;
             }
             let lengths: Vec<usize> = outcomes.iter().map(data_length).collect();
             drop(outcomes);
-            has_more = self.wait_for_more(&lengths).await;
+            wait_end = self.wait_for_more(&lengths).await;
         }
     }
 
@@ -188,15 +198,27 @@ impl PartitionReads {
     }
 
     /// Reads each partition without long-polling. Once `max_bytes` is reached, the rest return only
-    /// their offsets.
-    async fn read_present(&self) -> Vec<FetchOutcome> {
+    /// their offsets. Records that ended the wait are used if they fit.
+    async fn read_present(&self, wait_end: WaitEnd) -> Vec<FetchOutcome> {
+        let mut held = match wait_end {
+            WaitEnd::Read(index, outcome) => Some((index, outcome)),
+            WaitEnd::Changed | WaitEnd::NothingToWaitFor => None,
+        };
         let mut outcomes = Vec::with_capacity(self.partitions.len());
         let mut remaining = self.max_bytes;
         let mut is_first = true;
         let mut now = corelog_runtime::now();
         let give_up_at = now + corelog_log::MIN_MEMORY_WAIT;
-        for partition in &self.partitions {
+        for (index, partition) in self.partitions.iter().enumerate() {
             let command = self.command(partition, remaining);
+            if let Some((_, outcome)) = held.take_if(|(at, _)| *at == index)
+                && (is_first || data_length(&outcome) <= command.max_bytes)
+            {
+                remaining = remaining.saturating_sub(data_length(&outcome));
+                is_first = false;
+                outcomes.push(outcome);
+                continue;
+            }
             let reader = self.reader.as_ref();
             if let Some(outcome) = self.router.fetch_if_caught_up(reader, &command, now) {
                 outcomes.push(outcome);
@@ -207,8 +229,8 @@ impl PartitionReads {
                 deadline: now,
                 min_bytes: self.min_bytes.saturating_sub(fetched_bytes),
                 may_exceed: is_first || !self.only_first_exceeds,
-                // The partitions' waits for memory must not add up.
-                room: match is_first && now < give_up_at {
+                // The partitions' waits for memory must not add up, nor wait for held records.
+                room: match is_first && held.is_none() && now < give_up_at {
                     true => MemoryWait::Awaited,
                     false => MemoryWait::IfFree,
                 },
@@ -224,12 +246,12 @@ impl PartitionReads {
     }
 
     /// Waits until a partition may have more than its entry in `lengths`, at most until the
-    /// deadline. Returns false if nothing is left to wait for.
-    async fn wait_for_more(&self, lengths: &[usize]) -> bool {
+    /// deadline.
+    async fn wait_for_more(&self, lengths: &[usize]) -> WaitEnd {
         let (reader, now) = (self.reader.as_ref(), corelog_runtime::now());
         let mut waiters = Vec::with_capacity(lengths.len());
         let mut fetches = FuturesUnordered::new();
-        for (partition, &had) in self.partitions.iter().zip(lengths) {
+        for (index, (partition, &had)) in self.partitions.iter().zip(lengths).enumerate() {
             let command = FetchCommand {
                 min_bytes: had + 1,
                 ..self.command(partition, self.max_bytes)
@@ -242,22 +264,25 @@ impl PartitionReads {
                 // Boxed, because even an empty set allocates the size of one future.
                 None => fetches.push(Box::pin(async move {
                     let outcome = self.fetch(command).await;
-                    self.is_final(&outcome) || data_length(&outcome) > had
+                    match data_length(&outcome) > had {
+                        true => Some(WaitEnd::Read(index, outcome)),
+                        false => self.is_final(&outcome).then_some(WaitEnd::Changed),
+                    }
                 })),
             }
         }
         poll_fn(|context| {
             let mut each = waiters.iter_mut();
             if each.any(|waiter| waiter.poll_unpin(context).is_ready()) {
-                return Poll::Ready(true);
+                return Poll::Ready(WaitEnd::Changed);
             }
-            while let Some(has_more) = ready!(fetches.poll_next_unpin(context)) {
-                if has_more {
-                    return Poll::Ready(true);
+            while let Some(wait_end) = ready!(fetches.poll_next_unpin(context)) {
+                if let Some(wait_end) = wait_end {
+                    return Poll::Ready(wait_end);
                 }
             }
             match waiters.is_empty() {
-                true => Poll::Ready(false),
+                true => Poll::Ready(WaitEnd::NothingToWaitFor),
                 false => Poll::Pending,
             }
         })
