@@ -109,7 +109,8 @@ impl PartitionReads {
                 self.count_sent(&outcomes);
                 outcomes
             }
-            _ => self.read_all().await,
+            // Boxed, so that this path does not enlarge every fetch's future.
+            _ => Box::pin(self.read_all()).await,
         }
     }
 

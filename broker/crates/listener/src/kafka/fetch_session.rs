@@ -14,6 +14,9 @@ use corelog_protocol::{ErrorCode, TopicId};
 /// Larger fetches get no session.
 const PARTITIONS_MAX: usize = 64 * 1024;
 
+/// How many of a session's last partitions are searched before a request is indexed.
+const RECENT_PARTITIONS: usize = 8;
+
 /// The epochs of full fetches: 0 creates a session, -1 closes it or uses none.
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -78,7 +81,6 @@ impl FetchSessions {
         names_topics_by_id: bool,
         new_id: impl FnOnce() -> i32,
     ) -> Result<Fetch, ErrorCode> {
-        let asked = || request.topics.iter().flat_map(partitions_of_topic);
         if matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH) {
             if self
                 .0
@@ -87,7 +89,7 @@ impl FetchSessions {
             {
                 self.0 = None;
             }
-            let partitions: Vec<_> = asked().collect();
+            let partitions: Vec<_> = request.topics.iter().flat_map(partitions_of_topic).collect();
             let is_kept = request.session_epoch == INITIAL_EPOCH
                 && !partitions.is_empty()
                 && partitions.len() <= PARTITIONS_MAX;
@@ -119,7 +121,9 @@ impl FetchSessions {
         }
         session.next_epoch = session.next_epoch.checked_add(1).unwrap_or(1);
         session.forget(&request.forgotten_topics_data);
-        session.take(asked());
+        if !session.update_recent(&request.topics) {
+            session.take(request.topics.iter().flat_map(partitions_of_topic));
+        }
         if session.partitions.len() > PARTITIONS_MAX {
             self.0 = None;
             return Err(ErrorCode::FetchSessionIdNotFound);
@@ -142,6 +146,10 @@ impl FetchSessions {
         let Some(session) = session.filter(|session| session.id == fetch.session_id) else {
             return;
         };
+        if let [only] = &mut session.partitions[..] {
+            only.sent_offsets = partitions.next().unwrap_or_default().0;
+            return;
+        }
         let had_records = |partition: &mut CachedPartition| {
             let (sent_offsets, had_records) = partitions.next().unwrap_or_default();
             partition.sent_offsets = sent_offsets;
@@ -165,6 +173,22 @@ impl Session {
             self.partitions
                 .retain(|it| !forgotten.contains(&(&*it.topic, it.topic_id, it.from.partition)));
         }
+    }
+
+    /// Updates fetch positions without allocating. Returns false at the first partition that is not
+    /// among the last [`RECENT_PARTITIONS`].
+    fn update_recent(&mut self, topics: &[FetchTopic<'_>]) -> bool {
+        for topic in topics {
+            for from in &topic.partitions {
+                let key = (from.partition, topic.topic_id, topic.topic);
+                let mut recent = self.partitions.iter_mut().rev().take(RECENT_PARTITIONS);
+                match recent.find(|it| (it.from.partition, it.topic_id, &*it.topic) == key) {
+                    Some(partition) => partition.from.clone_from(from),
+                    None => return false,
+                }
+            }
+        }
+        true
     }
 
     /// Adds partitions, or updates their fetch positions.
