@@ -21,6 +21,17 @@ fn fetch(
     topics: &[(&str, i64)],
     forget: &[&str],
 ) -> SessionResponse {
+    fetch_waiting(client, session, epoch, topics, forget, 0)
+}
+
+fn fetch_waiting(
+    client: &mut KafkaClient,
+    session: i32,
+    epoch: i32,
+    topics: &[(&str, i64)],
+    forget: &[&str],
+    max_wait_ms: i32,
+) -> SessionResponse {
     let topics = topics.iter().map(|&(topic, fetch_offset)| FetchTopic {
         topic,
         partitions: vec![FetchPartition {
@@ -36,6 +47,8 @@ fn fetch(
         ..Default::default()
     });
     let request = FetchRequest {
+        max_wait_ms,
+        min_bytes: 1,
         session_id: session,
         session_epoch: epoch,
         topics: topics.collect(),
@@ -97,4 +110,30 @@ fn a_step_that_is_out_of_order_is_rejected() {
     assert_eq!((error, ended), (0, 0));
     let (error, ..) = fetch(&mut client, session, 1, &[], &[]);
     assert_eq!(error, ErrorCode::FetchSessionIdNotFound.code());
+}
+
+#[test]
+fn an_idle_partition_is_read_after_a_produce_or_a_seek_unless_forgotten() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
+    let mut client = KafkaClient::connect(broker.kafka());
+    let mut producer = KafkaClient::connect(broker.kafka());
+    for topic in ["a", "b"] {
+        client.topic(topic);
+    }
+    let batch = batch_of(["value"]);
+    let (_, session, _) = fetch(&mut client, 0, 0, &[("a", 0), ("b", 0)], &[]);
+    let nothing = (0, session, vec![]);
+    let records = (0, session, vec![("b".to_owned(), batch.len())]);
+    for epoch in [1, 2] {
+        assert_eq!(fetch_waiting(&mut client, session, epoch, &[], &[], 10), nothing);
+    }
+    std::thread::scope(|scope| {
+        scope.spawn(|| producer.produce(-1, "b", &batch));
+        assert_eq!(fetch_waiting(&mut client, session, 3, &[], &[], i32::MAX), records);
+    });
+    assert_eq!(fetch(&mut client, session, 4, &[("b", 1)], &[]), nothing);
+    assert_eq!(fetch(&mut client, session, 5, &[("b", 0)], &[]), records);
+    producer.produce(-1, "a", &batch);
+    assert_eq!(fetch(&mut client, session, 6, &[("b", 1)], &["a"]), nothing);
 }

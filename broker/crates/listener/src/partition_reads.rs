@@ -10,13 +10,15 @@
 //! first non-empty partition, and reads the others only as far as memory is free.
 
 use std::future::poll_fn;
-use std::task::{Poll, ready};
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use corelog_log::MemoryWait;
 use corelog_protocol::FetchPartition;
 use corelog_protocol::IsolationLevel;
-use corelog_replica::partition::{self, FetchCommand, FetchOutcome, Fetched};
+use corelog_replica::partition::{self, FetchCommand, FetchOutcome, Fetched, Partition};
 use corelog_runtime::Instant;
 use corelog_shard::{Reader, Router};
 use corelog_types::TopicPartition;
@@ -114,6 +116,60 @@ impl PartitionReads {
         }
     }
 
+    /// Like [`PartitionReads::outcomes`], for a session with idle partitions. A wait also ends with
+    /// `poll_idle`, which must be ready by the deadline that it is given. `add_changed` runs after
+    /// each wait.
+    pub(super) async fn outcomes_with_idle(
+        &mut self,
+        poll_idle: impl Fn(&mut Context<'_>, Instant) -> Poll<()>,
+        mut add_changed: impl FnMut(&mut Self),
+    ) -> Vec<FetchOutcome> {
+        let mut wait_end = WaitEnd::Changed;
+        loop {
+            let outcomes = self.read_present(wait_end).await;
+            if self.is_complete(&outcomes) {
+                self.count_sent(&outcomes);
+                return outcomes;
+            }
+            let lengths: Vec<usize> = outcomes.iter().map(data_length).collect();
+            drop(outcomes);
+            wait_end = {
+                // Fused, so that it stays pending once there is nothing to wait for.
+                let mut active = pin!(self.wait_for_more(&lengths).fuse());
+                poll_fn(|context| match active.poll_unpin(context) {
+                    Poll::Pending | Poll::Ready(WaitEnd::NothingToWaitFor) => {
+                        poll_idle(context, self.deadline).map(|()| WaitEnd::Changed)
+                    }
+                    ended => ended,
+                })
+                .await
+            };
+            add_changed(self);
+        }
+    }
+
+    /// Appends partitions to read. An error among them ends the fetch at its next read.
+    pub(super) fn add_partitions<E>(&mut self, resolved: &[Result<FetchPartition, E>]) {
+        self.partitions.extend(resolved.iter().flatten().copied());
+        if resolved.iter().any(Result::is_err) {
+            self.deadline = corelog_runtime::now();
+        }
+    }
+
+    pub(super) fn reader(&self) -> Option<&Reader> {
+        self.reader.as_ref()
+    }
+
+    /// See [`Router::replica_if_idle`].
+    pub(super) fn replica_if_idle(
+        &self,
+        partition: &FetchPartition,
+        now: Instant,
+    ) -> Option<Rc<Partition>> {
+        let command = self.command(partition, self.max_bytes);
+        self.router.replica_if_idle(self.reader(), &command, now)
+    }
+
     fn fetch(&self, command: FetchCommand) -> impl Future<Output = FetchOutcome> {
         self.router.fetch_for(self.reader.as_ref(), command)
     }
@@ -147,12 +203,7 @@ impl PartitionReads {
         loop {
             let is_last = matches!(wait_end, WaitEnd::NothingToWaitFor);
             let outcomes = self.read_present(wait_end).await;
-            if outcomes.iter().map(data_length).sum::<usize>() >= self.min_bytes
-                || outcomes.iter().any(|it| self.is_final(it))
-                || self.has_more(&outcomes)
-                || corelog_runtime::now() >= self.deadline
-                || is_last
-            {
+            if is_last || self.is_complete(&outcomes) {
                 self.count_sent(&outcomes);
                 return outcomes;
             }
@@ -160,6 +211,13 @@ impl PartitionReads {
             drop(outcomes);
             wait_end = self.wait_for_more(&lengths).await;
         }
+    }
+
+    fn is_complete(&self, outcomes: &[FetchOutcome]) -> bool {
+        outcomes.iter().map(data_length).sum::<usize>() >= self.min_bytes
+            || outcomes.iter().any(|it| self.is_final(it))
+            || self.has_more(outcomes)
+            || corelog_runtime::now() >= self.deadline
     }
 
     /// Counts the records of the final read only; reads below `min_bytes` are discarded.

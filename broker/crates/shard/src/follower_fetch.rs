@@ -21,7 +21,7 @@ use super::serve::fetch_local;
 const RACK_BYTES_MAX: usize = 1024;
 
 /// A consumer that has sent its rack id.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reader {
     rack: Rc<str>,
     /// It can only be sent to brokers that have a Kafka listener.
@@ -89,6 +89,17 @@ impl Router {
     ) -> Option<FetchWaiter> {
         let (partition, source) = self.local_read_replica(reader, command.topic_partition)?;
         partition.wait_if_caught_up(source, command, now)
+    }
+
+    /// This shard's replica, if it serves the consumer and a fetch session may treat it as idle.
+    pub fn replica_if_idle(
+        &self,
+        reader: Option<&Reader>,
+        command: &FetchCommand,
+        now: Instant,
+    ) -> Option<Rc<Partition>> {
+        let (partition, source) = self.local_read_replica(reader, command.topic_partition)?;
+        (source == ReadFrom::Leader && partition.is_idle(command, now)).then_some(partition)
     }
 
     /// The broker that the consumer should fetch from next, if `outcome` redirects it.

@@ -31,7 +31,7 @@ pub(super) async fn handle(
     mut context: RequestContext,
     in_flight: &mut InFlight,
 ) -> Result<Response, CloseReason> {
-    let (fetch, isolation, mut fetch_params, reader) = {
+    let (mut fetch, isolation, fetch_params, reader) = {
         let request: FetchRequest<'_> = context.decode()?;
         let isolation = isolation_level(&context, request.isolation_level)?;
         let ids = &context.server().shared.last_session;
@@ -59,24 +59,40 @@ pub(super) async fn handle(
     };
     context.release_body();
     let image = context.server().router.image();
-    let wanted = resolve(&image, &fetch.partitions);
-    if wanted.iter().any(Result::is_err) {
-        // Report partition errors immediately.
-        fetch_params.max_wait = Duration::ZERO;
-    }
-    let mut partitions = Vec::with_capacity(wanted.len());
-    partitions.extend(wanted.iter().flatten().copied());
-    let reads = PartitionReads::new(
+    let sessions = &context.connection.sessions;
+    let has_idle = sessions
+        .borrow_mut()
+        .activate_changed(&mut fetch, &image, isolation, reader.as_ref());
+    let mut wanted = resolve(&image, &fetch.partitions);
+    let mut reads = PartitionReads::new(
         context.server().router.clone(),
         reader,
-        partitions,
+        Vec::with_capacity(wanted.len()),
         isolation,
         fetch_params,
         &context.server().options,
     );
+    reads.add_partitions(&wanted);
     in_flight.add_reply_bytes(reads.max_bytes());
     let read_guard = context.read_in_flight();
-    let mut outcomes = reads.outcomes().await.into_iter();
+    let outcomes = if has_idle {
+        // Boxed, so that this path does not enlarge every fetch's future.
+        Box::pin(reads.outcomes_with_idle(
+            |task, deadline| sessions.borrow_mut().poll_changed(task, deadline),
+            |reads| {
+                let image = context.server().router.image();
+                let mut sessions = sessions.borrow_mut();
+                sessions.activate_changed(&mut fetch, &image, isolation, reads.reader());
+                let changed = resolve(&image, &fetch.partitions[wanted.len()..]);
+                reads.add_partitions(&changed);
+                wanted.extend(changed);
+            },
+        ))
+        .await
+    } else {
+        reads.outcomes().await
+    };
+    let mut outcomes = outcomes.into_iter();
     drop(read_guard);
     let mut response = FetchResponse {
         session_id: fetch.session_id,
@@ -101,8 +117,12 @@ pub(super) async fn handle(
             add_partition(&mut response, asked, data);
         }
     }
-    let sessions = &context.connection.sessions;
     sessions.borrow_mut().sent_offsets(&fetch, sent.into_iter());
+    let permits = &context.server().shared.idle_partitions;
+    sessions.borrow_mut().deactivate_idle(&fetch, permits, |cached, now| {
+        let partition = fetch_partition(resolve_topic(&image, cached).ok()?, cached).ok()?;
+        reads.replica_if_idle(&partition, now)
+    });
     Ok(reply(&context, response, records))
 }
 
@@ -125,16 +145,20 @@ fn resolve(
 ) -> Vec<Result<FetchPartition, ErrorCode>> {
     let mut resolved = Vec::with_capacity(asked.len());
     for of_topic in asked.chunk_by(|a, b| a.topic_id == b.topic_id && a.topic == b.topic) {
-        let topic = match &*of_topic[0].topic {
-            "" => image
-                .topic_by_id(of_topic[0].topic_id)
-                .ok_or(ErrorCode::UnknownTopicId),
-            name => image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition),
-        };
-        let topic_id = topic.map(|topic| topic.id);
+        let topic_id = resolve_topic(image, &of_topic[0]);
         resolved.extend(of_topic.iter().map(|it| fetch_partition(topic_id?, it)));
     }
     resolved
+}
+
+fn resolve_topic(image: &MetadataImage, asked: &CachedPartition) -> Result<TopicId, ErrorCode> {
+    let topic = match &*asked.topic {
+        "" => image
+            .topic_by_id(asked.topic_id)
+            .ok_or(ErrorCode::UnknownTopicId),
+        name => image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition),
+    };
+    topic.map(|topic| topic.id)
 }
 
 fn fetch_partition(

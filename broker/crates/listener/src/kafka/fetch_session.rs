@@ -2,14 +2,22 @@
 //!
 //! Each connection has at most one session, which ends with it. A client whose session is gone gets
 //! FETCH_SESSION_ID_NOT_FOUND and starts a new one. So there is no session cache or eviction, only
-//! a limit on partitions.
+//! a limit on partitions. A request reads only those that are not [idle](super::fetch_idle).
 
 use std::collections::HashMap;
+use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
+use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::FetchRequest;
 use corelog_protocol::kafka::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
-use corelog_protocol::{ErrorCode, TopicId};
+use corelog_protocol::{ErrorCode, IsolationLevel, TopicId};
+use corelog_replica::partition::Partition;
+use corelog_runtime::{Instant, Semaphore, now};
+use corelog_shard::Reader;
+
+use super::fetch_idle::IdleSet;
 
 /// Larger fetches get no session.
 const PARTITIONS_MAX: usize = 64 * 1024;
@@ -22,16 +30,16 @@ const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
 
 /// The one session that a connection may have.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct FetchSessions(Option<Session>);
 
-#[derive(Debug)]
 struct Session {
     id: i32,
     next_epoch: i32,
     names_topics_by_id: bool,
-    /// Partitions that returned records move to the end, for fairness.
+    /// The active partitions. Those that returned records move to the end, for fairness.
     partitions: Vec<CachedPartition>,
+    idle: IdleSet,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -58,13 +66,14 @@ pub(super) struct Fetch {
     pub(super) session_id: i32,
     /// Whether unchanged partitions are omitted from the response.
     pub(super) is_incremental: bool,
+    /// The partitions to read, in the order of the session's active ones.
     pub(super) partitions: Vec<CachedPartition>,
 }
 
-type Key = (Arc<str>, TopicId, i32);
+pub(super) type Key = (Arc<str>, TopicId, i32);
 
 impl CachedPartition {
-    fn key(&self) -> Key {
+    pub(super) fn key(&self) -> Key {
         (Arc::clone(&self.topic), self.topic_id, self.from.partition)
     }
 }
@@ -100,6 +109,7 @@ impl FetchSessions {
                     next_epoch: 1,
                     names_topics_by_id,
                     partitions: partitions.clone(),
+                    idle: IdleSet::default(),
                 });
             }
             return Ok(Fetch {
@@ -124,7 +134,7 @@ impl FetchSessions {
         if !session.update_recent(&request.topics) {
             session.take(request.topics.iter().flat_map(partitions_of_topic));
         }
-        if session.partitions.len() > PARTITIONS_MAX {
+        if session.partitions.len() + session.idle.len() > PARTITIONS_MAX {
             self.0 = None;
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
@@ -142,8 +152,7 @@ impl FetchSessions {
         fetch: &Fetch,
         mut partitions: impl Iterator<Item = (Option<SentOffsets>, bool)>,
     ) {
-        let session = self.0.as_mut();
-        let Some(session) = session.filter(|session| session.id == fetch.session_id) else {
+        let Some(session) = self.session_of(fetch) else {
             return;
         };
         if let [only] = &mut session.partitions[..] {
@@ -158,10 +167,67 @@ impl FetchSessions {
         let mut with_records: Vec<_> = session.partitions.extract_if(.., had_records).collect();
         session.partitions.append(&mut with_records);
     }
+
+    /// Appends the idle partitions that have changed to `fetch`. Returns whether any remain idle.
+    pub(super) fn activate_changed(
+        &mut self,
+        fetch: &mut Fetch,
+        image: &Arc<MetadataImage>,
+        isolation: IsolationLevel,
+        reader: Option<&Reader>,
+    ) -> bool {
+        let Some(session) = self.session_of(fetch) else {
+            return false;
+        };
+        let active = &mut session.partitions;
+        let before = active.len();
+        session.idle.move_changed(image, isolation, reader, active);
+        fetch.partitions.extend_from_slice(&active[before..]);
+        !session.idle.is_empty()
+    }
+
+    /// Ready when an idle partition has changed, or at `deadline`. May be ready early.
+    pub(super) fn poll_changed(&mut self, context: &mut Context<'_>, deadline: Instant) -> Poll<()> {
+        let session = self.0.as_mut().expect("requests run one at a time");
+        session.idle.poll_changed(context, deadline)
+    }
+
+    /// Stops reading the partitions for which `replica_if_idle` returns a replica.
+    pub(super) fn deactivate_idle(
+        &mut self,
+        fetch: &Fetch,
+        permits: &Semaphore,
+        replica_if_idle: impl Fn(&CachedPartition, Instant) -> Option<Rc<Partition>>,
+    ) {
+        let Some(Session { partitions, idle, .. }) = self.session_of(fetch) else {
+            return;
+        };
+        // A single partition is cheaper to wait for directly.
+        if partitions.len() + idle.len() <= 1 {
+            return;
+        }
+        let now = now();
+        partitions.retain(|cached| {
+            !replica_if_idle(cached, now).is_some_and(|it| idle.insert(cached, &it, permits))
+        });
+        if partitions.capacity() > 4 * partitions.len().max(RECENT_PARTITIONS) {
+            partitions.shrink_to_fit();
+        }
+    }
+
+    fn session_of(&mut self, fetch: &Fetch) -> Option<&mut Session> {
+        self.0.as_mut().filter(|it| it.id == fetch.session_id)
+    }
 }
 
 impl Session {
     fn forget(&mut self, topics: &[ForgottenTopic<'_>]) {
+        for topic in topics {
+            let name: Arc<str> = Arc::from(topic.topic);
+            for &partition in &topic.partitions {
+                self.idle.remove(&(Arc::clone(&name), topic.topic_id, partition));
+            }
+        }
         let forgotten: std::collections::HashSet<_> = topics
             .iter()
             .flat_map(|topic| {
@@ -205,6 +271,10 @@ impl Session {
         }
         let mut new: Vec<_> = asked.into_values().collect();
         new.sort_by_key(CachedPartition::key);
+        for partition in &mut new {
+            let idle = self.idle.remove(&partition.key());
+            partition.sent_offsets = idle.and_then(|it| it.sent_offsets);
+        }
         self.partitions.append(&mut new);
     }
 }

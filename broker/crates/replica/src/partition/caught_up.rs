@@ -48,7 +48,7 @@ impl Partition {
         })
     }
 
-    fn condition_if_caught_up(
+    pub(super) fn condition_if_caught_up(
         &self,
         source: ReadFrom,
         command: &FetchCommand,

@@ -7,7 +7,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::{Poll, Waker};
 
 use corelog_runtime::{Alarm, Instant, Notified, Notify};
@@ -35,7 +35,8 @@ struct Entry {
 
 /// Subscribes a change queue to a partition until it is dropped.
 pub(crate) struct ChangeSubscription {
-    inner: Rc<PartitionInner>,
+    /// Weak, so that a silent consumer's session does not keep a deleted log open.
+    pub(super) inner: Weak<PartitionInner>,
     list: Rc<ChangeQueue>,
     entry: Rc<Entry>,
 }
@@ -50,7 +51,7 @@ impl Partition {
         let mut watchers = self.inner.change_notifier.watchers.borrow_mut();
         watchers.push((Rc::clone(list), Rc::clone(&entry)));
         ChangeSubscription {
-            inner: Rc::clone(&self.inner),
+            inner: Rc::downgrade(&self.inner),
             list: Rc::clone(list),
             entry,
         }
@@ -97,10 +98,15 @@ impl ChangeQueue {
             if self.is_notified.replace(false) || alarm.poll_until(context, deadline).is_ready() {
                 return Poll::Ready(());
             }
-            self.waker.set(Some(context.waker().clone()));
+            self.register(context.waker());
             Poll::Pending
         })
         .await;
+    }
+
+    /// Sets the task to wake at the next change.
+    pub(super) fn register(&self, waker: &Waker) {
+        self.waker.set(Some(waker.clone()));
     }
 
     fn enter(&self, entry: &Rc<Entry>) {
@@ -120,7 +126,10 @@ impl ChangeSubscription {
 
 impl Drop for ChangeSubscription {
     fn drop(&mut self) {
-        let mut watchers = self.inner.change_notifier.watchers.borrow_mut();
+        let Some(inner) = self.inner.upgrade() else {
+            return;
+        };
+        let mut watchers = inner.change_notifier.watchers.borrow_mut();
         watchers.retain(|(_, entry)| !Rc::ptr_eq(entry, &self.entry));
     }
 }

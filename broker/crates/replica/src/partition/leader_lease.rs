@@ -68,7 +68,7 @@ pub enum LeadershipOrigin {
 
 /// Lease state. Exists only for partitions with more than one replica.
 pub(super) struct LeaderLease {
-    quorum_confirmations: Rc<RefCell<QuorumConfirmations>>,
+    pub(super) quorum_confirmations: Rc<RefCell<QuorumConfirmations>>,
     pub(super) partition_epoch: i32,
     electable_replicas: Vec<BrokerId>,
     lease_wait_until: Option<Instant>,
@@ -123,6 +123,12 @@ impl LeaderLease {
         let confirmed = by_electable.max(quorum_confirmations.confirmed_at());
         confirmed.filter(|at| quorum_confirmations.gives_lease(*at))
     }
+}
+
+/// Whether the voters alone give a lease to every leader on the shard that has offered no transfer.
+pub(super) fn quorum_gives_lease(confirmations: &QuorumConfirmations, now: Instant) -> bool {
+    let is_valid = |at: Instant| confirmations.gives_lease(at) && now < at + LEASE_DURATION;
+    confirmations.confirmed_at().is_some_and(is_valid)
 }
 
 impl Partition {

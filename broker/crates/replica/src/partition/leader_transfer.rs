@@ -97,6 +97,8 @@ impl TransferGuard {
         let mut leader_lease = self.inner.leader_lease.borrow_mut();
         let leader_lease = leader_lease.as_mut()?;
         leader_lease.pending_transfers = leader_lease.pending_transfers.saturating_add(1);
+        // Fetch sessions do not check the lease of an idle partition.
+        self.inner.change_notifier.notify_waiters();
         Some(TransferOffer {
             leader_epoch: replica.leader_epoch(),
             partition_epoch: leader_lease.partition_epoch,

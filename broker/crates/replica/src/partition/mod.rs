@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `appending`, `log_validator`, `producers` | Produce: validation and deduplication |
 //! | `verification`, `transactions` | transaction verification |
-//! | `reading`, `caught_up`, `delayed_fetch` | Fetch and ListOffsets |
+//! | `reading`, `caught_up`, `idle_partitions`, `delayed_fetch` | Fetch and ListOffsets |
 //! | `roles` | transitions between leader and follower |
 //! | `leader_replication`, `in_sync` | serving followers; the ISR |
 //! | `following`, `follower` | truncation and appends on a follower |
@@ -34,6 +34,7 @@ mod delayed_fetch;
 mod delete_records;
 mod follower;
 mod following;
+mod idle_partitions;
 mod in_sync;
 mod leader_epochs;
 mod leader_lease;
@@ -70,6 +71,7 @@ pub use batches::Batches;
 pub use caught_up::FetchWaiter;
 pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
 pub(crate) use following::{FollowerResponse, ReceivePermits};
+pub use idle_partitions::IdlePartitions;
 pub use leader_lease::{LeadershipOrigin, LeaseInputs};
 pub use leader_transfer::{TransferGuard, TransferOffer};
 pub(crate) use lease_probes::{LeaseProbes, SharedLeaseProbes};

@@ -27,6 +27,7 @@ use super::mailbox::MAILBOX_BYTES;
 use super::{Assignment, FetchCommand, FetchOutcome, Partition, ProduceCommand};
 
 mod caught_up;
+mod idle_partitions;
 mod replicated;
 mod retries;
 mod roles;
