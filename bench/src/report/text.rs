@@ -216,9 +216,11 @@ fn write_cpu(lines: &[&Throughput], out: &mut String) -> fmt::Result {
             )?;
         }
         let CpuTime { user_s, kernel_s } = broker;
+        // Small records take hundreds of seconds, which must fit the column.
+        let decimals = if user_s < 99.0 { 2 } else { 0 };
         write!(
             out,
-            "  {:<width$}{user_s:>5.2} s{kernel_s:>10.2} s",
+            "  {:<width$}{user_s:>5.decimals$} s{kernel_s:>10.decimals$} s",
             line.what
         )?;
         if let (Some(CpuTime { user_s, kernel_s }), Some(rate)) = (ceiling, &line.ceiling) {
@@ -420,10 +422,10 @@ fn write_end(report: &Report, out: &mut String) -> fmt::Result {
     writeln!(out, "{:.0} s, steal {steal:.1} %.", report.elapsed_s)
 }
 
-/// Width of the name column.
+/// Width of the name column, with a blank after the longest name.
 fn width_of<'a>(names: impl Iterator<Item = &'a str>) -> usize {
     const LEAST: usize = 30;
-    let longest = names.map(|name| name.chars().count()).max();
+    let longest = names.map(|name| name.chars().count() + 1).max();
     longest.unwrap_or(0).max(LEAST)
 }
 

@@ -21,6 +21,9 @@ const ECHO: &str = "loopback echo";
 /// Open files for everything but the producers.
 const OTHER_FILES: u64 = 256;
 
+/// The share of their cores' time above which the clients limit the throughput.
+const SATURATED: f64 = 0.95;
+
 impl Suite<'_> {
     /// Raises the limit of open files for many clients, and fails if the hard limit is too low.
     pub(super) fn check_open_files(&self, workload: &Workload) -> Result<()> {
@@ -65,6 +68,11 @@ impl Suite<'_> {
             return Ok(());
         };
         let mut throughput = self.figure(what.clone(), &[slice], |_| None);
+        if throughput.busy.is_some_and(|it| it.clients > SATURATED) {
+            figures.notes.push(format!(
+                "{what}: the clients' cores were saturated, so the broker may be faster."
+            ));
+        }
         let mut latency = Latency {
             what,
             until: plan.until,

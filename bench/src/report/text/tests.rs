@@ -194,6 +194,14 @@ fn throughput_over_time_is_a_line_of_blocks() {
 }
 
 #[test]
+fn a_long_name_does_not_touch_the_next_column() {
+    let mut report = report();
+    report.throughput[0].what = "many-clients, written, 2000 in flight".into();
+    let text = report.to_text();
+    assert!(text.contains("in flight █"), "{text}");
+}
+
+#[test]
 fn the_brokers_cpu_time_stands_beside_that_of_the_bare_loop() {
     let text = report().to_text();
     let expected = "
