@@ -13,6 +13,8 @@ pub(crate) const SLOW_FACTOR: f64 = 5.0;
 
 /// Summarizes each second when it is over.
 pub(crate) struct Seconds {
+    /// The index of the last second.
+    last: u64,
     past: Vec<LatencySummary>,
     current: Latencies,
     last_arrival: Duration,
@@ -32,13 +34,14 @@ pub(crate) struct LatencyOverTime {
     pub(crate) slow_seconds: usize,
     /// The longest time in which nothing arrived.
     pub(crate) longest_pause_us: f64,
-    /// The last one is partial.
+    /// The last one includes what arrived after the end.
     pub(crate) seconds: Vec<LatencySummary>,
 }
 
 impl Seconds {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(measured: Duration) -> Self {
         Self {
+            last: measured.as_secs().saturating_sub(1),
             past: Vec::new(),
             current: Latencies::new(),
             last_arrival: Duration::ZERO,
@@ -48,7 +51,7 @@ impl Seconds {
 
     /// `arrived` counts from the start. Several threads may report slightly out of order.
     pub(crate) fn record(&mut self, arrived: Duration, latency: Duration) {
-        while arrived.as_secs() > self.past.len() as u64 {
+        while arrived.as_secs().min(self.last) > self.past.len() as u64 {
             self.past.push(self.current.summary());
             self.current.clear();
         }
@@ -92,8 +95,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn records_that_arrive_after_the_end_count_for_the_last_second() {
+        let mut seconds = Seconds::new(Duration::from_secs(2));
+        for arrived in [500, 1500, 2001] {
+            seconds.record(Duration::from_millis(arrived), Duration::from_millis(2));
+        }
+        let result = seconds.finish(LatencySummary::default());
+        let counts: Vec<u64> = result.seconds.iter().map(|it| it.count).collect();
+        assert_eq!(counts, [1, 2]);
+    }
+
+    #[test]
     fn a_stall_shows_as_a_pause_and_as_slow_seconds() {
-        let mut seconds = Seconds::new();
+        let mut seconds = Seconds::new(Duration::from_secs(6));
         for (arrived, latency) in [(500, 1), (1500, 2), (3500, 900), (4500, 2), (5500, 9)] {
             let [arrived, latency] = [arrived, latency].map(Duration::from_millis);
             seconds.record(arrived, latency);

@@ -32,7 +32,7 @@ pub(crate) fn run(
     let mut buffer = Buffer::new(length);
     rand::fill(buffer.bytes_mut());
     let (mut ring, mut target) = (Ring::new(4)?, Target::zero_filled(file));
-    let (mut overall, mut seconds) = (Latencies::new(), Seconds::new());
+    let (mut overall, mut seconds) = (Latencies::new(), Seconds::new(total - warm_up));
     let started = Instant::now();
     let (mut due, mut flushed) = (Duration::ZERO, Duration::ZERO);
     while !interrupt::requested() {

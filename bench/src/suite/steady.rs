@@ -78,9 +78,16 @@ impl Suite<'_> {
             warm_up: self.plan.times.warm_up,
             total: self.plan.times.latency,
         };
-        let (seconds, memory_at_start) = (Mutex::new(Seconds::new()), OnceLock::new());
+        let measured = time.total - time.warm_up;
+        let seconds = Mutex::new(Seconds::new(measured));
+        let (memory_at_start, memory_at_end) = (OnceLock::new(), OnceLock::new());
+        // Before the clients free their buffers, which would hide growth.
+        let near_the_end = measured.mul_f64(0.99);
         let on_arrival = |arrived: Duration, latency: Duration| {
             memory_at_start.get_or_init(machine::memory_bytes);
+            if arrived >= near_the_end {
+                memory_at_end.get_or_init(machine::memory_bytes);
+            }
             let mut seconds = seconds.lock().unwrap_or_else(PoisonError::into_inner);
             seconds.record(arrived, latency);
         };
@@ -93,7 +100,7 @@ impl Suite<'_> {
             self.exchange_on(&topic, &[], Some(rate), time, &what, Some(&on_arrival))?;
         let memory_at_start: Option<u64> = memory_at_start.into_inner().flatten();
         let process_memory = memory_at_start
-            .zip(machine::memory_bytes())
+            .zip(*memory_at_end.get_or_init(machine::memory_bytes))
             .filter(|_| self.plan.brokers.is_none())
             .map(|(start_bytes, end_bytes)| ProcessMemory {
                 start_bytes,
