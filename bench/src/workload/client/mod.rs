@@ -53,11 +53,13 @@ pub(crate) struct TopicOptions<'a> {
 impl TopicOptions<'_> {
     /// The topic settings for `retention_bytes`, in Corelog and Kafka.
     fn retention_configs(&self) -> Vec<(String, String)> {
+        /// With smaller segments, a load on many partitions would mostly measure rolling.
+        const LEAST_SEGMENT: usize = 16 << 20;
         let Some(bytes) = self.retention_bytes else {
             return Vec::new();
         };
         // Only whole segments are deleted, and a batch must fit into one.
-        let segment = (bytes / 4).max(2 * self.largest.max(LEAST_MESSAGE));
+        let segment = (bytes / 4).max(2 * self.largest).max(LEAST_SEGMENT);
         vec![
             ("retention.bytes".to_owned(), bytes.to_string()),
             ("segment.bytes".to_owned(), segment.to_string()),
