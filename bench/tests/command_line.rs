@@ -271,12 +271,20 @@ duration = 0.4
 kind = "mixed"
 rate = 1000
 duration = 0.4
+
+[[workload]]
+kind = "steady"
+durability = "written"
+partitions = 2
+slices = 1
+duration = 0.2
 "#;
     let (dir, files) = (dir(), dir());
     let file = files.path().join("all.toml");
     std::fs::write(&file, FILE).unwrap();
     let arguments = ["--workload", file.to_str().unwrap(), "--format", "json"];
-    let report = report_of(&mut bench(dir.path(), &arguments));
+    let page = files.path().join("page.html");
+    let report = report_of(bench(dir.path(), &arguments).arg("--html").arg(&page));
     let reported = |table: &str| {
         let lines = report[table].as_array().unwrap().iter();
         lines
@@ -298,7 +306,8 @@ duration = 0.4
         reported("latency"),
         [
             "end-to-end, sync, 2000 records/s",
-            "mixed, sync, 1000 records/s"
+            "mixed, sync, 1000 records/s",
+            "steady, written, half load",
         ]
     );
     for figure in report["throughput"].as_array().unwrap() {
@@ -312,32 +321,10 @@ duration = 0.4
         report["throughput"][1]["ceiling"]["name"], "one partition",
         "{report}"
     );
-    let verdict = &report["verdict"];
-    assert!(verdict["sent"].as_u64().unwrap() > 3000 + 2 * 4000);
-    assert_eq!(verdict["read_back"], verdict["sent"], "{verdict}");
-    assert!(is_empty(dir.path()), "files were left behind");
-}
-
-#[test]
-fn a_steady_load_runs_at_half_of_the_sustained_throughput() {
-    const FILE: &str = r#"
-[[workload]]
-kind = "steady"
-durability = "written"
-partitions = 2
-slices = 1
-duration = 0.2
-"#;
-    let dir = dir();
-    let (file, page) = (dir.path().join("mine.toml"), dir.path().join("page.html"));
-    std::fs::write(&file, FILE).unwrap();
-    let arguments = ["--workload", file.to_str().unwrap(), "--format", "json"];
-    let report = report_of(bench(dir.path(), &arguments).arg("--html").arg(&page));
     let (sustained, steady) = (&report["sustained"][0], &report["steady"][0]);
     assert_eq!(sustained["ceiling"]["name"], "bare loop");
     let half = sustained["records_per_s"].as_f64().unwrap() / 2.0;
     assert!((steady["rate"].as_f64().unwrap() - half).abs() <= 1.0);
-    assert_eq!(report["latency"][0]["what"], "steady, written, half load");
     for side in ["broker", "bare_loop"] {
         let p99 = steady[side]["median_second_p99_us"].as_f64().unwrap();
         assert!(p99 > 0.0, "{steady}");
@@ -345,6 +332,10 @@ duration = 0.2
     assert!(steady["process_memory"]["start_bytes"].is_u64(), "{steady}");
     let page = std::fs::read_to_string(page).unwrap();
     assert!(page.contains("flush included") && page.contains("p99 of each second"));
+    let verdict = &report["verdict"];
+    assert!(verdict["sent"].as_u64().unwrap() > 3000 + 2 * 4000);
+    assert_eq!(verdict["read_back"], verdict["sent"], "{verdict}");
+    assert!(is_empty(dir.path()), "files were left behind");
 }
 
 #[test]
