@@ -329,6 +329,7 @@ duration = 0.2
         let p99 = steady[side]["median_second_p99_us"].as_f64().unwrap();
         assert!(p99 > 0.0, "{steady}");
     }
+    assert!(steady["broker_cpu"]["per_record_us"].is_f64(), "{steady}");
     assert!(steady["process_memory"]["start_bytes"].is_u64(), "{steady}");
     let page = std::fs::read_to_string(page).unwrap();
     assert!(page.contains("flush included") && page.contains("p99 of each second"));

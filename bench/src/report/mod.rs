@@ -235,6 +235,16 @@ pub(crate) struct Steady {
     /// Absent for external brokers, as `process_memory` is.
     pub(crate) bare_loop: Option<LatencyOverTime>,
     pub(crate) process_memory: Option<ProcessMemory>,
+    /// Absent for external brokers.
+    #[serde(default)]
+    pub(crate) broker_cpu: Option<SteadyCpu>,
+}
+
+/// The broker's CPU time for records that are written and read once, the warm-up included.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct SteadyCpu {
+    pub(crate) per_gb: CpuTime,
+    pub(crate) per_record_us: f64,
 }
 
 /// RSS of the embedded broker and the clients together, after the warm-up and at the end.

@@ -9,6 +9,7 @@ use corelog_protocol::Durability;
 
 use super::Suite;
 use super::slice::Slice;
+use crate::cpu_time::CpuTime;
 use crate::interrupt;
 use crate::latency::Latencies;
 use crate::report::{Latency, LatencyCeiling, Until};
@@ -40,6 +41,8 @@ pub(super) struct LatencyResult {
     pub(super) records: u64,
     pub(super) due: u64,
     pub(super) latencies: Latencies,
+    /// Includes the warm-up.
+    pub(super) broker_cpu: CpuTime,
     /// What was read of the backlog.
     pub(super) caught_up: Slice,
 }
@@ -158,6 +161,7 @@ impl Suite<'_> {
             records: sent.iter().sum(),
             due,
             latencies,
+            broker_cpu: observed.broker_cpu,
             caught_up: Slice::of_consumers(&caught_up, observed),
         }))
     }

@@ -11,7 +11,7 @@ use super::limits::on_core;
 use super::{Measurements, Suite};
 use crate::ceilings::steady_writes;
 use crate::plan::Part;
-use crate::report::{ProcessMemory, Steady};
+use crate::report::{ProcessMemory, Steady, SteadyCpu};
 use crate::seconds::{LatencyOverTime, Seconds};
 use crate::workload::tracker::MOST_RECORDS;
 use crate::{interrupt, machine};
@@ -110,6 +110,11 @@ impl Suite<'_> {
         let Some(exchanged) = exchanged else {
             return Ok(());
         };
+        let (cpu, records) = (exchanged.broker_cpu, exchanged.records.max(1));
+        let broker_cpu = self.plan.brokers.is_none().then(|| SteadyCpu {
+            per_gb: cpu.per_gb(records * self.plan.record_size as u64),
+            per_record_us: (cpu.user_s + cpu.kernel_s) * 1e6 / records as f64,
+        });
         let mut latency = self.latency(what.clone(), began, exchanged);
         latency.rate = Some(rate);
         let seconds = seconds.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -120,6 +125,7 @@ impl Suite<'_> {
             broker: seconds.finish(latency.measured),
             bare_loop: self.steady_bare_loop(rate, time)?,
             process_memory,
+            broker_cpu,
         });
         figures.latency.push(latency);
         Ok(())

@@ -70,6 +70,26 @@ pub(super) fn write(loads: &[Steady], tails_are_void: bool, out: &mut String) ->
         let (start, end) = (memory.start_bytes >> 20, memory.end_bytes >> 20);
         writeln!(out, "  {name:<width$}{start:>11}{end:>11}")?;
     }
+    write_cpu(loads, width, out)
+}
+
+fn write_cpu(loads: &[Steady], width: usize, out: &mut String) -> fmt::Result {
+    let head = width + 2;
+    let known = loads
+        .iter()
+        .filter_map(|load| Some((&load.what, load.broker_cpu?)));
+    for (index, (name, cpu)) in known.enumerate() {
+        if index == 0 {
+            writeln!(
+                out,
+                "\n{:<head$}{:>11}{:>11}{:>11}",
+                "Broker's CPU, written and read", "s/GB", "in kernel", "µs/record"
+            )?;
+        }
+        let (kernel, record) = (cpu.per_gb.kernel_s, cpu.per_record_us);
+        let all = cpu.per_gb.user_s + kernel;
+        writeln!(out, "  {name:<width$}{all:>11.2}{kernel:>11.2}{record:>11.1}")?;
+    }
     Ok(())
 }
 
