@@ -17,7 +17,7 @@ use crate::servers::Servers;
 use crate::workload::payload::STAMP;
 
 pub(crate) use group::GroupPlan;
-use workload::{Kind, Workload};
+use workload::Workload;
 
 /// The most that one slice writes: a slice is read back and its topic deleted
 /// before the next one starts, which bounds the disk a run takes.
@@ -90,7 +90,8 @@ pub(crate) struct OnePartition {
     pub(crate) batch_size: ByteSize,
 }
 
-/// The limits of a slice, which is one sample of a measurement. It never exceeds [`SLICE_BYTES`].
+/// The limits of a slice, which is one sample of a measurement. Only with retention does it
+/// exceed [`SLICE_BYTES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slice {
     pub(crate) time: Option<Duration>,
@@ -234,7 +235,7 @@ impl Plan {
 
     /// Whether a workload relies on retention to free the disk.
     pub(crate) fn needs_retention(&self) -> bool {
-        self.workloads.iter().any(|it| it.kind == Kind::Steady)
+        self.workloads.iter().any(|it| it.kind.needs_retention())
     }
 
     /// The largest batch of any part.

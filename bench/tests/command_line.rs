@@ -278,6 +278,10 @@ durability = "written"
 partitions = 2
 slices = 1
 duration = 0.2
+
+[[workload]]
+kind = "full-speed"
+duration = 0.3
 "#;
     let (dir, files) = (dir(), dir());
     let file = files.path().join("all.toml");
@@ -321,6 +325,10 @@ duration = 0.2
         report["throughput"][1]["ceiling"]["name"], "one partition",
         "{report}"
     );
+    let full_speed = &report["sustained"][1];
+    assert_eq!(full_speed["what"], "full-speed, sustained, sync, 1 MiB");
+    assert_eq!(full_speed["ceiling"]["name"], "bare loop");
+    assert!(full_speed["longest_pause_us"].as_f64().unwrap() > 0.0);
     let (sustained, steady) = (&report["sustained"][0], &report["steady"][0]);
     assert_eq!(sustained["ceiling"]["name"], "bare loop");
     let half = sustained["records_per_s"].as_f64().unwrap() / 2.0;

@@ -61,6 +61,8 @@ pub(crate) enum Kind {
     Steady,
     /// Many producers, each with one small request in flight.
     ManyClients,
+    /// Producers at full speed for minutes, with retention.
+    FullSpeed,
 }
 
 /// One workload, ready to be run.
@@ -186,7 +188,7 @@ impl Workload {
             "workload `{name}` makes topics with many partitions and with one, but --topic {topic} stands already"
         );
         ensure!(
-            self.kind != Kind::Steady,
+            !self.kind.needs_retention(),
             "workload `{name}` sets the retention of its topics, but --topic {topic} exists already"
         );
         Ok(())
@@ -203,7 +205,7 @@ impl Workload {
                     || kind == Kind::Produce && at(Durability::Memory)
             }
             Ceiling::RoundTrip => is_timed,
-            Ceiling::ZeroFilled if kind == Kind::Steady => true,
+            Ceiling::ZeroFilled if matches!(kind, Kind::Steady | Kind::FullSpeed) => true,
             Ceiling::ZeroFilled => [
                 Ceiling::Write,
                 Ceiling::Read,
@@ -234,7 +236,13 @@ impl Kind {
             Self::Rebalance => "rebalance",
             Self::Steady => "steady",
             Self::ManyClients => "many-clients",
+            Self::FullSpeed => "full-speed",
         }
+    }
+
+    /// Whether it relies on retention to free the disk.
+    pub(super) fn needs_retention(self) -> bool {
+        matches!(self, Self::Steady | Self::FullSpeed)
     }
 
     fn partitions(self) -> i32 {
@@ -276,6 +284,13 @@ fn parts(settings: &Settings, record_size: ByteSize) -> Vec<Part> {
             Slice {
                 time: Some(BACKLOG_TIME),
                 records: limit,
+            },
+        ),
+        (Kind::FullSpeed, None) => (
+            1,
+            Slice {
+                time: Some(measured),
+                records: u64::MAX,
             },
         ),
         (_, None) => (

@@ -142,6 +142,9 @@ pub(crate) struct Throughput {
     /// All slices, one after the other.
     #[serde(default)]
     pub(crate) timeline_mb_per_s: Timeline,
+    /// The longest time in which a producer got no acknowledgement; `full-speed` only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) longest_pause_us: Option<f64>,
     /// Seconds of disk flushes completed in each timeline step. Absent if unknown.
     #[serde(default, skip_serializing_if = "Timeline::is_empty")]
     pub(crate) timeline_flushed_s: Timeline,
@@ -383,6 +386,12 @@ impl Report {
     /// Caveats about the results, as sentences.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let mut remarks = self.notes.clone();
+        for line in &self.sustained {
+            if let Some(pause) = line.longest_pause_us {
+                let (what, pause) = (&line.what, Micros(pause));
+                remarks.push(format!("{what}: at most {pause} without progress."));
+            }
+        }
         if self.interrupted {
             remarks.push("Interrupted: the figures are of a part of the run.".to_owned());
         }

@@ -3,6 +3,7 @@
 //! Each measurement consists of short samples, called slices. Slices of the broker and of the bare
 //! loop alternate, so that machine noise affects both, and their medians are compared.
 
+mod full_speed;
 mod group;
 mod knee;
 mod latency;

@@ -122,6 +122,7 @@ impl Suite<'_> {
                 .collect(),
             ceiling_slices_mb_per_s: Vec::new(),
             timeline_mb_per_s: joined(|course| &course.mb_per_s),
+            longest_pause_us: None,
             timeline_flushed_s: joined(|course| &course.flushed_s),
             acknowledgements: Distribution::default(),
         }

@@ -17,7 +17,7 @@ use crate::workload::tracker::MOST_RECORDS;
 use crate::{interrupt, machine};
 
 /// What all partitions keep together. A consumer that lags by more fails the run.
-const RETENTION_BYTES: usize = 1 << 30;
+pub(super) const RETENTION_BYTES: usize = 1 << 30;
 
 impl Suite<'_> {
     /// Without a `rate`, measures the sustained throughput of `part` first and takes half of it.

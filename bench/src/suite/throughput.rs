@@ -156,7 +156,7 @@ impl Suite<'_> {
 
     /// Warms up with separate producer numbers, after those of the slice. The records are verified
     /// but not measured.
-    fn warm_up(&self, part: &Part, topic: &Topic) -> Result<Vec<Produced>> {
+    pub(super) fn warm_up(&self, part: &Part, topic: &Topic) -> Result<Vec<Produced>> {
         if part.warm_up.is_zero() {
             return Ok(Vec::new());
         }
@@ -189,7 +189,7 @@ impl Suite<'_> {
 
     /// Producer numbers start at `first`. With `line`, timing starts once every producer has
     /// delivered a record.
-    fn produce_as(
+    pub(super) fn produce_as(
         &self,
         part: &Part,
         topic: &Topic,

@@ -75,6 +75,12 @@ impl Suite<'_> {
                     self.measure_steady(part, self.plan.rate, figures)?;
                 }
             }
+            Kind::FullSpeed => {
+                self.warn_of_retention_checks();
+                for part in parts {
+                    self.measure_full_speed(part, figures)?;
+                }
+            }
             Kind::Rebalance => {
                 if let Some(plan) = &self.plan.group {
                     figures.group = self.measure_group(plan, &parts[0])?;
@@ -163,6 +169,7 @@ pub(super) fn expected(workload: &Workload) -> Duration {
     let knee = plan.knee.as_ref().map(KneePlan::expected);
     match workload.kind {
         Kind::Produce => slices(3),
+        Kind::FullSpeed => slices(2),
         Kind::ManyPartitions => slices(4),
         Kind::EndToEnd | Kind::CommitLatency | Kind::Mixed => {
             (plan.times.latency * 5 / 4 + knee.unwrap_or_default()) * figures

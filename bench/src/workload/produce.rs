@@ -58,6 +58,8 @@ pub(crate) struct Produced {
     pub(crate) ended: Instant,
     /// From `send` to the acknowledgement, of one record in [`STRIDE`].
     pub(crate) latencies: Latencies,
+    /// The longest time without an acknowledgement while it was sending.
+    pub(crate) longest_pause: Duration,
 }
 
 /// Sends records until the load is done, then waits for every acknowledgement.
@@ -82,9 +84,15 @@ pub(crate) async fn produce(
     let mut measured = 0;
     let mut unsettled_bytes = 0;
     let mut due = load.epoch.elapsed();
+    let (mut seen, mut seen_at) = (sender.acknowledged(), started);
+    let mut longest_pause = Duration::ZERO;
     while measured < load.records {
         if measured.is_multiple_of(STRIDE) {
             let now = Instant::now();
+            longest_pause = longest_pause.max(now - seen_at);
+            if sender.acknowledged() > seen {
+                (seen, seen_at) = (sender.acknowledged(), now);
+            }
             if interrupt::requested() || until.is_some_and(|until| now >= until) {
                 break;
             }
@@ -115,5 +123,6 @@ pub(crate) async fn produce(
         started,
         ended,
         latencies: sender.close().await?,
+        longest_pause,
     })
 }

@@ -29,6 +29,7 @@ pub(crate) const PRESETS: &[Preset] = presets![
     "rebalance",
     "steady",
     "many-clients",
+    "full-speed",
 ];
 
 impl Preset {

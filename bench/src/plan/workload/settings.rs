@@ -171,7 +171,7 @@ fn flags(args: &Args) -> Result<Table> {
     Ok(flags)
 }
 
-const KINDS: [Kind; 10] = [
+const KINDS: [Kind; 11] = [
     Kind::Produce,
     Kind::Consume,
     Kind::EndToEnd,
@@ -182,6 +182,7 @@ const KINDS: [Kind; 10] = [
     Kind::Rebalance,
     Kind::Steady,
     Kind::ManyClients,
+    Kind::FullSpeed,
 ];
 
 const KEYS: [&str; 17] = [
@@ -213,6 +214,7 @@ impl Kind {
         );
         let is_full_load = matches!(self, Self::Produce | Self::ManyPartitions);
         match key {
+            "batch-size" | "warm-up" if self == Self::FullSpeed => true,
             "batch-size" => is_full_load || matches!(self, Self::Consume | Self::Rebalance),
             "linger-ms" if self == Self::ManyClients => false,
             "linger-ms" | "producers" => !matches!(self, Self::Consume | Self::FanOut),
