@@ -46,7 +46,7 @@ def reports(folder, name):
     return [json.loads(path.read_text()) for path in sorted(folder.glob(f"{name}-*.json"))]
 
 
-def spread(values, form="{:,.0f}"):
+def spread(values: list[float], form: str = "{:,.0f}") -> str:
     """The median, with the lowest and the highest."""
     low, middle, high = min(values), statistics.median(values), max(values)
     return f"{form.format(middle)} ({form.format(low)} to {form.format(high)})"
@@ -54,6 +54,11 @@ def spread(values, form="{:,.0f}"):
 
 def percent(values):
     return spread([100 * value for value in values], "{:.0f}") + " %"
+
+
+def percentiles(latencies: list[dict[str, float]]) -> str:
+    keys = {"p50": "p50_us", "p99": "p99_us", "p99.9": "p999_us"}
+    return ", ".join(f"{name} {spread([it[key] for it in latencies])} µs" for name, key in keys.items())
 
 
 def figures(runs, section, what):
@@ -66,21 +71,27 @@ def figures(runs, section, what):
 def table(folder):
     whole, rows = reports(folder, "report"), []
 
-    def throughput(title, what, runs=whole):
-        found = figures(runs, "throughput", what)
+    def throughput(title, what, section="throughput"):
+        found = figures(whole, section, what)
         rate = spread([figure["mb_per_s"] for figure in found])
         ceiling = found[0]["ceiling"]["name"]
         share = percent([figure["ceiling"]["share"] for figure in found])
         rows.append((title, f"{rate} MB/s", f"{share} of the {ceiling}"))
         return found
 
-    full = throughput("produce, 1 MiB batches, `written`", "produce, written, 1 MiB")
+    for level in ("written", "sync"):
+        throughput(f"produce, flush included, `{level}`", f"sustained, {level}, 1 MiB", section="sustained")
+        found = figures(whole, "steady", f"steady, {level}, half load")
+        broker, bare = (percentiles([it[side]["overall"] for it in found]) for side in ("broker", "bare_loop"))
+        rows.append((f"half of that rate, `{level}`", broker, f"bare loop {bare}"))
+
+    full = throughput("burst, 1 MiB batches, `written`", "produce, written, 1 MiB")
     throughput("produce, 1 MiB batches, `sync`", "produce, sync, 1 MiB")
-    throughput("produce, 64 KiB batches, `written`", "produce, written, 64 KiB")
+    throughput("burst, 64 KiB batches, `written`", "produce, written, 64 KiB")
     throughput("produce, 64 KiB batches, `sync`", "produce, sync, 64 KiB")
     small = figures(reports(folder, "small"), "throughput", "produce, written, 1 MiB")
     rate = spread([figure["records_per_s"] / 1e6 for figure in small], "{:.1f}")
-    rows.append(("produce, 100-byte records, 1 MiB batches", f"{rate} million records/s", ""))
+    rows.append(("burst, 100-byte records, 1 MiB batches", f"{rate} million records/s", ""))
     throughput("consume from the tail", "consume from the tail")
     throughput("consume from the beginning", "consume from the beginning")
 
