@@ -114,6 +114,9 @@ class Cluster(ExitStack):
     def cpu_seconds(self):
         return sum(Broker("", process).cpu_seconds() for process in self.processes.values())
 
+    def memory(self) -> int:
+        return sum(Broker("", process).memory() for process in self.processes.values())
+
     def kafka_servers(self):
         return "kafka://" + ",".join(f"127.0.0.1:{port}" for port in self.kafka.values())
 
@@ -132,16 +135,21 @@ class Cluster(ExitStack):
 
     def controller(self):
         """The leader of the metadata's quorum."""
+        return self.controller_and_epoch()[0]
+
+    def controller_and_epoch(self) -> tuple[int, int]:
+        """The epoch rises with every election, even if the same node wins."""
         name = b"__cluster_metadata"
         # No tags in the header; one topic with partition 0; no tags behind any of the three.
         body = bytes([0, 2, len(name) + 1]) + name + struct.pack(">bi3x", 2, 0)
 
         def leader():
             answer = ask(self.kafka[min(self.processes)], DESCRIBE_QUORUM, 0, body)
-            error, partition_error, id = answer.take(f"xh2x{len(name)}xx4xhi")
-            return not error and not partition_error and id in self.processes and id
+            error, partition_error, id, epoch = answer.take(f"xh2x{len(name)}xx4xhii")
+            return not error and not partition_error and id in self.processes and (id, epoch)
 
-        return until("there is a controller", leader)
+        id, epoch = until("there is a controller", leader)
+        return id, epoch
 
     def wait_until_in_sync(self):
         def is_whole(partition):
@@ -205,6 +213,7 @@ class Kafka(Cluster):
                 # Delete at once, so that deletions do not disturb later measurements.
                 log.segment.delete.delay.ms=0
                 log.initial.task.delay.ms=0
+                log.retention.check.interval.ms=1000
                 """
             )
             format = ["kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", self.settings(id)]

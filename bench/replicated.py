@@ -5,7 +5,7 @@
     bench/replicated.py [--only corelog] [--rounds 5] [--seconds 3] [--kills 10] [--folder DIR] [--binaries DIR]
 
 Topics have three replicas, of which two must be in sync, and producers wait for all. One cluster runs at a time, on all
-cores of this machine and on the disk of --folder, together with its clients. About twenty minutes for all. Needs Python
+cores of this machine and on the disk of --folder, together with its clients. About an hour and a half for all. Needs Python
 alone, and for Kafka java and mvn.
 
 The parts, for --only:
@@ -14,6 +14,8 @@ The parts, for --only:
   kafka       the same of three Kafka brokers, with the same client
   copy        how fast a new replica is filled, and what that costs other producers
   many        10,000 partitions: what they cost while idle, and how long their leaders take to move
+  steady      each --load on three brokers, and whether the controller changed; needs neither Kafka nor the feature
+  steady-kafka  the same of three Kafka brokers
 """
 
 import argparse
@@ -26,11 +28,12 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
+import long_loads
 from clusters import Corelog, Kafka, end_by_signals, until
 from peers import FLUSH, ROOT, STOP, Failed, install_kafka, last_line, run, started
 from results import spread
 
-PARTS = ["corelog", "librdkafka", "kafka", "copy", "many"]
+PARTS = ["corelog", "librdkafka", "kafka", "copy", "many", "steady", "steady-kafka"]
 LOADS = {
     "large": {"kind": "produce", "batch-size": "1MiB", "partitions": 3, "slices": 1, "warm-up": 0.3},
     "lone": {"kind": "commit-latency", "rate": 1000, "warm-up": 1},
@@ -61,8 +64,10 @@ def measure(options, cluster, servers, durability, load, *flags):
     workload.write_text("[[workload]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
     before = cluster.cpu_seconds()
     command = [options.bench, "--brokers", servers, "--workload", workload, "--format", "json", "--output", report]
-    run([*command, *(["--durability", durability] if durability else []), *flags], 300 + 20 * options.seconds)
-    return {**json.loads(report.read_text()), "cpu_s": cluster.cpu_seconds() - before}
+    timeout = 300 + settings.get("warm-up", 0) + 20 * settings.get("duration", options.seconds)
+    with long_loads.sampling(cluster.cpu_seconds, cluster.memory) as samples:
+        run([*command, *(["--durability", durability] if durability else []), *flags], timeout)
+    return {**json.loads(report.read_text()), "cpu_s": cluster.cpu_seconds() - before, "samples": samples}
 
 
 def speed(options, cluster, servers, durability):
@@ -128,6 +133,8 @@ def compare(options):
 
     def rows(name, cluster, servers, titles):
         for durability, title in zip(("written", "sync"), titles):
+            if durability not in long_loads.durabilities(options):
+                continue
             print(f"{name}, {title}", file=sys.stderr)
             speeds.append([name, title, *speed(options, cluster, servers, durability)])
         if len(cluster.ids) > 1:
@@ -149,6 +156,35 @@ def compare(options):
     finally:
         table(["brokers", "setting", "1 MiB batches, MB/s", "lone record, p50, µs", "p99, µs", "CPU, s/GB"], speeds)
         table(["brokers", "leader killed, ms", "and it was the controller, ms", "leader silent, ms"], returns)
+
+
+def steady_row(options: argparse.Namespace, is_kafka: bool, durability: str, load: long_loads.Json) -> list[str]:
+    """Measures a new cluster. CPU time and memory are those of all three brokers."""
+    if is_kafka:
+        jars, version = install_kafka(options.cache)
+        name, brokers = f"Apache Kafka {version}", running(options, Kafka, 3, jars)
+    else:
+        settings = ["log.retention.check.interval.ms=1000"]
+        name, brokers = "Corelog", running(options, Corelog, 3, options.binaries, settings)
+    print(f"{name}, {load['kind']}, {durability}", file=sys.stderr)
+    with brokers as cluster:
+        servers = cluster.kafka_servers() if is_kafka else cluster.servers()
+        before = cluster.controller_and_epoch()
+        try:
+            cells = long_loads.cells(load, measure(options, cluster, servers, durability, load))
+        except Failed as why:
+            cells = [f"not measured: {why}"]
+        after = cluster.controller_and_epoch()
+    change = f"node {before[0]} to {after[0]}, epoch {before[1]} to {after[1]}"
+    return [name, f"`{durability}`", "unchanged" if before == after else change, *cells]
+
+
+def steady(options: argparse.Namespace) -> None:
+    are_kafka = [part == "steady-kafka" for part in options.only if part.startswith("steady")]
+    for name in options.load or ["steady", "full-speed"]:
+        load, levels = long_loads.workload(name, options), long_loads.durabilities(options)
+        rows = [steady_row(options, is_kafka, level, load) for level in levels for is_kafka in are_kafka]
+        table([name, "durability", "controller", *long_loads.HEADS[load["kind"]]], rows)
 
 
 def copy(options):
@@ -236,6 +272,8 @@ def parse_arguments():
     arguments.add_argument("--kills", type=int, default=10, help="of leaders; a third as many of the two other kinds")
     arguments.add_argument("--copied", type=int, default=1024, help="MiB of the partition that is copied")
     arguments.add_argument("--partitions", type=int, default=10_000, help="of the part `many`")
+    arguments.add_argument("--load", action="append", choices=long_loads.LOADS, help="default: steady and full-speed")
+    long_loads.add_arguments(arguments)
     arguments.add_argument("--folder", type=Path, help="for the brokers' data")
     arguments.add_argument("--cache", type=Path, default=Path.home() / ".cache/corelog-peers")
     arguments.add_argument("--binaries", type=Path, default=ROOT / "target/release")
@@ -254,6 +292,7 @@ def main():
         for name, part in (("copy", copy), ("many", many)):
             if name in options.only:
                 part(options)
+        steady(options)
     except Failed as why:
         sys.exit(str(why))
 
