@@ -1,14 +1,20 @@
 //! Measures instructions per record, because timings are too noisy to show a few percent.
 //!
-//! `cargo bench -p corelog-broker --bench instructions [-- STEP]` counts with callgrind (valgrind
+//! `cargo bench -p corelog-broker --bench instructions [-- FILTER]` counts with callgrind (valgrind
 //! has to be installed) and prints a table. `bench/README.md` says what each step
-//! is. STEP is one of them: `send`, `append`, `read` or `poll`.
+//! is. FILTER selects the steps whose name contains it.
 
 #[path = "../idempotence/append.rs"]
 mod append;
+mod counted_broker;
 #[path = "../idempotence/counting.rs"]
 mod counting;
+#[allow(dead_code, clippy::unwrap_used, reason = "the tests' client")]
+#[path = "../../tests/kafka/client.rs"]
+mod kafka_client;
+mod native_client;
 mod poll;
+mod requests;
 #[path = "../idempotence/send.rs"]
 mod send;
 
@@ -71,7 +77,8 @@ fn main() -> anyhow::Result<()> {
         .collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments[..] {
-        [] => Step::ALL.into_iter().try_for_each(report),
+        [] => report_matching(""),
+        ["--serve-counted"] => counted_broker::serve(),
         ["--serve"] => send::serve(),
         [what, servers, idempotent, batches, records, value] => {
             let load = Load::parse([idempotent, batches, records, value])?;
@@ -84,12 +91,28 @@ fn main() -> anyhow::Result<()> {
             }
             Ok(())
         }
-        [name] => {
-            let step = Step::ALL.into_iter().find(|step| step.name() == name);
-            report(step.with_context(|| format!("`{name}` is none of send, append, read, poll"))?)
-        }
+        [filter] => report_matching(filter),
         ref other => bail!("unknown arguments {other:?}"),
     }
+}
+
+fn report_matching(filter: &str) -> anyhow::Result<()> {
+    let names = Step::ALL.into_iter().map(Step::name);
+    let names: Vec<&str> = names.chain(requests::STEPS.map(|step| step.0)).collect();
+    if !names.iter().any(|name| name.contains(filter)) {
+        bail!("`{filter}` matches none of {}", names.join(", "));
+    }
+    for step in Step::ALL {
+        if step.name().contains(filter) {
+            report(step)?;
+        }
+    }
+    for (name, protocol, api) in requests::STEPS {
+        if name.contains(filter) {
+            requests::report(name, protocol, api)?;
+        }
+    }
+    Ok(())
 }
 
 fn report(step: Step) -> anyhow::Result<()> {
