@@ -68,6 +68,9 @@ impl fmt::Debug for TcpStream {
 
 /// Sends as much as the socket accepts without blocking.
 pub(crate) fn send_now(socket: &SockRef<'_>, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-    let parts = &parts[..parts.len().min(MAX_PARTS)];
-    socket.send_vectored_with_flags(parts, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL)
+    let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
+    match parts {
+        [bytes] => socket.send_with_flags(bytes, flags),
+        _ => socket.send_vectored_with_flags(&parts[..parts.len().min(MAX_PARTS)], flags),
+    }
 }
