@@ -459,6 +459,22 @@ impl File {
         .map_err(|error| self.at("write", &error))
     }
 
+    /// As [`File::write_slice_at`], for one or more slices that follow each other in the file.
+    #[doc(hidden)]
+    pub async fn write_slices_at(&self, slices: &[BufferSlice], position: u64) -> io::Result<()> {
+        for slice in slices {
+            check_blocks(position, slice.len());
+        }
+        match &self.0 {
+            FileInner::Real(file) => file.write_slices(slices, position).await,
+            FileInner::Simulated(file) => {
+                let bytes: Vec<&[u8]> = slices.iter().map(AsRef::as_ref).collect();
+                write_split(file, &bytes.concat(), position).await
+            }
+        }
+        .map_err(|error| self.at("write", &error))
+    }
+
     /// Reads `len` bytes from `position`, fewer only at the end of the file. The caller bounds `len`;
     /// the memory is not charged to a pool (see [`super::BufferPool::charge`]).
     pub async fn read_at(&self, position: u64, len: usize) -> io::Result<ReadBuffer> {

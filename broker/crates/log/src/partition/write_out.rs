@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use corelog_runtime::{BLOCK, now, sleep, timeout};
 
-use super::state::{LogSnapshot, NextWrite, WHOLE_CHUNK_BYTES, Write, WriteOutMode};
+use super::state::{LogSnapshot, NextWrite, Write, WriteOutMode};
 use super::{OpenLogs, PartitionLog};
 use crate::LogFailure;
 use crate::resources::{ControlEntry, Resources};
 
-/// Partitions written out at a time.
-const WRITERS: usize = 4;
+/// Partitions written out at a time. A saturated disk is shared by bytes in flight, and write-outs
+/// need at least the journal's share.
+const WRITERS: usize = 8;
 /// How often memory is reclaimed from all logs under memory pressure. Reads and truncations keep
 /// adding some.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
@@ -180,11 +181,8 @@ impl PartitionLog {
         let file = write.segment.file(&resources.storage).await;
         let file = file.map_err(failed)?;
         let padded = write.length.next_multiple_of(BLOCK);
-        if let [whole] = &write.bytes[..]
-            && write.length == padded
-            && whole.len() >= WHOLE_CHUNK_BYTES
-        {
-            let written = file.write_slice_at(whole.clone(), write.position).await;
+        if write.bytes.iter().all(|it| it.len().is_multiple_of(BLOCK)) {
+            let written = file.write_slices_at(&write.bytes, write.position).await;
             written.map_err(failed)?;
         } else {
             let mut buffer = resources.memory.journal.aligned_wait(padded).await;

@@ -178,6 +178,26 @@ fn an_append_buffer_is_written_while_it_is_read() {
 }
 
 #[test]
+fn slices_are_written_in_order_even_if_one_system_call_cannot_take_them() {
+    on_both(|storage| async move {
+        let file = storage.open(Path::new("file"), OpenMode::CreateNew);
+        let file = file.await.unwrap();
+        let mut buffer = pool().append_buffer(4 * BLOCK).unwrap();
+        buffer.append(&pattern(4 * BLOCK));
+        let parts = [BLOCK..3 * BLOCK, 0..BLOCK, 7..BLOCK + 7];
+        for count in [1, 3, 1030] {
+            let parts = parts.iter().cycle().take(count);
+            let slices: Vec<_> = parts.map(|part| buffer.slice(part.clone())).collect();
+            file.write_slices_at(&slices, BLOCK as u64).await.unwrap();
+            let expected = slices.iter().map(|it| &it[..]).collect::<Vec<_>>().concat();
+            let read = file.read_at(BLOCK as u64, expected.len() + 1).await;
+            assert!(read.unwrap()[..] == expected, "{count} slices");
+        }
+        file.close().await.unwrap();
+    });
+}
+
+#[test]
 fn several_writes_may_be_under_way() {
     on_both(|storage| async move {
         let pool = pool();

@@ -36,20 +36,36 @@ impl File {
         part: Range<usize>,
         position: u64,
     ) -> io::Result<usize> {
-        assert!(
-            part.end <= buffer.memory.len(),
-            "a part lies within the whole"
-        );
-        let mut whole = Rc::clone(&buffer.memory);
-        if part.len() < whole.len() {
-            let copy = Buffer::new(part.len());
-            // SAFETY: the part lies within the buffer, and the copy is new and as long.
-            unsafe {
-                copy.start
-                    .copy_from_nonoverlapping(buffer.start.add(part.start), part.len())
-            };
-            whole = copy.memory;
-        }
+        self.write_vectored(&[(buffer, part)], position).await
+    }
+
+    /// Copies the parts into one buffer, unless they are a whole one.
+    pub(crate) async fn write_vectored(
+        &self,
+        parts: &[(Rc<Buffer>, Range<usize>)],
+        position: u64,
+    ) -> io::Result<usize> {
+        let whole = match parts {
+            [(buffer, part)] if *part == (0..buffer.memory.len()) => Rc::clone(&buffer.memory),
+            _ => {
+                let copy = Buffer::new(parts.iter().map(|(_, part)| part.len()).sum());
+                let mut at = 0;
+                for (buffer, part) in parts {
+                    assert!(
+                        part.end <= buffer.memory.len(),
+                        "a part lies within the whole"
+                    );
+                    // SAFETY: the part lies within its buffer, and the copy is new and holds all parts.
+                    unsafe {
+                        copy.start
+                            .add(at)
+                            .copy_from_nonoverlapping(buffer.start.add(part.start), part.len())
+                    };
+                    at += part.len();
+                }
+                copy.memory
+            }
+        };
         gated(self.0.write_rc_at(whole, position))
             .await
             .map_err(to_io_error)

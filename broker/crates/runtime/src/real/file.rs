@@ -9,13 +9,16 @@ use std::rc::Rc;
 
 use rustix::fs::{AtFlags, Statx, StatxFlags, statx};
 
-use super::super::buffer::BLOCK;
+use super::super::buffer::{BLOCK, BufferSlice};
 use super::super::engine;
 use super::super::fs::{Device, MAX_IO, MAX_READ, at};
 use super::super::memory::Memory;
 use super::super::read_buffer::ReadBuffer;
 use super::retry::retry_transient;
 use super::shared_flush;
+
+/// The most slices of one vectored write (`IOV_MAX`).
+const MAX_VECTORS: usize = 1024;
 
 pub(crate) struct DirectFile {
     file: engine::File,
@@ -53,6 +56,32 @@ impl DirectFile {
             let written = whole_blocks(written)?;
             left.start += written;
             position += written as u64;
+        }
+        Ok(())
+    }
+
+    /// Writes consecutive slices in one operation. What a short write leaves follows slice by slice.
+    pub(crate) async fn write_slices(
+        &self,
+        slices: &[BufferSlice],
+        position: u64,
+    ) -> io::Result<()> {
+        let places = || slices.iter().map(BufferSlice::place);
+        let parts = places().take(MAX_VECTORS);
+        let parts: Vec<_> = parts
+            .map(|(memory, part)| memory.for_engine(part))
+            .collect();
+        let written = retry_transient(|| self.file.write_vectored(&parts, position)).await?;
+        let written = whole_blocks(written)?;
+        let mut at = 0;
+        for (memory, part) in places() {
+            let done = written.saturating_sub(at);
+            if done < part.len() {
+                let rest = part.start + done..part.end;
+                self.write_memory(memory, rest, position + (at + done) as u64)
+                    .await?;
+            }
+            at += part.len();
         }
         Ok(())
     }

@@ -60,6 +60,28 @@ impl File {
         unsafe { Operation::start(write.build(), resources) }.await
     }
 
+    /// As [`File::write`], for parts of several buffers.
+    pub(crate) async fn write_vectored(
+        &self,
+        parts: &[(Rc<Buffer>, Range<usize>)],
+        position: u64,
+    ) -> io::Result<usize> {
+        let parts = parts.iter().map(|(buffer, part)| {
+            assert!(part.end <= buffer.len(), "a part lies within the whole");
+            let vector = libc::iovec {
+                iov_base: buffer.start().as_ptr().wrapping_add(part.start).cast(),
+                iov_len: part.len(),
+            };
+            (vector, Rc::clone(buffer))
+        });
+        let memory: Rc<(Vec<_>, Vec<_>)> = Rc::new(parts.unzip());
+        let vectors = &memory.0;
+        let write = opcode::Writev::new(self.fd(), vectors.as_ptr(), length(vectors.len()));
+        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.0), memory);
+        // SAFETY: the operation owns the file, the vectors and the buffers that they point to.
+        unsafe { Operation::start(write.offset(position).build(), resources) }.await
+    }
+
     /// Reads whole blocks, at least one.
     pub(crate) async fn read(&self, position: u64, len: usize) -> io::Result<ReadBytes> {
         debug_assert!(len.is_multiple_of(BLOCK), "a direct read has whole blocks");

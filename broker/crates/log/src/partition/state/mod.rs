@@ -33,7 +33,7 @@ pub(crate) use appends::{Appended, OffsetAssignment};
 pub(crate) use positions::JournalPosition;
 use positions::LogPositions;
 pub(crate) use truncations::{TruncationLocation, TruncationPoint};
-pub(crate) use writes::{LogSnapshot, NextWrite, WHOLE_CHUNK_BYTES, Write, WriteOutMode};
+pub(crate) use writes::{LogSnapshot, NextWrite, Write, WriteOutMode};
 
 /// The state of one log.
 pub struct LogState {

@@ -24,8 +24,6 @@ use crate::transactions::Checkpointed;
 /// Bytes of one write to a segment.
 const WRITE_BYTES: usize = 1 << 20;
 const _: () = assert!(WRITE_BYTES.is_multiple_of(BLOCK));
-/// Chunks of at least this size are written in place. Smaller ones are copied into one buffer.
-pub(crate) const WHOLE_CHUNK_BYTES: usize = 64 << 10;
 
 /// How far a write-out goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,11 +142,7 @@ impl LogState {
             let end = end.min(from + WRITE_BYTES - write.length);
             write.bytes.push(chunk.slice(from, end));
             write.length += end - from;
-            let more = end == chunk.len() && write.length < WRITE_BYTES;
-            let is_whole_chunk = write.bytes.len() == 1
-                && chunk.has_nominal_size()
-                && end - from >= WHOLE_CHUNK_BYTES;
-            if !more || is_whole_chunk {
+            if end < chunk.len() || write.length == WRITE_BYTES {
                 break;
             }
         }
