@@ -186,6 +186,9 @@ impl Checkpointer {
         resources.count(|stats| stats.checkpoints += 1);
         checkpoints.mark_durable(number);
         if scope == Scope::Changes {
+            if self.journal.is_half_used() {
+                checkpoints.request();
+            }
             self.evict_idle_indexes(unchanged).await;
         }
         Ok(())

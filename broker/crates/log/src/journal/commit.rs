@@ -160,7 +160,9 @@ impl GroupCommitter {
             }
             commit_queue.mark_slot_allocated(group.sequence);
             group.builder.encode(&metadata, &mut buffer);
-            if slot.file_changed && self.files.is_half_used() {
+            // A running checkpoint frees files, and then checks whether another is needed.
+            if slot.file_changed && self.files.is_half_used() && !resources.checkpoints.is_running()
+            {
                 resources.checkpoints.request();
             }
             let bypassed = group.bypassing.iter().map(|chunk| chunk.bytes.len());

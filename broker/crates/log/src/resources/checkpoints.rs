@@ -73,6 +73,11 @@ impl CheckpointRequests {
         }
     }
 
+    /// Whether a checkpoint has begun and is not durable yet.
+    pub(crate) fn is_running(&self) -> bool {
+        self.begun.get() > self.durable.current()
+    }
+
     /// Whether a task waits for a checkpoint, or for the running one to end.
     pub(crate) fn is_awaited(&self) -> bool {
         self.blocks_appends.get()
