@@ -264,7 +264,7 @@ config_table! {
             Allowed::integer(2, 64);
 
         /// A partition's appends of at least this size go straight to the segment. The threshold is
-        /// multiplied by the number of waiting partitions, up to 1 MiB.
+        /// multiplied by the number of waiting partitions, up to 256 KiB.
         "journal.bypass.bytes" =>
             journal_bypass_bytes: ByteSize = ByteSize::kib(48),
             Allowed::bytes(ByteSize::kib(4), ByteSize::mib(1));
@@ -383,7 +383,7 @@ config_table! {
             Allowed::millis(1, 86_400_000);
 
         /// Deleted segments are freed in steps of this size, so that appends do not stall. 2 GiB
-        /// frees them at once.
+        /// frees them at once. Steps grow if deletion falls behind the appends.
         "log.segment.delete.step.bytes" =>
             log_segment_delete_step_bytes: ByteSize = ByteSize::mib(1),
             Allowed::blocks(ByteSize::mib(1), ByteSize::gib(2));

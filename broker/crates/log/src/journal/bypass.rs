@@ -23,7 +23,7 @@ use crate::partition::{
 use crate::segments::Segment;
 
 /// The bypass threshold grows with the number of queued logs, up to this.
-const CONTENDED_BYPASS_BYTES: u64 = 1 << 20;
+const CONTENDED_BYPASS_BYTES: u64 = 256 << 10;
 
 /// Adds as much of a log's pending data to `group` as fits. Returns `false` if some remains.
 pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> bool {

@@ -215,7 +215,8 @@ impl SegmentDeleter {
                 drop(permit);
                 continue;
             }
-            if let Some(bytes) = self.give_back().await {
+            let step = throttle.step_bytes(&self.resources);
+            if let Some(bytes) = self.give_back(step).await {
                 drop(permit);
                 let pause = throttle.pause_after(&self.resources, bytes);
                 let is_urgent = self.is_expedited();
@@ -234,6 +235,7 @@ impl SegmentDeleter {
                     drop(permit);
                     self.resources.disk_space.end_expediting();
                     self.wait(due).await;
+                    (throttle.appended_at_last_step, throttle.appended_per_step) = (None, 0);
                 }
             }
         }
@@ -359,15 +361,15 @@ impl SegmentDeleter {
 
     /// Truncates the next unlinked file by one step. Closes it instead if at most one step is left
     /// or the disk is full. Returns the bytes freed.
-    async fn give_back(&self) -> Option<u64> {
+    async fn give_back(&self, step: u64) -> Option<u64> {
         let file = self.emptied.borrow_mut().pop_front()?;
-        let step = self.resources.options.removal_step_bytes;
         let shortened = async {
             let length = file.len().await?;
             if length <= step || self.is_expedited() {
                 return Ok((length, 0));
             }
-            let kept = (length - 1) / step * step;
+            let unit = self.resources.options.removal_step_bytes;
+            let kept = (length - step).next_multiple_of(unit);
             file.truncate(kept).await?;
             io::Result::Ok((length, kept))
         };
@@ -396,15 +398,27 @@ fn is_log(path: &Path) -> bool {
 struct DeletionThrottle {
     rate: AppendRate,
     last: Option<Instant>,
+    /// The shard's total of appended bytes; `None` if nothing was left to delete since that step.
+    appended_at_last_step: Option<u64>,
+    /// Bytes appended between the last two steps.
+    appended_per_step: u64,
 }
 
 impl DeletionThrottle {
+    /// The bytes to free next. On a busy disk each step waits behind an fsync, so steps of the
+    /// configured size would fall behind the appends even without pauses.
+    fn step_bytes(&self, resources: &Resources) -> u64 {
+        let needed = (self.appended_per_step as f64 * APPEND_RATE_FACTOR) as u64;
+        needed.max(resources.options.removal_step_bytes)
+    }
+
     /// The pause after freeing `bytes`: [`PAUSE`] per step, reduced as needed to sustain
     /// [`APPEND_RATE_FACTOR`].
     fn pause_after(&mut self, resources: &Resources, bytes: u64) -> Duration {
-        let allowed = self
-            .rate
-            .time_for(bytes, APPEND_RATE_FACTOR, appended(resources));
+        let appended = appended(resources);
+        let before = self.appended_at_last_step.replace(appended);
+        self.appended_per_step = appended - before.unwrap_or(appended);
+        let allowed = self.rate.time_for(bytes, APPEND_RATE_FACTOR, appended);
         let taken = self.last.map_or(Duration::ZERO, |last| now() - last);
         let share = bytes as f64 / resources.options.removal_step_bytes as f64;
         let pause = PAUSE

@@ -333,6 +333,31 @@ fn files_below_the_log_start_go_after_their_delay_and_no_sooner_than_a_checkpoin
 }
 
 #[test]
+fn deletion_keeps_up_with_appends_although_its_steps_are_too_small() {
+    let mut simulator = Simulator::new(3);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let config = LogConfig {
+            segment_bytes: 1 << 20,
+            file_delete_delay: Duration::ZERO,
+            ..LogConfig::default()
+        };
+        let rig = start(disk.clone(), small_options(), &[config]).await;
+        let (log, bytes) = (&rig.logs[&0], batch(&[vec![7; 200_000]], 1));
+        // Up to 40 MB/s. Steps of 4 KiB free at most 4 MB/s.
+        for _ in 0..200 {
+            let end = log.log_end_offset();
+            log.append(&bytes, end, EPOCH, None).await.unwrap();
+            synced(log).await;
+            log.advance_log_start(end).await.unwrap();
+            sleep(Duration::from_millis(5)).await;
+        }
+        let left = files(&disk).await;
+        assert!(left.len() < 10, "of 40 segments: {left:?}");
+    });
+}
+
+#[test]
 fn a_removed_segment_stays_readable_only_for_its_current_readers() {
     let mut simulator = Simulator::new(4);
     let disk = storage(&simulator);
