@@ -85,6 +85,7 @@ impl Suite<'_> {
         while let Some(rate) = search.next() {
             let what = format!("{durability}, {rate} records/s");
             let time = SendWindow {
+                batch_bytes: super::latency::BATCH,
                 warm_up: plan.step / 10,
                 total: plan.step,
             };

@@ -24,15 +24,16 @@ use crate::workload::tracker::RecordTracker;
 /// A producer that waits for nothing sends each record at once.
 const LINGER_MS: u32 = 0;
 
-const BATCH: usize = 64 << 10;
+pub(super) const BATCH: usize = 64 << 10;
 
-/// How long records are sent.
+/// How long records are sent, and in batches of at most which size.
 #[derive(Clone, Copy)]
 pub(super) struct SendWindow {
     /// Records due before this are not measured. Both durations start once every producer's first
     /// record has arrived.
     pub(super) warm_up: Duration,
     pub(super) total: Duration,
+    pub(super) batch_bytes: usize,
 }
 
 /// The result of a latency run. Latencies exclude the warm-up.
@@ -59,6 +60,7 @@ impl Suite<'_> {
         let rate = self.plan.rate;
         let what = self.subtitle(pace(durability, rate));
         let time = SendWindow {
+            batch_bytes: BATCH,
             warm_up: self.plan.times.warm_up,
             total: self.plan.times.latency,
         };
@@ -224,7 +226,7 @@ impl Suite<'_> {
                 };
                 let linger_ms = plan.linger_ms.unwrap_or(LINGER_MS);
                 let unseen = AtomicU64::new(0);
-                let mut sender = session.sender(BATCH, linger_ms, &unseen).await?;
+                let mut sender = session.sender(time.batch_bytes, linger_ms, &unseen).await?;
                 let number = u32::try_from(task).context("fewer producers than 2^32")?;
                 let whose = (&*topic.name, number);
                 let sent = send(&mut sender, whose, &mut payloads, pace, place, exchange).await?;

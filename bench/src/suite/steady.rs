@@ -4,7 +4,6 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use corelog_protocol::Durability;
 
 use super::latency::{SendWindow, pace};
 use super::limits::on_core;
@@ -52,7 +51,7 @@ impl Suite<'_> {
         let partitions = usize::try_from(self.plan.partitions)?;
         self.session
             .set_retention(Some(RETENTION_BYTES / partitions));
-        let measured = self.run_steady(durability, rate, what, figures);
+        let measured = self.run_steady(part, rate, what, figures);
         self.session.set_retention(None);
         measured
     }
@@ -69,12 +68,14 @@ impl Suite<'_> {
 
     fn run_steady(
         &mut self,
-        durability: Durability,
+        part: &Part,
         rate: u64,
         what: String,
         figures: &mut Measurements,
     ) -> Result<()> {
+        let durability = part.durability;
         let time = SendWindow {
+            batch_bytes: part.batch_size.0,
             warm_up: self.plan.times.warm_up,
             total: self.plan.times.latency,
         };

@@ -100,6 +100,7 @@ impl Suite<'_> {
         let backlog = self.write_once(part, &topic)?;
         let (_, tracker) = self.read_all(&backlog.stretches)?;
         let time = SendWindow {
+            batch_bytes: super::latency::BATCH,
             warm_up: self.plan.times.warm_up,
             total: self.plan.times.latency,
         };
