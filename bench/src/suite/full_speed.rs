@@ -66,7 +66,12 @@ impl Suite<'_> {
     }
 
     /// Returns the longest pause of any producer too.
-    fn full_speed_slice(&self, part: &Part, topic: &Topic, what: &str) -> Result<(Slice, Duration)> {
+    fn full_speed_slice(
+        &self,
+        part: &Part,
+        topic: &Topic,
+        what: &str,
+    ) -> Result<(Slice, Duration)> {
         let before = self.ends(topic)?;
         let warmed_up = self.warm_up(part, topic)?;
         self.flush_for(part)?;

@@ -40,7 +40,10 @@ pub(crate) fn report(name: &str, protocol: Protocol, api: Api) -> Result<()> {
             run(protocol, BASELINE, false)?,
             run(protocol, BASELINE + COUNTED, false)?,
         ),
-        Api::Fetch => (run(protocol, COUNTED, false)?, run(protocol, COUNTED, true)?),
+        Api::Fetch => (
+            run(protocol, COUNTED, false)?,
+            run(protocol, COUNTED, true)?,
+        ),
     };
     let each = |index: usize| (with[index] - without[index]) / f64::from(COUNTED);
     let (instructions, allocations) = (each(0), each(1));

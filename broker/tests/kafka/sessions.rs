@@ -126,11 +126,17 @@ fn an_idle_partition_is_read_after_a_produce_or_a_seek_unless_forgotten() {
     let nothing = (0, session, vec![]);
     let records = (0, session, vec![("b".to_owned(), batch.len())]);
     for epoch in [1, 2] {
-        assert_eq!(fetch_waiting(&mut client, session, epoch, &[], &[], 10), nothing);
+        assert_eq!(
+            fetch_waiting(&mut client, session, epoch, &[], &[], 10),
+            nothing
+        );
     }
     std::thread::scope(|scope| {
         scope.spawn(|| producer.produce(-1, "b", &batch));
-        assert_eq!(fetch_waiting(&mut client, session, 3, &[], &[], i32::MAX), records);
+        assert_eq!(
+            fetch_waiting(&mut client, session, 3, &[], &[], i32::MAX),
+            records
+        );
     });
     assert_eq!(fetch(&mut client, session, 4, &[("b", 1)], &[]), nothing);
     assert_eq!(fetch(&mut client, session, 5, &[("b", 0)], &[]), records);

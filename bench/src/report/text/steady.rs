@@ -88,7 +88,10 @@ fn write_cpu(loads: &[Steady], width: usize, out: &mut String) -> fmt::Result {
         }
         let (kernel, record) = (cpu.per_gb.kernel_s, cpu.per_record_us);
         let all = cpu.per_gb.user_s + kernel;
-        writeln!(out, "  {name:<width$}{all:>11.2}{kernel:>11.2}{record:>11.1}")?;
+        writeln!(
+            out,
+            "  {name:<width$}{all:>11.2}{kernel:>11.2}{record:>11.1}"
+        )?;
     }
     Ok(())
 }

@@ -6,8 +6,7 @@ use corelog_protocol::{ErrorCode, PartitionIndex};
 
 use super::placement::ReplicaPlacer;
 use super::{
-    ControllerConfig, Decision, check_cluster_bound, check_topic_bound, find, named_twice,
-    repeated,
+    ControllerConfig, Decision, check_cluster_bound, check_topic_bound, find, named_twice, repeated,
 };
 
 pub(super) fn add_partitions(

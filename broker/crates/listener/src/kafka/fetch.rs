@@ -60,9 +60,10 @@ pub(super) async fn handle(
     context.release_body();
     let image = context.server().router.image();
     let sessions = &context.connection.sessions;
-    let has_idle = sessions
-        .borrow_mut()
-        .activate_changed(&mut fetch, &image, isolation, reader.as_ref());
+    let has_idle =
+        sessions
+            .borrow_mut()
+            .activate_changed(&mut fetch, &image, isolation, reader.as_ref());
     let mut wanted = resolve(&image, &fetch.partitions);
     let mut reads = PartitionReads::new(
         context.server().router.clone(),
@@ -119,10 +120,12 @@ pub(super) async fn handle(
     }
     sessions.borrow_mut().sent_offsets(&fetch, sent.into_iter());
     let permits = &context.server().shared.idle_partitions;
-    sessions.borrow_mut().deactivate_idle(&fetch, permits, |cached, now| {
-        let partition = fetch_partition(resolve_topic(&image, cached).ok()?, cached).ok()?;
-        reads.replica_if_idle(&partition, now)
-    });
+    sessions
+        .borrow_mut()
+        .deactivate_idle(&fetch, permits, |cached, now| {
+            let partition = fetch_partition(resolve_topic(&image, cached).ok()?, cached).ok()?;
+            reads.replica_if_idle(&partition, now)
+        });
     Ok(reply(&context, response, records))
 }
 

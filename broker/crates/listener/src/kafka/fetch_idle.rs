@@ -89,7 +89,11 @@ impl IdleSet {
         self.reader = reader.cloned();
     }
 
-    pub(super) fn poll_changed(&mut self, context: &mut Context<'_>, deadline: Instant) -> Poll<()> {
+    pub(super) fn poll_changed(
+        &mut self,
+        context: &mut Context<'_>,
+        deadline: Instant,
+    ) -> Poll<()> {
         self.partitions.poll_changed(context, deadline)
     }
 }

@@ -98,7 +98,11 @@ impl FetchSessions {
             {
                 self.0 = None;
             }
-            let partitions: Vec<_> = request.topics.iter().flat_map(partitions_of_topic).collect();
+            let partitions: Vec<_> = request
+                .topics
+                .iter()
+                .flat_map(partitions_of_topic)
+                .collect();
             let is_kept = request.session_epoch == INITIAL_EPOCH
                 && !partitions.is_empty()
                 && partitions.len() <= PARTITIONS_MAX;
@@ -187,7 +191,11 @@ impl FetchSessions {
     }
 
     /// Ready when an idle partition has changed, or at `deadline`. May be ready early.
-    pub(super) fn poll_changed(&mut self, context: &mut Context<'_>, deadline: Instant) -> Poll<()> {
+    pub(super) fn poll_changed(
+        &mut self,
+        context: &mut Context<'_>,
+        deadline: Instant,
+    ) -> Poll<()> {
         let session = self.0.as_mut().expect("requests run one at a time");
         session.idle.poll_changed(context, deadline)
     }
@@ -199,7 +207,10 @@ impl FetchSessions {
         permits: &Semaphore,
         replica_if_idle: impl Fn(&CachedPartition, Instant) -> Option<Rc<Partition>>,
     ) {
-        let Some(Session { partitions, idle, .. }) = self.session_of(fetch) else {
+        let Some(Session {
+            partitions, idle, ..
+        }) = self.session_of(fetch)
+        else {
             return;
         };
         // A single partition is cheaper to wait for directly.
@@ -225,7 +236,8 @@ impl Session {
         for topic in topics {
             let name: Arc<str> = Arc::from(topic.topic);
             for &partition in &topic.partitions {
-                self.idle.remove(&(Arc::clone(&name), topic.topic_id, partition));
+                self.idle
+                    .remove(&(Arc::clone(&name), topic.topic_id, partition));
             }
         }
         let forgotten: std::collections::HashSet<_> = topics

@@ -134,7 +134,9 @@ impl ProduceContext<'_> {
                     });
                     let produce = match self.enqueue(found, partition, batches) {
                         Ok(pending) => MaybeDone::Future(pending),
-                        Err(rejection) => MaybeDone::Done(ProduceOutcome::rejected(rejection, None)),
+                        Err(rejection) => {
+                            MaybeDone::Done(ProduceOutcome::rejected(rejection, None))
+                        }
                     };
                     (partition.index, produce)
                 })

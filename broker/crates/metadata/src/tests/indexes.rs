@@ -27,7 +27,11 @@ fn counts_follow_creation_reassignment_and_deletion() {
     for (record, partitions, loads) in [
         (created(TOPIC, "orders", 2), 2, [(2, 2), (0, 0)]),
         (added(2, vec![replicated]), 3, [(2, 3), (1, 1)]),
-        (reassigned(Some(brokers(&[2, 1])), None), 3, [(1, 3), (2, 2)]),
+        (
+            reassigned(Some(brokers(&[2, 1])), None),
+            3,
+            [(1, 3), (2, 2)],
+        ),
         (reassigned(None, Some(brokers(&[1]))), 3, [(1, 2), (2, 2)]),
         (MetadataRecord::TopicDeleted { id: TOPIC }, 0, [(0, 0); 2]),
     ] {
