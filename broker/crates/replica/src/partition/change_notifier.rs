@@ -31,6 +31,8 @@ pub(crate) struct ChangeQueue {
 struct Entry {
     number: u64,
     is_listed: Cell<bool>,
+    /// The position in its partition's `watchers`.
+    index: Cell<usize>,
 }
 
 /// Subscribes a change queue to a partition until it is dropped.
@@ -44,11 +46,12 @@ pub(crate) struct ChangeSubscription {
 impl Partition {
     /// Pushes `number` onto `list` on every change that [`Partition::changed`] reports.
     pub(crate) fn watch(&self, list: &Rc<ChangeQueue>, number: u64) -> ChangeSubscription {
+        let mut watchers = self.inner.change_notifier.watchers.borrow_mut();
         let entry = Rc::new(Entry {
+            index: Cell::new(watchers.len()),
             number,
             is_listed: Cell::new(false),
         });
-        let mut watchers = self.inner.change_notifier.watchers.borrow_mut();
         watchers.push((Rc::clone(list), Rc::clone(&entry)));
         ChangeSubscription {
             inner: Rc::downgrade(&self.inner),
@@ -130,6 +133,14 @@ impl Drop for ChangeSubscription {
             return;
         };
         let mut watchers = inner.change_notifier.watchers.borrow_mut();
-        watchers.retain(|(_, entry)| !Rc::ptr_eq(entry, &self.entry));
+        let index = self.entry.index.get();
+        let (_, removed) = watchers.swap_remove(index);
+        assert!(
+            Rc::ptr_eq(&removed, &self.entry),
+            "an entry knows its position"
+        );
+        if let Some((_, moved)) = watchers.get(index) {
+            moved.index.set(index);
+        }
     }
 }
