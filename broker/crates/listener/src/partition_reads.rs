@@ -128,6 +128,10 @@ impl PartitionReads {
         loop {
             let outcomes = self.read_present(wait_end).await;
             if self.is_complete(&outcomes) {
+                if outcomes.is_empty() {
+                    // Partitions count their reads, and this request read none.
+                    self.router.metrics().fetch_requests.add(1);
+                }
                 self.count_sent(&outcomes);
                 return outcomes;
             }
