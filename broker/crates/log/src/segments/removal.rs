@@ -235,7 +235,7 @@ impl SegmentDeleter {
                     drop(permit);
                     self.resources.disk_space.end_expediting();
                     self.wait(due).await;
-                    (throttle.appended_at_last_step, throttle.appended_per_step) = (None, 0);
+                    (throttle.appended_at_last_step, throttle.needed_step) = (None, 0);
                 }
             }
         }
@@ -400,16 +400,14 @@ struct DeletionThrottle {
     last: Option<Instant>,
     /// The shard's total of appended bytes; `None` if nothing was left to delete since that step.
     appended_at_last_step: Option<u64>,
-    /// Bytes appended between the last two steps.
-    appended_per_step: u64,
+    /// The step that keeps up with the appends. On a busy disk each step waits behind an fsync, so
+    /// steps of the configured size would fall behind even without pauses.
+    needed_step: u64,
 }
 
 impl DeletionThrottle {
-    /// The bytes to free next. On a busy disk each step waits behind an fsync, so steps of the
-    /// configured size would fall behind the appends even without pauses.
     fn step_bytes(&self, resources: &Resources) -> u64 {
-        let needed = (self.appended_per_step as f64 * APPEND_RATE_FACTOR) as u64;
-        needed.max(resources.options.removal_step_bytes)
+        self.needed_step.max(resources.options.removal_step_bytes)
     }
 
     /// The pause after freeing `bytes`: [`PAUSE`] per step, reduced as needed to sustain
@@ -417,7 +415,10 @@ impl DeletionThrottle {
     fn pause_after(&mut self, resources: &Resources, bytes: u64) -> Duration {
         let appended = appended(resources);
         let before = self.appended_at_last_step.replace(appended);
-        self.appended_per_step = appended - before.unwrap_or(appended);
+        let needed = (appended - before.unwrap_or(appended)) as f64 * APPEND_RATE_FACTOR;
+        // Steps change gradually, so that one delay does not cause a long truncation.
+        let step = self.step_bytes(resources);
+        self.needed_step = (needed as u64).clamp(step - step / 8, 2 * step);
         let allowed = self.rate.time_for(bytes, APPEND_RATE_FACTOR, appended);
         let taken = self.last.map_or(Duration::ZERO, |last| now() - last);
         let share = bytes as f64 / resources.options.removal_step_bytes as f64;
