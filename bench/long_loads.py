@@ -100,8 +100,9 @@ def sampling(cpu_seconds: Callable[[], float], memory: Callable[[], int]) -> Ite
 def usage(load: Json, report: Json, rate: float) -> list[str]:
     """CPU time and memory while the load was certainly running, without the warm-up."""
     end = load["warm-up"] + load["duration"]
-    # The load began late by at most the time that the run spent on anything else.
-    start = max(load["warm-up"], report["elapsed_s"] - end)
+    # The load began late by at most the time that the run spent on anything else. Under overload,
+    # most of that time comes after the load.
+    start = load["warm-up"] + min(report["elapsed_s"] - end, load["duration"] / 2)
     samples = [it for it in map(Sample._make, report["samples"]) if start <= it.seconds <= end]
     if len(samples) < 2:
         return ["not measured: raise --steady-seconds", "", ""]

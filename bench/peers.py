@@ -343,6 +343,10 @@ def measure(bench, broker, durability, load, seconds, report):
         run(command, 120 + 2 * load.get("warm-up", 0) + 20 * seconds)
     told = json.loads(report.read_text())
     used = {"cpu_s": broker.cpu_seconds() - before, "peak_memory_bytes": broker.peak_memory()}
+    warm_up = load.get("warm-up", 0)
+    resident = [it.resident_bytes for it in samples if warm_up <= it.seconds <= warm_up + seconds]
+    if resident:
+        used["resident_bytes"] = [resident[0], resident[-1]]
     report.write_text(json.dumps({**told, "broker_process": used, "samples": samples}))
 
 

@@ -215,7 +215,9 @@ impl Kind {
         let is_full_load = matches!(self, Self::Produce | Self::ManyPartitions);
         match key {
             "batch-size" | "warm-up" if self == Self::FullSpeed => true,
-            "batch-size" => is_full_load || matches!(self, Self::Consume | Self::Rebalance),
+            "batch-size" => {
+                is_full_load || matches!(self, Self::Consume | Self::Rebalance | Self::Steady)
+            }
             "linger-ms" if self == Self::ManyClients => false,
             "linger-ms" | "producers" => !matches!(self, Self::Consume | Self::FanOut),
             "group" => self == Self::Rebalance,

@@ -58,8 +58,10 @@ impl TopicOptions<'_> {
         let Some(bytes) = self.retention_bytes else {
             return Vec::new();
         };
+        // Active segments must still fit the disk space that a run asks for.
+        let least = LEAST_SEGMENT.min(bytes * 7 / 4);
         // Only whole segments are deleted, and a batch must fit into one.
-        let segment = (bytes / 4).max(2 * self.largest).max(LEAST_SEGMENT);
+        let segment = (bytes / 4).max(2 * self.largest).max(least);
         vec![
             ("retention.bytes".to_owned(), bytes.to_string()),
             ("segment.bytes".to_owned(), segment.to_string()),
