@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     GroupPlan, KneePlan, LARGE_BATCH, OnePartition, Part, Plan, RECORD_SIZE, SLICE_BYTES,
-    SMALLEST_BATCH, Slice, Times, split,
+    SMALL_BATCH, SMALLEST_BATCH, Slice, Times, split,
 };
 use crate::args::Args;
 use crate::quantity::ByteSize;
@@ -267,7 +267,10 @@ impl Kind {
 
 /// One for each durability.
 fn parts(settings: &Settings, record_size: ByteSize) -> Vec<Part> {
-    let batch_size = settings.batch_size.unwrap_or(LARGE_BATCH);
+    let batch_size = settings.batch_size.unwrap_or(match settings.kind {
+        Kind::Steady if settings.rate.is_some() => SMALL_BATCH,
+        _ => LARGE_BATCH,
+    });
     let limit = SLICE_BYTES / record_size.0 as u64;
     let measured = settings.duration();
     let slices = settings.slices.unwrap_or_else(|| {
