@@ -33,9 +33,9 @@ fn main() -> anyhow::Result<()> {
     // Cargo adds `--bench`.
     let mut arguments = std::env::args().skip(1).filter(|it| !it.starts_with('-'));
     let figure = arguments.next();
-    if figure.as_deref() == Some(opening::CHILD) {
+    if let Some(name @ (opening::OPEN | opening::APPEND)) = figure.as_deref() {
         let dir = arguments.next().expect("the folder to open");
-        return opening::open_again(dir.into());
+        return opening::measure(name, dir.into());
     }
     let is_wanted = |name: &str| figure.as_deref().is_none_or(|wanted| wanted == name);
     if is_wanted("partitions") {

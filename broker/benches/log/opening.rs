@@ -1,7 +1,7 @@
 //! Startup time with many partitions and much data, without journal replay.
 
 use std::fs::OpenOptions;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -9,12 +9,13 @@ use anyhow::Context;
 use corelog_broker::log::LogConfig;
 use corelog_broker::runtime::{launch_shard, now, sleep};
 
-use crate::fixture::{append, open, record, temp_dir, until_durable};
+use crate::fixture::{dirty, open, temp_dir};
 use crate::shard_options;
 
-/// The argument with which this program calls itself, so that its memory is that of the start
-/// alone.
-pub(crate) const CHILD: &str = "open-again";
+/// The arguments with which this program calls itself, so that its memory is that of one
+/// measurement alone.
+pub(crate) const OPEN: &str = "open-again";
+pub(crate) const APPEND: &str = "append-again";
 
 const PARTITIONS: i32 = 10_000;
 const BYTES_EACH: u64 = 10_000_000;
@@ -24,6 +25,8 @@ pub(crate) fn run() -> anyhow::Result<String> {
     let root = folder.path().to_owned();
     let create = root.clone();
     launch_shard(shard_options(), move || create_all(create))?.join()??;
+    // Before the files become sparse: an append allocates the holes of its segment.
+    let appended = in_child(APPEND, &root)?;
     for partition in 0..PARTITIONS {
         // Leave unused preallocated space, as a crash does.
         let name = format!("data/topic-{partition}/{:020}.log", 0);
@@ -32,50 +35,55 @@ pub(crate) fn run() -> anyhow::Result<String> {
         let file = file.with_context(|| format!("open {}", path.display()))?;
         file.set_len(BYTES_EACH)?;
     }
+    Ok(format!("opening: {}; {appended}", in_child(OPEN, &root)?))
+}
+
+fn in_child(name: &str, root: &Path) -> anyhow::Result<String> {
     let this = std::env::current_exe()?;
-    let output = Command::new(this).arg(CHILD).arg(&root).output()?;
+    let output = Command::new(this).arg(name).arg(root).output()?;
     anyhow::ensure!(output.status.success(), "{output:?}");
     Ok(String::from_utf8(output.stdout)?.trim_end().to_owned())
 }
 
 async fn create_all(root: PathBuf) -> anyhow::Result<()> {
     let fixture = open(root, PARTITIONS, LogConfig::default()).await?;
-    let batch = record(1024);
-    for log in &fixture.logs {
-        append(log, &batch).await?;
-    }
-    for log in &fixture.logs {
-        until_durable(log, log.log_end_offset()).await;
-    }
+    dirty(&fixture.logs).await?;
     fixture.shard.close().await?;
     Ok(())
 }
 
-pub(crate) fn open_again(root: PathBuf) -> anyhow::Result<()> {
-    let report = launch_shard(shard_options(), move || async move {
-        let start = now();
-        let fixture = open(root, PARTITIONS, LogConfig::default()).await?;
-        let seconds = (now() - start).as_secs_f64();
-        let opened = resident_mebibytes()?;
-        let batch = record(1024);
-        for log in &fixture.logs {
-            append(log, &batch).await?;
-        }
-        for log in &fixture.logs {
-            until_durable(log, log.log_end_offset()).await;
-        }
-        fixture.shard.checkpoint_now().await?;
-        sleep(Duration::from_millis(100)).await;
-        let used = resident_mebibytes()?;
-        let open_files = fixture.shard.stats().open_files;
-        anyhow::Ok(format!(
-            "opening: {PARTITIONS} partitions with {} GB in {seconds:.2} s, {opened} MiB resident; \
-             {used} MiB after a record to each and a checkpoint, {open_files} files open",
-            PARTITIONS as u64 * BYTES_EACH / 1_000_000_000,
-        ))
-    })?;
+/// Runs the measurement that `name` stands for, in the child process.
+pub(crate) fn measure(name: &str, root: PathBuf) -> anyhow::Result<()> {
+    let report = match name {
+        OPEN => launch_shard(shard_options(), move || time_opening(root))?,
+        _ => launch_shard(shard_options(), move || memory_after_appends(root))?,
+    };
     println!("{}", report.join()??);
     Ok(())
+}
+
+async fn time_opening(root: PathBuf) -> anyhow::Result<String> {
+    let start = now();
+    let _logs = open(root, PARTITIONS, LogConfig::default()).await?;
+    Ok(format!(
+        "{PARTITIONS} partitions with {} GB in {:.2} s, {} MiB resident",
+        PARTITIONS as u64 * BYTES_EACH / 1_000_000_000,
+        (now() - start).as_secs_f64(),
+        resident_mebibytes()?,
+    ))
+}
+
+async fn memory_after_appends(root: PathBuf) -> anyhow::Result<String> {
+    let fixture = open(root, PARTITIONS, LogConfig::default()).await?;
+    dirty(&fixture.logs).await?;
+    fixture.shard.checkpoint_now().await?;
+    sleep(Duration::from_millis(100)).await;
+    let used = resident_mebibytes()?;
+    let open_files = fixture.shard.stats().open_files;
+    fixture.shard.close().await?;
+    Ok(format!(
+        "{used} MiB after a record to each and a checkpoint, {open_files} files open"
+    ))
 }
 
 fn resident_mebibytes() -> anyhow::Result<u64> {
