@@ -23,6 +23,10 @@ OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
     "group.initial.rebalance.delay.ms", "group.coordinator.rebalance.protocols", "sasl.enabled.mechanisms",
     "log.retention.ms", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms",
 ))
+SHORTER_DEFAULTS = "|".join(map(re.escape, (
+    "broker.heartbeat.interval.ms", "broker.session.timeout.ms", "leader.imbalance.check.interval.seconds",
+    "replica.lag.time.max.ms",
+)))
 
 # Allowed differences: step, path, and why clients are unaffected. The first match applies.
 REASONS = [
@@ -32,6 +36,7 @@ REASONS = [
     ("^ApiVersions", r"Features\[(share|streams|kraft|corelog)", "features of what is not served, and the feature level"),
     ("^DescribeConfigs 5", r"Configs\[[^\]]*\]$", "settings of parts that Corelog does not have, or sizes by itself; and its own"),
     ("^DescribeConfigs 5", rf"Configs\[({OWN_VALUES})\]\.Value$", "addresses, folders, cores and what each broker was started with; `null` where Kafka has the value in hours"),
+    ("^DescribeConfigs 5", rf"Configs\[({SHORTER_DEFAULTS})\]\.Value$", "shorter defaults for a faster failover: see moving_from_kafka.md"),
     ("^DescribeConfigs 5", r"(ConfigSource|ReadOnly|ConfigType|Synonyms)$", "each broker shows its own configuration"),
     ("^DescribeConfigs 8", "", "each broker has loggers of its own"),
     ("^DescribeConfigs 10", r"Configs\[(share|streams|errors)", "there are no groups of these kinds"),
@@ -61,6 +66,7 @@ REASONS = [
     ("^OffsetFetch offsets-./before-commit-all-stable", r"Topics(\[[^\]]*\])?$", "a partition whose first offset is pending is unstable; Kafka leaves it out unless it is named"),
     # The cluster.
     ("^DescribeQuorum", r"(LogEndOffset|HighWatermark|Nodes)$", "the metadata log is each broker's own"),
+    ("^DescribeQuorum", r"ReplicaDirectoryId$", "the compared Kafka has a static quorum, whose voters have no directory id"),
     ("^ElectLeaders", r"ReplicaElectionResults\[[^\]]*\]$", "topics of which no partition needed an election"),
     # Groups.
     ("^SyncGroup", r"ErrorCode$", "the type of the protocol is missing, which no client leaves out"),
