@@ -462,6 +462,9 @@ fn log_options(config: &BrokerConfig, shards: u16, open_files: usize) -> LogOpti
         producers: config.shard_producers_max,
         producer_expiration: config.producer_id_expiration,
         removal_step_bytes: config.log_segment_delete_step_bytes.get(),
+        read_ahead_bytes_per_second: config
+            .shard_read_ahead_max_bytes_per_second
+            .map(|limit| limit.get()),
         bypass_bytes: config.journal_bypass_bytes.get(),
         lent_bytes: config.shard_memory_bytes.as_usize() / FETCH_MEMORY_DIVISOR,
         index_bytes: others

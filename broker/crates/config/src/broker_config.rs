@@ -388,6 +388,12 @@ config_table! {
             log_segment_delete_step_bytes: ByteSize = ByteSize::mib(1),
             Allowed::blocks(ByteSize::mib(1), ByteSize::gib(2));
 
+        /// The limit on each shard's read-ahead while it appends, so that consumers of old records
+        /// do not delay producers. It is exceeded as needed to read at twice the append rate.
+        "shard.read.ahead.max.bytes.per.second" =>
+            shard_read_ahead_max_bytes_per_second: Option<ByteSize> = Some(ByteSize::mib(256)),
+            Allowed::bytes(ByteSize::mib(32), ByteSize::gib(1024)).or_unlimited(-1);
+
         /// Partitions of `__consumer_offsets`, at its creation.
         "offsets.topic.num.partitions" =>
             offsets_topic_num_partitions: u32 = 50,

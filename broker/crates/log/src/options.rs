@@ -87,6 +87,8 @@ pub struct LogOptions {
     pub bypass_bytes: u64,
     /// Size of one direct read. Default 512 KiB.
     pub read_bytes: usize,
+    /// The limit on read-ahead while the shard appends. `None`, the default, or 0: no limit.
+    pub read_ahead_bytes_per_second: Option<u64>,
     /// Total memory that fetch responses may pin until they are sent: tail chunks and read buffers.
     /// Reads wait at the limit. Default 64 MiB; the broker sets a quarter of `shard.memory.bytes`.
     pub lent_bytes: usize,
@@ -116,6 +118,7 @@ impl Default for LogOptions {
             cache_bytes_per_partition: 4 << 20,
             bypass_bytes: 48 << 10,
             read_bytes: 512 << 10,
+            read_ahead_bytes_per_second: None,
             lent_bytes: 64 << 20,
             index_bytes: 16 << 20,
             open_files: 512,

@@ -398,8 +398,7 @@ impl ShardLog {
     /// Bytes appended to the logs of the shard since its start.
     #[doc(hidden)]
     pub fn appended_bytes(&self) -> u64 {
-        let stats = self.resources().stats();
-        stats.journal_bytes + stats.bypass_bytes
+        self.resources().appended_bytes()
     }
 
     /// How long flushes of the journal took.

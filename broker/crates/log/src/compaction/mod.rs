@@ -116,18 +116,15 @@ impl Compaction {
 
     /// Bytes of the next read or write.
     fn step_bytes(&self) -> usize {
-        self.throttler.step(self.io_bytes(), self.appended())
+        self.throttler
+            .step(self.io_bytes(), self.resources.appended_bytes())
     }
 
     /// Throttles after `bytes` of I/O. Returns early once `is_over` is true.
     async fn spend(&self, bytes: u64, is_over: impl Fn() -> bool) {
-        self.throttler.spend(bytes, self.appended(), is_over).await;
-    }
-
-    /// Bytes appended to the logs of the shard since its start.
-    fn appended(&self) -> u64 {
-        let stats = self.resources.stats();
-        stats.journal_bytes + stats.bypass_bytes
+        self.throttler
+            .spend(bytes, self.resources.appended_bytes(), is_over)
+            .await;
     }
 
     /// Whether the compaction of `log` must be aborted.

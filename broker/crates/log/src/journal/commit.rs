@@ -172,6 +172,9 @@ impl GroupCommitter {
                 stats.journal_bytes += length as u64;
                 stats.bypass_bytes += bypassed;
             });
+            resources
+                .read_ahead_throttle
+                .note_append(resources.appended_bytes());
             let limit = journal_options.checkpoint_bytes;
             resources.checkpoints.count_bypassed(bypassed, limit);
             if !group.wants_flush && !is_planted(Canary::AgeForgotten) {

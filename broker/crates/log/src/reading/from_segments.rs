@@ -12,7 +12,7 @@ use super::span::SegmentSpan;
 use super::{Bounds, check_in_range, tail_position};
 use crate::ReadError;
 use crate::partition::{LogState, PartitionLog};
-use crate::segments::{BufferChain, ReadAhead, Segment};
+use crate::segments::{BufferChain, LogEnd, ReadAhead, Segment};
 
 /// The result of reading one segment.
 pub(super) enum SegmentRead {
@@ -304,11 +304,17 @@ impl PartitionLog {
             }
         }
         let window = self.read_aheads.window(window);
+        let next_segment = self.state().next_segment_base(span.segment.base_offset());
+        let log_end = LogEnd {
+            offset: self.log_end_offset(),
+            is_in_segment: next_segment.is_none(),
+        };
         ahead.advance(
             &self.resources,
             &span.segment,
             (offset, taken),
             span.end,
+            log_end,
             window,
         );
         self.read_aheads.put(ahead);

@@ -20,12 +20,12 @@ impl AppendRate {
     /// The time that `bytes` take at `times` the append rate. `appended` is the shard's total of
     /// appended bytes.
     pub(crate) fn time_for(&self, bytes: u64, times: f64, appended: u64) -> Duration {
-        self.look(appended);
+        self.sample(appended);
         let seconds = bytes as f64 / (self.bytes_per_second.get() * times);
         Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
     }
 
-    fn look(&self, appended: u64) {
+    pub(crate) fn sample(&self, appended: u64) {
         let now = now();
         let Some((since, before)) = self.since.get() else {
             self.since.set(Some((now, appended)));

@@ -15,6 +15,7 @@ mod lifecycle;
 mod memory;
 mod producer_count;
 mod progress;
+mod read_ahead_throttle;
 mod stats;
 mod write_out_queue;
 mod write_out_throttle;
@@ -40,6 +41,8 @@ pub(crate) use lifecycle::Lifecycle;
 pub(crate) use memory::Memory;
 pub(crate) use producer_count::ProducerCount;
 use progress::AppendProgress;
+pub(crate) use read_ahead_throttle::CATCH_UP_FACTOR;
+use read_ahead_throttle::ReadAheadThrottle;
 pub use stats::LogStats;
 pub(crate) use write_out_queue::WriteOutQueue;
 use write_out_throttle::WriteOutThrottle;
@@ -57,6 +60,7 @@ pub(crate) struct Resources {
     pub(crate) commit_queue: Rc<CommitQueue>,
     pub(crate) write_outs: Rc<WriteOutQueue>,
     pub(crate) write_out_throttle: WriteOutThrottle,
+    pub(crate) read_ahead_throttle: Rc<ReadAheadThrottle>,
     pub(crate) checkpoints: Rc<CheckpointRequests>,
     /// Tasks that use the logs or their files.
     pub(crate) tasks: TaskTracker,
@@ -91,6 +95,9 @@ impl Resources {
             checkpoints: Rc::new(CheckpointRequests::new(&lifecycle)),
             write_outs,
             write_out_throttle: WriteOutThrottle::default(),
+            read_ahead_throttle: Rc::new(ReadAheadThrottle::new(
+                options.read_ahead_bytes_per_second,
+            )),
             lifecycle,
             tasks,
             shard,
@@ -120,6 +127,12 @@ impl Resources {
 
     pub(crate) fn stats(&self) -> LogStats {
         self.stats.get()
+    }
+
+    /// Bytes appended to the logs of the shard since its start.
+    pub(crate) fn appended_bytes(&self) -> u64 {
+        let stats = self.stats();
+        stats.journal_bytes + stats.bypass_bytes
     }
 
     pub(crate) fn count(&self, change: impl FnOnce(&mut LogStats)) {

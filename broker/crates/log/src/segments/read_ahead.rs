@@ -2,7 +2,7 @@
 //!
 //! Reads are contiguous, equally sized and independent of batch boundaries; leftover bytes start
 //! the next result. The depth grows as a consumer keeps reading sequentially, to keep the disk
-//! busy.
+//! busy, unless the reader is throttled in favour of the shard's appends.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -14,14 +14,21 @@ use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, ReadBuffer, Task, spawn};
 
 use super::segment::Segment;
-use crate::resources::Resources;
+use crate::resources::{CATCH_UP_FACTOR, Resources};
 
 /// The number of reader positions tracked per partition.
 const READERS: usize = 4;
 /// The maximum size of one read-ahead I/O.
 const LARGEST_STEP: usize = 512 << 10;
+/// The same while the reader is throttled.
+const THROTTLED_STEP: usize = 256 << 10;
 /// The most reads in flight per reader beyond its window, enough for the disk to work in parallel.
 const STEPS: usize = 16;
+/// The same while the throttle is active, for a reader that is exempt.
+const STEPS_BESIDE_APPENDS: usize = 3;
+/// Within this many bytes of the log end, a consumer or follower has only just missed the tail. It
+/// must not queue behind readers of old records.
+const NEAR_THE_END: u64 = 8 << 20;
 
 /// Contiguous file bytes in a series of read buffers.
 #[derive(Default)]
@@ -101,6 +108,14 @@ struct PendingRead {
     task: Task<io::Result<ReadBuffer>>,
 }
 
+/// Where the log of a reader ends.
+#[derive(Clone, Copy)]
+pub(crate) struct LogEnd {
+    pub(crate) offset: Offset,
+    /// Whether the reader's segment is the last one.
+    pub(crate) is_in_segment: bool,
+}
+
 /// One reader's position and prefetched data.
 pub(crate) struct ReadAhead {
     offset: Offset,
@@ -114,6 +129,8 @@ pub(crate) struct ReadAhead {
     coming: VecDeque<PendingRead>,
     /// The target of buffered plus in-flight bytes. Grows with sequential reads.
     wanted: usize,
+    /// The reader's offset and the log end offset when read-ahead began.
+    began: Option<(Offset, Offset)>,
 }
 
 impl ReadAhead {
@@ -132,6 +149,7 @@ impl ReadAhead {
             here: BufferChain::default(),
             coming: VecDeque::new(),
             wanted: 0,
+            began: None,
         }
     }
 
@@ -155,6 +173,18 @@ impl ReadAhead {
         self.coming.clear();
     }
 
+    /// Whether the throttle applies to a reader that has `left` bytes of the segment to go. The
+    /// limit is shared, so with many readers none might catch up: those that do not outrun their
+    /// log's appends by [`CATCH_UP_FACTOR`] are exempt.
+    fn may_be_throttled(&mut self, log_end: LogEnd, left: u64) -> bool {
+        let (first_offset, first_log_end) =
+            *self.began.get_or_insert((self.offset, log_end.offset));
+        let read = self.offset.get() - first_offset.get();
+        let appended = log_end.offset.get() - first_log_end.get();
+        let is_near_the_end = log_end.is_in_segment && left <= NEAR_THE_END;
+        !is_near_the_end && read / i64::from(CATCH_UP_FACTOR) >= appended
+    }
+
     /// Advances by `taken` bytes to `offset`, and starts reads up to `end` as memory allows. The
     /// depth starts at `window` and doubles with each call.
     pub(crate) fn advance(
@@ -163,6 +193,7 @@ impl ReadAhead {
         segment: &Rc<Segment>,
         (offset, taken): (Offset, usize),
         end: u64,
+        log_end: LogEnd,
         window: usize,
     ) {
         self.offset = offset;
@@ -170,8 +201,16 @@ impl ReadAhead {
             self.position += taken as u64;
             self.follows = offset;
         }
-        let step = step(window);
-        self.wanted = (2 * self.wanted).clamp(window, window + STEPS * step);
+        let throttle = &resources.read_ahead_throttle;
+        let is_limited = throttle.limit().is_some();
+        let left = end.saturating_sub(self.position);
+        let is_throttled = self.may_be_throttled(log_end, left) && is_limited;
+        let (step, steps) = match (is_throttled, is_limited) {
+            (true, _) => (window.min(THROTTLED_STEP), 0),
+            (false, true) => (step(window), STEPS_BESIDE_APPENDS),
+            (false, false) => (step(window), STEPS),
+        };
+        self.wanted = (2 * self.wanted).clamp(window, window + steps * step);
         let reads = &resources.memory.reads;
         // Deep read-ahead must leave memory for new readers.
         let is_scarce = reads.in_share() > reads.budget() / 4;
@@ -195,7 +234,11 @@ impl ReadAhead {
                 return;
             };
             let (storage, segment) = (resources.storage.clone(), segment.clone());
+            let throttle = is_throttled.then(|| throttle.clone());
             let task = spawn(async move {
+                if let Some(throttle) = throttle {
+                    throttle.admit(length as u64).await;
+                }
                 let file = segment.file(&storage).await?;
                 let buffer = file.read_at(from, length).await?;
                 Ok(buffer.with_charge(Some(charge)))

@@ -21,6 +21,7 @@ mod many_partitions;
 mod memory;
 mod omitted_partitions;
 mod producers;
+mod read_ahead_throttle;
 mod reads;
 mod rearranging;
 mod recreated;
