@@ -9,7 +9,7 @@ started on free ports of 127.0.0.1 and on core 0, and warmed up. Then corelog-be
 loads in turn: A B C, C B A, and so on; first at their default settings, then at their safest. What cannot be
 installed or measured stands in the table with the reason.
 
-Then each broker runs alone for the loads of long_loads.py, after a warm-up that suits a JVM.
+Then each broker runs alone for the loads of long_loads.py, Kafka after a warm-up that suits a JVM.
 
 The reports stay in --folder (a temporary one unless given), which must be on the disk to be measured; all data
 goes. Hours for all. Needs Python alone, and for Kafka java and mvn, for NATS go, for Redis and Valkey
@@ -40,6 +40,9 @@ BROKER_CORE, CLIENT_CORE = "0", "1"
 
 # Timeouts, in seconds.
 INSTALL, START, STOP, FLUSH = 1800, 180, 60, 300
+
+# Seconds before each long load. Only Kafka needs the whole of --warm-up.
+WARM_UP_WITHOUT_JVM = 5
 
 # corelog-bench workloads, by report name. Rounds replace slices.
 LOADS = {
@@ -459,6 +462,8 @@ def print_head(head):
 def long_row(peer, setting, load_name, options):
     """Measures a newly started broker, so that neither other brokers nor earlier loads show in its tail."""
     name, load = peer.name, long_loads.workload(load_name, options)
+    if peer is not PEERS["kafka"]:
+        load["warm-up"] = min(load["warm-up"], WARM_UP_WITHOUT_JVM)
     try:
         installed, version = peer.install(options.cache)
         name = f"{name} {version}".strip()
