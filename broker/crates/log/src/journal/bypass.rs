@@ -56,6 +56,10 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     group.has_written_durability |= takes_bytes && state.config().durability == Durability::Written;
     group.wants_flush |= group.has_fsync_waiters;
     let has_moved = takes_all && push_roll_and_log_start(id, state, &mut journal_position, group);
+    // Under overload no group takes all of a log, and retention must not wait for one that does.
+    if !takes_all && state.requested_log_start() < journal_position.end_offset() {
+        push_log_start(id, state, &mut journal_position, group);
+    }
     if takes_bytes || has_moved {
         journal_position.end_with(group.sequence);
         let bypassing = &group.bypassing[first_bypassing..];
@@ -102,6 +106,16 @@ fn push_roll_and_log_start(
 ) -> bool {
     let is_rolled = !Rc::ptr_eq(journal_position.segment(), state.active());
     push_roll(id, journal_position, state.active(), group);
+    push_log_start(id, state, journal_position, group) || is_rolled
+}
+
+/// Adds an entry for a pending log start offset change. Returns whether there was one.
+fn push_log_start(
+    id: TopicPartition,
+    state: &LogState,
+    journal_position: &mut JournalPosition,
+    group: &mut FormingGroup,
+) -> bool {
     let starts_later = journal_position.log_start() < state.requested_log_start();
     if starts_later {
         journal_position.start_at(state.requested_log_start());
@@ -112,7 +126,7 @@ fn push_roll_and_log_start(
         group.builder.push(log_start, None);
         group.wants_flush = true;
     }
-    is_rolled || starts_later
+    starts_later
 }
 
 fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> LeaderEpoch {

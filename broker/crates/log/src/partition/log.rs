@@ -202,13 +202,22 @@ impl PartitionLog {
         commit_queue.enter(self.id, bytes, durability, is_queued);
     }
 
-    /// Waits until all of the log's pending journal entries are fsynced.
+    /// Waits until all of the log's pending journal entries are fsynced. Concurrent appends can
+    /// delay this without bound.
     ///
     /// # Errors
     /// The logs have stopped.
     pub(crate) async fn flush(&self) -> Result<(), LogFailure> {
+        self.flush_until(|_| false).await
+    }
+
+    /// Like [`flush`](Self::flush), but waits for no further entries once `is_journaled` holds.
+    pub(crate) async fn flush_until(
+        &self,
+        is_journaled: impl Fn(&LogState) -> bool,
+    ) -> Result<(), LogFailure> {
         let commit_queue = &self.resources.commit_queue;
-        while self.state().is_queued() {
+        while self.state().is_queued() && !is_journaled(&self.state()) {
             commit_queue.next_drain().await?;
         }
         let last_group = self.state().journaled().group();

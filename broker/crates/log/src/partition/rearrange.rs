@@ -105,7 +105,8 @@ impl PartitionLog {
         if is_planted(Canary::LogStartNotAwaited) {
             return Ok(to);
         }
-        self.flush().await?;
+        self.flush_until(|state| state.journaled().log_start() >= to)
+            .await?;
         let has_segments_below_start = self.state().has_segments_below_start();
         if has_segments_below_start && self.resources.disk_space.is_scarce() {
             // Deleting the segments needs a checkpoint, and appends need their space now.

@@ -105,8 +105,7 @@ impl CommitQueue {
         while self.has_control_entries() {
             self.next_drain().await?;
         }
-        self.flush_allocated().await?;
-        Ok(())
+        self.flush_formed().await
     }
 
     /// Journals a partition's deletion.
@@ -124,12 +123,22 @@ impl CommitQueue {
     ) -> Result<(), LogFailure> {
         self.lifecycle.check_running()?;
         self.add(ControlEntry::Deleted(log));
-        // A group that is being allocated may have bypass writes to the partition's segments.
-        while self.is_allocating.get() || (self.has_control_entries() && has_capacity()) {
+        while self.has_control_entries() && (self.is_allocating.get() || has_capacity()) {
             // Poll, because there is no notification here when a checkpoint finds the disk full.
             if let Ok(drained) = timeout(DISK_FULL_POLL_INTERVAL, self.next_drain()).await {
                 drained?;
             }
+        }
+        // A group that is being allocated may have bypass writes to the partition's segments.
+        self.flush_formed().await
+    }
+
+    /// Waits until the groups formed so far are fsynced. Under overload some group is always being
+    /// allocated, so this waits for the current one only.
+    async fn flush_formed(&self) -> Result<(), LogFailure> {
+        let formed = self.formed();
+        while self.last_allocated.get() < formed {
+            self.next_drain().await?;
         }
         self.flush_allocated().await?;
         Ok(())
@@ -140,9 +149,9 @@ impl CommitQueue {
         self.work.notify_waiters();
     }
 
-    /// Whether any control entry may not be allocated yet.
+    /// Whether any control entry is in no group yet.
     fn has_control_entries(&self) -> bool {
-        !self.control_entries.borrow().is_empty() || self.is_allocating.get()
+        !self.control_entries.borrow().is_empty()
     }
 
     /// Waits until every allocated group is fsynced, and returns the last sequence.

@@ -3,12 +3,13 @@
 //! As in Kafka, files are renamed to `.deleted` immediately and unlinked after
 //! `file.delete.delay.ms`, so that readers can finish. They are processed one at a time, and large
 //! ones are truncated in throttled steps: freeing many extents at once, especially with discard,
-//! would delay appends. On a full disk there is no delay.
+//! would delay appends. On a full disk there is no delay. If deletion falls behind the appends,
+//! files are processed in batches instead.
 //!
 //! Correctness does not depend on this module. Files left by a crash are found when the log is next
 //! opened.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::OsStr;
 use std::io;
@@ -20,7 +21,7 @@ use std::time::Duration;
 use corelog_runtime::{
     File, Instant, Notify, OpenMode, Permit, Semaphore, now, sleep, sleep_until,
 };
-use futures_util::future::select;
+use futures_util::future::{join_all, select};
 
 use super::segment::{SIDECAR_EXTENSIONS, Segment};
 use crate::LogFailure;
@@ -36,6 +37,12 @@ const PAUSE: Duration = Duration::from_millis(5);
 const APPEND_RATE_FACTOR: f64 = 2.0;
 /// The minimum pause after each file and step.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+/// Deletion switches to batches when it lags the appends by this many steps, or by [`MAX_LAG`].
+const MAX_LAG_STEPS: u64 = 256;
+const MAX_LAG: u64 = 256 << 20;
+/// The most segments renamed, and files unlinked, in one batch. Segment creation queues behind it.
+const BATCH_SEGMENTS: usize = 16;
+const BATCH_FILES: usize = 64;
 
 /// A shard's queue of files to delete.
 pub(crate) struct SegmentDeleter {
@@ -46,6 +53,8 @@ pub(crate) struct SegmentDeleter {
     emptied: RefCell<VecDeque<File>>,
     /// The limit of `emptied`. Further files are freed at once.
     most_emptied: usize,
+    /// Bytes freed since the task was last idle.
+    freed_bytes: Cell<u64>,
     work: Notify,
     /// Held while files are renamed, removed or emptied, and while a directory is removed.
     at_work: Semaphore,
@@ -66,6 +75,8 @@ struct Waiting {
 
 struct Renamed {
     remove_at: Instant,
+    /// The segment's size, 0 for a sidecar, or `None` for a file found at startup.
+    bytes: Option<u64>,
     /// The file's segment, or `None` for a file found at startup.
     segment: Option<Weak<Segment>>,
 }
@@ -107,6 +118,7 @@ impl SegmentDeleter {
             waiting: RefCell::default(),
             emptied: RefCell::default(),
             most_emptied: resources.options.open_files / EMPTIED_SHARE,
+            freed_bytes: Cell::new(0),
             work: Notify::new(),
             at_work: Semaphore::new(1),
         }
@@ -154,8 +166,12 @@ impl SegmentDeleter {
         self.work.notify_waiters();
     }
 
-    fn remove_at(&self, remove_at: Instant, path: PathBuf, segment: Option<Weak<Segment>>) {
-        let file = Renamed { remove_at, segment };
+    fn remove_at(&self, remove_at: Instant, path: PathBuf, segment: Option<&Rc<Segment>>) {
+        let file = Renamed {
+            remove_at,
+            bytes: segment.map(|it| if is_log(&path) { it.size() } else { 0 }),
+            segment: segment.map(Rc::downgrade),
+        };
         self.waiting.borrow_mut().insert(path, file);
         self.work.notify_waiters();
     }
@@ -199,19 +215,21 @@ impl SegmentDeleter {
     pub(crate) async fn run(self: Rc<Self>) {
         let lifecycle = &self.resources.lifecycle;
         let mut throttle = DeletionThrottle::default();
+        let mut appended_when_idle = appended(&self.resources);
         while !lifecycle.is_stopped() {
             let permit = self.pause_deletions().await;
             if lifecycle.is_stopped() {
                 break; // it happened while this task waited for the lock
             }
+            if self
+                .catch_up(appended(&self.resources) - appended_when_idle)
+                .await
+            {
+                continue;
+            }
             let retired = self.retired.borrow_mut().pop_front();
-            if let Some(Retired { segment, delay }) = retired {
-                let remove_at = match self.resources.disk_space.is_scarce() {
-                    true => now(),
-                    false => now() + delay,
-                };
-                let renamed = self.rename(&segment, remove_at).await;
-                report(segment.path(), "rename", renamed);
+            if let Some(retired) = retired {
+                self.rename_retired(retired).await;
                 drop(permit);
                 continue;
             }
@@ -236,6 +254,8 @@ impl SegmentDeleter {
                     self.resources.disk_space.end_expediting();
                     self.wait(due).await;
                     (throttle.appended_at_last_step, throttle.needed_step) = (None, 0);
+                    appended_when_idle = appended(&self.resources);
+                    self.freed_bytes.set(0);
                 }
             }
         }
@@ -243,6 +263,51 @@ impl SegmentDeleter {
         for file in self.emptied.take() {
             report(Path::new("a removed segment"), "close", file.close().await);
         }
+    }
+
+    /// Processes one batch if deletion lags the bytes `appended` since the task was last idle.
+    /// Returns whether it did. On a saturated disk every file operation waits behind a checkpoint's,
+    /// so one at a time cannot keep up with small segments.
+    async fn catch_up(&self, appended: u64) -> bool {
+        let lag = || appended.saturating_sub(self.freed_bytes.get());
+        let step = self.resources.options.removal_step_bytes;
+        if lag() <= step.saturating_mul(MAX_LAG_STEPS).min(MAX_LAG) {
+            return false;
+        }
+        self.give_back(lag()).await;
+        let retired = std::iter::from_fn(|| self.retired.borrow_mut().pop_front());
+        let retired: Vec<_> = retired.take(BATCH_SEGMENTS).collect();
+        let has_renamed = !retired.is_empty();
+        join_all(retired.into_iter().map(|it| self.rename_retired(it))).await;
+        let mut due = Vec::new();
+        while due.len() < BATCH_FILES
+            && lag() > 0
+            && let Ok(path) = self.next_due()
+        {
+            let renamed = self.waiting.borrow_mut().remove(&path);
+            // A file of unknown size may be large, so it ends the batch.
+            self.count_freed(renamed.and_then(|it| it.bytes).unwrap_or_else(lag));
+            due.push(path);
+        }
+        let storage = &self.resources.storage;
+        let unlinks = due.iter().map(|path| async move {
+            report(path, "remove", storage.remove_file(path).await);
+        });
+        join_all(unlinks).await;
+        has_renamed || !due.is_empty()
+    }
+
+    async fn rename_retired(&self, Retired { segment, delay }: Retired) {
+        let remove_at = match self.resources.disk_space.is_scarce() {
+            true => now(),
+            false => now() + delay,
+        };
+        let renamed = self.rename(&segment, remove_at).await;
+        report(segment.path(), "rename", renamed);
+    }
+
+    fn count_freed(&self, bytes: u64) {
+        self.freed_bytes.update(|freed| freed + bytes);
     }
 
     /// Waits for new work, the deadline or a full disk.
@@ -271,7 +336,7 @@ impl SegmentDeleter {
             let path = segment.path().with_extension(extension);
             let renamed = path.with_extension(format!("{extension}.{DELETED_SUFFIX}"));
             match storage.rename(&path, &renamed).await {
-                Ok(()) => self.remove_at(remove_at, renamed, Some(Rc::downgrade(segment))),
+                Ok(()) => self.remove_at(remove_at, renamed, Some(segment)),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 // A longer name may need another block for the directory.
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
@@ -303,7 +368,9 @@ impl SegmentDeleter {
     /// Unlinks a renamed file. A large one without readers is then truncated in steps.
     async fn remove(&self, path: &Path) -> io::Result<()> {
         let taken = self.waiting.borrow_mut().remove(path);
-        let Some(renamed) = taken else { return Ok(()) };
+        let Some(renamed) = taken else {
+            return Ok(());
+        };
         // Unlinking does not disturb a reader, but truncating would.
         let at_once = self.is_expedited() || !is_log(path) || renamed.is_read().await;
         let opened = match at_once {
@@ -319,7 +386,10 @@ impl SegmentDeleter {
         self.resources.storage.remove_file(path).await?;
         match opened {
             Some(file) => self.empty(file).await,
-            None => Ok(()),
+            None => {
+                self.count_freed(renamed.bytes.unwrap_or(0));
+                Ok(())
+            }
         }
     }
 
@@ -382,6 +452,7 @@ impl SegmentDeleter {
         } else if let Err(error) = file.close().await {
             tracing::warn!("cannot close a deleted segment's file: {error}");
         }
+        self.count_freed(length - kept);
         Some(length - kept)
     }
 }

@@ -20,6 +20,7 @@ mod manifests;
 mod many_partitions;
 mod memory;
 mod omitted_partitions;
+mod overload;
 mod producers;
 mod read_ahead_throttle;
 mod reads;

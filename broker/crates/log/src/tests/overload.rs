@@ -1,0 +1,81 @@
+//! Retention under appends that never pause.
+//!
+//! Scenario: at `memory`, producers outran the disk. The log start offset waited for a moment without
+//! queued appends, so nothing was deleted and the disk filled.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::Durability;
+use corelog_runtime::{Simulator, sleep, spawn};
+
+use crate::testing::rig::{EPOCH, batch, small_options, start, storage};
+use crate::{LogConfig, PartitionLog};
+
+fn config(segment_bytes: u64) -> LogConfig {
+    LogConfig {
+        durability: Durability::Memory,
+        segment_bytes,
+        file_delete_delay: Duration::ZERO,
+        ..LogConfig::default()
+    }
+}
+
+async fn append(log: Rc<PartitionLog>, batches: i64) {
+    let bytes = batch(&[vec![7; 30_000]], 1);
+    for _ in 0..batches {
+        let end = log.log_end_offset();
+        log.append(&bytes, end, EPOCH, None).await.unwrap();
+    }
+}
+
+#[test]
+fn the_log_start_offset_advances_while_appends_are_queued() {
+    const BATCHES: i64 = 4000;
+    let mut simulator = Simulator::new(1);
+    let disk = storage(&simulator);
+    let log_start = simulator.run(async {
+        let rig = start(disk, small_options(), &[config(1 << 20)]).await;
+        let log = &rig.logs[&0];
+        let _producer = spawn(append(log.clone(), BATCHES));
+        while log.end_offset_at(Durability::Sync).get() == 0 {
+            sleep(Duration::from_millis(1)).await;
+        }
+        let to = log.log_end_offset();
+        assert_eq!(log.advance_log_start(to).await.unwrap(), to);
+        assert!(log.state().is_queued(), "the load has not paused");
+        assert!(log.end_offset_at(Durability::Sync).get() < BATCHES * 3 / 4);
+        to
+    });
+    simulator.crash();
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[config(1 << 20)]).await;
+        assert_eq!(rig.logs[&0].log_start_offset(), log_start);
+        assert!(rig.logs[&0].log_end_offset() >= log_start);
+    });
+}
+
+#[test]
+fn deletion_keeps_up_with_small_segments() {
+    let mut simulator = Simulator::new(2);
+    let (disk, files) = (storage(&simulator), simulator.disk());
+    simulator.run(async {
+        let rig = start(disk, small_options(), &vec![config(64 << 10); 8]).await;
+        let producers = rig.logs.values().map(|log| async move {
+            for _ in 0..25 {
+                let end = log.log_end_offset();
+                append(log.clone(), 10).await;
+                log.advance_log_start(end).await.unwrap();
+            }
+        });
+        futures_util::future::join_all(producers).await;
+        let files = files.files();
+        let is_segment = |path: &str| path.contains(".log");
+        let left = files
+            .iter()
+            .filter(|(path, _)| is_segment(path.to_str().unwrap()))
+            .count();
+        assert!(left < 250, "{left} of 1,000 segments are left");
+    });
+}
