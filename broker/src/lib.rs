@@ -20,9 +20,9 @@ pub mod config {
     pub use corelog_config::{
         Allowed, Assignor, Assignors, BrokerConfig, ByteSize, CLEANER_BACKOFF, Chosen,
         CleanupPolicy, ClientMetricsConfig, ClusterNodes, ClusterNodesError, CompressionType,
-        ConfigDescription, ConfigError, ConfigLayers, Contradiction, Cores, CoresError,
-        GroupConfig, InvalidValue, Key, ListenAddress, Origin, ProcessRoles, Secret, SettingError,
-        Settings, TopicConfig, TopicConfigError, ValueSource, ValueType,
+        ConfigDescription, ConfigError, ConfigLayers, ConnectionOverrides, Contradiction, Cores,
+        CoresError, GroupConfig, InvalidValue, Key, ListenAddress, Origin, ProcessRoles, Secret,
+        SettingError, Settings, TopicConfig, TopicConfigError, ValueSource, ValueType,
     };
 }
 

@@ -16,7 +16,7 @@
 
 use corelog_config::{BrokerConfig, ByteSize, Cores, CoresError};
 use corelog_listener::kafka::Nodes;
-use corelog_listener::{ListenerOptions, max_pending_rejections};
+use corelog_listener::{FileBudget, ListenerOptions, max_pending_rejections};
 use corelog_log::LogOptions;
 use corelog_runtime::{
     ResourceLimits, available_cpus, open_descriptors, raise_open_files_limit, use_small_pages,
@@ -234,10 +234,11 @@ impl Files {
 
     /// Caps `max_connections` at the descriptor budget.
     pub(super) fn bound(&self, options: &mut ListenerOptions) {
-        if self.connections < options.max_connections {
-            options.max_connections = self.connections;
-            options.open_files_limit = Some(self.limit);
-        }
+        options.max_connections = options.max_connections.min(self.connections);
+        options.file_budget = Some(FileBudget {
+            connections: self.connections,
+            open_files: self.limit,
+        });
     }
 
     /// Warns if an explicit `max.connections` exceeds the budget.

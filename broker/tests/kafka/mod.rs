@@ -4,6 +4,7 @@ mod administration;
 mod bad_input;
 mod client;
 mod cluster;
+mod connection_limits;
 mod groups;
 mod large_produces;
 mod nodes;

@@ -6,8 +6,8 @@ use corelog_protocol::BrokerId;
 use super::secret::HIDDEN;
 use super::table::config_table;
 use super::{
-    Allowed, Assignors, ByteSize, Chosen, ClusterNodes, ConfigError, Cores, ListenAddress, Origin,
-    ProcessRoles, Secret, TopicConfig,
+    Allowed, Assignors, ByteSize, Chosen, ClusterNodes, ConfigError, ConnectionOverrides, Cores,
+    ListenAddress, Origin, ProcessRoles, Secret, TopicConfig,
 };
 
 /// Kafka's group timeouts are 32-bit.
@@ -320,7 +320,26 @@ config_table! {
         /// explicitly, the memory.
         "max.connections" =>
             max_connections: usize = 20_000,
-            Allowed::integer(1, 1_000_000);
+            Allowed::integer(1, i32::MAX as i64);
+
+        /// The most client connections from one IP address. 0 admits only addresses with an
+        /// override.
+        "max.connections.per.ip" =>
+            max_connections_per_ip: usize = i32::MAX as usize,
+            Allowed::integer(0, i32::MAX as i64);
+
+        /// Replaces `max.connections.per.ip` for these addresses.
+        "max.connections.per.ip.overrides" =>
+            max_connections_per_ip_overrides: ConnectionOverrides = ConnectionOverrides::default(),
+            Allowed::OptionalText(
+                "`IP:COUNT` for each address, separated by commas, with no host names and no address twice"
+            );
+
+        /// The most new client connections per second. Further ones are rejected, where Kafka
+        /// delays them.
+        "max.connection.creation.rate" =>
+            max_connection_creation_rate: usize = i32::MAX as usize,
+            Allowed::integer(1, i32::MAX as i64);
 
         /// The timeout for a new connection's first frame.
         "connection.hello.timeout.ms" =>
@@ -575,6 +594,7 @@ impl BrokerConfig {
             .map_err(|found| contradiction(found.to_string()))?;
         self.check_cluster().map_err(contradiction)?;
         self.check_groups()?;
+        self.check_connection_limits().map_err(contradiction)?;
         if self.kafka_shard_listeners {
             let most = u64::from(i32::MAX.unsigned_abs() / KAFKA_NODES_PER_BROKER.unsigned_abs());
             let id = u64::from(self.broker_id.get().unsigned_abs());

@@ -1,5 +1,5 @@
-//! Dynamic configuration, stored in the cluster metadata: topic defaults, replication throttles,
-//! group settings and client metrics subscriptions.
+//! Dynamic configuration, stored in the cluster metadata: topic defaults, connection limits,
+//! replication throttles, group settings and client metrics subscriptions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,8 +11,15 @@ use super::{Allowed, BrokerConfig, ConfigDescription, Key, TopicConfig, ValueSou
 /// Explicitly set values, by name.
 pub type Settings = BTreeMap<String, String>;
 
-/// Static broker settings that can also be changed dynamically.
-const CHANGEABLE: [&str; 1] = [CLEANER_BACKOFF];
+/// Static broker settings that can also be changed dynamically. A new one needs no feature level:
+/// older brokers store it and ignore it.
+const CHANGEABLE: [&str; 5] = [
+    CLEANER_BACKOFF,
+    "max.connection.creation.rate",
+    "max.connections",
+    "max.connections.per.ip",
+    "max.connections.per.ip.overrides",
+];
 pub const CLEANER_BACKOFF: &str = "log.cleaner.backoff.ms";
 
 /// Kafka's thread pool sizes. Accepted for compatibility, and ignored.
@@ -177,6 +184,29 @@ impl BrokerConfig {
             name: name.to_owned(),
             nearest: if is_known { None } else { nearest_key(name) },
         })
+    }
+
+    /// Applies the dynamic values that `value_of` finds, except topic defaults. Invalid ones, which
+    /// a newer controller may have stored, are ignored.
+    #[doc(hidden)]
+    pub fn with_changed<'a>(mut self, value_of: impl Fn(&str) -> Option<&'a str>) -> Self {
+        for name in CHANGEABLE {
+            if let Some((key, value)) = Self::key(name).zip(value_of(name)) {
+                let _ = key.set(&mut self, value);
+            }
+        }
+        self
+    }
+
+    /// Rejects limits that admit no client, as Kafka does.
+    #[doc(hidden)]
+    pub fn check_connection_limits(&self) -> Result<(), String> {
+        if self.max_connections_per_ip == 0 && self.max_connections_per_ip_overrides.is_empty() {
+            let message = "`max.connections.per.ip` of 0 admits no client: raise it, or set \
+                           `max.connections.per.ip.overrides` with it";
+            return Err(message.to_owned());
+        }
+        Ok(())
     }
 
     /// Describes every broker setting, with the cluster-wide (`all`) and per-broker (`own`) dynamic

@@ -76,6 +76,8 @@ const AREAS: [(&str, &[&str]); 13] = [
         "Connections and requests",
         &[
             "max.connections",
+            "max.connections.",
+            "max.connection.",
             "connection",
             "frame.",
             "socket.",

@@ -14,6 +14,7 @@ mod changeable;
 mod chosen;
 mod cluster;
 mod cluster_nodes;
+mod connection_overrides;
 mod contradiction;
 mod cores;
 mod description;
@@ -42,6 +43,7 @@ pub use changeable::{
 };
 pub use chosen::Chosen;
 pub use cluster_nodes::{ClusterNodes, ClusterNodesError};
+pub use connection_overrides::ConnectionOverrides;
 pub use contradiction::Contradiction;
 pub use cores::{Cores, CoresError};
 pub use description::{ConfigDescription, ValueSource, ValueType};

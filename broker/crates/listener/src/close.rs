@@ -1,6 +1,7 @@
 //! Reasons for closing a connection, with their error frames and metric labels.
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
@@ -37,8 +38,16 @@ pub(super) enum CloseReason {
     HeldMemory(Duration),
     #[error("the connection was idle for {0:?}")]
     Idle(Duration),
-    #[error("the broker has {limit} connections, which is its limit (max.connections)")]
+    #[error("the broker has reached its limit of {limit} connections (max.connections)")]
     TooManyConnections { limit: usize },
+    #[error(
+        "{address} has reached its limit of {limit} connections (max.connections.per.ip, or its overrides)"
+    )]
+    TooManyFromAddress { address: IpAddr, limit: usize },
+    #[error(
+        "the broker takes {limit} new connections a second (max.connection.creation.rate): try again"
+    )]
+    ConnectionRate { limit: usize },
     #[error(
         "the broker has {limit} connections, which is all that its limit of {open_files} open files \
          leaves room for: raise that limit (`ulimit -n`, or LimitNOFILE in the unit) and restart it"
@@ -124,6 +133,8 @@ impl CloseReason {
             | Self::FrameTimedOut(_)
             | Self::Idle(_)
             | Self::TooManyConnections { .. }
+            | Self::TooManyFromAddress { .. }
+            | Self::ConnectionRate { .. }
             | Self::NoFileLeft { .. }
             | Self::AcksZeroFailure(_)
             | Self::OtherProtocol(_)
@@ -176,7 +187,7 @@ impl CloseReason {
                 ErrorCode::InvalidRequest
             }
             Self::HelloTimedOut(_) | Self::FrameTimedOut(_) => ErrorCode::RequestTimedOut,
-            Self::TooManyConnections { .. } | Self::NoFileLeft { .. } => {
+            Self::TooManyConnections { .. } | Self::TooManyFromAddress { .. } | Self::ConnectionRate { .. } | Self::NoFileLeft { .. } => {
                 ErrorCode::ThrottlingQuotaExceeded
             }
         };
@@ -219,6 +230,8 @@ impl CloseReason {
     pub(super) fn rejection_reason(&self) -> Option<&'static str> {
         Some(match self {
             Self::TooManyConnections { .. } => "max_connections",
+            Self::TooManyFromAddress { .. } => "max_connections_per_ip",
+            Self::ConnectionRate { .. } => "connection_rate",
             Self::NoFileLeft { .. } => "open_files",
             Self::HelloTimedOut(_) => "hello_timed_out",
             Self::HelloRejected(_) => "hello_refused",

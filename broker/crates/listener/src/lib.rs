@@ -6,6 +6,7 @@
 //! about partitions, topics or offsets.
 
 mod close;
+mod connection_quotas;
 mod duplicates;
 mod flow;
 mod frame_buffer;
@@ -29,7 +30,7 @@ mod wrong_port;
 use std::time::Duration;
 
 pub use native::Acceptor;
-pub use options::{ListenerOptions, max_pending_rejections};
+pub use options::{FileBudget, ListenerOptions, max_pending_rejections};
 pub use receive_budget::ReceiveBudget;
 
 /// The cap on request timeouts.

@@ -14,10 +14,10 @@ pub struct ListenerOptions {
     pub frame_limits: FrameLimits,
     /// The largest Kafka request accepted, for any API.
     pub kafka_request_max_bytes: usize,
-    /// The broker-wide connection limit.
+    /// The broker-wide connection limit, unless a dynamic setting replaces it.
     pub max_connections: usize,
-    /// The process's open file limit, if it is what caps `max_connections`.
-    pub open_files_limit: Option<u64>,
+    /// Caps the connection limit, static or dynamic.
+    pub file_budget: Option<FileBudget>,
     /// Per connection. At the limit the socket is not read until a response is sent.
     pub max_in_flight_requests: usize,
     /// Per connection: request bytes plus maximum response bytes. At the limit the socket is not
@@ -45,6 +45,13 @@ pub struct ListenerOptions {
     pub drain_timeout: Duration,
 }
 
+/// How many connections the process's limit of open files leaves room for.
+#[derive(Clone, Copy, Debug)]
+pub struct FileBudget {
+    pub connections: usize,
+    pub open_files: u64,
+}
+
 const MAX_PENDING_REJECTIONS: usize = 64;
 
 /// How many connections above the limit of `connections` may stay open to receive their error.
@@ -67,7 +74,7 @@ impl From<&BrokerConfig> for ListenerOptions {
             },
             kafka_request_max_bytes: in_memory(config.socket_request_max_bytes),
             max_connections: config.max_connections,
-            open_files_limit: None,
+            file_budget: None,
             max_in_flight_requests: config.connection_requests_max,
             max_in_flight_bytes: in_memory(config.connection_memory_bytes),
             receive_budget: in_memory(config.shard_memory_bytes) / RECEIVE_SHARE,

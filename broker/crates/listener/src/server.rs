@@ -23,6 +23,7 @@ use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 use futures_util::future::{Either, select};
 
 use super::close::CloseReason;
+use super::connection_quotas::ConnectionQuotas;
 use super::flow::FlowControl;
 use super::options::{ListenerOptions, max_pending_rejections};
 use super::receive_budget::ReceiveBudget;
@@ -48,6 +49,9 @@ pub(super) enum Origin {
 pub(super) trait ProtocolConnection: Sized + 'static {
     /// Protocol-specific state shared by a shard's connections.
     type Shared;
+
+    /// Whether an operator on the broker's host may connect beyond the dynamic limits.
+    const HAS_RESERVED_CONNECTIONS: bool = false;
 
     fn new(server: Rc<Server<Self>>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self>;
 
@@ -76,6 +80,7 @@ pub(super) struct Server<C: ProtocolConnection> {
     pub(super) timeouts: Timeouts,
     pub(super) receive_budget: Rc<ReceiveBudget>,
     pub(super) shared: C::Shared,
+    quotas: ConnectionQuotas,
     /// In arrival order, so that simulations are deterministic.
     connections: RefCell<BTreeMap<u64, Rc<C>>>,
     next_id: Cell<u64>,
@@ -98,6 +103,7 @@ impl<C: ProtocolConnection> Server<C> {
     ) -> Self {
         Self {
             timeouts: Timeouts::new(&options),
+            quotas: ConnectionQuotas::new(&config, &options),
             receive_budget,
             next_shard: Cell::new(router.shard_id().get()),
             router,
@@ -138,33 +144,41 @@ impl<C: ProtocolConnection> Server<C> {
         }
     }
 
-    /// Counts a new connection and returns its permit, with an error to send if it exceeds the
+    /// The limit that this connection exceeds, if it is a client's.
+    pub(super) fn exceeded_limit(
+        &self,
+        limit: &ConnectionLimit,
+        socket: &AcceptedSocket,
+    ) -> Option<CloseReason> {
+        let address = socket.peer_addr().ip();
+        self.quotas.exceeded(&self.router.image(), limit, address)
+    }
+
+    /// Counts a new connection and returns its permit, with an error to send if it exceeds a
     /// limit. `None` means that it must be dropped at once.
     pub(super) fn admit(
         &self,
         limit: &ConnectionLimit,
+        socket: &AcceptedSocket,
     ) -> Option<(ConnectionPermit, Option<CloseReason>)> {
         let metrics = self.router.metrics();
         metrics.connections_accepted.increment();
-        let permit = limit.permit();
-        let limit_of = self.options.max_connections;
-        let above = limit.open().saturating_sub(limit_of);
-        if above == 0 {
+        let address = socket.peer_addr().ip();
+        let Some(rejection) = self.exceeded_limit(limit, socket) else {
+            return Some((limit.permit(address), None));
+        };
+        if C::HAS_RESERVED_CONNECTIONS
+            && socket.is_local()
+            && let Some(permit) = self.quotas.reserved_permit(limit, address)
+        {
             return Some((permit, None));
         }
-        let rejection = match self.options.open_files_limit {
-            Some(open_files) => CloseReason::NoFileLeft {
-                limit: limit_of,
-                open_files,
-            },
-            None => CloseReason::TooManyConnections { limit: limit_of },
-        };
-        // Too many connections are already being rejected.
-        if above > max_pending_rejections(limit_of) {
+        let most = max_pending_rejections(self.options.max_connections);
+        let Some(permit) = limit.rejection_permit(most) else {
             let reason = rejection.rejection_reason().unwrap_or_default();
             metrics.connections_rejected.increment(reason);
             return None;
-        }
+        };
         Some((permit, Some(rejection)))
     }
 

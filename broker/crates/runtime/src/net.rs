@@ -190,6 +190,17 @@ impl AcceptedSocket {
         self.peer_addr
     }
 
+    /// Whether the peer is on this host.
+    #[doc(hidden)]
+    pub fn is_local(&self) -> bool {
+        let peer = self.peer_addr.ip();
+        peer.to_canonical().is_loopback()
+            || match &self.socket {
+                Accepted::Real(socket) => socket.local_addr().is_ok_and(|it| it.ip() == peer),
+                Accepted::Simulated(_) => false,
+            }
+    }
+
     /// Binds the socket to this thread's executor.
     pub fn into_connection(self) -> io::Result<Connection> {
         let stream = match self.socket {

@@ -59,10 +59,7 @@ fn a_large_machine_changes_no_setting() {
     assert_eq!(shares.files.segments, SEGMENTS_MAX);
     let mut options = ListenerOptions::from(&config);
     shares.files.bound(&mut options);
-    assert_eq!(
-        (options.max_connections, options.open_files_limit),
-        (20_000, None)
-    );
+    assert_eq!(options.max_connections, 20_000);
 }
 
 #[test]
@@ -96,13 +93,14 @@ fn connections_are_bounded_by_the_files_that_are_left() {
     let mut options = ListenerOptions::from(&config);
     shares.files.bound(&mut options);
     assert!((400..1024).contains(&options.max_connections));
-    assert_eq!(options.open_files_limit, Some(1024));
+    assert_eq!(options.file_budget.unwrap().open_files, 1024);
     config.max_connections = 100;
     let mut options = ListenerOptions::from(&config);
     shares.files.bound(&mut options);
+    assert_eq!(options.max_connections, 100);
     assert_eq!(
-        (options.max_connections, options.open_files_limit),
-        (100, None)
+        options.file_budget.unwrap().connections,
+        shares.files.connections
     );
 }
 

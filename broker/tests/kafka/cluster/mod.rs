@@ -2,6 +2,7 @@
 //! steps.
 
 mod clients;
+mod connection_limits;
 mod moves;
 mod operators;
 mod racks;

@@ -18,7 +18,7 @@ use crate::kafka::client::fetch_of;
 const WEST: &[&str] = &["--set", "broker.rack=west"];
 
 /// Broker 1 in the east leads `orders`, with this many batches, and 2 in the west follows.
-fn east_and_west(batches: usize, value: &str) -> Cluster {
+pub(super) fn east_and_west(batches: usize, value: &str) -> Cluster {
     let mut cluster = Cluster::plan(&[1, 2], SETTINGS);
     cluster.spawn(1, &["--set", "broker.rack=east"]);
     cluster.spawn(2, WEST);

@@ -133,7 +133,7 @@ fn code_of_values(owner: &SettingsOwner) -> ErrorCode {
     }
 }
 
-/// Checks that the brokers' topic defaults stay consistent, and that a group's timeouts are within
+/// Checks that the brokers' settings stay consistent, and that a group's timeouts are within
 /// the broker's limits.
 fn check(
     rules: &ControllerConfig,
@@ -143,6 +143,9 @@ fn check(
 ) -> Result<(), String> {
     match owner {
         SettingsOwner::AllBrokers | SettingsOwner::Broker(_) => {
+            BrokerConfig::default()
+                .with_changed(|name| settings.get(name).map(String::as_str))
+                .check_connection_limits()?;
             return check_defaults().map_err(|found| found.to_string());
         }
         SettingsOwner::ClientMetrics(name) if name.len() > ID_BYTES_MAX => {

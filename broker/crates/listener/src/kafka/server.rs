@@ -81,7 +81,7 @@ impl KafkaListener {
             .collect();
         let mut round_robin = shards.iter().copied().cycle();
         let on_accept = |socket| {
-            if let Some((permit, rejection)) = server.admit(&limit) {
+            if let Some((permit, rejection)) = server.admit(&limit, &socket) {
                 let shard = round_robin.next().expect("a node has shards");
                 match rejection {
                     None if shard != server.router.shard_id() => {

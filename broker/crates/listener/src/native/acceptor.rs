@@ -107,7 +107,7 @@ impl AcceptorState {
         let state = Rc::clone(self);
         let beyond_the_limit = max_pending_rejections(self.max_connections);
         match self.clients.get() {
-            Some(clients) if clients.has_capacity() => {
+            Some(clients) if clients.has_capacity(&socket) => {
                 return clients.serve(socket, BytesMut::new());
             }
             Some(_) => {
@@ -156,8 +156,8 @@ impl AcceptorState {
 }
 
 impl Clients {
-    fn has_capacity(&self) -> bool {
-        !self.server.is_stopping() && self.limit.open() < self.server.options.max_connections
+    fn has_capacity(&self, socket: &AcceptedSocket) -> bool {
+        !self.server.is_stopping() && self.server.exceeded_limit(&self.limit, socket).is_none()
     }
 
     /// Serves a client. During shutdown it is dropped instead, since new connections could delay
@@ -165,7 +165,7 @@ impl Clients {
     fn serve(&self, socket: AcceptedSocket, bytes_read: BytesMut) {
         let Self { server, limit } = self;
         if !server.is_stopping()
-            && let Some((permit, rejection)) = server.admit(limit)
+            && let Some((permit, rejection)) = server.admit(limit, &socket)
         {
             server.serve(socket, bytes_read, permit, Origin::Accepted, rejection);
         }

@@ -56,6 +56,8 @@ pub(super) struct Connection {
 impl ProtocolConnection for Connection {
     type Shared = super::server::Shared;
 
+    const HAS_RESERVED_CONNECTIONS: bool = true;
+
     fn new(server: Rc<Server>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self> {
         Rc::new(Self {
             peer,
