@@ -267,6 +267,38 @@ fn what_brokers_groups_and_loggers_go_by_changes_while_they_run() {
     assert!(broker.stop().success());
 }
 
+/// Up to Kafka 3.9, `kafka-configs.sh` writes all of them back with every change.
+#[test]
+fn only_what_was_set_is_shown_as_dynamic() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
+    let mut client = KafkaClient::connect(broker.kafka());
+    let set = [
+        ("1", "log.retention.ms", "86400000"),
+        ("1", "log.roll.ms", "7200000"),
+        ("", "min.insync.replicas", "1"),
+    ];
+    for (owner, name, value) in set {
+        let altered = alter(&mut client, BROKER, owner, &[(name, 0, Some(value))]);
+        assert_eq!(altered, ErrorCode::None);
+    }
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: BROKER,
+            resource_name: "1",
+            configuration_keys: None,
+        }],
+        ..Default::default()
+    };
+    let body = client.ask(KafkaApi::DescribeConfigs, 4, &request);
+    let response = DescribeConfigsResponse::decode(&body, 4).unwrap();
+    let configs = response.results[0].configs.iter();
+    let dynamic = configs.filter(|it| matches!(it.config_source, 2 | 3));
+    let mut names: Vec<_> = dynamic.map(|it| it.name).collect();
+    names.sort_unstable();
+    assert_eq!(names, set.map(|(_, name, _)| name));
+}
+
 #[test]
 fn settings_report_where_they_come_from_and_change_one_by_one() {
     let dir = TempDir::new().unwrap();

@@ -105,7 +105,9 @@ fn describe(
         Resource::Broker(_) => {
             let mut settings = settings::of_broker(context, &image, asked);
             broker_names::fit_factors(&image, &mut settings);
-            let theirs = broker_names::describe(context, &settings);
+            // Tools write back whatever is shown as dynamic, and derived configs cannot be set.
+            let static_settings = settings::static_config(context, &image).describe();
+            let theirs = broker_names::describe(context, &static_settings);
             [settings, theirs].concat()
         }
         // Only dynamic cluster-wide defaults.

@@ -111,15 +111,16 @@ pub(super) fn of_broker(
         Resource::Broker(id) => image.settings(&SettingsOwner::Broker(id)),
         _ => &none,
     };
-    let shards = server.router.shards();
-    let Some(defaults) = image.cluster_defaults() else {
-        return server.config.describe_changed(shards, all, own);
-    };
-    let effective = BrokerConfig {
-        topic_defaults: TopicConfig::default().with_changed(defaults),
-        ..BrokerConfig::clone(&server.config)
-    };
-    effective.describe_changed(shards, all, own)
+    static_config(context, image).describe_changed(server.router.shards(), all, own)
+}
+
+/// This broker's static config, with the cluster's topic defaults in place of its own.
+pub(super) fn static_config(context: &RequestContext, image: &MetadataImage) -> BrokerConfig {
+    let mut config = BrokerConfig::clone(&context.server().config);
+    if let Some(defaults) = image.cluster_defaults() {
+        config.topic_defaults = TopicConfig::default().with_changed(defaults);
+    }
+    config
 }
 
 /// Sets the source of topic configs that are inherited from dynamic broker configs.
