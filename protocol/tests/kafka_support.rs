@@ -54,10 +54,10 @@ fn remark(api: KafkaApi) -> &'static str {
              for a partition. In a transaction `acks=0` is rejected and `acks=1` is treated as `all`"
         }
         KafkaApi::Fetch => {
-            "Sessions (KIP-227) are kept by connection. A consumer that names its rack may be sent to a follower there (KIP-392). No replica fetches"
+            "Sessions (KIP-227) are kept by connection. A consumer that names its rack may be sent to a follower there (KIP-392). Followers serve the debugging replica id, -2. No replica fetches"
         }
         KafkaApi::ListOffsets => {
-            "By time, earliest, latest, largest timestamp (KIP-734). Nothing is in tiered storage"
+            "By time, earliest, latest, largest timestamp (KIP-734). Replica id -2 gets the offsets of any replica. Nothing is in tiered storage"
         }
         KafkaApi::Metadata => {
             "An unknown topic is created if `auto.create.topics.enable` and the client allow it"

@@ -19,7 +19,7 @@ use crate::harness::BrokerProcess;
 /// When [`stamped`] writes its first record; the others follow, one each millisecond.
 const FIRST: i64 = 1_700_000_000_000;
 
-fn list_of(timestamp: i64) -> ListOffsetsRequest<'static> {
+pub(super) fn list_of(timestamp: i64) -> ListOffsetsRequest<'static> {
     ListOffsetsRequest {
         replica_id: -1,
         topics: vec![ListOffsetsTopic {

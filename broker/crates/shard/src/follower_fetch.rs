@@ -20,10 +20,11 @@ use super::serve::fetch_local;
 /// Longer rack ids are ignored, which bounds the memory that a connection retains.
 const RACK_BYTES_MAX: usize = 1024;
 
-/// A consumer that has sent its rack id.
+/// A consumer that has sent its rack id, or a tool that compares replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reader {
-    rack: Rc<str>,
+    /// `None`: it is served by whichever replica it asks, in sync or not.
+    rack: Option<Rc<str>>,
     /// It can only be sent to brokers that have a Kafka listener.
     uses_kafka_protocol: bool,
 }
@@ -38,7 +39,7 @@ impl Reader {
     /// `None` if the rack id is empty or too long.
     pub fn native(rack: &str) -> Option<Self> {
         (1..=RACK_BYTES_MAX).contains(&rack.len()).then(|| Self {
-            rack: rack.into(),
+            rack: Some(rack.into()),
             uses_kafka_protocol: false,
         })
     }
@@ -51,8 +52,16 @@ impl Reader {
         })
     }
 
+    /// A client that has sent Kafka's debugging replica id.
+    pub fn debugging() -> Self {
+        Self {
+            rack: None,
+            uses_kafka_protocol: true,
+        }
+    }
+
     fn is_near(&self, broker: &BrokerRegistration) -> bool {
-        broker.rack.as_deref() == Some(&self.rack)
+        broker.rack.as_deref() == self.rack.as_deref()
             && !broker.fenced
             && (broker.kafka.is_some() || !self.uses_kafka_protocol)
     }
@@ -156,6 +165,10 @@ impl Router {
         let (image, me) = (self.image(), self.broker_id());
         let state = image.topic_by_id(id.topic_id)?.partition(id.partition)?;
         let leader = state.leader?;
+        if reader.rack.is_none() {
+            let follows = leader != me && state.replicas.contains(&me);
+            return follows.then_some(PreferredReplica::ThisBroker);
+        }
         let in_sync = state.in_sync_replicas.iter();
         let in_sync = in_sync.filter_map(|it| image.brokers.get(it));
         let mut near = in_sync.filter(|it| reader.is_near(it));

@@ -41,6 +41,7 @@ pub enum ShardMessage {
         reply: remote::ReplySender<CopiedFetchOutcome>,
     },
     ListOffsets {
+        source: ReadFrom,
         command: ListOffsetsCommand,
         /// When the client's request arrived.
         received_at: Instant,

@@ -225,15 +225,28 @@ impl Router {
         command: ListOffsetsCommand,
         received_at: Instant,
     ) -> ListOffsetsOutcome {
-        match self.find(command.topic_partition) {
+        self.list_offsets_from(ReadFrom::Leader, command, received_at)
+            .await
+    }
+
+    pub async fn list_offsets_from(
+        &self,
+        source: ReadFrom,
+        command: ListOffsetsCommand,
+        received_at: Instant,
+    ) -> ListOffsetsOutcome {
+        match self.find_replica(source, command.topic_partition) {
             PartitionLocation::Local(partition) => {
-                partition.list_confirmed_offsets(command, received_at).await
+                partition
+                    .list_offsets_from(source, command, received_at)
+                    .await
             }
             PartitionLocation::OtherShard(owner) => {
                 let forwarder = self.shard.mesh.forwarders().query(owner);
                 forwarder.wait_for_capacity().await;
                 let response = self
                     .forward(forwarder, |reply| ShardMessage::ListOffsets {
+                        source,
                         command,
                         received_at,
                         reply,
@@ -308,13 +321,7 @@ impl Router {
         source: ReadFrom,
         topic_partition: TopicPartition,
     ) -> DescribeProducersOutcome {
-        let location = match (self.find(topic_partition), source) {
-            (original @ PartitionLocation::NotLeader(_), ReadFrom::AnyReplica) => self
-                .other_shard_with_a_replica(topic_partition)
-                .map_or(original, PartitionLocation::OtherShard),
-            (location, _) => location,
-        };
-        match location {
+        match self.find_replica(source, topic_partition) {
             PartitionLocation::Local(partition) => partition.describe_producers(source),
             PartitionLocation::OtherShard(owner) => {
                 let forwarder = self.shard.mesh.forwarders().query(owner);
@@ -330,6 +337,15 @@ impl Router {
             }
             PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
             PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
+        }
+    }
+
+    fn find_replica(&self, source: ReadFrom, id: TopicPartition) -> PartitionLocation {
+        match (self.find(id), source) {
+            (original @ PartitionLocation::NotLeader(_), ReadFrom::AnyReplica) => self
+                .other_shard_with_a_replica(id)
+                .map_or(original, PartitionLocation::OtherShard),
+            (location, _) => location,
         }
     }
 

@@ -54,6 +54,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                     .detach();
             }
             ShardMessage::ListOffsets {
+                source,
                 command,
                 received_at,
                 reply,
@@ -62,7 +63,9 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 spawn(async move {
                     let outcome = match partition {
                         Ok(partition) => {
-                            partition.list_confirmed_offsets(command, received_at).await
+                            partition
+                                .list_offsets_from(source, command, received_at)
+                                .await
                         }
                         Err(rejection) => Outcome::rejected(rejection, None),
                     };

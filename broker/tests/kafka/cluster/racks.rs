@@ -1,4 +1,5 @@
-//! A consumer that names its rack reads from a follower there (KIP-392).
+//! A consumer that names its rack reads from a follower there (KIP-392), and a debugging tool from
+//! any replica.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -7,13 +8,14 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic,
 };
-use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
+use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse, ListOffsetsResponse};
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 
 use super::{SETTINGS, code, connect, create, until_all_know};
 use crate::cluster::Cluster;
 use crate::harness::{batch_of, until, values_in};
 use crate::kafka::client::fetch_of;
+use crate::kafka::offsets::list_of;
 
 const WEST: &[&str] = &["--set", "broker.rack=west"];
 
@@ -73,6 +75,37 @@ fn the_leader_names_a_follower_in_the_rack_and_keeps_the_word_on_positions() {
     }
     assert_eq!(fetch(2, "west", 9), (not_here, -1, 0));
     until(|| fetch(1, "west", 9) == (ErrorCode::OffsetOutOfRange, -1, 0));
+}
+
+#[test]
+fn every_replica_serves_the_debugging_replica_id() {
+    const DEBUGGING: i32 = -2;
+    let cluster = east_and_west(3, "value");
+    // Consecutive connections are served by different shards.
+    for broker in [1, 2, 2] {
+        let mut client = connect(&cluster, broker);
+        let mut old = fetch_of("orders", client.topic("orders"), 0);
+        let mut new = old.clone();
+        old.replica_id = DEBUGGING;
+        new.replica_state.replica_id = DEBUGGING;
+        for (version, request) in [(11, old), (15, new)] {
+            until(|| values_in(&client.fetch_in(version, &request).1).len() == 3);
+        }
+        let mut list = |replica_id, timestamp| {
+            let mut request = list_of(timestamp);
+            request.replica_id = replica_id;
+            let body = client.ask(KafkaApi::ListOffsets, 7, &request);
+            let response = ListOffsetsResponse::decode(&body, 7).unwrap();
+            let listed = &response.topics[0].partitions[0];
+            (code(listed.error_code), listed.offset)
+        };
+        for (timestamp, offset) in [(-1, 3), (-2, 0), (0, 0)] {
+            assert_eq!(list(DEBUGGING, timestamp), (ErrorCode::None, offset));
+        }
+        if broker == 2 {
+            assert_eq!(list(-1, -1), (ErrorCode::NotLeaderOrFollower, -1));
+        }
+    }
 }
 
 /// Scenario: the leader knows nothing of the damage, and would send the reader there forever.

@@ -18,7 +18,7 @@ use corelog_shard::Reader;
 
 use super::context::{RequestContext, Response};
 use super::fetch_session::{CachedPartition, SentOffsets};
-use super::list_offsets::isolation_level;
+use super::list_offsets::{DEBUGGING_REPLICA_ID, isolation_level};
 use super::new_leaders;
 use crate::close::CloseReason;
 use crate::flow::InFlight;
@@ -45,10 +45,7 @@ pub(super) async fn handle(
             new_id,
         );
         match begun {
-            Ok(fetch) => {
-                let reader = Reader::of_kafka(request.rack_id);
-                (fetch, isolation, fetch_params(&request), reader)
-            }
+            Ok(fetch) => (fetch, isolation, fetch_params(&request), reader(&request)),
             Err(code) => {
                 return Ok(context.reply(&FetchResponse {
                     error_code: context.record_error(code),
@@ -127,6 +124,14 @@ pub(super) async fn handle(
             reads.replica_if_idle(&partition, now)
         });
     Ok(reply(&context, response, records))
+}
+
+fn reader(request: &FetchRequest<'_>) -> Option<Reader> {
+    // Version 15 moved the id (KIP-903).
+    match [request.replica_id, request.replica_state.replica_id].contains(&DEBUGGING_REPLICA_ID) {
+        true => Some(Reader::debugging()),
+        false => Reader::of_kafka(request.rack_id),
+    }
 }
 
 fn fetch_params(request: &FetchRequest<'_>) -> FetchParams {

@@ -7,7 +7,7 @@ use corelog_protocol::kafka::messages::list_offsets::{
 };
 use corelog_protocol::kafka::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex, Timestamp};
-use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec};
+use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec, ReadFrom};
 use corelog_runtime::{Instant, now};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::{StreamExt, stream};
@@ -18,6 +18,9 @@ use crate::close::CloseReason;
 /// How many partitions of one request are queried concurrently. A timestamp lookup may read from
 /// disk.
 const CONCURRENT_PARTITIONS: usize = 32;
+
+/// The replica id with which tools read from followers too.
+pub(super) const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// Sentinel timestamps, from Kafka's `ListOffsetsRequest`.
 const LATEST: i64 = -1;
@@ -41,12 +44,16 @@ const FIRST_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: ListOffsetsRequest<'_> = context.decode()?;
     let isolation = isolation_level(context, request.isolation_level)?;
+    let source = match request.replica_id {
+        DEBUGGING_REPLICA_ID => ReadFrom::AnyReplica,
+        _ => ReadFrom::Leader,
+    };
     let (image, received_at) = (context.server().router.image(), now());
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let found = image.topic(topic.name).map(|found| &**found);
         let partitions = stream::iter(&topic.partitions)
-            .map(|partition| list(context, found, isolation, partition, received_at))
+            .map(|partition| list(context, source, found, isolation, partition, received_at))
             .buffered(CONCURRENT_PARTITIONS);
         topics.push(ListOffsetsTopicResponse {
             name: topic.name,
@@ -76,6 +83,7 @@ pub(super) fn isolation_level(
 
 async fn list(
     context: &RequestContext,
+    source: ReadFrom,
     topic: Option<&TopicImage>,
     isolation: IsolationLevel,
     asked: &ListOffsetsPartition,
@@ -86,7 +94,7 @@ async fn list(
             context
                 .server()
                 .router
-                .list_offsets(command, received_at)
+                .list_offsets_from(source, command, received_at)
                 .await
         }
         Ok(None) => return nothing(asked, ErrorCode::None.code()),

@@ -10,6 +10,7 @@ use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
 use corelog_runtime::{Instant, now, timeout};
 use corelog_types::ApiError;
+use futures_util::future::LocalBoxFuture;
 
 use super::leader_lease::LeaseState;
 use super::replica::{ReadDecision, ReadRequest, RoleGeneration};
@@ -120,9 +121,40 @@ impl Partition {
         }
     }
 
+    /// With [`ReadFrom::AnyReplica`] the result describes this replica's own log, as for Kafka's
+    /// debugging replica id: the latest offset is its log end offset, and no lease is needed.
+    #[doc(hidden)]
+    pub fn list_offsets_from(
+        &self,
+        source: ReadFrom,
+        command: ListOffsetsCommand,
+        asked: Instant,
+    ) -> LocalBoxFuture<'_, ListOffsetsOutcome> {
+        match source {
+            ReadFrom::Leader => self.list_confirmed_offsets(command, asked),
+            ReadFrom::AnyReplica => Box::pin(self.list_own_offsets(command)),
+        }
+    }
+
+    async fn list_own_offsets(&self, command: ListOffsetsCommand) -> ListOffsetsOutcome {
+        let inner = &self.inner;
+        if let Err(rejection) = inner
+            .replica
+            .borrow()
+            .check_replica_query(command.leader_epoch)
+        {
+            return inner.rejected(rejection);
+        }
+        let until = match command.query {
+            OffsetSpec::Listed(OffsetQuery::Latest) => inner.log.log_end_offset(),
+            // Uncommitted records could be truncated during a search.
+            _ => self.offsets().high_watermark,
+        };
+        self.find_offset(command.query, until).await
+    }
+
     pub(crate) async fn list_offsets(&self, command: ListOffsetsCommand) -> ListOffsetsOutcome {
         let inner = &self.inner;
-        let marks = self.offsets();
         let until = {
             let replica = inner.replica.borrow();
             let until = replica.check_query(command.leader_epoch, command.isolation);
@@ -141,16 +173,20 @@ impl Partition {
                 Ok(until)
             })
         };
-        let until = match until {
-            Ok(until) => until,
-            Err(rejection) => return inner.rejected(rejection),
-        };
+        match until {
+            Ok(until) => self.find_offset(command.query, until).await,
+            Err(rejection) => inner.rejected(rejection),
+        }
+    }
+
+    async fn find_offset(&self, query: OffsetSpec, until: Offset) -> ListOffsetsOutcome {
+        let (inner, marks) = (&self.inner, self.offsets());
         let at = |offset, leader_epoch| ListedOffset {
             offset: Some(offset),
             timestamp: None,
             leader_epoch,
         };
-        let listed = match command.query {
+        let listed = match query {
             OffsetSpec::Listed(OffsetQuery::Earliest) => {
                 let start = marks.log_start_offset;
                 at(start, inner.with_leader_epochs(|epochs| epochs.at(start)))

@@ -168,6 +168,19 @@ impl<P, F> Replica<P, F> {
         Ok(self.read_end(isolation))
     }
 
+    /// Validates a ListOffsets request that a follower may serve too, once its log matches the
+    /// leader's.
+    pub(crate) fn check_replica_query(
+        &self,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<(), ApiError> {
+        match &self.role {
+            Role::Follower(follower) if self.closed.is_none() && follower.agrees() => {}
+            _ => self.check_leads()?,
+        }
+        self.check_leader_epoch(leader_epoch)
+    }
+
     /// Fails with OFFSET_NOT_AVAILABLE until a new leader's high watermark reaches its epoch's
     /// start offset. Before that, the latest offset could appear to move backwards (KIP-207).
     pub(crate) fn check_end_is_known(&self) -> Result<(), ApiError> {
