@@ -35,6 +35,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Error, Result};
 use clap::Parser;
 use corelog_telemetry::loggers::filter_from_env;
+use corelog_telemetry::printable::{PrintableFields, printable_lines};
 use mimalloc::MiMalloc;
 use serde::Serialize;
 
@@ -112,6 +113,7 @@ fn main() -> ExitCode {
 /// To standard error; `RUST_LOG` replaces the filter.
 fn start_logging(filter: &str) {
     tracing_subscriber::fmt()
+        .fmt_fields(PrintableFields)
         .with_env_filter(filter_from_env(filter))
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
@@ -124,7 +126,7 @@ fn failed(error: &Error) -> ExitCode {
     if interrupt::requested() {
         return ExitCode::from(interrupt::EXIT_CODE);
     }
-    eprintln!("corelog-bench: {error:#}");
+    eprintln!("corelog-bench: {}", printable_lines(&format!("{error:#}")));
     ExitCode::FAILURE
 }
 

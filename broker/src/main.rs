@@ -16,6 +16,7 @@ use clap::Parser;
 use corelog_broker::broker::{Addresses, Broker};
 use corelog_broker::config::BrokerConfig;
 use corelog_broker::logging;
+use corelog_telemetry::printable::printable_lines;
 use futures_util::future::{Either, select};
 use mimalloc::MiMalloc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -130,6 +131,6 @@ async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) -> &'static
 
 fn report_error(error: &anyhow::Error, code: u8) -> ExitCode {
     // Each error's message already includes its causes.
-    eprintln!("corelog-broker: {error}");
+    eprintln!("corelog-broker: {}", printable_lines(&error.to_string()));
     ExitCode::from(code)
 }

@@ -5,3 +5,4 @@ pub mod log_rate_limiter;
 pub mod loggers;
 pub mod logging;
 pub mod metrics;
+pub mod printable;

@@ -9,6 +9,7 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 use crate::loggers::{LineFormat, is_below, with_targets};
+use crate::printable::PrintableFields;
 
 const NAME_BYTES_MAX: usize = 100;
 /// The limit on level overrides, both per request and in total.
@@ -69,6 +70,7 @@ pub fn start() {
     let builder = tracing_subscriber::fmt()
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
+        .fmt_fields(PrintableFields)
         .event_format(LineFormat)
         .with_env_filter(with_targets(&format!(
             "{BASE_DIRECTIVES},{initial_directives}"
