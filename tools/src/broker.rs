@@ -84,8 +84,11 @@ async fn remove(
         if votes {
             writeln!(
                 out,
-                "It still counts as a voter, and a new broker {id} takes that over. If none is to come, run\n\
-                 `corelog cluster voters remove {id}`, and then `corelog broker remove {id}` once more."
+                "It still counts as a voter, and a new broker {id} takes that over. If none is to come, run"
+            )?;
+            writeln!(
+                out,
+                "`corelog cluster voters remove {id}`, and then `corelog broker remove {id}` once more."
             )?;
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! `corelog config`: describes topic and broker settings, and alters topic settings.
 
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 use corelog_client::{
@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::admin::connect;
 use crate::args::{ConfigCommand, ConfigOwner, Format, Global};
 use crate::existing;
-use crate::output;
+use crate::output::{self, TextWriter};
 use crate::table::Table;
 use crate::topic::{MIN_IN_SYNC, source_name, warn_if_all_are_needed};
 
@@ -98,7 +98,7 @@ async fn describe(
     })
 }
 
-fn tabulate(settings: &[Setting], out: &mut dyn Write) -> io::Result<()> {
+fn tabulate(settings: &[Setting], out: &mut TextWriter) -> io::Result<()> {
     let mut table = Table::new(&["CONFIG", "VALUE", "SOURCE", "DEFAULT", "TYPE"]);
     for setting in settings {
         table.row([
@@ -114,7 +114,7 @@ fn tabulate(settings: &[Setting], out: &mut dyn Write) -> io::Result<()> {
 
 impl Setting {
     /// On lines of its own, since an explanation is longer than a column.
-    fn explain(&self, out: &mut dyn Write) -> io::Result<()> {
+    fn explain(&self, out: &mut TextWriter) -> io::Result<()> {
         writeln!(
             out,
             "{} = {}  ({}; {}, by default {})",

@@ -33,6 +33,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use corelog_client::{ConfigError, ConnectError};
+use corelog_telemetry::printable::{Printable, PrintableFields};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt, registry};
@@ -40,12 +41,14 @@ use tracing_subscriber::{EnvFilter, Layer, fmt, registry};
 use args::{Cli, Command, UsageError};
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = parse_arguments();
     let filter = EnvFilter::try_from_env("CORELOG_LOG").unwrap_or_else(|_| {
         // The commands report failures themselves.
         EnvFilter::new("error")
     });
-    let log = fmt::layer().with_writer(std::io::stderr);
+    let log = fmt::layer()
+        .fmt_fields(PrintableFields)
+        .with_writer(std::io::stderr);
     // Only commands that retry for minutes print stall notices. The others soon fail with their own
     // error.
     let tries_on = match &cli.command {
@@ -65,6 +68,14 @@ fn main() -> ExitCode {
             ExitCode::from(if is_usage(&error) { 2 } else { 1 })
         }
     }
+}
+
+fn parse_arguments() -> Cli {
+    Cli::try_parse().unwrap_or_else(|error| {
+        // clap quotes a wrong argument as it is, so let it report the escaped one.
+        let escaped = std::env::args_os().map(|it| Printable(it.display()).to_string());
+        Cli::try_parse_from(escaped).err().unwrap_or(error).exit()
+    })
 }
 
 fn run(cli: &Cli) -> anyhow::Result<ExitCode> {

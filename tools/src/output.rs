@@ -1,26 +1,34 @@
-//! Printing results and errors.
+//! Printing results and errors, all through [`TextWriter`].
 
-use std::io::{self, ErrorKind, Write};
+mod text_writer;
+
+use std::io::{self, ErrorKind, StderrLock, StdoutLock};
 use std::process::ExitCode;
 
 use corelog_client::AdminError;
 use serde::Serialize;
 
-use crate::args::Format;
+pub(crate) use self::text_writer::TextWriter;
+use crate::args::{Format, UsageError};
+
+pub(crate) fn stdout() -> TextWriter<StdoutLock<'static>> {
+    TextWriter::new(io::stdout().lock())
+}
+
+pub(crate) fn stderr() -> TextWriter<StderrLock<'static>> {
+    TextWriter::new(io::stderr().lock())
+}
 
 /// Prints one result: a JSON document, or what `text` writes.
 pub(crate) fn print<T: Serialize>(
     format: Format,
     result: &T,
-    text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    text: impl FnOnce(&mut TextWriter) -> io::Result<()>,
 ) -> anyhow::Result<()> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     match format {
         Format::Text => text(&mut out)?,
-        Format::Json => {
-            serde_json::to_writer_pretty(&mut out, result)?;
-            writeln!(out)?;
-        }
+        Format::Json => out.json(&serde_json::to_string_pretty(result)?)?,
     }
     out.flush()?;
     Ok(())
@@ -30,14 +38,20 @@ pub(crate) fn print<T: Serialize>(
 pub(crate) fn print_error(format: Format, error: &anyhow::Error) {
     let text = chain(error);
     match format {
+        // It may quote several lines of the operator's own file.
+        Format::Text if error.is::<UsageError>() => {
+            format!("corelog: {text}").lines().for_each(print_stderr);
+        }
         Format::Text => print_stderr(format_args!("corelog: {text}")),
-        Format::Json => print_stderr(serde_json::json!({ "error": text })),
+        Format::Json => {
+            let _ = stderr().json(&serde_json::json!({ "error": text }).to_string());
+        }
     }
 }
 
 /// Writes a line to stderr, ignoring write errors.
 pub(crate) fn print_stderr(line: impl std::fmt::Display) {
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = writeln!(stderr(), "{line}");
 }
 
 /// Returns `code` even after a broken pipe, so that a closed stdout does not hide a failure.

@@ -1,6 +1,10 @@
 //! Columns of text.
 
-use std::io::{self, Write};
+use std::io;
+
+use corelog_telemetry::printable::Printable;
+
+use crate::output::TextWriter;
 
 /// Rows under a heading; each column is as wide as its widest cell.
 pub(crate) struct Table {
@@ -15,10 +19,12 @@ impl Table {
     }
 
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().collect());
+        // Escaped here already, so that the widths are those of what is printed.
+        let cells = cells.into_iter().map(|cell| Printable(cell).to_string());
+        self.rows.push(cells.collect());
     }
 
-    pub(crate) fn write(&self, out: &mut dyn Write, indent: &str) -> io::Result<()> {
+    pub(crate) fn write(&self, out: &mut TextWriter, indent: &str) -> io::Result<()> {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let widths: Vec<usize> = (0..columns)
             .map(|column| {
@@ -47,12 +53,12 @@ mod tests {
     fn columns_line_up_and_lines_have_no_tail() {
         let mut table = Table::new(&["NAME", "N"]);
         table.row(["a-long-name".to_owned(), "1".to_owned()]);
-        table.row(["b".to_owned(), "22".to_owned()]);
-        let mut out = Vec::new();
+        table.row(["b\n".to_owned(), "22".to_owned()]);
+        let mut out = TextWriter::new(Vec::new());
         table.write(&mut out, "  ").unwrap();
         assert_eq!(
-            String::from_utf8(out).unwrap(),
-            "  NAME         N\n  a-long-name  1\n  b            22\n"
+            String::from_utf8(out.into_inner()).unwrap(),
+            "  NAME         N\n  a-long-name  1\n  b\\n          22\n"
         );
     }
 }

@@ -378,3 +378,26 @@ fn what_is_not_there_is_named() {
         assert!(message.contains(expected), "{arguments:?}: {message}");
     }
 }
+
+#[test]
+fn names_are_escaped_in_text_and_exact_in_json() {
+    const NAME: &str = "a\nb\x1b[2J\u{9b}c";
+    let fixture = Fixture::open();
+    fixture.order("0", &["\x1b[1m\r"]);
+    let piped = fixture.broker.run(&["consume", "orders", "-e", "-g", NAME]);
+    assert_eq!(piped, b"\x1b[1m\r\n");
+    let listed = fixture.group_says(&["list", "--format", "json"]);
+    assert_eq!(json(listed.as_bytes())[0]["group"], NAME);
+
+    for text in [
+        fixture.group_says(&["list"]),
+        fixture.group_says(&["describe", NAME]),
+        fixture.group_says(&["delete", NAME]),
+        // The group is gone, and its name is no subcommand.
+        stderr(&fixture.group(&["delete", NAME])),
+        stderr(&fixture.group(&[NAME])),
+    ] {
+        assert!(text.contains(r"a\nb\x1b[2J\u{9b}c"), "{text:?}");
+        assert!(!text.contains(NAME), "{text:?}");
+    }
+}

@@ -1,7 +1,7 @@
 //! `corelog cluster recover`: offline recovery from the permanent loss of a majority of voters.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::listed;
 use crate::args::Format;
+use crate::output::TextWriter;
 use crate::table::Table;
 use crate::{confirmation, output};
 
@@ -66,8 +67,8 @@ pub(crate) fn run(arguments: &RecoverArguments, format: Format) -> anyhow::Resul
     let mut plan = Plan::new(&copies, chosen);
     let asks = !arguments.yes && !arguments.dry_run;
     match format {
-        Format::Text => plan.write(&mut io::stdout().lock())?,
-        Format::Json if asks => plan.write(&mut io::stderr().lock())?,
+        Format::Text => plan.write(&mut output::stdout())?,
+        Format::Json if asks => plan.write(&mut output::stderr())?,
         Format::Json => {}
     }
     if !arguments.dry_run {
@@ -154,7 +155,7 @@ impl Plan {
         self.copies.iter().find(|copy| copy.chosen)
     }
 
-    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+    fn write(&self, out: &mut TextWriter) -> io::Result<()> {
         writeln!(out, "cluster {}", self.cluster_id)?;
         let mut table = Table::new(&[
             "DIRECTORY",
@@ -180,32 +181,41 @@ impl Plan {
         }
         table.write(out, "  ")?;
         let Some(chosen) = self.chosen() else {
+            writeln!(
+                out,
+                "A directory that joins gives up its vote and its copy of the metadata, and keeps its partitions."
+            )?;
             return writeln!(
                 out,
-                "A directory that joins gives up its vote and its copy of the metadata, and keeps its partitions.\n\
-                 Those of topics that the cluster does not know are lost."
+                "Those of topics that the cluster does not know are lost."
             );
         };
         writeln!(
             out,
-            "Broker {} becomes the only voter, with all entries up to {}, committed or not.\n\
-             Lost: what the cluster decided after that. Topics created since are gone with their records, topics\n\
-             deleted since come back empty, and settings go back.",
+            "Broker {} becomes the only voter, with all entries up to {}, committed or not.",
             chosen.broker, chosen.index
         )?;
+        writeln!(
+            out,
+            "Lost: what the cluster decided after that. Topics created since are gone with their records, topics"
+        )?;
+        writeln!(out, "deleted since come back empty, and settings go back.")?;
         if !self.other_members.is_empty() {
             writeln!(
                 out,
-                "Not seen here: the directories of brokers {}. If one of them is left, compare it first (--dry-run): recover\n\
-                 from the highest term, and of those from the highest index. None of them may run as it is: two old\n\
-                 voters would be a second cluster.",
+                "Not seen here: the directories of brokers {}. If one of them is left, compare it first (--dry-run): recover",
                 listed(&self.other_members)
             )?;
+            writeln!(
+                out,
+                "from the highest term, and of those from the highest index. None of them may run as it is: two old"
+            )?;
+            writeln!(out, "voters would be a second cluster.")?;
         }
         Ok(())
     }
 
-    fn write_end(&self, out: &mut dyn Write) -> io::Result<()> {
+    fn write_end(&self, out: &mut TextWriter) -> io::Result<()> {
         if !self.done {
             return writeln!(out, "Nothing was changed.");
         }
@@ -223,11 +233,14 @@ impl Plan {
         if !self.other_members.is_empty() {
             writeln!(
                 out,
-                "For each of brokers {}: if its directory is left, run `corelog cluster recover --join --data-dir DIR`\n\
-                 before it starts; if not, run `corelog topic elect --unclean`, and then\n\
-                 `corelog broker remove ID --abandon-partitions`.",
+                "For each of brokers {}: if its directory is left, run `corelog cluster recover --join --data-dir DIR`",
                 listed(&self.other_members)
             )?;
+            writeln!(
+                out,
+                "before it starts; if not, run `corelog topic elect --unclean`, and then"
+            )?;
+            writeln!(out, "`corelog broker remove ID --abandon-partitions`.")?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! `corelog cluster upgrade`: shows an upgrade's progress and finalizes it.
 
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::listed;
 use crate::admin::{connect, watched};
 use crate::args::Global;
+use crate::output::TextWriter;
 use crate::table::Table;
 use crate::{confirmation, output};
 
@@ -99,7 +100,7 @@ impl Upgrade {
         self.nodes.iter().filter(is_older).map(|it| it.id).collect()
     }
 
-    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+    fn write(&self, out: &mut TextWriter) -> io::Result<()> {
         let mut table = Table::new(&["NODE", "VERSION", "KNOWS LEVEL", ""]);
         for node in &self.nodes {
             table.row([
@@ -112,18 +113,18 @@ impl Upgrade {
         }
         table.write(out, "")?;
         let (level, newest, older) = (self.feature_level, self.newest_feature_level, self.older());
-        write!(out, "the cluster is at feature level {level}")?;
+        let state = format!("the cluster is at feature level {level}");
         if level == newest {
-            writeln!(out, ", the highest that its brokers know")
+            writeln!(out, "{state}, the highest that its brokers know")
         } else if older.is_empty() {
             writeln!(
                 out,
-                "; `corelog cluster upgrade --finalize` raises it to {newest}, which ends the way back"
+                "{state}; `corelog cluster upgrade --finalize` raises it to {newest}, which ends the way back"
             )
         } else {
             writeln!(
                 out,
-                "; brokers that do not know level {newest} yet: {}",
+                "{state}; brokers that do not know level {newest} yet: {}",
                 listed(older)
             )
         }

@@ -3,7 +3,7 @@
 //! Writes run on a separate thread, so that a blocked stdout delays neither signal handling nor
 //! group heartbeats.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use corelog_client::ConsumerRecord;
@@ -13,6 +13,7 @@ use super::arguments::ConsumeArguments;
 use super::template::Template;
 use crate::args::{Format, UsageError};
 use crate::json_record::OutputRecord;
+use crate::output::TextWriter;
 
 /// How long an interrupted command waits for a pending write, so that the last line is complete.
 const LAST_LINES: Duration = Duration::from_secs(1);
@@ -22,6 +23,8 @@ pub(super) struct Printer {
     out: Vec<u8>,
     writing: Option<JoinHandle<io::Result<()>>>,
     form: Form,
+    /// A terminal gets the records escaped; a pipe or a file gets their exact bytes.
+    is_terminal: bool,
 }
 
 enum Form {
@@ -55,12 +58,20 @@ impl Printer {
             out: Vec::new(),
             writing: None,
             form,
+            is_terminal: io::stdout().is_terminal(),
         })
     }
 
     pub(super) fn print(&mut self, record: &ConsumerRecord) -> anyhow::Result<()> {
         match &self.form {
+            Form::Text { template, null } if self.is_terminal => {
+                template.write_escaped(record, null, &mut self.out)?
+            }
             Form::Text { template, null } => template.write(record, null, &mut self.out),
+            Form::Json if self.is_terminal => {
+                let document = serde_json::to_string(&OutputRecord::from(record))?;
+                TextWriter::new(&mut self.out).json(&document)?;
+            }
             Form::Json => {
                 serde_json::to_writer(&mut self.out, &OutputRecord::from(record))?;
                 self.out.push(b'\n');

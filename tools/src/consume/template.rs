@@ -1,6 +1,6 @@
 //! Output templates in the syntax of kcat's `-f`.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::str::FromStr;
 
 use bytes::Bytes;
@@ -8,6 +8,7 @@ use corelog_client::ConsumerRecord;
 
 use crate::escapes::{Escaped, escaped};
 use crate::moment::readable;
+use crate::output::TextWriter;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Template(Vec<Part>);
@@ -69,6 +70,26 @@ impl Template {
                 Part::Field(field) => field.write(record, null, out),
             }
         }
+    }
+
+    /// Like `write`, for a terminal. The template's own text is not escaped, so it can set colours.
+    pub(super) fn write_escaped(
+        &self,
+        record: &ConsumerRecord,
+        null: &str,
+        out: &mut Vec<u8>,
+    ) -> io::Result<()> {
+        for part in &self.0 {
+            match part {
+                Part::Text(text) => out.extend_from_slice(text),
+                Part::Field(field) => {
+                    let mut data = Vec::new();
+                    field.write(record, null, &mut data);
+                    TextWriter::new(&mut *out).record_data(&data)?;
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -228,6 +249,18 @@ mod tests {
             b"\t\r\0\x1f\xff\xc3\xa9\\q"
         );
         assert_eq!(printed(r"\x7z"), b"\x07z");
+    }
+
+    #[test]
+    fn a_terminal_gets_escape_sequences_only_from_the_template() {
+        let record = ConsumerRecord {
+            value: Some(Bytes::from_static(b"a\n\tb\r\x1b[2J\xff\xc3\xa9")),
+            ..record()
+        };
+        let mut out = Vec::new();
+        let template: Template = r"\x1b[1m%s".parse().unwrap();
+        template.write_escaped(&record, "", &mut out).unwrap();
+        assert_eq!(out, "\x1b[1ma\n\tb\\r\\x1b[2J\\xffé".as_bytes());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `corelog group describe`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 use anyhow::anyhow;
@@ -16,7 +16,7 @@ use super::{kind_name, state_name};
 use crate::args::Format;
 use crate::cluster::AWAY;
 use crate::existing;
-use crate::output;
+use crate::output::{self, TextWriter};
 use crate::table::Table;
 
 /// Maximum number of groups queried concurrently.
@@ -221,18 +221,18 @@ fn shown(partitions: &[TopicPartition]) -> Vec<String> {
 }
 
 impl Described {
-    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
-        write!(
-            out,
-            "{}  {}, {}, epoch {}",
-            self.group, self.kind, self.state, self.epoch
-        )?;
-        if !self.assignor.is_empty() {
-            write!(out, ", assignor {}", self.assignor)?;
-        }
+    fn write(&self, out: &mut TextWriter) -> io::Result<()> {
+        let assignor = match self.assignor.as_str() {
+            "" => String::new(),
+            assignor => format!(", assignor {assignor}"),
+        };
         writeln!(
             out,
-            ", coordinator: broker {} shard {}, lag {}",
+            "{}  {}, {}, epoch {}{assignor}, coordinator: broker {} shard {}, lag {}",
+            self.group,
+            self.kind,
+            self.state,
+            self.epoch,
             self.coordinator_broker,
             self.coordinator_shard,
             self.lag

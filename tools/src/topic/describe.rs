@@ -1,6 +1,6 @@
 //! `corelog topic describe`.
 
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 use corelog_client::{Admin, PartitionDescription, TopicDescription};
@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::{Config, configs_of};
 use crate::args::Format;
+use crate::output::TextWriter;
 use crate::replicas::cell;
 use crate::table::Table;
 use crate::{existing, output};
@@ -62,7 +63,7 @@ pub(super) async fn run(
 }
 
 impl Described {
-    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+    fn write(&self, out: &mut TextWriter) -> io::Result<()> {
         writeln!(out, "{}  id {}", self.name, self.id)?;
         let mut table = Table::new(&[
             "PARTITION",

@@ -1,7 +1,7 @@
 //! `corelog topic elect`: preferred and unclean leader elections.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 use anyhow::anyhow;
@@ -10,6 +10,7 @@ use corelog_client::{Admin, AdminError, BrokerId, Election, ElectionKind, ErrorC
 use serde::Serialize;
 
 use crate::args::Format;
+use crate::output::TextWriter;
 use crate::replicas::{self, Partition, Progress};
 use crate::table::Table;
 use crate::{confirmation, output};
@@ -67,7 +68,7 @@ pub(super) async fn run(
         }
     }
     if arguments.unclean && !candidates.is_empty() {
-        write_losses(&candidates, &mut io::stderr().lock())?;
+        write_losses(&candidates, &mut output::stderr())?;
         if !arguments.dry_run && !arguments.yes {
             confirmation::ask()?;
         }
@@ -147,7 +148,7 @@ fn furthest<'a>(logs: &'a [ReplicaLog], damaged: &[BrokerId]) -> Option<&'a Repl
         .max_by_key(|log| (is_sound(log), log.last_epoch, log.log_end_offset))
 }
 
-fn write_losses(candidates: &[Candidate<'_>], out: &mut dyn Write) -> io::Result<()> {
+fn write_losses(candidates: &[Candidate<'_>], out: &mut TextWriter) -> io::Result<()> {
     let mut table = Table::new(&[
         "PARTITION",
         "REPLICA",

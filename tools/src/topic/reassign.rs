@@ -4,7 +4,7 @@ mod plan;
 mod throttle;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 use anyhow::bail;
@@ -16,6 +16,7 @@ use serde::Serialize;
 use self::plan::{PartitionAssignment, PlacementGoal};
 use self::throttle::Rate;
 use crate::args::Format;
+use crate::output::TextWriter;
 use crate::replicas::{self, Partition, Progress, cell, ids};
 use crate::table::Table;
 use crate::{confirmation, output};
@@ -319,7 +320,7 @@ impl Move {
 }
 
 impl Report {
-    fn write_plan(&self, out: &mut dyn Write) -> io::Result<()> {
+    fn write_plan(&self, out: &mut TextWriter) -> io::Result<()> {
         if self.moves.is_empty() {
             return Ok(());
         }
@@ -334,7 +335,7 @@ impl Report {
         table.write(out, "")
     }
 
-    fn write_end(&self, arguments: &ReassignArguments, out: &mut dyn Write) -> io::Result<()> {
+    fn write_end(&self, arguments: &ReassignArguments, out: &mut TextWriter) -> io::Result<()> {
         let count = self.moves.len();
         let bytes = HumanBytes(self.moves.iter().map(|it| it.bytes_to_copy).sum());
         match (count, self.dry_run, self.complete) {

@@ -51,7 +51,8 @@ pub(super) async fn run(
             return writeln!(out, "no transaction hangs in {looked_at} partitions");
         }
         write(&rows, out)?;
-        writeln!(out, "\nTo abort them:")?;
+        writeln!(out)?;
+        writeln!(out, "To abort them:")?;
         for row in &rows {
             let (topic, partition) = (&row.topic, row.partition);
             let offset = row.start_offset.unwrap_or_default();

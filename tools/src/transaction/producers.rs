@@ -1,7 +1,7 @@
 //! `corelog transaction describe-producers`: shows the producer state of partitions.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
 use corelog_client::{Admin, AdminError, Offset, ProducerDescription, TopicPartition};
@@ -10,6 +10,7 @@ use serde::Serialize;
 use crate::args::Format;
 use crate::group::arguments::Scope;
 use crate::moment::readable;
+use crate::output::TextWriter;
 use crate::table::Table;
 use crate::{existing, output};
 
@@ -91,7 +92,7 @@ impl From<&PartitionProducer> for Row {
     }
 }
 
-pub(super) fn write(rows: &[Row], out: &mut dyn Write) -> io::Result<()> {
+pub(super) fn write(rows: &[Row], out: &mut TextWriter) -> io::Result<()> {
     fn cell(value: Option<impl ToString>) -> String {
         value.map_or_else(|| "-".to_owned(), |value| value.to_string())
     }

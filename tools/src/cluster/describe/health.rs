@@ -2,7 +2,7 @@
 //! of every leader.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use super::{Overview, State, survey};
 use crate::admin::connect;
 use crate::args::Global;
 use crate::cluster::listed;
+use crate::output::TextWriter;
 use crate::transaction::arguments::duration;
 use crate::{is_usage, output};
 
@@ -137,7 +138,7 @@ impl Health {
         }
     }
 
-    fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+    fn write(&self, out: &mut TextWriter) -> io::Result<()> {
         match self.healthy {
             true => writeln!(
                 out,
@@ -147,7 +148,9 @@ impl Health {
             false => writeln!(out, "not healthy: {}", self.problems.join("; "))?,
         }
         for finding in &self.findings {
-            writeln!(out, "\n{}\n  {}", finding.what, finding.remedy)?;
+            writeln!(out)?;
+            writeln!(out, "{}", finding.what)?;
+            writeln!(out, "  {}", finding.remedy)?;
         }
         Ok(())
     }

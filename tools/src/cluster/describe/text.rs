@@ -1,17 +1,18 @@
 //! Text output of `corelog cluster describe`.
 
-use std::io::{self, Write};
+use std::io;
 
 use indicatif::HumanBytes;
 
 use super::{Overview, State};
+use crate::output::TextWriter;
 use crate::table::Table;
 
-pub(super) fn write(overview: &Overview, out: &mut dyn Write) -> io::Result<()> {
-    write!(out, "cluster {}", overview.cluster_id)?;
+pub(super) fn write(overview: &Overview, out: &mut TextWriter) -> io::Result<()> {
+    let id = &overview.cluster_id;
     match overview.controller {
-        Some(controller) => writeln!(out, ", controller: broker {controller}")?,
-        None => writeln!(out, ", no controller")?,
+        Some(controller) => writeln!(out, "cluster {id}, controller: broker {controller}")?,
+        None => writeln!(out, "cluster {id}, no controller")?,
     }
     writeln!(
         out,
@@ -27,14 +28,17 @@ pub(super) fn write(overview: &Overview, out: &mut dyn Write) -> io::Result<()> 
         table.write(out, "  ")?;
     }
     let quorum = &overview.quorum;
+    writeln!(out)?;
     writeln!(
         out,
-        "\nquorum as node {} sees it: term {}, {} entries committed",
+        "quorum as node {} sees it: term {}, {} entries committed",
         quorum.seen_by, quorum.term, quorum.committed
     )?;
     members(overview).write(out, "  ")?;
     for finding in &overview.findings {
-        writeln!(out, "\n{}\n  {}", finding.what, finding.remedy)?;
+        writeln!(out)?;
+        writeln!(out, "{}", finding.what)?;
+        writeln!(out, "  {}", finding.remedy)?;
     }
     Ok(())
 }

@@ -150,7 +150,7 @@ impl Layout {
             Some((_, words)) => words,
             None => end.lines().next_back().unwrap_or("it said nothing"),
         };
-        words.trim().to_owned()
+        Vec::from_iter(words.trim().lines().map(str::trim)).join(" ")
     }
 }
 

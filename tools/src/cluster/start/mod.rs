@@ -3,7 +3,7 @@
 mod layout;
 mod process;
 
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -212,7 +212,7 @@ impl Running {
             .filter(|it| !it.is_empty())
             .collect::<Vec<_>>()
             .join(",");
-        let mut out = io::stdout().lock();
+        let mut out = output::stdout();
         if self.format == Format::Json {
             let brokers = brokers.map(|(pid, it)| {
                 let (addresses, log) = (&it.addresses, self.layout.log(it.id));
@@ -224,7 +224,7 @@ impl Running {
             let brokers: Vec<_> = brokers.collect();
             let pid = std::process::id();
             let all = json!({ "pid": pid, "native": native, "kafka": kafka, "brokers": brokers });
-            return writeln!(out, "{all}");
+            return out.json(&all.to_string());
         }
         let dir = self.layout.folder.display();
         writeln!(

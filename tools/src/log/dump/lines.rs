@@ -1,16 +1,17 @@
 //! Dump output, as text or as one JSON document per line.
 
 use std::fmt::Display;
-use std::io::{self, BufWriter, Stdout, Write};
+use std::io::{self, BufWriter, Stdout};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
 use crate::args::Format;
+use crate::output::TextWriter;
 
 pub(super) struct Lines {
     format: Format,
-    out: BufWriter<Stdout>,
+    out: TextWriter<BufWriter<Stdout>>,
     file: PathBuf,
     met_damage: bool,
 }
@@ -32,7 +33,7 @@ impl Lines {
     pub(super) fn to_stdout(format: Format) -> Lines {
         Lines {
             format,
-            out: BufWriter::new(io::stdout()),
+            out: TextWriter::new(BufWriter::new(io::stdout())),
             file: PathBuf::new(),
             met_damage: false,
         }
@@ -84,8 +85,7 @@ impl Lines {
             kind,
             item,
         };
-        serde_json::to_writer(&mut self.out, &document)?;
-        writeln!(self.out)
+        self.out.json(&serde_json::to_string(&document)?)
     }
 
     pub(super) fn met_damage(&self) -> bool {

@@ -11,7 +11,6 @@ mod partition;
 mod progress;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
@@ -33,7 +32,7 @@ use super::place::{
 use super::small_file::{LARGEST_CHECKPOINT, LARGEST_TEXT, leader_epochs, read_bounded, topic_id};
 use super::txn_index::Transactions;
 use crate::args::Format;
-use crate::output;
+use crate::output::{self, TextWriter};
 
 #[derive(Serialize)]
 struct Report {
@@ -84,20 +83,20 @@ pub(super) fn run(arguments: &VerifyArguments, format: Format) -> anyhow::Result
     Ok(ExitCode::from(u8::from(report.damages > 0)))
 }
 
-fn print(out: &mut dyn Write, report: &Report) -> std::io::Result<()> {
+fn print(out: &mut TextWriter, report: &Report) -> std::io::Result<()> {
     for finding in &report.findings {
         let kind = match finding.severity {
             Severity::Damage => "DAMAGE",
             Severity::Note => "note",
         };
-        write!(out, "{kind:6} {}", finding.file.display())?;
+        let mut place = finding.file.display().to_string();
         if let Some(position) = finding.position {
-            write!(out, ", byte {position}")?;
+            place += &format!(", byte {position}");
         }
         if let Some(offset) = finding.offset {
-            write!(out, ", offset {offset}")?;
+            place += &format!(", offset {offset}");
         }
-        writeln!(out, ": {}", finding.what)?;
+        writeln!(out, "{kind:6} {place}: {}", finding.what)?;
         if let Some(remedy) = &finding.mend {
             writeln!(out, "{:6} -> {remedy}", "")?;
         }
