@@ -257,7 +257,7 @@ impl Settings {
     pub(super) fn check(&self) -> Result<()> {
         let name = self.name();
         ensure!(
-            !name.is_empty() && name.len() <= 20 && !name.contains(char::is_control),
+            (1..=20).contains(&name.chars().count()) && !name.contains(char::is_control),
             "name: 1 to 20 letters are allowed"
         );
         within("partitions", self.partitions, 1..=10_000)?;

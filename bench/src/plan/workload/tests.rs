@@ -195,3 +195,13 @@ fn only_what_is_shown_beside_a_figure_is_measured() {
     assert!(needs("consume", Ceiling::Read));
     assert!(!needs("many-partitions", Ceiling::ZeroFilled));
 }
+
+#[test]
+fn a_name_is_limited_in_letters_rather_than_bytes() {
+    let named = |letters| {
+        let name = "ü".repeat(letters);
+        format!("[[workload]]\nkind = 'produce'\nduration = 5\nname = '{name}'")
+    };
+    plan_of(&named(20)).unwrap();
+    assert!(error_of(&named(21)).contains("1 to 20 letters"));
+}

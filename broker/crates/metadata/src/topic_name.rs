@@ -10,10 +10,11 @@ pub fn check_name(name: &str) -> Result<(), String> {
     if name == "." || name == ".." {
         return Err(format!("a topic cannot be named `{name}`"));
     }
-    if name.len() > TOPIC_NAME_BYTES_MAX {
+    // A legal name is ASCII, so this also limits its bytes.
+    let length = name.chars().count();
+    if length > TOPIC_NAME_BYTES_MAX {
         return Err(format!(
-            "a topic's name has at most {TOPIC_NAME_BYTES_MAX} characters, this one has {}",
-            name.len()
+            "a topic's name has at most {TOPIC_NAME_BYTES_MAX} characters, this one has {length}"
         ));
     }
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
@@ -49,6 +50,13 @@ mod tests {
         for illegal in ["", ".", "..", "a/b", "a b", "é", "a\0", "a:b", &too_long] {
             assert!(check_name(illegal).is_err(), "{illegal:?}");
         }
+    }
+
+    #[test]
+    fn the_length_is_counted_in_characters() {
+        let error = |length| check_name(&"é".repeat(length)).expect_err("not ASCII");
+        assert!(error(249).ends_with("found 'é'"));
+        assert!(error(250).ends_with("this one has 250"));
     }
 
     #[test]
