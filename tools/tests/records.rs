@@ -286,3 +286,19 @@ fn a_topic_that_is_missing_is_reported_with_what_to_do() {
         assert!(!message.contains("did you mean"), "{message}");
     }
 }
+
+#[test]
+fn blank_lines_among_json_records_are_skipped_but_numbered() {
+    let fixture = Fixture::open(&[("orders", "1")]);
+    let produce = ["produce", "orders", "--json", "--format", "json"];
+    let mut producing = Running::start(fixture.broker.corelog(&produce));
+    producing.feed(b"\n{\"value\":\"a\"}\r\n\r\n{\"value\":\"b\"}\n \t\n");
+    let number = |line: &String| serde_json::from_str::<Value>(line).unwrap()["line"].take();
+    assert_eq!(
+        Vec::from_iter(producing.finish().iter().map(number)),
+        [2, 4]
+    );
+    // Without --json, a blank line is an empty record.
+    fixture.produce(&["orders"], "\n");
+    assert_eq!(fixture.consume(&["orders"]), "a\nb\n\n");
+}

@@ -35,7 +35,7 @@ pub(crate) struct ProduceArguments {
     #[arg(short = 'Z', long)]
     pub(crate) tombstones: bool,
     /// Parse lines as printed by `corelog consume --format json`. Key, value, headers and timestamp
-    /// are kept; the partition is chosen again from the key.
+    /// are kept; the partition is chosen again from the key. Blank lines are skipped.
     #[arg(long, conflicts_with_all = ["key_separator", "tombstones"])]
     pub(crate) json: bool,
     /// When a record counts as written: 0 once sent, 1 by the leader, all by every in-sync replica.

@@ -87,6 +87,9 @@ async fn send_all(
         };
         for text in portion.context("cannot read stdin")? {
             line += 1;
+            if arguments.json && text.trim_ascii().is_empty() {
+                continue;
+            }
             let delivery = send(producer, arguments, line, &text).await?;
             sent.wait_for(line, delivery);
         }
