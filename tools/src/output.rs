@@ -5,7 +5,7 @@ mod text_writer;
 use std::io::{self, ErrorKind, StderrLock, StdoutLock};
 use std::process::ExitCode;
 
-use corelog_client::AdminError;
+use corelog_client::{AdminError, ConnectError, ConnectionError, RequestError};
 use serde::Serialize;
 
 pub(crate) use self::text_writer::TextWriter;
@@ -36,7 +36,10 @@ pub(crate) fn print<T: Serialize>(
 
 /// Prints an error with its causes to stderr.
 pub(crate) fn print_error(format: Format, error: &anyhow::Error) {
-    let text = chain(error);
+    let mut text = chain(error);
+    if found_no_broker(error) {
+        text.push_str("; choose brokers with `-b HOST:PORT` or the variable CORELOG_BROKERS");
+    }
     match format {
         // It may quote several lines of the operator's own file.
         Format::Text if error.is::<UsageError>() => {
@@ -73,6 +76,20 @@ fn chain(error: &anyhow::Error) -> String {
         }
     }
     text
+}
+
+/// Whether no broker responded at the bootstrap addresses. If one did, its error has the remedy.
+fn found_no_broker(error: &anyhow::Error) -> bool {
+    match error.downcast_ref::<ConnectError>() {
+        Some(ConnectError::Unreachable {
+            last: RequestError::Connection(last),
+            ..
+        }) => !matches!(
+            last,
+            ConnectionError::Refused { .. } | ConnectionError::KafkaPort { .. }
+        ),
+        _ => false,
+    }
 }
 
 /// Separates successes from failures.

@@ -37,7 +37,9 @@ fn without_a_broker_every_command_says_so_and_ends() {
         let output = child.wait_with_output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{command:?}");
         let message = stderr(&output);
-        assert!(message.contains("no broker of"), "{command:?}: {message}");
+        for words in ["no broker of", "-b HOST:PORT", "CORELOG_BROKERS"] {
+            assert!(message.contains(words), "{command:?}: {message}");
+        }
     }
 }
 
