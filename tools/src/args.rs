@@ -182,10 +182,13 @@ pub(crate) enum TopicCommand {
     },
     /// List all topics.
     List,
-    /// Show partitions, offsets and settings of topics.
+    /// Show partitions, offsets and non-default settings of topics.
     Describe {
         /// The topics' names [default: all].
         names: Vec<String>,
+        /// Include settings at their default value. JSON always includes them.
+        #[arg(long)]
+        all: bool,
     },
     /// Show the start and end offsets of partitions, or look up offsets by timestamp.
     Offsets {

@@ -55,7 +55,7 @@ async fn carry_out(
             create(admin, topic, *if_not_exists, format).await
         }
         TopicCommand::List => list(admin, format).await,
-        TopicCommand::Describe { names } => describe::run(admin, names, format).await,
+        TopicCommand::Describe { names, all } => describe::run(admin, names, *all, format).await,
         TopicCommand::Offsets { names, since } => offsets::run(admin, names, *since, format).await,
         TopicCommand::Delete { names } => delete(admin, names, format).await,
         TopicCommand::DeleteRecords {

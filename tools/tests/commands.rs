@@ -180,6 +180,12 @@ fn a_topic_lives_from_create_to_delete() {
         .unwrap();
     assert_eq!(retention["value"], "60000");
     assert_eq!(retention["source"], "topic");
+    assert!(configs.iter().any(|config| config["source"] == "default"));
+    let set = String::from_utf8(broker.run(&["topic", "describe"])).unwrap();
+    assert!(set.contains(" retention.ms "), "{set}");
+    assert!(!set.contains("cleanup.policy"), "{set}");
+    let all = String::from_utf8(broker.run(&["topic", "describe", "--all"])).unwrap();
+    assert!(all.contains("cleanup.policy"), "{all}");
 
     let deleted = broker.output(&["topic", "delete", "orders", "absent"]);
     assert_eq!(deleted.status.code(), Some(1), "one of the two failed");

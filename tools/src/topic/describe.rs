@@ -3,10 +3,10 @@
 use std::io;
 use std::process::ExitCode;
 
-use corelog_client::{Admin, PartitionDescription, TopicDescription};
+use corelog_client::{Admin, ConfigSource, PartitionDescription, TopicDescription};
 use serde::Serialize;
 
-use super::{Config, configs_of};
+use super::{Config, configs_of, source_name};
 use crate::args::Format;
 use crate::output::TextWriter;
 use crate::replicas::cell;
@@ -40,6 +40,7 @@ struct Partition {
 pub(super) async fn run(
     admin: &Admin,
     names: &[String],
+    with_defaults: bool,
     format: Format,
 ) -> anyhow::Result<ExitCode> {
     let all: Vec<String>;
@@ -55,7 +56,7 @@ pub(super) async fn run(
     let described: Vec<Described> = described.into_iter().map(Described::from).collect();
     output::print(format, &described, |out| {
         for topic in &described {
-            topic.write(out)?;
+            topic.write(with_defaults, out)?;
         }
         Ok(())
     })?;
@@ -63,7 +64,7 @@ pub(super) async fn run(
 }
 
 impl Described {
-    fn write(&self, out: &mut TextWriter) -> io::Result<()> {
+    fn write(&self, with_defaults: bool, out: &mut TextWriter) -> io::Result<()> {
         writeln!(out, "{}  id {}", self.name, self.id)?;
         let mut table = Table::new(&[
             "PARTITION",
@@ -94,8 +95,14 @@ impl Described {
             ]);
         }
         table.write(out, "  ")?;
+        let default = source_name(ConfigSource::Default);
+        let mut configs = Vec::from_iter(&self.configs);
+        configs.retain(|config| with_defaults || config.source != default);
+        if configs.is_empty() {
+            return writeln!(out, "  every setting has its default, --all shows them");
+        }
         let mut table = Table::new(&["CONFIG", "VALUE", "SOURCE"]);
-        for config in &self.configs {
+        for config in configs {
             table.row([
                 config.name.clone(),
                 config.value.clone(),
