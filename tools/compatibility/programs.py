@@ -96,6 +96,7 @@ class Programs:
         self._json("corelog topic create", "events --partitions 1")
         self._json("corelog topic create", "events --if-not-exists")
         self._json("corelog config set", "--topic events retention.ms=86400000")
+        self._json("corelog config get", "--topic events retention.ms")
         self._json("corelog produce", "events", stdin="value\n")
         self._json("corelog consume", "events --max-messages 1")
         self._json("corelog topic list")

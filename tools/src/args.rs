@@ -108,7 +108,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: TopicCommand,
     },
-    /// Show the settings of topics and brokers, and change those of topics.
+    /// Show and change the settings of topics and brokers.
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
@@ -248,33 +248,42 @@ pub(crate) enum ConfigCommand {
         #[command(flatten)]
         owner: ConfigOwner,
         /// Include settings at their default value.
-        #[arg(long)]
+        #[arg(long, conflicts_with = "cluster")]
         all: bool,
         /// Say what each setting does.
         #[arg(long, short)]
         verbose: bool,
     },
-    /// Change topic settings atomically.
+    /// Print the values of settings, one per line.
+    Get {
+        #[command(flatten)]
+        owner: ConfigOwner,
+        /// The settings' names.
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+    },
+    /// Change settings atomically.
+    ///
+    /// Of a broker's settings, only the dynamic ones can be changed. They survive restarts. A value
+    /// for one broker overrides the cluster's, which overrides the configuration file.
     Set {
-        /// The topic's name.
-        #[arg(long)]
-        topic: String,
+        #[command(flatten)]
+        owner: ConfigOwner,
         /// The settings and their new values.
         #[arg(required = true, value_name = "NAME=VALUE")]
         settings: Vec<Setting>,
     },
-    /// Reset topic settings to the broker's defaults, atomically.
+    /// Remove settings atomically, so that the values they overrode apply again.
     Unset {
-        /// The topic's name.
-        #[arg(long)]
-        topic: String,
+        #[command(flatten)]
+        owner: ConfigOwner,
         /// The settings' names.
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
 }
 
-/// The resource to describe.
+/// The resource whose settings are meant.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct ConfigOwner {
@@ -284,6 +293,9 @@ pub(crate) struct ConfigOwner {
     /// A broker, by its id.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) broker: Option<i32>,
+    /// The dynamic defaults of all brokers, like Kafka's --entity-default.
+    #[arg(long)]
+    pub(crate) cluster: bool,
 }
 
 /// Which records are deleted.
@@ -375,6 +387,8 @@ mod tests {
         assert!(!parses(&["set", "--topic", "t"]));
         assert!(!parses(&["set", "--topic", "t", "retention.ms"]));
         assert!(parses(&["set", "--topic", "t", "retention.ms=1", "a=b"]));
+        assert!(!parses(&["set", "a=b"]));
+        assert!(!parses(&["set", "--cluster", "--broker", "1", "a=b"]));
         assert!(!parses(&["unset", "--topic", "t"]));
         assert!(parses(&["unset", "--topic", "t", "retention.ms"]));
     }

@@ -1,15 +1,20 @@
-//! `corelog config`: describes topic and broker settings, and alters topic settings.
+//! `corelog config`: describes and alters the settings of topics and brokers.
+
+mod owner;
 
 use std::io;
 use std::process::ExitCode;
 
+use anyhow::bail;
 use corelog_client::{
-    Admin, BrokerId, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigType,
+    Admin, AdminError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigType,
+    ErrorCode,
 };
 use serde::Serialize;
 
+use self::owner::Owner;
 use crate::admin::connect;
-use crate::args::{ConfigCommand, ConfigOwner, Format, Global};
+use crate::args::{ConfigCommand, Format, Global};
 use crate::existing;
 use crate::output::{self, TextWriter};
 use crate::table::Table;
@@ -30,20 +35,24 @@ async fn carry_out(
             owner,
             all,
             verbose,
-        } => describe(admin, owner, *all, *verbose, format).await?,
-        ConfigCommand::Set { topic, settings } => {
+        } => describe(admin, owner.into(), *all, *verbose, format).await?,
+        ConfigCommand::Get { owner, names } => get(admin, owner.into(), names, format).await?,
+        ConfigCommand::Set { owner, settings } => {
             let changes = settings.iter().map(|setting| ConfigChange {
                 name: setting.name.clone(),
                 value: Some(setting.value.clone()),
             });
-            alter(admin, topic, changes.collect(), format).await?;
+            alter(admin, owner.into(), changes.collect(), format).await?;
         }
-        ConfigCommand::Unset { topic, names } => {
+        ConfigCommand::Unset { owner, names } => {
+            if owner.topic.is_none() {
+                check_dynamic(admin, names).await?;
+            }
             let changes = names.iter().map(|name| ConfigChange {
                 name: name.clone(),
                 value: None,
             });
-            alter(admin, topic, changes.collect(), format).await?;
+            alter(admin, owner.into(), changes.collect(), format).await?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -63,38 +72,45 @@ struct Setting {
 
 async fn describe(
     admin: &Admin,
-    owner: &ConfigOwner,
+    owner: Owner<'_>,
     all: bool,
     verbose: bool,
     format: Format,
 ) -> anyhow::Result<()> {
-    let resource = match (&owner.topic, owner.broker) {
-        (Some(topic), _) => ConfigResource::topic(topic),
-        (None, Some(broker)) => ConfigResource::broker(BrokerId::new(broker)),
-        (None, None) => unreachable!("the command line names one of the two"),
-    };
-    let name = match &owner.topic {
-        Some(topic) => topic.clone(),
-        None => format!("broker {}", resource.name),
-    };
-    let mut settings = Vec::new();
-    for described in admin.describe_configs(&[resource]).await? {
-        let wanted = described?
-            .into_iter()
-            .filter(|setting| all || setting.source != ConfigSource::Default);
-        settings.extend(wanted.map(Setting::from));
-    }
+    let mut settings = owner.settings(admin).await?;
+    settings.retain(|setting| all || setting.source != ConfigSource::Default);
+    let settings = Vec::from_iter(settings.into_iter().map(Setting::from));
     output::print(format, &settings, |out| {
-        if settings.is_empty() {
+        if settings.is_empty() && owner == Owner::Cluster {
+            writeln!(out, "nothing is set for the cluster")
+        } else if settings.is_empty() {
             writeln!(
                 out,
-                "{name}: every setting has its default, --all shows them"
+                "{owner}: every setting has its default, --all shows them"
             )
         } else if verbose {
             settings.iter().try_for_each(|setting| setting.explain(out))
         } else {
             tabulate(&settings, out)
         }
+    })
+}
+
+async fn get(
+    admin: &Admin,
+    owner: Owner<'_>,
+    names: &[String],
+    format: Format,
+) -> anyhow::Result<()> {
+    let all = owner.settings(admin).await?;
+    let mut settings = Vec::new();
+    for name in names {
+        settings.push(Setting::from(owner.find(&all, name)?.clone()));
+    }
+    output::print(format, &settings, |out| {
+        settings
+            .iter()
+            .try_for_each(|setting| writeln!(out, "{}", setting.value))
     })
 }
 
@@ -155,12 +171,44 @@ impl From<ConfigDescription> for Setting {
     }
 }
 
+/// The controller unsets any name without an error, so a misspelt one would look like a success.
+async fn check_dynamic(admin: &Admin, names: &[String]) -> anyhow::Result<()> {
+    // Any broker describes this resource, which matters when the others are at a connection limit.
+    let resource = ConfigResource {
+        keys: Some(names.to_vec()),
+        ..ConfigResource::cluster_defaults()
+    };
+    match admin.describe_configs(&[resource]).await?.remove(0) {
+        Err(AdminError::Broker {
+            code: ErrorCode::InvalidConfig,
+            message,
+            ..
+        }) => bail!(message),
+        // An older broker cannot check the names, but can unset them.
+        _ => Ok(()),
+    }
+}
+
 async fn alter(
     admin: &Admin,
-    topic: &str,
+    owner: Owner<'_>,
     changes: Vec<ConfigChange>,
     format: Format,
 ) -> anyhow::Result<()> {
+    match owner {
+        Owner::Topic(topic) => alter_topic(admin, topic, &changes).await?,
+        Owner::Broker(id) => admin.alter_broker_configs(Some(id), &changes).await?,
+        Owner::Cluster => admin.alter_broker_configs(None, &changes).await?,
+    }
+    let altered = serde_json::json!({ "name": owner.to_string(), "changes": changes.len() });
+    output::print(format, &altered, |out| writeln!(out, "altered {owner}"))
+}
+
+async fn alter_topic(
+    admin: &Admin,
+    topic: &str,
+    changes: &[ConfigChange],
+) -> Result<(), AdminError> {
     let minimum = changes.iter().find(|it| it.name == MIN_IN_SYNC);
     if let Some(minimum) = minimum.and_then(|it| it.value.as_ref()?.parse::<usize>().ok()) {
         let listed = admin.list_partitions(&[topic]).await?;
@@ -169,7 +217,5 @@ async fn alter(
             warn_if_all_are_needed(topic, minimum, replicas);
         }
     }
-    admin.alter_topic_configs(topic, &changes).await?;
-    let altered = serde_json::json!({ "name": topic, "changes": changes.len() });
-    output::print(format, &altered, |out| writeln!(out, "altered {topic}"))
+    admin.alter_topic_configs(topic, changes).await
 }

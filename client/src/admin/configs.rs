@@ -72,7 +72,8 @@ impl Admin {
     /// Describes topic and broker configs: value, source, default, type and documentation. Results
     /// are in request order.
     ///
-    /// A broker's configs include the topic defaults, and are read at startup.
+    /// A broker's configs include the topic defaults and its dynamic overrides.
+    /// [`ConfigResource::cluster_defaults`] has only those that are set for all brokers.
     ///
     /// # Errors
     /// The whole request is rejected, or `default.api.timeout.ms` expires. Per resource: the

@@ -28,7 +28,7 @@ file.bytes = \"256 MiB\"
 - **Units**: bytes may have `KiB`, `MiB`, `GiB` or `TiB`; milliseconds `ms`, `s`, `min`, `h` or `d`;
   microseconds `us`, `ms` or `s`.
 
-`--print-config` shows the result. Dynamic settings, made with `kafka-configs.sh`, override all three and
+`--print-config` shows the result. Dynamic settings, made with `corelog config set` or `kafka-configs.sh`, override all three and
 survive restarts; `corelog config describe --broker 1` shows them.
 
 An unknown name or invalid value fails startup. `CORELOG_BROKERS` and

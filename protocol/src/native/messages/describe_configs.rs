@@ -16,7 +16,8 @@ fields! {
     pub struct ConfigResource: ConfigResourceArgs {
         /// The resource type.
         pub kind: ConfigResourceKind,
-        /// A topic's name, or a broker's id in decimal digits.
+        /// A topic's name, or a broker's id in decimal digits. An empty id means the cluster-wide
+        /// defaults.
         pub name: String,
         /// The settings asked for; `None` for all.
         pub keys: Option<Vec<String>>,
@@ -82,6 +83,16 @@ impl ConfigResource {
         Self {
             kind: ConfigResourceKind::Broker,
             name: id.to_string(),
+            keys: None,
+        }
+    }
+
+    /// The dynamic broker settings that are set for the whole cluster, like Kafka's default broker
+    /// entity. Any broker describes them.
+    pub fn cluster_defaults() -> Self {
+        Self {
+            kind: ConfigResourceKind::Broker,
+            name: String::new(),
             keys: None,
         }
     }

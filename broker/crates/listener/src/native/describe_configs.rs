@@ -1,12 +1,12 @@
-//! DescribeConfigs for topics and for this broker.
+//! DescribeConfigs for topics, this broker and the cluster-wide defaults.
 
-use corelog_config::{BrokerConfig, ConfigDescription, ValueType};
+use corelog_config::{BrokerConfig, ConfigDescription, Settings, ValueSource, ValueType};
 use corelog_metadata::SettingsOwner;
-use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     self, ConfigResource, ConfigResourceDescription, ConfigResourceKind, ConfigType,
     DescribeConfigsRequest, DescribeConfigsResponse,
 };
+use corelog_protocol::{ErrorCode, nearest_name};
 use corelog_shard::Router;
 use corelog_types::ApiError;
 
@@ -57,10 +57,14 @@ fn describe(
 ) -> ConfigResourceDescription {
     let described = settings(router, config, &resource);
     let described = described.and_then(|settings| select(settings, &resource));
-    let (error, configs) = match described {
+    let (error, mut configs) = match described {
         Ok(configs) => (None, configs),
         Err(rejection) => (Some(rejection), Vec::new()),
     };
+    // What is not set for the cluster may differ from broker to broker.
+    if resource.kind == ConfigResourceKind::Broker && resource.name.is_empty() {
+        configs.retain(|it| it.source == ValueSource::AllBrokers);
+    }
     ConfigResourceDescription {
         kind: resource.kind,
         name: resource.name,
@@ -89,6 +93,13 @@ fn settings(
                 )
             })?;
             Ok(image.describe_topic(topic))
+        }
+        ConfigResourceKind::Broker if name.is_empty() => {
+            let image = router.image();
+            let all = image.settings(&SettingsOwner::AllBrokers);
+            let mut dynamic = config.describe_changed(router.shards(), all, &Settings::new());
+            dynamic.retain(|it| !it.read_only);
+            Ok(dynamic)
         }
         ConfigResourceKind::Broker => {
             let id = router.broker_id();
@@ -134,11 +145,14 @@ fn select(
     if let Some(key) = unknown {
         let kind = match resource.kind {
             ConfigResourceKind::Topic => "topic",
+            ConfigResourceKind::Broker if resource.name.is_empty() => "dynamic broker",
             ConfigResourceKind::Broker => "broker",
         };
+        let nearest = nearest_name(key, settings.iter().map(|it| it.name));
+        let hint = nearest.map_or_else(String::new, |it| format!("; did you mean `{it}`?"));
         return Err(ApiError::new(
             ErrorCode::InvalidConfig,
-            format!("`{key}` is not a {kind} setting"),
+            format!("`{key}` is not a {kind} setting{hint}"),
         ));
     }
     settings.retain(|setting| keys.iter().any(|key| key == setting.name));
