@@ -134,6 +134,8 @@ impl Node {
         // This client sends no cluster id unless `cluster.id` is set, so nodes of any cluster
         // respond.
         let probe_client = Peers::new(config);
+        // Otherwise a slow lookup would make a running node look absent to the checks below.
+        join_all([probe_client.resolve_listed(), self.peers.resolve_listed()]).await;
         let store = match opened {
             Opened::Store(store) => {
                 observer::emit(|| ObservedEvent::Opened(store.image()));

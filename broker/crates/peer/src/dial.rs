@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ use bytes::BytesMut;
 use corelog_config::ListenAddress;
 use corelog_protocol::BrokerId;
 use corelog_runtime::{Connection, WriteHalf};
+use futures_util::future::{Either, select};
 
-use super::addresses::resolve;
 use super::call::{Endpoint, LinkError};
 use super::handshake::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError};
 use super::node::Node;
@@ -18,6 +19,8 @@ use super::wire::{self, Reader};
 
 /// Long enough for one SYN retransmission.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a name is looked up again while its address does not respond.
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The target of an outgoing connection.
 pub(super) struct Dialer {
@@ -35,11 +38,10 @@ impl Dialer {
         assert!(!self.addresses.is_empty(), "the target has an address");
         let mut failures = Vec::new();
         for address in &self.addresses {
-            let found = resolve(address).await.unwrap_or_else(|error| {
-                failures.push(LinkError::NotSent(format!(
-                    "cannot look up `{}`: {error}",
-                    address.host()
-                )));
+            let found = self.resolve(address).await.unwrap_or_else(|error| {
+                let reason = format!("cannot look up `{}`: {error}", address.host());
+                self.node.warn(reason.clone());
+                failures.push(LinkError::NotSent(reason));
                 Vec::new()
             });
             for found in found {
@@ -55,12 +57,39 @@ impl Dialer {
         Err(informative.unwrap_or_else(|| LinkError::Refused(self.addresses[0].clone())))
     }
 
+    async fn resolve(&self, address: &ListenAddress) -> Result<Vec<SocketAddr>, String> {
+        let mut found = self.node.addresses.resolver.resolve(address.host()).await?;
+        found.iter_mut().for_each(|it| it.set_port(address.port()));
+        Ok(found)
+    }
+
+    /// Gives up early if the name moves to another address: a deleted pod's address drops packets
+    /// instead of refusing them.
+    async fn connect(&self, address: &ListenAddress, found: SocketAddr) -> io::Result<Connection> {
+        let moved = async {
+            loop {
+                corelog_runtime::sleep(LOOKUP_INTERVAL).await;
+                if self
+                    .resolve(address)
+                    .await
+                    .is_ok_and(|it| !it.contains(&found))
+                {
+                    return io::Error::other(format!("{address} has moved from {found}"));
+                }
+            }
+        };
+        match select(pin!(Connection::connect(found)), pin!(moved)).await {
+            Either::Left((connected, _)) => connected,
+            Either::Right((error, _)) => Err(error),
+        }
+    }
+
     async fn dial_at(
         &self,
         address: &ListenAddress,
         found: SocketAddr,
     ) -> Result<(Reader, WriteHalf), LinkError> {
-        let socket = match corelog_runtime::timeout(CONNECT_TIMEOUT, Connection::connect(found))
+        let socket = match corelog_runtime::timeout(CONNECT_TIMEOUT, self.connect(address, found))
             .await
         {
             Ok(Ok(socket)) => socket,

@@ -191,6 +191,12 @@ async fn check_source(
 ) -> Result<(), HandshakeError> {
     let id = node.id;
     if !node.addresses.has(source).await {
+        if node.addresses.is_unresolved(from) {
+            return Err(unauthorized(format!(
+                "node {id} cannot look up the name of node {from}, which connects from {source}: \
+                 publish that name before the node is ready"
+            )));
+        }
         return Err(unauthorized(format!(
             "node {from} connects from {source}, which node {id} does not know as the address of a \
              node: add it to `cluster.nodes` on the nodes that run and restart them, or {SAME_SECRET}, \

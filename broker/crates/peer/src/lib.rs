@@ -21,6 +21,7 @@ mod node;
 mod peer_acceptor;
 mod peers;
 mod pending_connections;
+mod resolver;
 mod serve;
 mod stream;
 #[cfg(test)]

@@ -10,6 +10,7 @@ use corelog_runtime::Instant;
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 
 use super::addresses::Addresses;
+use super::resolver::Resolver;
 
 /// Identical warnings are logged once per interval, because a rejected node retries several times a
 /// second.
@@ -29,12 +30,12 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(config: &BrokerConfig) -> Self {
+    pub(super) fn new(config: &BrokerConfig, resolver: Resolver) -> Self {
         Self {
             id: config.broker_id,
             secret: config.cluster_secret.clone(),
             cluster_id: RefCell::new(config.cluster_id.clone()),
-            addresses: Addresses::new(config.cluster_nodes.clone()),
+            addresses: Addresses::new(config.cluster_nodes.clone(), resolver),
             has_warned: Cell::new(false),
             logged: RefCell::default(),
             log_rate_limiter: RefCell::default(),

@@ -13,6 +13,7 @@ use super::call::{self, Call, Endpoint, LinkError};
 use super::dial::Dialer;
 use super::link::Link;
 use super::node::Node;
+use super::resolver::Resolver;
 use super::serve::InboundLimits;
 use super::stream::Stream;
 
@@ -26,8 +27,12 @@ pub struct Peers {
 impl Peers {
     /// Starts with the addresses in `cluster.nodes`, and connects lazily.
     pub fn new(config: &BrokerConfig) -> Rc<Self> {
+        Self::with_resolver(config, Resolver::system())
+    }
+
+    pub(super) fn with_resolver(config: &BrokerConfig, resolver: Resolver) -> Rc<Self> {
         Rc::new(Self {
-            node: Rc::new(Node::new(config)),
+            node: Rc::new(Node::new(config, resolver)),
             inbound: InboundLimits::default(),
             links: RefCell::default(),
         })
@@ -50,6 +55,17 @@ impl Peers {
 
     pub fn address(&self, broker: BrokerId) -> Option<ListenAddress> {
         self.node.addresses.of(broker).into_iter().next()
+    }
+
+    /// Looks up the names in `cluster.nodes`, for a few seconds at most, so that the first calls do
+    /// not spend their timeouts on it.
+    pub fn resolve_listed(&self) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.node.addresses.resolve_listed())
+    }
+
+    /// Whether the last lookup of the node's [address](Self::address) failed.
+    pub fn is_unresolved(&self, broker: BrokerId) -> bool {
+        self.node.addresses.is_unresolved(broker)
     }
 
     /// Sends a request to a node's endpoint. `timeout` includes the time to connect.

@@ -4,6 +4,7 @@
 
 mod handshakes;
 mod links;
+mod names;
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
