@@ -110,6 +110,9 @@ pub(super) struct HeartbeatResponse {
     /// registered directory id, or `DirectoryId::UNKNOWN`.
     #[serde(default)]
     pub replaced_in: Option<DirectoryId>,
+    /// The controller cannot look up the sender's host name.
+    #[serde(default)]
+    pub is_unresolved: bool,
 }
 
 /// A heartbeat that also requests a `Confirmation`, to renew leader leases. Sent once the feature

@@ -2,7 +2,7 @@
 //! publishes metadata images.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Deref;
 use std::pin::pin;
@@ -14,7 +14,7 @@ use corelog_config::ListenAddress;
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command::{Command, Outcome};
 use corelog_metadata::{BrokerRegistration, MetadataImage, PreviousShutdown};
-use corelog_peer::{Call, Endpoint, Peers};
+use corelog_peer::{Call, Endpoint, LinkError, Peers};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::{Event, Instant, Notify, Task, now, oneshot, queue, sleep, spawn, timeout};
 use corelog_telemetry::metrics::ControllerStats;
@@ -60,10 +60,12 @@ pub struct Shared {
     pub(super) applied: AppliedOffsets,
     /// The controller's last heartbeat response.
     pub(super) last_response: Cell<Option<HeartbeatResponse>>,
+    /// The sender of `last_response`, while it keeps responding as the controller.
+    pub(super) responding_controller: Cell<Option<BrokerId>>,
     /// Notified when the controller responds to a heartbeat.
     pub(super) response_received: Notify,
-    /// The nodes to which the last heartbeat failed.
-    pub(super) unreachable_voters: RefCell<BTreeSet<BrokerId>>,
+    /// The nodes to which the last heartbeat failed, and why.
+    pub(super) unreachable_voters: RefCell<BTreeMap<BrokerId, LinkError>>,
     pub(super) confirmations: RefCell<Confirmations>,
     /// Notified when a voter responds to a heartbeat.
     pub(super) confirmation_received: Notify,
@@ -116,6 +118,7 @@ impl Controller {
             decided,
             sessions_changed: Notify::new(),
             last_response: Cell::default(),
+            responding_controller: Cell::default(),
             response_received: Notify::new(),
             unreachable_voters: RefCell::default(),
             confirmations: RefCell::default(),

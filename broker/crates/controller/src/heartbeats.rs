@@ -179,7 +179,9 @@ impl Controller {
                 senders.retain(|to, _| heartbeat_targets.contains(to));
                 self.unreachable_voters
                     .borrow_mut()
-                    .retain(|to| heartbeat_targets.contains(to));
+                    .retain(|to, _| heartbeat_targets.contains(to));
+                self.responding_controller
+                    .update(|it| it.filter(|to| heartbeat_targets.contains(to)));
                 for to in heartbeat_targets {
                     let spawn_sender = || spawn(self.clone().send_loop(to, Rc::clone(&newest)));
                     senders.entry(to).or_insert_with(spawn_sender);
@@ -232,9 +234,16 @@ impl Controller {
             last_sent = newest.number.current();
             let heartbeat = newest.heartbeat.borrow().clone();
             let response = self.send(to, heartbeat).await;
-            match response {
+            self.responding_controller.update(|last| match response {
+                Ok(Some(_)) => Some(to),
+                _ => last.filter(|it| *it != to),
+            });
+            match &response {
                 Ok(_) => self.unreachable_voters.borrow_mut().remove(&to),
-                Err(_) => self.unreachable_voters.borrow_mut().insert(to),
+                Err(error) => self
+                    .unreachable_voters
+                    .borrow_mut()
+                    .insert(to, error.clone()),
             };
             match response {
                 Err(LinkError::Refused(_)) => self.self_check.stopped.borrow_mut().insert(to),
@@ -342,6 +351,7 @@ impl Controller {
             is_member,
             offset: image.offset,
             replaced_in,
+            is_unresolved: self.peers.is_unresolved(broker),
         })
     }
 

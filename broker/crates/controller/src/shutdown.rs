@@ -80,7 +80,7 @@ impl Controller {
             let members = self.quorum.members();
             let is_missed = |node: &&_| {
                 let member = members.nodes.get(*node);
-                member.is_some_and(|it| self.unreachable_voters.borrow().contains(&it.broker))
+                member.is_some_and(|it| self.unreachable_voters.borrow().contains_key(&it.broker))
             };
             let mut sets = members.voters.iter();
             if sets.any(|voters| voters.iter().filter(is_missed).count() * 2 >= voters.len()) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use corelog_metadata::MetadataImage;
 use corelog_metadata::cluster::{ClusterView, MemberView};
+use corelog_peer::LinkError;
 use corelog_runtime::now;
 use corelog_telemetry::metrics::ClusterSnapshot;
 use futures_util::FutureExt;
@@ -136,6 +137,9 @@ impl Controller {
     }
 
     pub(super) fn why_no_controller(&self) -> String {
+        if let Some(reason) = self.why_unreached() {
+            return reason;
+        }
         let remedy = match self.quorum.awaits_voters() {
             true => {
                 ". This voter has just started, and waits for absent ones for `controller.quorum.restart.timeout.ms` \
@@ -154,11 +158,56 @@ impl Controller {
         )
     }
 
+    /// There may be a controller, which this node does not follow because of its own address or
+    /// credentials.
+    fn why_unreached(&self) -> Option<String> {
+        let Some(controller) = self.responding_controller.get() else {
+            return self.describe_rejection();
+        };
+        let response = self.last_response.get().filter(|it| it.is_member)?;
+        let address = &self.local_node.address;
+        Some(match response.is_unresolved {
+            true => format!(
+                "the controller, node {controller}, cannot look up `{}`: publish this node's name before it is \
+                 ready (on Kubernetes, set `publishNotReadyAddresses: true` in the headless service)",
+                address.host()
+            ),
+            false => format!(
+                "waiting for the controller, node {controller}, to connect to this node at {address}"
+            ),
+        })
+    }
+
+    /// `None` unless all other voters reject this node.
+    fn describe_rejection(&self) -> Option<String> {
+        let (errors, view) = (self.unreachable_voters.borrow(), self.local_view());
+        let others = view
+            .members
+            .iter()
+            .filter(|it| it.is_voter && it.broker != view.seen_by);
+        let reasons = others.map(|it| match errors.get(&it.broker) {
+            Some(LinkError::Rejected(reason)) => Some(reason),
+            _ => None,
+        });
+        let reasons: Vec<_> = reasons.collect::<Option<_>>()?;
+        Some(format!(
+            "no voter accepts this node's heartbeats (one responds: {}). If most have lost their data \
+             directories, see `corelog cluster recover --help`",
+            reasons.first()?
+        ))
+    }
+
     fn describe_unreachable_voters(&self) -> Option<String> {
         let unreachable_voters = self.unreachable_voters.borrow();
         let members = self.local_view().members.into_iter();
-        let missed = members.filter(|it| it.is_voter && unreachable_voters.contains(&it.broker));
+        let missed =
+            members.filter(|it| it.is_voter && unreachable_voters.contains_key(&it.broker));
         let named = missed.map(|it| match it.address {
+            Some(address) if self.peers.is_unresolved(it.broker) => format!(
+                "cannot look up `{}`, the name of voter {}",
+                address.host(),
+                it.broker
+            ),
             Some(address) => format!("voter {} at {address} does not respond", it.broker),
             None => format!("voter {} is not in `cluster.nodes`", it.broker),
         });
