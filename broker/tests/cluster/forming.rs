@@ -2,6 +2,9 @@
 //! their fix.
 
 use std::collections::BTreeSet;
+use std::fs::{self, OpenOptions};
+use std::process::Command;
+use std::time::Duration;
 
 use corelog_client::{BrokerId, ConfigResource, ErrorCode, NewTopic};
 
@@ -45,6 +48,48 @@ async fn a_cluster_forms_when_all_nodes_are_there_and_agree_and_no_wrong_node_ha
         operator.sees(&ALL, &ALL).await.cluster_id,
         formed.cluster_id
     );
+}
+
+/// The third broker joins the quorum, and then blocks on a FIFO among its journals.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_waits_for_a_broker_that_is_still_starting() {
+    let mut cluster = Cluster::with_settings(&ALL, String::new());
+    cluster.spawn(3, &[]);
+    says(&cluster, 3, "waiting for node 1").await;
+    let journals = cluster.data_dir(3).join("journal");
+    fs::create_dir_all(&journals).unwrap();
+    let fifo = journals.join("start.blocks");
+    assert!(
+        Command::new("mkfifo")
+            .arg(&fifo)
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.run(&[1, 2]);
+
+    let admin = Operator::of(&cluster).await.0;
+    let topic = |name, replication_factor| NewTopic {
+        replication_factor,
+        ..NewTopicBuilder::new(name, 1).build()
+    };
+    let mut connection = cluster.broker(2).connect();
+    let created = connection.create_topics(vec![topic("two", Some(2))]);
+    assert_eq!(created[0].error, ErrorCode::None);
+    let orders = [topic("orders", None)];
+    let without_retries = admin.with_timeouts(Duration::from_secs(1), Duration::from_secs(30));
+    let error = without_retries.create_topics(&orders).await.unwrap_err();
+    assert!(
+        error.to_string().contains("node 3 is still starting"),
+        "{error}"
+    );
+
+    // Moved away first, so that the broker cannot block on it again.
+    let moved = cluster.root_dir().join("fifo");
+    fs::rename(fifo, &moved).unwrap();
+    drop(OpenOptions::new().write(true).open(moved).unwrap());
+    admin.create_topics(&orders).await.unwrap();
+    assert_eq!(connection.topic("orders").partitions[0].replicas.len(), 3);
 }
 
 async fn two_of_three_wait_for_the_third(cluster: &mut Cluster) {

@@ -58,7 +58,7 @@ impl Cluster {
         Self::with_settings(listed, format!("{ONE_REPLICA}{settings}"))
     }
 
-    fn with_settings(listed: &[i32], settings: String) -> Self {
+    pub(super) fn with_settings(listed: &[i32], settings: String) -> Self {
         let mut cluster = Self {
             running: BTreeMap::new(),
             addresses: BTreeMap::new(),

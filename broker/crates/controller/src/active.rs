@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use corelog_metadata::DirectoryId;
 use corelog_metadata::cluster::{ControllerError, VoterChange};
-use corelog_metadata::command::{Command, NewTopic, Outcome};
-use corelog_metadata::{DirectoryId, is_internal};
+use corelog_metadata::command::{Command, Outcome};
 use corelog_peer::{Call, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{now, timeout};
@@ -29,9 +29,6 @@ const PROPAGATION_TIMEOUT: Duration = Duration::from_millis(500);
 /// New partitions wait up to two more session timeouts, capped at this total. The forwarding
 /// broker's `RESPONSE_TIMEOUT` is twice as long.
 const CREATION_TIMEOUT_MAX: Duration = Duration::from_secs(10);
-/// The brokers of a new cluster register within this time of the first one. A node that has not
-/// registered by then may be a dedicated controller.
-const INITIAL_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Controller {
     pub(super) async fn respond(&self, request: Request) -> Reply {
@@ -101,7 +98,7 @@ impl Controller {
             validate_only: false,
         } = &command
         {
-            self.wait_for_initial_brokers(topics).await;
+            self.wait_for_starting_brokers(topics).await?;
         }
         // A replacement disk that has joined under this id stays in the quorum: its registration is
         // rejected until the old disk is abandoned.
@@ -123,50 +120,6 @@ impl Controller {
             }
         }
         Ok(ExecuteResponse { outcome, offset })
-    }
-
-    /// In a new cluster, waits for nodes that have joined the quorum but not yet registered,
-    /// because a topic keeps the replication factor it is created with. Internal topics do not
-    /// wait: they grow later.
-    async fn wait_for_initial_brokers(&self, topics: &[NewTopic]) {
-        let default = usize::from(self.local_node.config.default_replication_factor);
-        let factor = |topic: &NewTopic| match topic.replication_factor {
-            Some(factor) => usize::try_from(factor).unwrap_or(0),
-            None => default,
-        };
-        let placed = topics
-            .iter()
-            .filter(|it| it.assignment.is_none() && !is_internal(&it.name));
-        let wanted = placed.map(factor).max().unwrap_or(0);
-        let is_short = || {
-            let (image, members) = (self.image(), self.quorum.members());
-            let is_missing = |it: &Member| !image.brokers.contains_key(&it.broker);
-            image.supports_replication()
-                && image.brokers.len() < wanted
-                && members.nodes.values().any(is_missing)
-        };
-        let mut watch = self.quorum.watch();
-        if let Some(bootstrapped_at) = self.bootstrapped_at.get()
-            && is_short()
-        {
-            let gathered = async {
-                while is_short() {
-                    watch.changed().await;
-                }
-            };
-            let _ = timeout(
-                INITIAL_REGISTRATION_TIMEOUT.saturating_sub(bootstrapped_at.elapsed()),
-                gathered,
-            )
-            .await;
-        }
-        if is_short() {
-            tracing::warn!(
-                "a new topic asks for {wanted} replicas, and only {} of the cluster's nodes are registered as \
-                 brokers: if it is made with fewer, add the rest with `corelog topic reassign --replication-factor`",
-                self.image().brokers.len()
-            );
-        }
     }
 
     async fn wait_for_propagation(&self, offset: i64) {
@@ -367,7 +320,7 @@ impl Controller {
         Ok(self.quorum.set_wants_vote(broker, votes).await?)
     }
 
-    fn check_active(&self) -> Result<(), ControllerError> {
+    pub(super) fn check_active(&self) -> Result<(), ControllerError> {
         match self.quorum.role() {
             Role::Leader { .. } => Ok(()),
             Role::Follower(_) => Err(ControllerError::NoController),

@@ -91,6 +91,9 @@ pub(super) struct Heartbeat {
     /// Why the broker asks to be demoted: to lead only partitions that no other broker can.
     #[serde(default)]
     pub degradation: Option<String>,
+    /// The node is a broker, and has not yet seen a registration under its id.
+    #[serde(default)]
+    pub is_new_broker: bool,
 }
 
 impl Heartbeat {

@@ -81,7 +81,7 @@ impl From<&BrokerConfig> for ControllerConfig {
 
 impl ControllerConfig {
     /// The topic's default replication factor, given enough brokers.
-    fn replication_factor(&self, topic: &str) -> usize {
+    pub(crate) fn replication_factor(&self, topic: &str) -> usize {
         usize::from(match topic {
             OFFSETS_TOPIC => self.offsets_factor,
             TRANSACTIONS_TOPIC => self.transactions_factor,

@@ -81,6 +81,7 @@ impl Controller {
             deletions_finished,
             fault: None,
             degradation: None,
+            is_new_broker: self.local_node.config.is_broker(),
         }
     }
 
@@ -173,6 +174,9 @@ impl Controller {
                     newest.heartbeat.borrow_mut().fault = Some("it is stopping".to_owned());
                 }
                 newest.heartbeat.borrow_mut().applied = applied;
+                let me = self.local_node.config.broker_id;
+                newest.heartbeat.borrow_mut().is_new_broker &=
+                    !self.image().brokers.contains_key(&me);
                 let heartbeat = newest.heartbeat.borrow().clone();
                 self.handle_heartbeat(heartbeat);
                 let heartbeat_targets = self.heartbeat_targets();

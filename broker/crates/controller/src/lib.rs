@@ -38,6 +38,7 @@ pub mod observer;
 mod quorum;
 mod sessions;
 mod shutdown;
+mod starting_brokers;
 mod status;
 mod store;
 #[doc(hidden)]

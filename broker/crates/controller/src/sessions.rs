@@ -35,6 +35,8 @@ pub(super) struct Sessions {
 pub(super) struct Session {
     pub heartbeat: Heartbeat,
     pub received_at: Instant,
+    /// Since when the heartbeats, of any incarnation, are those of an unregistered broker.
+    pub new_since: Option<Instant>,
     /// A probe found that the process has exited.
     has_exited: bool,
     /// When a heartbeat last reported a degradation.
@@ -120,7 +122,9 @@ impl Sessions {
                 .last(heartbeat.broker)
                 .filter(|it| it.heartbeat.incarnation == heartbeat.incarnation);
             let degraded_at = heartbeat.degradation.as_ref().map(|_| now);
+            let new_since = self.last(heartbeat.broker).and_then(|it| it.new_since);
             let session = Session {
+                new_since: heartbeat.is_new_broker.then_some(new_since.unwrap_or(now)),
                 avoided_for: self.avoidance_after(last, &heartbeat, now),
                 degraded_at: degraded_at.or(last.and_then(|it| it.degraded_at)),
                 demoted_at: last.and_then(|it| it.demoted_at),

@@ -39,6 +39,7 @@ fn heartbeat(broker: BrokerId) -> Heartbeat {
         deletions_finished: None,
         fault: None,
         degradation: None,
+        is_new_broker: false,
     }
 }
 
@@ -211,5 +212,22 @@ fn a_controller_resigns_if_most_voters_are_silent_unless_they_are_starting() {
                 .is_some(),
             resigns
         );
+    }
+}
+
+#[test]
+fn restarts_do_not_prolong_the_wait_for_a_new_broker() {
+    let (mut sessions, began) = begun();
+    let image = MetadataImage::empty(BrokerDefaults::default());
+    let broker = BrokerId::new(3);
+    for (run, is_new_broker) in [(0, true), (1, true), (2, false)] {
+        let heartbeat = Heartbeat {
+            incarnation: Incarnation::new(run + 1),
+            is_new_broker,
+            ..heartbeat(broker)
+        };
+        sessions.handle_heartbeat(heartbeat, &image, began + Duration::from_secs(run));
+        let new_since = sessions.last(broker).and_then(|it| it.new_since);
+        assert_eq!(new_since, is_new_broker.then_some(began));
     }
 }

@@ -151,9 +151,12 @@ async fn create_missing(
         Err(error) => {
             let code = match error {
                 // Clients take this to mean that the topic is being created, and retry.
-                ControllerError::NoController | ControllerError::Unanswered => {
-                    ErrorCode::LeaderNotAvailable
-                }
+                ControllerError::NoController
+                | ControllerError::Unanswered
+                | ControllerError::Refused {
+                    code: ErrorCode::NotController,
+                    ..
+                } => ErrorCode::LeaderNotAvailable,
                 error => error.code(),
             };
             named.into_iter().map(|name| (name, code)).collect()
