@@ -156,10 +156,16 @@ impl Resources {
                 Err(error) => return Err(error),
             }
         };
-        // With fewer shards than cores, as under a CPU quota, let the kernel pick idle cores.
-        let is_pinned = shards == cores.len();
+        // With fewer shards than cores, let the kernel pick idle ones unless they are named: brokers
+        // in other containers cannot be seen from here, and would all choose the same.
+        let is_pinned = matches!(config.cores, Cores::List(_)) || shards == machine.cpus.len();
         if !is_pinned {
-            tracing::info!(shards, cores = cores.len(), "not every core runs a shard");
+            let cores = machine.cpus.len();
+            tracing::info!(
+                shards,
+                cores,
+                "not every core runs a shard, so shards are not pinned"
+            );
         }
         files.warn_if_capped(config);
         fit_memory(machine, config, memory);

@@ -92,7 +92,7 @@ config_table! {
             Allowed::integer(0, 10_000_000);
 
         /// The CPU cores that each run a shard. `all` uses fewer if the CPU quota, memory or open
-        /// file limit is too small.
+        /// file limit is too small. Shards are pinned if their cores are listed, or if all are used.
         "cores" =>
             cores: Cores = Cores::All,
             Allowed::Text("`all`, a number from 1 to 1024, or a list such as `0,2-3`");

@@ -11,7 +11,7 @@ const MAX_SHARDS: usize = 1024;
 pub enum Cores {
     /// Every core that the process may use.
     All,
-    /// The first `n` available cores.
+    /// Any `n` cores. The shards are pinned only if no more are available.
     Count(usize),
     /// Exactly these. A core named twice runs two shards, which tests on small machines use.
     List(Vec<usize>),

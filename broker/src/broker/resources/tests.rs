@@ -118,17 +118,26 @@ fn too_few_files_are_rejected_with_the_number_needed() {
 }
 
 #[test]
+fn shards_are_pinned_if_their_cores_are_named_or_all_are_used() {
+    let cpus = |cores| {
+        Resources::of(&machine(2), &mut set(&[("cores", cores)]))
+            .unwrap()
+            .cpus
+    };
+    assert_eq!(cpus("1"), [None]);
+    assert_eq!(cpus("1,"), [Some(1)]);
+    assert_eq!(cpus("2"), [Some(0), Some(1)]);
+    assert_eq!(cpus("all"), [Some(0), Some(1)]);
+}
+
+#[test]
 fn all_cores_means_as_many_as_there_is_enough_for() {
     let mut contained = machine(64);
     contained.resource_limits.cpus = Some(2);
     let shares = Resources::of(&contained, &mut BrokerConfig::default()).unwrap();
     assert_eq!(shares.cpus, [None, None]);
     let shares = Resources::of(&contained, &mut set(&[("cores", "3")])).unwrap();
-    assert_eq!(
-        shares.cpus,
-        [Some(0), Some(1), Some(2)],
-        "as it was asked for"
-    );
+    assert_eq!(shares.cpus, [None; 3], "as it was asked for");
 
     let few_files = Resources::of(&with_files(64, 1024), &mut BrokerConfig::default()).unwrap();
     assert!((2..64).contains(&few_files.cpus.len()));
