@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_protocol::nearest_name;
 use thiserror::Error;
 
-use super::{RequestError, TransactionError};
+use super::{ConnectionError, RequestError, TransactionError};
 
 /// A setting that a client cannot be built with.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -78,7 +78,12 @@ pub enum ConnectError {
 }
 
 fn outcome(last: &RequestError, waited: &Duration) -> String {
+    let has_responded = matches!(
+        last,
+        RequestError::Connection(ConnectionError::Refused { .. })
+    );
     match last.is_retriable() {
+        true if has_responded => format!("was ready within {} ms", waited.as_millis()),
         true => format!("responded within {} ms", waited.as_millis()),
         false => "can be used".to_owned(),
     }
@@ -93,5 +98,29 @@ impl ConnectError {
             Self::Unreachable { last, .. } => last.is_retriable(),
             Self::Transaction(error) => error.is_retriable(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_protocol::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn a_starting_broker_is_reported_with_what_it_waits_for() {
+        let refused = ConnectionError::Refused {
+            address: "a:9190".to_owned(),
+            code: ErrorCode::LeaderNotAvailable,
+            message: "waiting for node 2".to_owned(),
+        };
+        let error = ConnectError::Unreachable {
+            servers: "a:9190".to_owned(),
+            waited: Duration::from_secs(5),
+            last: refused.into(),
+        };
+        let text = error.to_string();
+        assert!(text.starts_with("no broker of a:9190 was ready"), "{text}");
+        assert!(text.ends_with("waiting for node 2"), "{text}");
     }
 }
