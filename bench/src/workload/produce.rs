@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use corelog_protocol::PartitionIndex;
 
-use super::client::Sender;
+use super::client::{Pauses, Sender};
 use super::payload::{Epoch, Payloads, Stamp};
 use super::start_barrier::BarrierGuard;
 use crate::interrupt;
@@ -58,7 +58,7 @@ pub(crate) struct Produced {
     pub(crate) ended: Instant,
     /// From `send` to the acknowledgement, of one record in [`STRIDE`].
     pub(crate) latencies: Latencies,
-    /// The longest time without an acknowledgement while it was sending.
+    /// The longest time without an acknowledgement, up to the last one.
     pub(crate) longest_pause: Duration,
 }
 
@@ -84,15 +84,10 @@ pub(crate) async fn produce(
     let mut measured = 0;
     let mut unsettled_bytes = 0;
     let mut due = load.epoch.elapsed();
-    let (mut seen, mut seen_at) = (sender.acknowledged(), started);
-    let mut longest_pause = Duration::ZERO;
+    *sender.pauses() = Pauses::since(started);
     while measured < load.records {
         if measured.is_multiple_of(STRIDE) {
             let now = Instant::now();
-            longest_pause = longest_pause.max(now - seen_at);
-            if sender.acknowledged() > seen {
-                (seen, seen_at) = (sender.acknowledged(), now);
-            }
             if interrupt::requested() || until.is_some_and(|until| now >= until) {
                 break;
             }
@@ -122,7 +117,7 @@ pub(crate) async fn produce(
         acknowledged,
         started,
         ended,
+        longest_pause: sender.pauses().longest(),
         latencies: sender.close().await?,
-        longest_pause,
     })
 }

@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use super::Pauses;
 use crate::latency::Latencies;
 
 pub(super) struct AckTracker<'a> {
     acknowledged: u64,
+    pub(super) pauses: Pauses,
     /// Index and send time of each timed record.
     timed: VecDeque<(u64, Instant)>,
     /// Allocated on first use, because there may be thousands of producers.
@@ -21,6 +23,7 @@ impl<'a> AckTracker<'a> {
     pub(super) fn new(record_size: usize, progress: &'a AtomicU64) -> Self {
         Self {
             acknowledged: 0,
+            pauses: Pauses::since(Instant::now()),
             timed: VecDeque::new(),
             latencies: None,
             progress,
@@ -43,6 +46,7 @@ impl<'a> AckTracker<'a> {
         self.progress
             .fetch_add(records * self.record_bytes, Ordering::Relaxed);
         let now = Instant::now();
+        self.pauses.record(records, now);
         while let Some(&(record, sent_at)) = self.timed.front()
             && record < self.acknowledged
         {

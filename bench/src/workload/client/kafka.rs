@@ -25,7 +25,7 @@ use rdkafka::producer::{
 use rdkafka::{ClientContext, Message, TopicPartitionList};
 use tokio::sync::Notify;
 
-use super::{ExistingTopic, LEAST_MESSAGE, Received, SenderOptions, TopicOptions};
+use super::{ExistingTopic, LEAST_MESSAGE, Pauses, Received, SenderOptions, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 use crate::topics::Change;
@@ -92,6 +92,7 @@ pub(crate) struct KafkaSender<'a> {
     told: Arc<DeliveryReports>,
     sent: u64,
     acknowledged: u64,
+    pauses: Pauses,
     /// Numbers the timed records, from 1 on.
     timed: usize,
     times_next: Option<Instant>,
@@ -133,6 +134,7 @@ impl<'a> KafkaSender<'a> {
             told,
             sent: 0,
             acknowledged: 0,
+            pauses: Pauses::since(Instant::now()),
             timed: 0,
             times_next: None,
             sent_at: HashMap::new(),
@@ -190,6 +192,10 @@ impl<'a> KafkaSender<'a> {
         self.acknowledged
     }
 
+    pub(crate) fn pauses(&mut self) -> &mut Pauses {
+        &mut self.pauses
+    }
+
     pub(crate) fn time_next(&mut self, now: Instant) {
         self.times_next = Some(now);
     }
@@ -198,6 +204,7 @@ impl<'a> KafkaSender<'a> {
         let acknowledged = self.told.acknowledged.load(Ordering::Acquire);
         let news = acknowledged - self.acknowledged;
         self.acknowledged = acknowledged;
+        self.pauses.record(news, Instant::now());
         self.progress
             .fetch_add(news * self.record_bytes, Ordering::Relaxed);
         let mut timed = self

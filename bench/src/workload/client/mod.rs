@@ -7,6 +7,7 @@ pub(crate) mod kafka;
 pub(crate) mod native;
 #[cfg(feature = "nats")]
 pub(crate) mod nats;
+mod pauses;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
 
@@ -17,6 +18,7 @@ use corelog_client::{Offset, PartitionIndex, TopicPartition};
 use corelog_protocol::{Acks, Compression, Durability};
 
 use crate::latency::Latencies;
+pub(crate) use pauses::Pauses;
 
 /// How a sender is to send.
 #[derive(Clone, Copy, Debug)]
@@ -150,6 +152,10 @@ impl Sender<'_> {
     /// Records acknowledged so far.
     pub(crate) fn acknowledged(&self) -> u64 {
         each!(self, client => client.acknowledged())
+    }
+
+    pub(crate) fn pauses(&mut self) -> &mut Pauses {
+        each!(self, client => client.pauses())
     }
 
     /// Times the record that is sent next.

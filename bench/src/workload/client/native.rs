@@ -9,9 +9,10 @@ use corelog_client::{
     Admin, ClientConfig, Consumer, Deliveries, NewTopic, Offset, PartitionIndex, Producer,
     ProducerRecord, SeekTo, SettledRecords, Timestamp, TopicPartition,
 };
+use futures_util::future::join;
 
 use super::ack_tracker::AckTracker;
-use super::{ExistingTopic, LEAST_MESSAGE, Received, SenderOptions, TopicOptions};
+use super::{ExistingTopic, LEAST_MESSAGE, Pauses, Received, SenderOptions, TopicOptions};
 
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
@@ -114,6 +115,10 @@ impl<'a> NativeSender<'a> {
         self.ack_tracker.acknowledged()
     }
 
+    pub(crate) fn pauses(&mut self) -> &mut Pauses {
+        &mut self.ack_tracker.pauses
+    }
+
     /// Times the record that is sent next.
     pub(crate) fn time_next(&mut self, now: Instant) {
         self.ack_tracker.time(self.sent(), now);
@@ -132,19 +137,19 @@ impl<'a> NativeSender<'a> {
 
     /// Waits for the acknowledgement of everything that was sent.
     pub(crate) async fn take_all(&mut self) -> Result<()> {
-        let mut records = 0;
         while let Some(settled) = self.pending.next().await {
-            records += acknowledged(settled)?;
+            self.ack_tracker.enter(acknowledged(settled)?);
         }
-        self.ack_tracker.enter(records);
         Ok(())
     }
 
     /// As [`NativeSender::take_all`], without waiting for batches to fill.
     pub(crate) async fn flush(&mut self) -> Result<()> {
-        let flushed = self.producer.flush().await;
+        // Concurrently, so that each acknowledgement is timed when it arrives.
+        let producer = self.producer.clone();
+        let (flushed, taken) = join(producer.flush(), self.take_all()).await;
         flushed.context("the last records were not acknowledged")?;
-        self.take_all().await
+        taken
     }
 
     /// Ends, and fails if any record did. Returns the latencies of the timed records.

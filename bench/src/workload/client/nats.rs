@@ -21,7 +21,7 @@ use futures_util::FutureExt;
 use futures_util::stream::{BoxStream, SelectAll, StreamExt};
 
 use super::ack_tracker::AckTracker;
-use super::{ExistingTopic, Received, SenderOptions, TopicOptions};
+use super::{ExistingTopic, Pauses, Received, SenderOptions, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 
@@ -121,6 +121,10 @@ impl<'a> NatsSender<'a> {
 
     pub(crate) fn acknowledged(&self) -> u64 {
         self.ack_tracker.acknowledged()
+    }
+
+    pub(crate) fn pauses(&mut self) -> &mut Pauses {
+        &mut self.ack_tracker.pauses
     }
 
     pub(crate) fn time_next(&mut self, now: Instant) {

@@ -15,7 +15,7 @@ use redis::{AsyncConnectionConfig, Client, Pipeline, RedisResult, Value, cmd, pi
 use tokio::task::JoinHandle;
 
 use super::ack_tracker::AckTracker;
-use super::{ExistingTopic, Received, SenderOptions, TopicOptions};
+use super::{ExistingTopic, Pauses, Received, SenderOptions, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
 
@@ -141,6 +141,10 @@ impl<'a> RedisSender<'a> {
 
     pub(crate) fn acknowledged(&self) -> u64 {
         self.ack_tracker.acknowledged()
+    }
+
+    pub(crate) fn pauses(&mut self) -> &mut Pauses {
+        &mut self.ack_tracker.pauses
     }
 
     pub(crate) fn time_next(&mut self, now: Instant) {
