@@ -61,7 +61,7 @@ pub(crate) struct Args {
     /// Measure these brokers instead of an embedded one: HOST:PORT,... in Corelog's own protocol,
     /// kafka://HOST:PORT,... in Kafka's, nats://HOST:PORT,... (JetStream), redis://HOST:PORT
     /// (Streams); each if built with the feature of that name
-    #[arg(long, value_name = "LIST")]
+    #[arg(short, long, value_name = "LIST")]
     pub(crate) brokers: Option<Servers>,
 
     /// Run these workloads instead of the whole report, one after the other; flags replace their
@@ -86,6 +86,10 @@ pub(crate) struct Args {
     /// Partitions of the topics created. Default: 1; 8 with --verify, and for a group at least 16
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=10_000))]
     pub(crate) partitions: Option<i32>,
+
+    /// Replicas of each partition of the topics created. Default: the brokers' default
+    #[arg(long, value_name = "N", conflicts_with = "verify", value_parser = clap::value_parser!(i16).range(1..))]
+    pub(crate) replication_factor: Option<i16>,
 
     /// Bytes of a record's value (32 B to 16 MiB). Default: 1 KiB; 128 B with --verify
     #[arg(long, value_name = "SIZE")]
@@ -256,6 +260,10 @@ impl Args {
                 format!("--acks {acks} promises nothing to verify: use all, or 1 with --cluster");
             return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
         }
+        if self.replication_factor > Some(1) && self.brokers.is_none() {
+            let why = "--replication-factor above 1 needs a cluster, and the embedded broker is alone: name one with --brokers";
+            return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
+        }
         Ok(self)
     }
 
@@ -321,7 +329,9 @@ mod tests {
 
     #[test]
     fn contradictions_and_values_out_of_range_are_rejected() {
-        let rejected: [&[&str]; 20] = [
+        let rejected: [&[&str]; 22] = [
+            &["--replication-factor", "3"],
+            &["--replication-factor", "0", "-b", "a:1"],
             &["--records", "10", "--duration", "10"],
             &["--records", "0"],
             &["--duration", "1"],

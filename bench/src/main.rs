@@ -14,6 +14,7 @@ mod plan;
 mod probe;
 mod progress;
 mod quantity;
+mod replication;
 mod report;
 mod scratch;
 mod seconds;

@@ -47,6 +47,8 @@ pub(crate) struct Plan {
     pub(crate) brokers: Option<Servers>,
     pub(crate) topic: Option<String>,
     pub(crate) partitions: i32,
+    /// `None`: the brokers' default.
+    pub(crate) replication_factor: Option<i16>,
     pub(crate) record_size: usize,
     pub(crate) producers: usize,
     pub(crate) consumers: usize,
@@ -169,6 +171,12 @@ impl Plan {
             args.topic.as_ref().is_none_or(|topic| !topic.is_empty()),
             "--topic: a name is needed"
         );
+        if let Some(name) = args.brokers.as_ref().and_then(Servers::plain_streams) {
+            ensure!(
+                args.replication_factor <= Some(1),
+                "--replication-factor must be 1 for {name}, which is measured without replicas"
+            );
+        }
         let cores = CoreLayout::choose(
             available_cores,
             args.cores.as_ref(),
@@ -194,6 +202,7 @@ impl Plan {
             brokers: args.brokers.clone(),
             topic: args.topic.clone(),
             partitions: args.partitions.unwrap_or(1),
+            replication_factor: args.replication_factor,
             record_size: record_size.0,
             producers: args.producers.unwrap_or(1).into(),
             consumers: args.consumers.unwrap_or(1).into(),

@@ -136,6 +136,7 @@ fn a_run_leaves_a_page_and_a_log_of_histograms_and_its_report_can_be_compared() 
     assert_eq!(run.status.code(), Some(0), "{}", stderr(&run));
     let shown = std::fs::read_to_string(&page).unwrap();
     assert!(shown.contains("--records 300") && shown.contains("<svg"));
+    assert!(shown.contains("<dd>1 broker, replication factor 1</dd>"));
     let log = std::fs::read_to_string(log).unwrap();
     assert!(log.contains("Tag=produce-written-16-KiB,"), "{log}");
 

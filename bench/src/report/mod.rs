@@ -16,6 +16,7 @@ use crate::cpu_time::CpuTime;
 use crate::latency::{Distribution, Latencies, LatencySummary, Micros};
 use crate::machine::{Machine, OTHERS_WORTH_SAYING, STEAL_WORTH_SAYING};
 use crate::plan::workload::Kind;
+use crate::replication::Replication;
 use crate::seconds::LatencyOverTime;
 use crate::timeline::{self, Timeline};
 use crate::workload::tracker::Verdict;
@@ -32,6 +33,9 @@ pub(crate) struct Report {
     pub(crate) started_unix_s: u64,
     pub(crate) machine: Machine,
     pub(crate) settings: Settings,
+    /// Absent for NATS and Redis, and from older reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replication: Option<Replication>,
     /// The workloads that were run instead of the default suite.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) workloads: Vec<WorkloadSummary>,

@@ -72,6 +72,9 @@ impl SideBySide {
         writeln!(out)?;
         for (letter, run) in ["A", "B"].iter().zip(&self.runs.runs) {
             writeln!(out, "{letter}  {}", run.name)?;
+            if let Some(replication) = run.report.replication {
+                writeln!(out, "   {replication}")?;
+            }
             for note in &run.report.notes {
                 writeln!(out, "   {note}")?;
             }

@@ -19,6 +19,9 @@ pub(super) fn render(report: &Report) -> String {
 
 fn write_all(report: &Report, out: &mut String) -> fmt::Result {
     write_head(report, out)?;
+    if let Some(replication) = report.replication {
+        writeln!(out, "{replication}")?;
+    }
     if !report.sustained.is_empty() {
         let title = "Throughput, flush included";
         write_throughput(title, "ceiling", &report.sustained, out)?;

@@ -115,6 +115,7 @@ impl<'a> Suite<'a> {
             started_unix_s: started.map_or(0, |since| since.as_secs()),
             machine: Machine::observe(self.scratch.map(Scratch::path)),
             settings: self.settings(self.plan),
+            replication: self.session.replication(),
             workloads: self.plan.workloads.iter().map(|it| self.ran(it)).collect(),
             ceilings: self.ceilings,
             timeline_step_s: timeline::STEP.as_secs_f64(),

@@ -80,6 +80,7 @@ const REST: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub(crate) struct Plan {
     brokers: Option<String>,
+    replication_factor: Option<i16>,
     durability: Durability,
     duration: Duration,
     rounds: u32,
@@ -112,6 +113,7 @@ impl Plan {
         let (broker, clients) = (args.cores.as_ref(), args.client_cores.as_ref());
         Ok(Self {
             brokers: args.brokers.as_ref().map(|it| it.list().to_owned()),
+            replication_factor: args.replication_factor,
             durability: args.durability.unwrap_or(Durability::Sync),
             duration,
             rounds,
@@ -148,7 +150,7 @@ fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Repo
         .build()
         .context("cannot start the clients' runtime")?;
     let (began, cpu) = (Instant::now(), CpuTimes::now());
-    let rows = runtime.block_on(async {
+    let (rows, replication) = runtime.block_on(async {
         let mut bench = Bench::new(plan, servers, scratch).await?;
         let mut rows = Vec::new();
         for (work, what, aim) in ROWS {
@@ -158,7 +160,7 @@ fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Repo
             rows.push(Row::new(what, work.unit(), aim, rounds.context(what)?));
             removed?;
         }
-        anyhow::Ok(rows)
+        anyhow::Ok((rows, bench.replication))
     })?;
     let now = CpuTimes::now();
     Ok(Report {
@@ -168,6 +170,7 @@ fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Repo
             Some(brokers) => format!("brokers {brokers}"),
             None => plan.cores.to_string(),
         },
+        replication,
         durability: plan.durability.to_string(),
         slice_s: plan.slice.as_secs_f64(),
         rows,

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::machine::Machine;
 use crate::quantity::Thousands;
+use crate::replication::Replication;
 use crate::suite::median;
 
 #[derive(Debug, Serialize)]
@@ -13,6 +14,7 @@ pub(crate) struct Report {
     pub(super) version: &'static str,
     pub(super) machine: Machine,
     pub(super) layout: String,
+    pub(super) replication: Option<Replication>,
     pub(super) durability: String,
     pub(super) slice_s: f64,
     pub(super) rows: Vec<Row>,
@@ -113,6 +115,9 @@ impl fmt::Display for Report {
             "\nWith transactions and without: 1 KiB records, {}, {}",
             self.durability, self.layout
         )?;
+        if let Some(replication) = self.replication {
+            writeln!(out, "{replication}")?;
+        }
         writeln!(
             out,
             "Medians of slices of {:.2} s, {} of each side in turn; the ratio with its lowest and highest\n",

@@ -13,6 +13,7 @@ use tokio::task::{JoinSet, yield_now};
 
 use super::Plan;
 use crate::latency::Latencies;
+use crate::replication::Replication;
 use crate::scratch::Scratch;
 use crate::topics;
 
@@ -70,6 +71,7 @@ pub(super) struct Bench<'a> {
     topics_made: u32,
     /// The current topic and its acknowledged record count.
     topic: Option<(String, u64)>,
+    pub(super) replication: Option<Replication>,
 }
 
 impl<'a> Bench<'a> {
@@ -88,6 +90,7 @@ impl<'a> Bench<'a> {
             name: format!("corelog-bench-{:08x}", rand::random::<u32>()),
             topics_made: 0,
             topic: None,
+            replication: None,
         })
     }
 
@@ -168,12 +171,16 @@ impl<'a> Bench<'a> {
         let topic = NewTopic {
             name: name.clone(),
             partitions: Some(PARTITIONS),
-            replication_factor: None,
+            replication_factor: self.plan.replication_factor,
             configs: vec![("durability".to_owned(), self.plan.durability.to_string())],
         };
         let created = topics::create(&self.admin, &topic).await;
         created.context("cannot create a topic")?;
         self.topic = Some((name.clone(), 0));
+        if self.replication.is_none() {
+            // If the broker asked does not know this topic yet, the next one is counted.
+            self.replication = Replication::of_topic(&self.admin, &name).await.ok();
+        }
         self.settle()?;
         Ok(name)
     }

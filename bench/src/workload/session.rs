@@ -1,5 +1,6 @@
 //! The cluster under test: its topics, and clients with the run's settings.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,7 @@ use super::client::{Admin, Receiver, Sender, SenderOptions, TopicOptions};
 use super::consume::OffsetRange;
 use crate::interrupt;
 use crate::plan::{Part, Plan};
+use crate::replication::Replication;
 use crate::servers::Servers;
 
 /// The auto-commit interval. Shorter than Kafka's five seconds, so that a slice has several
@@ -49,6 +51,7 @@ pub(crate) struct Session<'a> {
     /// Keeps the topics and groups of two runs on one cluster apart.
     run: u32,
     retention_bytes: Option<usize>,
+    replication: OnceLock<Option<Replication>>,
 }
 
 /// A topic to send to.
@@ -69,6 +72,7 @@ impl<'a> Session<'a> {
             groups: AtomicU32::new(0),
             run: rand::random(),
             retention_bytes: None,
+            replication: OnceLock::new(),
         }
     }
 
@@ -84,6 +88,21 @@ impl<'a> Session<'a> {
 
     pub(crate) fn servers(&self) -> &Servers {
         &self.servers
+    }
+
+    /// Of the run's first topic.
+    pub(crate) fn replication(&self) -> Option<Replication> {
+        *self.replication.get()?
+    }
+
+    /// A failure does not end the run: the broker asked may not know a new topic yet.
+    async fn observe_replication(&self, admin: &Admin, topic: &str) {
+        if self.replication.get().is_none() {
+            match admin.replication(topic).await {
+                Ok(found) => _ = self.replication.set(found),
+                Err(error) => tracing::warn!("{error:#}"),
+            }
+        }
     }
 
     /// `progress` counts the bytes of records acknowledged.
@@ -175,6 +194,16 @@ impl<'a> Session<'a> {
             return Ok(None);
         };
         let standing = admin.topic(name).await?;
+        if standing.is_some() {
+            self.observe_replication(&admin, name).await;
+        }
+        if let Some((asked, found)) = self.plan.replication_factor.zip(self.replication()) {
+            ensure!(
+                usize::try_from(asked) == Ok(found.factor),
+                "topic {name} exists with replication factor {}: leave out --replication-factor, or name another topic",
+                found.factor
+            );
+        }
         Ok(standing.map(|standing| {
             let existing = Topic {
                 name: name.clone(),
@@ -248,11 +277,13 @@ impl<'a> Session<'a> {
         let created = admin.create_topic(TopicOptions {
             name: &name,
             partitions,
+            replication_factor: self.plan.replication_factor,
             durability,
             largest,
             retention_bytes: self.retention_bytes,
         });
         created.await?;
+        self.observe_replication(&admin, &name).await;
         Ok(Topic {
             name,
             partitions,

@@ -51,6 +51,7 @@ pub(super) fn remarks<'a>(reports: impl Iterator<Item = (&'a Report, &'a str)>) 
 
 pub(super) fn facts(report: &Report) -> String {
     let mut facts = vec![("Machine", machine(report)), ("Broker", broker(report))];
+    facts.extend(report.replication.map(|it| ("Cluster", it.to_string())));
     match report.workloads.as_slice() {
         [] => facts.push(("Load", load(&report.settings))),
         workloads => facts.extend(workloads.iter().map(|it| (&*it.name, load(&it.settings)))),

@@ -4,6 +4,7 @@ use crate::ceilings::Ceilings;
 use crate::cpu_time::CpuTime;
 use crate::latency::{Distribution, Latencies, LatencySummary, Point};
 use crate::machine::Machine;
+use crate::replication::Replication;
 use crate::report::{
     BrokerStats, Busy, CpuPerGb, Group, Knee, KneeStep, Latency, LatencyCeiling, RateCeiling,
     Rebalance, Report, Settings, Throughput, Until,
@@ -58,6 +59,7 @@ pub(in crate::report) fn report() -> Report {
             compression: "none".into(),
             layout: "broker on core 0, clients on core 1".into(),
         },
+        replication: None,
         workloads: Vec::new(),
         ceilings: Some(Ceilings {
             loopback_stream_mb_per_s: 2_368.0,
@@ -310,6 +312,17 @@ fn disk_and_steal_are_reported_for_every_run() {
     let text = report.to_text();
     assert!(text.contains("disk /dev/vda (ext4)"), "{text}");
     assert!(text.ends_with("30 s, steal 0.4 %.\n"), "{text}");
+}
+
+#[test]
+fn brokers_and_replicas_are_counted_in_the_head() {
+    let mut report = report();
+    report.replication = Some(Replication {
+        brokers: 3,
+        factor: 2,
+    });
+    let text = report.to_text();
+    assert_eq!(text.lines().nth(2), Some("3 brokers, replication factor 2"));
 }
 
 #[test]

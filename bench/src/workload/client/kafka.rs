@@ -28,6 +28,7 @@ use tokio::sync::Notify;
 use super::{ExistingTopic, LEAST_MESSAGE, Pauses, Received, SenderOptions, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
+use crate::replication::Replication;
 use crate::topics::Change;
 
 /// How long a broker may take to respond.
@@ -433,6 +434,16 @@ impl KafkaAdmin {
         }))
     }
 
+    pub(crate) fn replication(&self, topic: &str) -> Result<Replication> {
+        let reported = self.0.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
+        let found = reported.topics().iter().find(|it| it.name() == topic);
+        let partition = found.and_then(|it| it.partitions().first());
+        Ok(Replication {
+            brokers: reported.brokers().len(),
+            factor: partition.context("it has no partition")?.replicas().len(),
+        })
+    }
+
     /// Detects the supported durabilities from the broker's reported settings. Creating a topic
     /// proves nothing, because some brokers accept unknown settings.
     pub(crate) async fn levels(&self) -> Result<Levels> {
@@ -472,15 +483,15 @@ impl KafkaAdmin {
         let retention = topic.retention_configs();
         let levels = self.levels().await?;
         ensure!(levels.have(topic.durability), "{}", levels.why());
-        // As many replicas as the cluster gives by default, as in Corelog's own protocol. Not every
-        // single broker understands -1 for that (KIP-464).
+        // Not every single broker understands -1 as its default replication factor (KIP-464).
         let brokers = self
             .0
             .inner()
             .fetch_metadata(None, RESPONSE_TIMEOUT)?
             .brokers()
             .len();
-        let replicas = TopicReplication::Fixed(if brokers > 1 { -1 } else { 1 });
+        let default = if brokers > 1 { -1 } else { 1 };
+        let replicas = TopicReplication::Fixed(topic.replication_factor.map_or(default, i32::from));
         let new = NewTopic::new(topic.name, topic.partitions, replicas)
             .set("max.message.bytes", &largest);
         let mut new = match (levels, topic.durability) {

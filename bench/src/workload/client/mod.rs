@@ -18,6 +18,7 @@ use corelog_client::{Offset, PartitionIndex, TopicPartition};
 use corelog_protocol::{Acks, Compression, Durability};
 
 use crate::latency::Latencies;
+use crate::replication::Replication;
 pub(crate) use pauses::Pauses;
 
 /// How a sender is to send.
@@ -44,6 +45,8 @@ const LEAST_MESSAGE: usize = 1_048_588;
 pub(crate) struct TopicOptions<'a> {
     pub(crate) name: &'a str,
     pub(crate) partitions: i32,
+    /// `None`: the brokers' default.
+    pub(crate) replication_factor: Option<i16>,
     /// Other brokers use their closest equivalent.
     pub(crate) durability: Durability,
     /// Bytes of the largest batch.
@@ -246,6 +249,22 @@ impl Admin {
     pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
         let found = each!(self, client => client.topic(name).await);
         found.context("cannot list the topics")
+    }
+
+    /// `None` for brokers without Kafka's data model.
+    pub(crate) async fn replication(&self, topic: &str) -> Result<Option<Replication>> {
+        let found = match self {
+            Self::Native(client) => client.replication(topic).await,
+            #[cfg(feature = "kafka")]
+            Self::Kafka(client) => client.replication(topic),
+            #[cfg(feature = "nats")]
+            Self::Nats(_) => return Ok(None),
+            #[cfg(feature = "redis")]
+            Self::Redis(_) => return Ok(None),
+        };
+        found
+            .map(Some)
+            .with_context(|| format!("cannot count the replicas of topic {topic}"))
     }
 
     pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {

@@ -16,6 +16,7 @@ use super::{ExistingTopic, LEAST_MESSAGE, Pauses, Received, SenderOptions, Topic
 
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
+use crate::replication::Replication;
 use crate::topics;
 
 /// Bytes of batches that a producer may hold, at least: Kafka's default.
@@ -260,13 +261,17 @@ impl NativeAdmin {
         }))
     }
 
+    pub(crate) async fn replication(&self, topic: &str) -> Result<Replication> {
+        Replication::of_topic(&self.0, topic).await
+    }
+
     pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
         let largest = topic.largest.max(LEAST_MESSAGE).to_string();
         let retention = topic.retention_configs();
         let mut topic = NewTopic {
             name: topic.name.to_owned(),
             partitions: Some(topic.partitions),
-            replication_factor: None,
+            replication_factor: topic.replication_factor,
             configs: vec![
                 ("durability".to_owned(), topic.durability.to_string()),
                 ("max.message.bytes".to_owned(), largest),
