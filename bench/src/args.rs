@@ -198,11 +198,12 @@ pub(crate) struct Args {
     #[arg(long, requires = "verify", value_name = "N")]
     pub(crate) seed: Option<u64>,
 
-    /// Report format
-    #[arg(long, default_value = "text", value_name = "FORMAT")]
-    pub(crate) format: Format,
+    /// Report format. Default: by the ending of --output, or else text
+    #[arg(long, value_name = "FORMAT")]
+    pub(crate) format: Option<Format>,
 
-    /// Write the report to this file instead of standard output
+    /// Write the report to this file instead of standard output. Without --format, FILE.json gets
+    /// JSON, and FILE.html is the same as --html
     #[arg(long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
 
@@ -250,8 +251,9 @@ pub(crate) enum Command {
 }
 
 impl Args {
-    /// Rejects conflicts that depend on values, which clap's attributes cannot express.
-    pub(crate) fn checked(self) -> Result<Self, clap::Error> {
+    /// Rejects conflicts that depend on values, which clap's attributes cannot express, and turns
+    /// `--output FILE.html` into `--html`.
+    pub(crate) fn checked(mut self) -> Result<Self, clap::Error> {
         let acks = self.acks.unwrap_or(Acks::All);
         let is_cluster = self.of_cluster.cluster.is_some();
         let promises = acks == Acks::All || (acks == Acks::Leader && is_cluster);
@@ -264,7 +266,27 @@ impl Args {
             let why = "--replication-factor above 1 needs a cluster, and the embedded broker is alone: name one with --brokers";
             return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
         }
+        if self.format.is_none() && (self.output_ends_in("html") || self.output_ends_in("htm")) {
+            if self.verify || self.transactions || self.html.is_some() {
+                let why = "--output cannot be an HTML page with --verify, --transactions or --html: end its name in .txt or .json";
+                return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
+            }
+            self.html = self.output.take();
+        }
         Ok(self)
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        match self.format {
+            Some(format) => format,
+            None if self.output_ends_in("json") => Format::Json,
+            None => Format::Text,
+        }
+    }
+
+    fn output_ends_in(&self, extension: &str) -> bool {
+        let ending = self.output.as_ref().and_then(|path| path.extension());
+        ending.is_some_and(|it| it.eq_ignore_ascii_case(extension))
     }
 
     /// Seconds that a whole run or a verification shall take.
@@ -312,6 +334,19 @@ mod tests {
     }
 
     #[test]
+    fn the_ending_of_the_output_chooses_the_format_unless_one_is_given() {
+        let format = |arguments: &[&str]| parse(arguments).unwrap().format();
+        assert_eq!(format(&["--output", "run.JSON"]), Format::Json);
+        assert_eq!(format(&["--output", "json"]), Format::Text);
+        assert_eq!(
+            format(&["--output", "run.json", "--format", "text"]),
+            Format::Text
+        );
+        let page = parse(&["--output", "run.html"]).unwrap();
+        assert_eq!((page.output, page.html), (None, Some("run.html".into())));
+    }
+
+    #[test]
     fn values_are_read_in_kafkas_spelling() {
         let args = parse(&[
             "--acks",
@@ -329,7 +364,8 @@ mod tests {
 
     #[test]
     fn contradictions_and_values_out_of_range_are_rejected() {
-        let rejected: [&[&str]; 22] = [
+        let rejected: [&[&str]; 23] = [
+            &["--output", "run.html", "--verify"],
             &["--replication-factor", "3"],
             &["--replication-factor", "0", "-b", "a:1"],
             &["--records", "10", "--duration", "10"],

@@ -163,7 +163,7 @@ fn run_verification(args: &Args) -> Result<bool> {
         return Ok(report.is_good());
     }
     let report = verify::run(plan)?;
-    let text = match args.format {
+    let text = match args.format() {
         Format::Text => report.to_text(),
         Format::Json => report.to_json().context("cannot write JSON")? + "\n",
     };
@@ -187,7 +187,7 @@ fn run_transactions(args: &Args) -> Result<bool> {
 }
 
 fn show_report(args: &Args, report: &(impl Display + Serialize)) -> Result<()> {
-    let text = match args.format {
+    let text = match args.format() {
         Format::Text => report.to_string(),
         Format::Json => serde_json::to_string_pretty(report).context("cannot write JSON")? + "\n",
     };
@@ -207,7 +207,7 @@ fn run_against(args: &Args, against: &Against) -> Result<()> {
         // Interrupted before the first result.
         return Ok(());
     }
-    let text = match args.format {
+    let text = match args.format() {
         Format::Text => measured.to_text(),
         Format::Json => measured.to_json().context("cannot write JSON")? + "\n",
     };
@@ -228,7 +228,7 @@ fn run(args: &Args) -> Result<Report> {
         Ok(report) => report,
         Err(error) => return Err(html.write_failure(error)),
     };
-    let text = match args.format {
+    let text = match args.format() {
         Format::Text => report.to_text(),
         Format::Json => report.to_json().context("cannot write JSON")? + "\n",
     };

@@ -123,8 +123,6 @@ fn a_run_leaves_a_page_and_a_log_of_histograms_and_its_report_can_be_compared() 
         "written",
         "--batch-size",
         "16KiB",
-        "--format",
-        "json",
         "--output",
         &report,
         "--html",
