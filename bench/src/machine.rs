@@ -12,7 +12,28 @@ pub(crate) const STEAL_WORTH_SAYING: f64 = 0.02;
 
 /// The same threshold for other processes' CPU use. It allows for kernel work done for the run
 /// outside its threads.
-pub(crate) const OTHERS_WORTH_SAYING: f64 = 0.15;
+const OTHERS_WORTH_SAYING: f64 = 0.15;
+
+/// The sentences that open the report of a run on a busy machine. `others` is `None` if it may
+/// include the broker's own process.
+pub(crate) fn busy_warnings(steal: f64, others: Option<f64>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if steal > STEAL_WORTH_SAYING {
+        warnings.push(format!(
+            "Warning: the hypervisor gave {:.0} % of this machine's CPU time to others: trust \
+             ratios more than figures, and tail latencies not at all.",
+            steal * 100.0
+        ));
+    }
+    if let Some(others) = others.filter(|share| *share > OTHERS_WORTH_SAYING) {
+        warnings.push(format!(
+            "Warning: other processes took {:.0} % of this machine's CPU time: the figures are too \
+             low, the latencies too high.",
+            others * 100.0
+        ));
+    }
+    warnings
+}
 
 /// What a reader needs to know to compare two reports.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::ceilings::Ceilings;
 use crate::cpu_time::CpuTime;
 use crate::latency::{Distribution, Latencies, LatencySummary, Micros};
-use crate::machine::{Machine, OTHERS_WORTH_SAYING, STEAL_WORTH_SAYING};
+use crate::machine::{Machine, STEAL_WORTH_SAYING, busy_warnings};
 use crate::plan::workload::Kind;
 use crate::replication::Replication;
 use crate::seconds::LatencyOverTime;
@@ -387,6 +387,18 @@ impl Report {
         self.steal > STEAL_WORTH_SAYING
     }
 
+    /// Warns of a busy machine, with the worst shares among `reports`.
+    fn warnings<'a>(reports: impl IntoIterator<Item = &'a Self>) -> Vec<String> {
+        let (mut steal, mut others) = (0.0, None);
+        for report in reports {
+            steal = report.steal.max(steal);
+            if report.settings.brokers == "embedded" {
+                others = Some(report.others.max(others.unwrap_or(0.0)));
+            }
+        }
+        busy_warnings(steal, others)
+    }
+
     /// Caveats about the results, as sentences.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let mut remarks = self.notes.clone();
@@ -400,19 +412,7 @@ impl Report {
             remarks.push("Interrupted: the figures are of a part of the run.".to_owned());
         }
         if self.tails_are_void() {
-            remarks.push(format!(
-                "The hypervisor gave {:.0} % of this machine's CPU time to others: trust the \
-                 shares more than the figures, and what is in brackets not at all.",
-                self.steal * 100.0
-            ));
-        }
-        // A broker in a process of its own would count as one of the others.
-        if self.others > OTHERS_WORTH_SAYING && self.ceilings.is_some() {
-            remarks.push(format!(
-                "Other processes took {:.0} % of this machine's CPU time: the figures are too low, \
-                 the latencies too high.",
-                self.others * 100.0
-            ));
+            remarks.push("Steal has made the figures in brackets unreliable.".to_owned());
         }
         for line in self.latency.iter().filter(|line| line.sent < SENT_IN_TIME) {
             remarks.push(format!(

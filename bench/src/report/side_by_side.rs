@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use super::compare::{Comparison, Row, Run};
 use super::{Report, page, text};
-use crate::machine::STEAL_WORTH_SAYING;
 
 /// The results of both targets.
 pub(crate) struct SideBySide {
@@ -68,6 +67,9 @@ impl SideBySide {
         let Some(first) = self.runs.runs.first() else {
             return Ok(());
         };
+        for warning in Report::warnings(self.runs.runs.iter().map(|run| &run.report)) {
+            writeln!(out, "{warning}")?;
+        }
         text::write_head(&first.report, out)?;
         writeln!(out)?;
         for (letter, run) in ["A", "B"].iter().zip(&self.runs.runs) {
@@ -112,14 +114,6 @@ impl SideBySide {
         )?;
         let steals = self.runs.runs.iter().map(|run| run.report.steal);
         let steal = steals.fold(0.0, f64::max);
-        if steal > STEAL_WORTH_SAYING {
-            writeln!(
-                out,
-                "The hypervisor gave up to {:.0} % of this machine's CPU time to others: trust the ratios more than \
-                 the figures, and those of p99 not at all.",
-                steal * 100.0
-            )?;
-        }
         writeln!(out, "Steal up to {:.1} %.", steal * 100.0)
     }
 

@@ -18,6 +18,9 @@ pub(super) fn render(report: &Report) -> String {
 }
 
 fn write_all(report: &Report, out: &mut String) -> fmt::Result {
+    for warning in Report::warnings([report]) {
+        writeln!(out, "{warning}")?;
+    }
     write_head(report, out)?;
     if let Some(replication) = report.replication {
         writeln!(out, "{replication}")?;

@@ -175,6 +175,7 @@ fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Repo
         slice_s: plan.slice.as_secs_f64(),
         rows,
         steal: now.steal_since(&cpu),
+        others: plan.brokers.is_none().then(|| now.others_since(&cpu)),
         elapsed_s: began.elapsed().as_secs_f64(),
     })
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::machine::Machine;
+use crate::machine::{Machine, busy_warnings};
 use crate::quantity::Thousands;
 use crate::replication::Replication;
 use crate::suite::median;
@@ -20,6 +20,8 @@ pub(crate) struct Report {
     pub(super) rows: Vec<Row>,
     /// The share of the CPU that the hypervisor took.
     pub(super) steal: f64,
+    /// The share that other processes took; `None` for external brokers.
+    pub(super) others: Option<f64>,
     pub(super) elapsed_s: f64,
 }
 
@@ -105,6 +107,9 @@ fn write_line(out: &mut fmt::Formatter<'_>, cells: [&str; 6]) -> fmt::Result {
 
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for warning in busy_warnings(self.steal, self.others) {
+            writeln!(out, "{warning}")?;
+        }
         let machine = &self.machine;
         write!(out, "Corelog {} on Linux {}", self.version, machine.kernel)?;
         for part in [&machine.cpu, &machine.disk].into_iter().flatten() {

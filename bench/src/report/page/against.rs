@@ -23,6 +23,7 @@ pub(in crate::report) fn page(measured: &SideBySide) -> String {
     let reports = || measured.runs.runs.iter().map(|it| (&it.report, &it.name));
     let rounds = measured.reports(0).count() as u64;
     let parts = [
+        facts::warnings(reports().map(|(report, _)| report)),
         measured
             .reports(0)
             .next()

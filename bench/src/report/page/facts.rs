@@ -28,6 +28,11 @@ fn when(report: &Report) -> Option<String> {
     is_known.then(|| when.strftime("%-d %B %Y, %H:%M UTC").to_string())
 }
 
+pub(super) fn warnings<'a>(reports: impl IntoIterator<Item = &'a Report>) -> String {
+    let paragraph = |text: &String| format!("<p class=\"bad\">{}</p>\n", Escaped(text));
+    Report::warnings(reports).iter().map(paragraph).collect()
+}
+
 /// The reports' caveats, each prefixed with its run's name if there is one.
 pub(super) fn remarks<'a>(reports: impl Iterator<Item = (&'a Report, &'a str)>) -> String {
     let mut lines: Vec<String> = Vec::new();

@@ -19,6 +19,7 @@ pub(crate) fn page(report: &Report) -> String {
     let figures = report.all_throughput();
     let courses: Vec<_> = figures.iter().map(|it| it.course(report)).collect();
     let parts = [
+        facts::warnings([report]),
         facts::kind(report),
         headline::top(report),
         section(

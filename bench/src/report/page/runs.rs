@@ -22,6 +22,7 @@ pub(in crate::report) fn page(comparison: &Comparison) -> String {
         .zip(&names)
         .map(|(run, name)| run::about(&run.report, &format!("{name}: the machine and the load")));
     let parts = [
+        facts::warnings(runs.iter().map(|it| &it.report)),
         format!(
             "<p class=\"kind\">{} beside each other</p>\n",
             counted(runs.len() as u64, "load test")

@@ -362,12 +362,13 @@ fn a_lost_record_and_a_disturbed_run_are_reported() {
     report.others = 0.3;
     let text = report.to_text();
     assert!(text.contains("FAILED: 1,234,567 records sent"), "{text}");
+    let top: Vec<_> = text.lines().take(2).collect();
     assert!(
-        text.contains("gave 20 % of this machine's CPU time"),
+        top[0].contains("gave 20 % of this machine's CPU time"),
         "{text}"
     );
     assert!(
-        text.contains("took 30 % of this machine's CPU time"),
+        top[1].contains("took 30 % of this machine's CPU time"),
         "{text}"
     );
 }
