@@ -3,16 +3,11 @@
 //! Used by `corelog doctor`, and at startup before the first executor, whose own errors suggest no
 //! fix. Each finding has one sentence for the fact and one for the remedy.
 
-#![expect(
-    unsafe_code,
-    reason = "limits and file systems are asked by system calls"
-)]
+#![expect(unsafe_code, reason = "limits are asked by system calls")]
 
-use std::ffi::CString;
 use std::fs;
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -287,19 +282,16 @@ fn direct_round_trip(data_dir: &Path) -> io::Result<()> {
 }
 
 fn is_memory(path: &Path) -> bool {
-    let Ok(path) = CString::new(path.as_os_str().as_bytes()) else {
-        return false;
-    };
-    let mut stat = MaybeUninit::<libc::statfs>::uninit();
-    // SAFETY: the path is nul-terminated, and `stat` is valid for writes.
-    if unsafe { libc::statfs(path.as_ptr(), stat.as_mut_ptr()) } != 0 {
-        return false;
-    }
-    // SAFETY: the call succeeded and filled it.
-    unsafe { stat.assume_init() }.f_type == libc::TMPFS_MAGIC
+    rustix::fs::statfs(path).is_ok_and(|found| found.f_type == libc::TMPFS_MAGIC)
 }
 
-fn limit(resource: libc::__rlimit_resource_t) -> io::Result<(u64, u64)> {
+/// The C libraries disagree on the type of `RLIMIT_NOFILE` and its like.
+#[cfg(target_env = "gnu")]
+type Resource = libc::__rlimit_resource_t;
+#[cfg(not(target_env = "gnu"))]
+type Resource = libc::c_int;
+
+fn limit(resource: Resource) -> io::Result<(u64, u64)> {
     let mut limit = MaybeUninit::<libc::rlimit>::uninit();
     // SAFETY: `limit` is valid for writes.
     if unsafe { libc::getrlimit(resource, limit.as_mut_ptr()) } != 0 {
