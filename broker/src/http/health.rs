@@ -97,6 +97,11 @@ impl Health {
         !matches!(self.status, "failed" | "starting" | "not_ready")
     }
 
+    /// A restart would only make a starting broker begin its recovery or its wait again.
+    pub(super) fn is_live(&self) -> bool {
+        self.status != "failed"
+    }
+
     pub(super) fn to_json(&self) -> String {
         let mut json = serde_json::to_string(self).expect("texts always become JSON");
         json.push('\n');

@@ -1,7 +1,7 @@
 //! The HTTP server for operators and monitoring, off the data path.
 //!
-//! One thread with its own tokio runtime serves `/metrics` (Prometheus text), `/health` and
-//! `/ready`. It shares no state with the shards. Each request queries them with a timeout, so a
+//! One thread with its own tokio runtime serves `/metrics` (Prometheus text), `/health`, `/live`
+//! and `/ready`. It shares no state with the shards. Each request queries them with a timeout, so a
 //! hung shard is reported as unresponsive and cannot hang the request. The server starts before the
 //! shards; during startup it only reports progress.
 
@@ -112,6 +112,7 @@ async fn serve(
     let router = Router::new()
         .route("/metrics", get(metrics))
         .route("/health", get(health))
+        .route("/live", get(live))
         .route("/ready", get(ready))
         .with_state(snapshots);
     let (graceful, begins) = oneshot::channel::<()>();
@@ -144,16 +145,21 @@ async fn metrics(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoRespo
 }
 
 async fn health(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoResponse {
-    health_response(snapshots, health::evaluate).await
+    health_response(snapshots, health::evaluate, Health::is_ok).await
+}
+
+async fn live(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoResponse {
+    health_response(snapshots, health::evaluate, Health::is_live).await
 }
 
 async fn ready(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoResponse {
-    health_response(snapshots, health::evaluate_readiness).await
+    health_response(snapshots, health::evaluate_readiness, Health::is_ok).await
 }
 
 async fn health_response(
     snapshots: Arc<StatsCollector>,
     evaluate: fn(&ShardSnapshots, Option<ClusterSnapshot>) -> Health,
+    passes: fn(&Health) -> bool,
 ) -> impl IntoResponse {
     let health = match snapshots.startup_progress() {
         Some(start) => Health::starting(start.to_string()),
@@ -162,7 +168,7 @@ async fn health_response(
             evaluate(&shards, cluster)
         }
     };
-    let status = if health.is_ok() {
+    let status = if passes(&health) {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE

@@ -143,6 +143,20 @@ fn metrics_of_every_shard_are_served() {
 }
 
 #[test]
+fn a_broker_is_live_while_it_starts_and_until_it_fails() {
+    let start = Progress::default();
+    start.begin("reading the journals", 0);
+    let http = serve_with(1, start.clone(), |shard| {
+        Some(ready_reply(snapshot(shard, Some("write failed"))))
+    });
+    assert_eq!(get(http.address(), "/live").0, "HTTP/1.1 200 OK");
+    start.end();
+    let (status, _) = get(http.address(), "/live");
+    assert_eq!(status, "HTTP/1.1 503 Service Unavailable");
+    http.stop();
+}
+
+#[test]
 fn health_names_what_is_wrong() {
     let http = start(2, |shard| Some(snapshot(shard, None)));
     let (status, body) = get(http.address(), "/health");
