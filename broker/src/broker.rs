@@ -58,6 +58,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use corelog_config::{BrokerConfig, ConfigError, ListenAddress};
 use corelog_listener::kafka::Nodes;
@@ -146,8 +147,19 @@ impl Broker {
     /// Like [`Broker::start`], but polls `should_cancel` while waiting for other nodes. If that
     /// returns true, shuts down what has started and returns `None`.
     pub fn start_unless(
+        config: BrokerConfig,
+        should_cancel: impl Fn() -> bool,
+    ) -> Result<Option<Self>, StartError> {
+        Self::start_reporting(config, should_cancel, |_, _| {})
+    }
+
+    /// Like [`Broker::start_unless`], but passes `report` the progress and the time taken, every few
+    /// seconds. Public for the broker's binary alone.
+    #[doc(hidden)]
+    pub fn start_reporting(
         mut config: BrokerConfig,
         should_cancel: impl Fn() -> bool,
+        report: impl Fn(&Progress, Duration),
     ) -> Result<Option<Self>, StartError> {
         config.validate()?;
         let Resources { mut cpus, files } = Resources::for_this_machine(&mut config)?;
@@ -206,7 +218,7 @@ impl Broker {
             http,
             data_dir,
         };
-        match running.threads.start(&progress, should_cancel) {
+        match running.threads.start(&progress, should_cancel, report) {
             Ok(true) => {}
             not_started => {
                 running.abandon();

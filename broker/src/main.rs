@@ -6,6 +6,7 @@
 //! for an invalid command line or configuration.
 
 mod arguments;
+mod systemd;
 
 use std::io::{self, Write};
 use std::pin::pin;
@@ -23,6 +24,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::arguments::Arguments;
+use crate::systemd::Notifier;
 
 /// mimalloc uses huge pages, so a 1 MiB direct write is one DMA segment, not hundreds.
 #[global_allocator]
@@ -56,16 +58,24 @@ fn run(config: BrokerConfig) -> Result<()> {
     // Install the handlers first, so that a signal during startup is not lost.
     let mut stop = listen_for_signals()?;
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+    let systemd = Notifier::new(std::env::var_os("NOTIFY_SOCKET").as_deref());
     loop {
-        let Some(mut broker) = Broker::start_unless(config.clone(), || !stop.is_empty())? else {
+        let started = Broker::start_reporting(
+            config.clone(),
+            || !stop.is_empty(),
+            |progress, elapsed| systemd.starting(progress, elapsed),
+        );
+        let Some(mut broker) = started? else {
             tracing::info!("stopped while waiting for the cluster");
             return Ok(());
         };
         print_addresses(broker.addresses());
+        systemd.serving();
         match runtime.block_on(select(pin!(stop.recv()), pin!(broker.restart_needed()))) {
             Either::Left((name, _)) => {
                 let name = name.context("the signal thread is gone")?;
                 tracing::info!(signal = name, "stopping");
+                systemd.stopping();
                 broker.stop()?;
                 tracing::info!("stopped");
                 return Ok(());

@@ -84,12 +84,16 @@ impl Threads {
         &mut self,
         progress: &Progress,
         should_cancel: impl Fn() -> bool,
+        report: impl Fn(&Progress, Duration),
     ) -> Result<bool, StartError> {
         let cancelled = poll_fn(|_| match progress.is_waiting() && should_cancel() {
             true => Poll::Ready(()),
             false => Poll::Pending,
         });
-        let report = || tracing::info!("still starting: {progress}");
+        let report = |elapsed| {
+            tracing::info!("still starting: {progress}");
+            report(progress, elapsed);
+        };
         wait(
             self.lifecycle.start(cancelled),
             START_REPORT_INTERVAL,
@@ -104,7 +108,7 @@ impl Threads {
     /// Joins all threads, and returns the errors.
     pub(super) fn stop(self) -> Vec<String> {
         let step = Cell::new(StopPhase::Leaders);
-        let report = || tracing::warn!(phase = ?step.get(), "still stopping");
+        let report = |_| tracing::warn!(phase = ?step.get(), "still stopping");
         let stopped = self.lifecycle.stop(|phase| step.set(phase));
         let mut errors = wait(stopped, STOP_REPORT_INTERVAL, report);
         let joined = self.threads.into_iter().map(ShardThread::join);
@@ -116,15 +120,16 @@ impl Threads {
 /// Blocks until `work` is done, which is polled every [`POLL_INTERVAL`] at least. The calling thread may belong to
 /// any runtime, or to none.
 #[expect(clippy::disallowed_methods, reason = "blocks a real thread")]
-fn wait<T>(work: impl Future<Output = T>, interval: Duration, report: impl Fn()) -> T {
+fn wait<T>(work: impl Future<Output = T>, interval: Duration, report: impl Fn(Duration)) -> T {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    let (mut work, mut reported) = (pin!(work), Instant::now());
+    let began = Instant::now();
+    let (mut work, mut reported) = (pin!(work), began);
     loop {
         if let Poll::Ready(done) = work.as_mut().poll(&mut Context::from_waker(&waker)) {
             return done;
         }
         if reported.elapsed() >= interval {
-            report();
+            report(began.elapsed());
             reported = Instant::now();
         }
         thread::park_timeout(POLL_INTERVAL);
