@@ -22,6 +22,11 @@ const MEMLOCK_MIN: u64 = 512 << 10;
 /// Below this a broker with many partitions and connections runs out of descriptors.
 const OPEN_FILES_MIN: u64 = 65_536;
 
+const SECCOMP_REMEDY: &str = "Allow io_uring_setup, io_uring_enter and io_uring_register in the \
+    container's seccomp profile, or use none: `--security-opt seccomp=unconfined` with Docker, \
+    `security_opt: [seccomp=unconfined]` in a compose file, `seccompProfile: {type: Unconfined}` \
+    in a pod's securityContext.";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     Info,
@@ -134,6 +139,16 @@ fn probe_rings(report: &mut MachineReport) {
     }
 }
 
+/// Adds the remedy if an executor's ring exceeds a memlock limit that the probe's small ring fit.
+#[cfg(not(feature = "glommio"))]
+pub(crate) fn explain_ring_error(error: io::Error) -> io::Error {
+    if error.raw_os_error() != Some(libc::ENOMEM) {
+        return error;
+    }
+    let (what, mend) = explain_setup_error(&error, "");
+    io::Error::new(error.kind(), format!("{what} {mend}"))
+}
+
 /// Returns the cause and the remedy for a failed ring setup. `setting` is
 /// `kernel.io_uring_disabled`, or empty if the kernel lacks it.
 fn explain_setup_error(error: &io::Error, setting: &str) -> (String, String) {
@@ -151,17 +166,17 @@ fn explain_setup_error(error: &io::Error, setting: &str) -> (String, String) {
         (Some(libc::EPERM | libc::EACCES), _) => (
             "io_uring is forbidden to this process, most likely by a container's seccomp filter."
                 .to_owned(),
-            "Allow the io_uring_setup, io_uring_enter and io_uring_register system calls in the \
-             container's seccomp profile; with Docker, `--security-opt seccomp=unconfined` allows all."
-                .to_owned(),
+            SECCOMP_REMEDY.to_owned(),
         ),
+        // Podman's and CRI-O's filters return this for a call that they do not list.
         (Some(libc::ENOSYS), _) => (
-            "The kernel has no io_uring.".to_owned(),
-            "Use a kernel of 6.1 or later that is built with CONFIG_IO_URING.".to_owned(),
+            "The kernel has no io_uring, or a container's seccomp filter hides it.".to_owned(),
+            format!("Use a kernel of 6.1 or later with CONFIG_IO_URING. {SECCOMP_REMEDY}"),
         ),
         (Some(libc::ENOMEM), _) => (
             "There is no locked memory left for a ring.".to_owned(),
-            "Raise the memlock limit: `ulimit -l unlimited`, or LimitMEMLOCK=infinity in the unit."
+            "Raise the memlock limit: `ulimit -l unlimited`, `--ulimit memlock=-1` with Docker, or \
+             LimitMEMLOCK=infinity in the unit of the broker or of Kubernetes' container runtime."
                 .to_owned(),
         ),
         _ => (

@@ -45,6 +45,7 @@ fn a_rejected_ring_names_the_remedy() {
     assert!(rejected(libc::EPERM, "1").contains("kernel.io_uring_group"));
     assert!(rejected(libc::EPERM, "0").contains("seccomp"));
     assert!(rejected(libc::ENOSYS, "").contains("6.1"));
+    assert!(rejected(libc::ENOSYS, "0").contains("seccomp"));
     assert!(rejected(libc::ENOMEM, "0").contains("memlock"));
 }
 

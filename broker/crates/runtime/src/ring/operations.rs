@@ -20,6 +20,7 @@ use io_uring::{EnterFlags, IoUring, cqueue, opcode};
 use slab::Slab;
 
 use super::executor::{Executor, current};
+use crate::probe::explain_ring_error;
 
 /// The `user_data` of completions that belong to no [`Operation`].
 const WAKE_FD: u64 = u64::MAX;
@@ -81,7 +82,8 @@ impl Operations {
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_submit_all()
-            .build(u32::try_from(entries).map_err(io::Error::other)?)?;
+            .build(u32::try_from(entries).map_err(io::Error::other)?)
+            .map_err(explain_ring_error)?;
         if let Some(cpu) = cpu {
             pin_io_workers(&ring, cpu);
         }
