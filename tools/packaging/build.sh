@@ -6,6 +6,7 @@
 # Without a name it makes the package, and the image where Docker runs. --bins takes corelog-broker and
 # corelog as they are from a folder instead of building them; --out is where the package goes (.).
 set -euo pipefail
+umask 022
 here=$(cd "$(dirname "$0")" && pwd)
 top=$here/../..
 
@@ -41,13 +42,16 @@ for name in corelog-broker corelog; do
     strip --strip-debug -o "$work/bin/$name" "$bins/$name"
 done
 
-# The minimum glibc version that the binaries need.
-libc_version() {
-    objdump -T "$work"/bin/* | grep -o 'GLIBC_[0-9.]*' | sed 's/GLIBC_//' | sort -uV | tail -n 1
+# The packages of the shared libraries that the binaries need. A build for musl needs none.
+libraries() {
+    local glibc
+    glibc=$(objdump -p "$work"/bin/* | sed -n 's/.*GLIBC_\([0-9]\)/\1/p' | sort -uV | tail -n 1)
+    [ -z "$glibc" ] || echo "libc6 (>= $glibc), libgcc-s1, "
 }
 
 deb() {
     local root=$work/deb architecture build
+    local maintainer="Corelog maintainers <maintainers@corelog.invalid>"
     # Each build gets a higher version, or apt would keep the older one.
     build=$version+$(date -u +%Y%m%d.%H%M%S)
     architecture=$(dpkg --print-architecture)
@@ -55,26 +59,36 @@ deb() {
     install -D -m 0644 "$here/corelog.toml" "$root/etc/corelog/corelog.toml"
     install -D -m 0644 "$here/corelog.service" "$root/usr/lib/systemd/system/corelog.service"
     install -D -m 0644 -t "$root/usr/share/doc/corelog" \
-        "$top/README.md" "$here/grafana.json" "$here/alerts.yml"
-    install -m 0644 "$top/LICENSE" "$root/usr/share/doc/corelog/copyright"
+        "$top/README.md" "$here/grafana.json" "$here/alerts.yml" "$here/debian/copyright"
+    gzip -9n > "$root/usr/share/doc/corelog/changelog.gz" << CHANGELOG
+corelog ($build) unstable; urgency=medium
+
+  * Package $("$bins/corelog-broker" --version).
+
+ -- $maintainer  $(date -uR)
+CHANGELOG
+    install -D -m 0644 "$here/debian/lintian-overrides" "$root/usr/share/lintian/overrides/corelog"
+    install -D -m 0644 -t "$root/usr/share/man/man1" "$here/corelog-broker.1"
     "$bins/corelog" man "$root/usr/share/man/man1"
     gzip -9n "$root"/usr/share/man/man1/*
     mkdir -p "$root/usr/share/bash-completion/completions"
     "$bins/corelog" completion bash > "$root/usr/share/bash-completion/completions/corelog"
-    install -D -t "$root/DEBIAN" "$here"/debian/*
+    install -D -t "$root/DEBIAN" "$here"/debian/{postinst,prerm,postrm}
+    (cd "$root" && find usr -type f -exec md5sum {} + | sort -k 2 > DEBIAN/md5sums)
     echo /etc/corelog/corelog.toml > "$root/DEBIAN/conffiles"
     cat > "$root/DEBIAN/control" << CONTROL
 Package: corelog
 Version: $build
 Architecture: $architecture
-Maintainer: Corelog maintainers <maintainers@corelog.invalid>
+Maintainer: $maintainer
 Section: net
 Priority: optional
 Installed-Size: $(du -sk --exclude=DEBIAN "$root" | cut -f 1)
-Depends: libc6 (>= $(libc_version)), libgcc-s1, passwd
+Depends: $(libraries)passwd
 Description: log broker that speaks Kafka's protocol
- A durable, partitioned log in which each CPU core owns its partitions: io_uring,
- direct I/O, no page cache. Kafka's clients connect to it as they do to Kafka.
+ A durable, partitioned log in which each CPU core owns its partitions:
+ io_uring, direct I/O, no page cache. Kafka's clients connect to it as they do
+ to Kafka.
 CONTROL
     mkdir -p "$out"
     # `apt install ./corelog_*.deb` must match only one file.

@@ -1,56 +1,125 @@
 #!/usr/bin/env bash
-# Installs a package under a temporary root, runs it, upgrades and removes it, and checks the
-# remaining files. The host is not modified.
+# Installs a package, runs it, upgrades and removes it, and checks the remaining files. It needs root,
+# python3 and kcat. The host is not modified: all happens in an overlay of its root file system, with
+# processes and a network of its own, and with a systemctl that only records its calls.
 #
 #   tools/packaging/check.sh corelog_VERSION_ARCHITECTURE.deb
 set -euo pipefail
-# dpkg and useradd need directories that an ordinary user's PATH lacks.
-PATH=$PATH:/usr/sbin:/sbin
+here=$(cd "$(dirname "$0")" && pwd)
 package=$(realpath "${1:?which package?}")
-work=$(mktemp -d)
-broker=
-trap '[ -z "$broker" ] || kill "$broker" 2> /dev/null || true; rm -rf "$work"' EXIT
-root=$work/root
 
-# Ownership is set only under the temporary root, so this needs no privileges.
-packages() {
-    fakeroot -i "$work/owners" -s "$work/owners" dpkg --root="$root" --log="$work/log" \
-        --force-depends --force-script-chrootless --force-confold "$@"
-}
 fail() {
     echo "FAIL: $1" >&2
     exit 1
 }
 
-mkdir -p "$root/etc" "$root/var/lib/dpkg/info" "$root/var/lib/dpkg/updates" "$root/var/lib/corelog"
-touch "$work/owners" "$root/var/lib/dpkg/status" "$root"/etc/{passwd,group,shadow,gshadow}
-packages --install "$package"
-grep -q '^corelog:' "$root/etc/passwd" || fail "there is no user for the service"
+enter_overlay() {
+    local root=$work/memory/root device
+    mkdir "$work"/{memory,tmp,data}
+    chmod 1777 "$work/tmp"
+    mount -t tmpfs tmpfs "$work/memory"
+    mkdir "$work"/memory/{upper,work,root}
+    mount -t overlay -o "lowerdir=/,upperdir=$work/memory/upper,workdir=$work/memory/work" overlay "$root"
+    mount -t proc proc "$root/proc"
+    mount -t tmpfs -o mode=0755 tmpfs "$root/run"
+    mount -t tmpfs -o mode=0755 tmpfs "$root/dev"
+    for device in null urandom; do
+        touch "$root/dev/$device"
+        mount --bind "/dev/$device" "$root/dev/$device"
+    done
+    ln -s /proc/self/fd "$root/dev/fd"
+    mkdir -p "$root/var/lib/corelog" "$root/run/systemd/system"
+    mount --bind "$work/data" "$root/var/lib/corelog"
+    mount --bind "$work/tmp" "$root/tmp"
+    cp "$package" "$root/tmp/corelog.deb"
+    cp "$here/first_steps.sh" "$here/../../README.md" "$root/tmp"
+    ip link set lo up
+    TMPDIR=/tmp chroot "$root" bash -euo pipefail -c check
+}
 
-settings=$root/etc/corelog/corelog.toml
-PATH=$root/usr/bin:$PATH
-corelog-broker --config "$settings" --print-config | grep -q '/var/lib/corelog' || fail "the settings are not read"
-mkfifo "$work/addresses"
-corelog-broker --config "$settings" --data-dir "$work/data" --cores 1 --set journal.file.bytes=4MiB \
-    --listen 127.0.0.1:0 --kafka-listen 127.0.0.1:0 --http-listen 127.0.0.1:0 > "$work/addresses" &
-broker=$!
-exec 3< "$work/addresses"
-read -r _ address <&3 || fail "the broker does not start"
-corelog --brokers "$address" topic create packaged --partitions 2
-echo record | corelog --brokers "$address" produce packaged
-[ "$(corelog --brokers "$address" consume packaged --exit-at-end)" = record ] || fail "the record did not come back"
-kill "$broker"
-wait "$broker" || fail "the broker did not stop cleanly"
-broker=
+# Makes policy-rc.d exit with the given code, runs dpkg, and prints what was done to the service.
+service_calls() {
+    printf '#!/bin/sh\nexit %s\n' "$1" > /usr/sbin/policy-rc.d
+    chmod +x /usr/sbin/policy-rc.d
+    : > /run/calls
+    dpkg --force-confold --no-triggers "${@:2}" >&2 || echo "dpkg failed"
+    grep -v daemon-reload /run/calls || true
+}
 
-echo '# mine' >> "$settings"
-touch "$root/var/lib/corelog/records"
-packages --install "$package"
-grep -q '# mine' "$settings" || fail "an upgrade replaced the settings"
-packages --remove corelog
-[ -e "$settings" ] || fail "a removal took the settings along"
-[ ! -e "$root/usr/bin/corelog-broker" ] || fail "a removal left the broker"
-packages --purge corelog
-[ ! -e "$settings" ] || fail "a purge left the settings"
-[ -e "$root/var/lib/corelog/records" ] || fail "a purge took the records along"
+# Runs the unit's command as its user, and uses the broker as soon as it reports that it is ready.
+run_unit() {
+    python3 - "$1" << 'PYTHON'
+import os, socket, subprocess, sys
+
+unit = dict(line.strip().split("=", 1) for line in open(sys.argv[1]) if "=" in line)
+assert unit["Type"] == "notify"
+systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+systemd.bind("/run/notify")
+systemd.settimeout(120)
+os.chmod("/run/notify", 0o777)
+broker = subprocess.Popen(
+    unit["ExecStart"].split(), user=unit["User"], group=unit["User"], extra_groups=[],
+    env={"NOTIFY_SOCKET": "/run/notify", "CORELOG_JOURNAL_FILE_BYTES": "4MiB"},
+)
+while b"READY=1" not in systemd.recv(4096):
+    pass
+assert os.path.exists("/var/lib/corelog/ports.json")
+subprocess.run(["corelog", "topic", "create", "packaged"], check=True)
+broker.terminate()
+assert b"STOPPING=1" in systemd.recv(4096)
+sys.exit(broker.wait())
+PYTHON
+}
+
+check() {
+    local allow=0 forbid=101 settings=/etc/corelog/corelog.toml
+    local unit=/usr/lib/systemd/system/corelog.service
+    local link=/etc/systemd/system/multi-user.target.wants/corelog.service
+    PATH=/run/bin:/usr/sbin:/usr/bin:/sbin:/bin:$PATH
+    mkdir /run/bin
+    printf '#!/bin/sh\necho "$*" >> /run/calls\n' > /run/bin/systemctl
+    chmod +x /run/bin/systemctl
+    # The host may have the package.
+    dpkg --purge corelog 2> /dev/null
+
+    [ -z "$(service_calls $allow --install /tmp/corelog.deb)" ] || fail "an installation started the service"
+    [ "$(stat -c '%a %U:%G' $settings)" = "640 root:corelog" ] || fail "others can read the settings"
+    if command -v systemd-analyze > /dev/null; then
+        systemd-analyze verify --man=no $unit
+    fi
+    chown corelog: /var/lib/corelog
+    run_unit $unit || fail "the unit's command does not serve"
+    /tmp/first_steps.sh /usr/bin /tmp/README.md
+
+    echo '# mine' >> $settings
+    mkdir -p "$(dirname $link)"
+    ln -s $unit $link
+    [ -z "$(service_calls $forbid --install /tmp/corelog.deb)" ] || fail "an upgrade ignored policy-rc.d"
+    [ -z "$(service_calls $forbid --remove corelog)" ] || fail "a removal ignored policy-rc.d"
+    [ "$(service_calls $allow --install /tmp/corelog.deb)" = "try-restart corelog.service" ] ||
+        fail "an upgrade did not restart the service"
+    [ "$(stat -c '%a %U:%G' $settings)" = "640 root:corelog" ] || fail "an upgrade opened the settings"
+    [ "$(service_calls $allow --remove corelog)" = "stop corelog.service" ] ||
+        fail "a removal did not stop the service"
+    grep -q '# mine' $settings || fail "an upgrade or a removal lost the settings"
+    [ ! -e /usr/bin/corelog-broker ] || fail "a removal left the broker"
+
+    dpkg-statoverride --remove $settings
+    chmod 0600 $settings
+    service_calls $forbid --install /tmp/corelog.deb
+    [ "$(stat -c %a $settings)" = 600 ] || fail "an upgrade changed the administrator's mode"
+
+    dpkg --purge corelog
+    [ ! -e $settings ] || fail "a purge left the settings"
+    [ ! -L $link ] || fail "a purge left the service enabled"
+    ! dpkg-statoverride --list '/etc/corelog*' || fail "a purge left overrides"
+    [ -d /var/lib/corelog/data/packaged-0 ] || fail "a purge took the records along"
+}
+
+[ "$(id -u)" = 0 ] || fail "mounting the overlay needs root"
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+export here package work
+export -f fail enter_overlay service_calls run_unit check
+unshare --mount --net --pid --fork --kill-child bash -euo pipefail -c enter_overlay
 echo "ok: $(basename "$package")"
