@@ -1,15 +1,27 @@
-# Made by build.sh, which puts the binaries beside it. How to run it: broker/docs/operating.md
+# Made by build.sh, which puts the binaries beside it. How to run it: broker/docs/containers.md
 FROM debian:stable-slim
-RUN useradd --system --user-group --no-create-home --home-dir /var/lib/corelog corelog \
-    && install --directory --owner corelog --group corelog --mode 0750 /var/lib/corelog
+# For health checks such as `nc -z localhost 9092`.
+RUN apt-get update && apt-get install --yes --no-install-recommends netcat-openbsd \
+    && rm -r /var/lib/apt/lists/*
+# Existing volumes belong to 999. Group 0 serves platforms that pick the user, such as OpenShift.
+RUN groupadd --system --gid 999 corelog \
+    && useradd --system --uid 999 --gid 999 --no-create-home --home-dir /var/lib/corelog corelog \
+    && install --directory --owner 999 --group 0 --mode 0770 /var/lib/corelog
+# Where compose files for Kafka keep their logs, under any `user:`. A new volume takes the mode of
+# the directory that it covers; without one, only root could write to it.
+RUN install --directory --owner 999 --group 0 --mode 1777 /var/lib/kafka /var/lib/kafka/data \
+    /opt/kafka /tmp/kafka-logs /tmp/kraft-combined-logs /tmp/kraft-broker-logs /tmp/kraft-controller-logs
 COPY corelog-broker corelog /usr/bin/
-USER corelog
+# Kubernetes checks runAsNonRoot only against a number.
+USER 999:999
 WORKDIR /var/lib/corelog
-VOLUME /var/lib/corelog
-ENV CORELOG_DATA_DIR=/var/lib/corelog \
-    CORELOG_KAFKA_LISTEN=0.0.0.0:9092 \
-    CORELOG_LISTEN=0.0.0.0:9190 \
-    CORELOG_HTTP_LISTEN=0.0.0.0:9191
+VOLUME /var/lib/corelog /var/lib/kafka/data
+# The CORELOG_IMAGE_ variables yield to the user's, such as KAFKA_LOG_DIRS.
+ENV CORELOG_KAFKA_ENVIRONMENT=true \
+    CORELOG_IMAGE_DATA_DIR=/var/lib/corelog \
+    CORELOG_IMAGE_KAFKA_LISTEN=0.0.0.0:9092 \
+    CORELOG_IMAGE_LISTEN=0.0.0.0:9190 \
+    CORELOG_IMAGE_HTTP_LISTEN=0.0.0.0:9191
 EXPOSE 9092 9190 9191
 # A start after a crash may take a while; /health answers 503 until it is over.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10m \
