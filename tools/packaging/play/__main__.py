@@ -1,0 +1,91 @@
+"""Plays the compose file and the StatefulSet through, without Docker or Kubernetes.
+
+Containers are made from the text of those files and of the Dockerfile, in Linux namespaces that
+reach no other network. It needs root, iproute2, kcat and the packages of requirements.txt.
+"""
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from checks import Failure, run
+from compose import Compose
+from container import Host
+from deployment import Deployment
+from image import Image
+from kubernetes import RESOLVER_OPTIONS, Kubernetes
+from network import GATEWAY, Network
+from scenario import Bootstrap, Scenario
+
+HERE = Path(__file__).resolve().parent
+PLAYS = ("compose", "from-kafka", "kubernetes")
+PUBLISHED = "localhost:9092,localhost:9093,localhost:9094"
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binaries", type=Path, help="the directory of corelog-broker and corelog")
+    parser.add_argument("--only", choices=PLAYS)
+    parser.add_argument("--quick", action="store_true", help="start in one order, not in all six")
+    parser.add_argument("--logs", type=Path, help="a directory that keeps the brokers' logs")
+    parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    if os.geteuid() != 0:
+        parser.error("creating the namespaces needs root")
+    if not options.inside:
+        return max(isolate(it, options.logs) for it in PLAYS if options.only in (None, it))
+    try:
+        deployment, bootstrap = deploy(options.only, options.binaries, options.inside)
+        Scenario(deployment, bootstrap).play(all_orders=not options.quick)
+    except (Failure, subprocess.TimeoutExpired) as failure:
+        for log in sorted(options.inside.glob("*.log")):
+            print(f"-- {log.name}", *log.read_text().splitlines()[-20:], sep="\n")
+        print(f"FAIL: {failure}")
+        return 1
+    return 0
+
+
+def isolate(play: str, logs: Path | None) -> bool:
+    """Runs a play in namespaces whose processes and mounts end with it. True if it failed."""
+    print(f"== {play}", flush=True)
+    unshare = ("unshare", "--net", "--mount-proc", "--pid", "--fork", "--kill-child")
+    with tempfile.TemporaryDirectory(prefix="corelog-play-") as directory:
+        again = (sys.executable, "-Bu", *sys.argv, "--only", play, "--inside", directory)
+        status = subprocess.call([*unshare, *again], umask=0o022)
+        if logs:
+            (logs / play).mkdir(parents=True, exist_ok=True)
+            for log in Path(directory).glob("*.log"):
+                shutil.copy(log, logs / play)
+    return status != 0
+
+
+def deploy(play: str, binaries: Path, directory: Path) -> tuple[Deployment, Bootstrap]:
+    image = Image(HERE.parent / "Dockerfile", binaries, directory / "image")
+    host = Host(image, Network(), directory)
+    if play == "kubernetes":
+        set_resolver(directory, f"nameserver {GATEWAY}\n{RESOLVER_OPTIONS}")
+        bootstrap = Bootstrap("corelog:9092", "corelog:9190", "corelog:9092")
+        return Kubernetes(host, HERE.parent / "kubernetes.yaml"), bootstrap
+    # Docker's host cannot resolve the names of containers.
+    set_resolver(directory, "nameserver 127.0.0.1\n")
+    if play == "compose":
+        bootstrap = Bootstrap("corelog-1:19092", "corelog-1:9190", PUBLISHED, "localhost:9190")
+        return Compose(host, HERE.parent / "compose.yaml"), bootstrap
+    bootstrap = Bootstrap("kafka-1:19092", "kafka-1:9190", PUBLISHED)
+    return Compose(host, HERE / "from_kafka.yaml"), bootstrap
+
+
+def set_resolver(directory: Path, configuration: str) -> None:
+    """Covers /etc/resolv.conf with an overlay, because it may be a link into the emptied /run."""
+    (directory / "etc").mkdir()
+    (directory / "etc/resolv.conf").write_text(configuration)
+    (directory / "etc/hosts").write_text("127.0.0.1 localhost\n")
+    run("mount", "-t", "overlay", "-o", f"lowerdir={directory}/etc:/etc", "overlay", "/etc")
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,65 @@
+"""Builds a root directory from the Dockerfile. This machine's /usr stands in for the base image."""
+
+import json
+import shlex
+import shutil
+import signal
+from pathlib import Path
+
+from checks import require_known, run
+
+
+class Image:
+    def __init__(self, dockerfile: Path, binaries: Path, directory: Path) -> None:
+        self.root, self.usr = directory / "root", directory / "usr"
+        self.environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
+        self.entrypoint: list[str] = []
+        self.health_check: list[str] = []
+        self.user, self.workdir, self.stop_signal = "0:0", "/", signal.SIGTERM
+
+        self._create_base(directory)
+        run("mount", "--bind", str(self.usr), str(self.root / "usr"))
+        for line in dockerfile.read_text().replace("\\\n", " ").splitlines():
+            if line and not line.startswith("#"):
+                instruction, argument = line.split(maxsplit=1)
+                self._apply(instruction, argument, binaries)
+        run("umount", str(self.root / "usr"))
+
+    def _create_base(self, directory: Path) -> None:
+        for name in ("dev", "etc", "proc", "sys", "tmp", "usr"):
+            (self.root / name).mkdir(parents=True)
+        (self.root / "tmp").chmod(0o1777)
+        for name in ("bin", "sbin", "lib", "lib64"):
+            (self.root / name).symlink_to(f"usr/{name}")
+        for name in ("dev/null", "dev/urandom", "etc/passwd", "etc/group"):
+            (self.root / name).touch()
+        (self.root / "etc/nsswitch.conf").write_text("hosts: files dns\n")
+        for name in ("upper", "work", "usr"):
+            (directory / name).mkdir()
+        layers = f"lowerdir=/usr,upperdir={directory}/upper,workdir={directory}/work"
+        run("mount", "-t", "overlay", "-o", layers, "overlay", str(self.usr))
+
+    def _apply(self, instruction: str, argument: str, binaries: Path) -> None:
+        match instruction:
+            case "RUN" if argument.startswith("apt-get"):
+                pass
+            case "RUN":
+                run("chroot", str(self.root), "/bin/sh", "-c", argument)
+            case "COPY":
+                *sources, target = argument.split()
+                for source in sources:
+                    shutil.copy(binaries / source, self.root / target.lstrip("/"))
+            case "ENV":
+                self.environment.update(pair.partition("=")[::2] for pair in shlex.split(argument))
+            case "USER":
+                self.user = argument
+            case "WORKDIR":
+                self.workdir = argument
+            case "ENTRYPOINT":
+                self.entrypoint = json.loads(argument)
+            case "HEALTHCHECK":
+                self.health_check = json.loads(argument.partition("CMD")[2])
+            case "STOPSIGNAL":
+                self.stop_signal = signal.Signals[argument]
+            case _:
+                require_known([instruction], "FROM EXPOSE VOLUME")
