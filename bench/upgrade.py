@@ -9,7 +9,7 @@ one, and to the new one again. Then the upgrade is finalized, the topic gets thr
 once. `corelog-bench --verify --cluster 3` is the load and the judge all the while. What must be refused on the way is
 tried. About a minute. If anything fails, the brokers' files and logs stay.
 
-With --from-level 2, OLD is a build of feature level 2. The topic then has three replicas all along, and each broker is
+With --from-level 2 or 3, OLD is a build of that level. The topic then has three replicas all along, and each broker is
 also killed once while the builds are mixed.
 """
 
@@ -87,8 +87,8 @@ def kill_each(cluster: Corelog) -> None:
         cluster.wait_until_in_sync()
 
 
-def there_and_back_with_replicas(cluster: Corelog, old: Path, new: Path) -> None:
-    """From feature level 2 to the highest that the new build knows."""
+def there_and_back_with_replicas(cluster: Corelog, old: Path, new: Path, old_level: int) -> None:
+    """From the old build's feature level to the highest that the new build knows."""
 
     def finalize() -> int:
         told = cluster.corelog("cluster", "upgrade", "--finalize", "--yes", "--format", "json")
@@ -98,15 +98,15 @@ def there_and_back_with_replicas(cluster: Corelog, old: Path, new: Path) -> None
         refused("finalizing beside older brokers", finalize)
         kill_each(cluster)
 
-    expect_level(cluster, 2)
+    expect_level(cluster, old_level)
     if any(len(it.replicas) != 3 for it in cluster.partitions()):
         raise Failed("a partition does not have three replicas")
     roll(cluster, new, while_mixed)
     roll(cluster, old)
     roll(cluster, new)
-    expect_level(cluster, 2)
+    expect_level(cluster, old_level)
     step("the upgrade is finalized")
-    if (level := finalize()) <= 2:
+    if (level := finalize()) <= old_level:
         raise Failed("the new build knows no higher feature level")
     expect_level(cluster, level)
     print(f"  the cluster is at feature level {level}", flush=True)
@@ -166,7 +166,7 @@ def prove(options, folder):
             if options.from_level == 1:
                 there_and_back(cluster, old, new)
             else:
-                there_and_back_with_replicas(cluster, old, new)
+                there_and_back_with_replicas(cluster, old, new, options.from_level)
             replicate_and_kill(cluster, topic, old, new)
             step("the load ends")
             load.send_signal(signal.SIGUSR1)
@@ -181,7 +181,7 @@ def main():
     end_by_signals()
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("old", type=Path, help="the older corelog-broker")
-    arguments.add_argument("--from-level", type=int, choices=(1, 2), default=1, help="the feature level of OLD")
+    arguments.add_argument("--from-level", type=int, choices=(1, 2, 3), default=1, help="the feature level of OLD")
     arguments.add_argument("--binaries", type=lambda it: Path(it).resolve(), default=ROOT / "target/release")
     arguments.add_argument("--folder", type=Path, help="for the brokers' data")
     arguments.add_argument("--rate", type=int, default=2000, help="records a second")

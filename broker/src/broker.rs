@@ -52,21 +52,21 @@ mod recovery_time;
 pub mod resources;
 #[doc(hidden)]
 pub mod shard_thread;
+#[doc(hidden)]
+pub mod sockets;
 mod threads;
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_config::{BrokerConfig, ConfigError, ListenAddress};
-use corelog_listener::kafka::Nodes;
+use corelog_config::{BrokerConfig, ConfigError};
 use corelog_metadata::Incarnation;
 use corelog_protocol::ShardId;
 use corelog_runtime::{
-    Finding, ListeningSocket, MeshSender, Progress, Severity, probe_machine,
-    raise_open_files_limit, remote,
+    Finding, MeshSender, Progress, Severity, probe_machine, raise_open_files_limit, remote,
 };
 use corelog_shard::{ShardMessage, metadata_mesh_index};
 use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
@@ -79,6 +79,7 @@ pub use resources::ResourceError;
 use resources::Resources;
 #[doc(inline)]
 pub use shard_thread::ShardError;
+use sockets::{Sockets, bind_http, listen_error, machine_name};
 use threads::Threads;
 
 /// A running broker. Dropping it shuts it down cleanly.
@@ -95,7 +96,7 @@ pub struct Broker {
 pub struct Addresses {
     /// The native protocol.
     pub native: SocketAddr,
-    /// Kafka's protocol, if it is served.
+    /// Kafka's protocol, if it is served: the first listener.
     pub kafka: Option<SocketAddr>,
     /// `/metrics` and `/health`.
     pub http: SocketAddr,
@@ -172,18 +173,14 @@ impl Broker {
             config.journal_file_bytes = data_dir.fit_journals(&config, shards)?;
         }
         probe(data_dir.path())?;
-        let native = bind(&config.listen, ListeningSocket::bind)?;
-        let kafka = bind_kafka(&config, shards)?;
-        let peer = config.peer_listen.as_ref();
-        let peer = peer.map(|address| bind(address, ListeningSocket::bind));
-        let http = bind(&config.http_listen, TcpListener::bind)?;
-        let addresses = Addresses {
-            native: native.local_addr().map_err(listen_error(&config.listen))?,
-            kafka: kafka.first().map(|(_, address)| *address),
-            http: http
-                .local_addr()
-                .map_err(listen_error(&config.http_listen))?,
-        };
+        if config.needs_machine_name() {
+            config.machine_name = machine_name();
+        }
+        let sockets = Sockets::bind(&config, shards)?;
+        let http = bind_http(&config)?;
+        let addresses = sockets
+            .addresses(&http)
+            .map_err(listen_error(&config.listen))?;
 
         let (config, progress) = (Arc::new(config), Progress::default());
         progress.begin("starting the shards", 0);
@@ -196,9 +193,7 @@ impl Broker {
             directory: data_dir.directory(),
             cluster_id: named.or(config.cluster_id.as_deref()).map(str::to_owned),
             incarnation: Incarnation::draw(),
-            native,
-            kafka: kafka.into_iter().map(|(socket, _)| socket).collect(),
-            peer: peer.transpose()?,
+            sockets,
             progress: progress.clone(),
         };
         let node = parts.assemble().map_err(listen_error(&config.listen))?;
@@ -251,6 +246,7 @@ impl Broker {
     /// Returns `config` unchanged if the machine's resources do not suffice.
     pub fn settings_in_force(config: BrokerConfig) -> BrokerConfig {
         let mut fitted = config.clone();
+        fitted.listen = config.listeners_for_native()[0].address();
         match Resources::for_this_machine(&mut fitted) {
             Ok(_) => fitted,
             Err(_) => config,
@@ -388,48 +384,4 @@ fn probe(data_dir: &Path) -> Result<(), StartError> {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
     Ok(())
-}
-
-fn bind<T>(
-    address: &ListenAddress,
-    bind: impl FnOnce(SocketAddr) -> io::Result<T>,
-) -> Result<T, StartError> {
-    let resolved = address.resolve().map_err(listen_error(address))?;
-    bind(resolved).map_err(listen_error(address))
-}
-
-/// Binds one socket for each Kafka node that the broker advertises, on consecutive or ephemeral
-/// ports.
-fn bind_kafka(
-    config: &BrokerConfig,
-    shards: u16,
-) -> Result<Vec<(ListeningSocket, SocketAddr)>, StartError> {
-    let Some(first) = config.kafka_listen.as_ref().filter(|_| shards > 0) else {
-        return Ok(Vec::new());
-    };
-    let nth = |port: u16, number: u16| {
-        port.checked_add(number).ok_or_else(|| StartError::Listen {
-            address: ListenAddress::new(first.host(), port).to_string(),
-            source: io::Error::new(
-                io::ErrorKind::InvalidInput,
-                "kafka.shard.listeners needs one consecutive port for each shard, but ports end at 65535",
-            ),
-        })
-    };
-    let bind_node = |number| {
-        nth(config.kafka_advertised_port, number)?;
-        let address = match first.port() {
-            0 => first.clone(),
-            port => ListenAddress::new(first.host(), nth(port, number)?),
-        };
-        let socket = bind(&address, ListeningSocket::bind)?;
-        let bound = socket.local_addr().map_err(listen_error(&address))?;
-        Ok((socket, bound))
-    };
-    (0..Nodes::count(config, shards)).map(bind_node).collect()
-}
-
-fn listen_error(address: &ListenAddress) -> impl FnOnce(io::Error) -> StartError {
-    let address = address.to_string();
-    |source| StartError::Listen { address, source }
 }

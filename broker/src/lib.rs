@@ -21,8 +21,8 @@ pub mod config {
         Allowed, Assignor, Assignors, BrokerConfig, ByteSize, CLEANER_BACKOFF, Chosen,
         CleanupPolicy, ClientMetricsConfig, ClusterNodes, ClusterNodesError, CompressionType,
         ConfigDescription, ConfigError, ConfigLayers, ConnectionOverrides, Contradiction, Cores,
-        CoresError, GroupConfig, InvalidValue, Key, ListenAddress, Origin, ProcessRoles, Secret,
-        SettingError, Settings, TopicConfig, TopicConfigError, ValueSource, ValueType,
+        CoresError, Endpoints, GroupConfig, InvalidValue, Key, ListenAddress, Origin, ProcessRoles,
+        Secret, SettingError, Settings, TopicConfig, TopicConfigError, ValueSource, ValueType,
     };
 }
 

@@ -149,6 +149,8 @@ async fn begin(
         return Ok(());
     };
     let controller = node.catch_up(&storage).await?;
+    let registration =
+        registration.at_level(controller.image().feature_level, &local_node.config)?;
     let import = Import::find(&storage).await;
     let mut import = import.map_err(|error| first_shard_error(ShardError::Import(error)))?;
     // A standalone broker can register before it is ready, since no other could lead meanwhile.

@@ -11,11 +11,11 @@ use corelog_config::BrokerConfig;
 use corelog_controller::LocalNode;
 use corelog_listener::kafka::Nodes;
 use corelog_metadata::{
-    BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, KafkaPorts,
-    MetadataImage, topic_defaults_of,
+    BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, MetadataImage,
+    topic_defaults_of,
 };
 use corelog_protocol::ShardId;
-use corelog_runtime::{ListeningSocket, Mesh, MeshSender, Progress, latest, remote};
+use corelog_runtime::{Mesh, MeshSender, Progress, latest, remote};
 use corelog_shard::{ShardMessage, StopPhase, metadata_mesh_index};
 use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
@@ -24,6 +24,7 @@ use futures_util::stream::FuturesUnordered;
 use super::metadata_thread::{self, MetadataSetup};
 use super::resources::Files;
 use super::shard_thread::{FirstShard, ShardSetup, StartupRole};
+use super::sockets::Sockets;
 use super::{ShardError, StartError};
 
 /// The total capacity of one participant's mesh queues. Queues are preallocated, one per pair of
@@ -43,11 +44,7 @@ pub struct NodeParts {
     /// `None` adopts the id of the cluster in `cluster.nodes`.
     pub cluster_id: Option<String>,
     pub incarnation: Incarnation,
-    pub native: ListeningSocket,
-    /// One per advertised Kafka node; empty if the Kafka listener is disabled.
-    pub kafka: Vec<ListeningSocket>,
-    /// `peer.listen`
-    pub peer: Option<ListeningSocket>,
+    pub sockets: Sockets,
     pub progress: Progress,
 }
 
@@ -82,30 +79,16 @@ struct Start {
 impl NodeParts {
     pub fn assemble(self) -> io::Result<AssembledNode> {
         let (config, shards) = (Arc::clone(&self.config), self.shards);
-        let port = |socket: &ListeningSocket| io::Result::Ok(socket.local_addr()?.port());
-        let kafka_ports = self
-            .kafka
-            .iter()
-            .map(port)
-            .collect::<io::Result<Vec<_>>>()?;
-        let address = config.peer_address(port(self.peer.as_ref().unwrap_or(&self.native))?);
+        let (advertised, listener_names) = self.sockets.advertise(&config, shards)?;
+        let address = advertised.peer_address();
         let registration = BrokerRegistration {
-            id: config.broker_id,
-            host: config.advertised_host().to_owned(),
-            port: config.advertised_port(port(&self.native)?),
-            shards,
-            broker_epoch: 0,
             incarnation: self.incarnation,
             directory: self.directory,
             rack: config.broker_rack.clone(),
-            peer_host: address.host().to_owned(),
-            peer_port: address.port(),
-            kafka: KafkaPorts::advertised(&config, &kafka_ports),
             features: FeatureLevels::OWN,
             topic_defaults: topic_defaults_of(&config),
             fenced: true,
-            draining: false,
-            stopping: false,
+            ..advertised
         };
 
         let participants = metadata_mesh_index(shards) + 1;
@@ -124,22 +107,22 @@ impl NodeParts {
         let (others, recovery_receivers): (Vec<_>, Vec<_>) =
             (1..shards).map(|_| remote::channel()).unzip();
 
-        let mut sockets = Vec::from_iter(self.peer);
+        let mut sockets = Vec::from_iter(self.sockets.peer);
         let mut roles = Vec::new();
         match shards {
-            0 => sockets.push(self.native),
+            0 => sockets.extend(self.sockets.native),
             _ => roles.push(StartupRole::First(Box::new(FirstShard {
                 known,
                 deletions_finished: deletions_sender,
                 others,
                 peer_acceptor: peer_acceptor.clone(),
-                native: self.native,
-                kafka: self.kafka,
+                native: self.sockets.native,
+                kafka: self.sockets.kafka,
                 serve: may_serve,
             }))),
         }
         roles.extend(recovery_receivers.into_iter().map(StartupRole::Other));
-        let kafka_nodes = Arc::new(Nodes::new(&config, &kafka_ports));
+        let kafka_nodes = Arc::new(Nodes::new(config.broker_id, registration.kafka.clone()));
         assert_eq!(ports.len(), usize::from(shards), "one mesh port per shard");
         assert_eq!(roles.len(), usize::from(shards), "one role per shard");
         let per_shard = ports.into_iter().zip(endpoints.shards).zip(roles).zip(0..);
@@ -165,6 +148,7 @@ impl NodeParts {
                 arrivals,
                 images: images.clone(),
                 kafka_nodes: Arc::clone(&kafka_nodes),
+                listener_names: listener_names.clone(),
                 progress: self.progress.clone(),
                 role,
                 started,

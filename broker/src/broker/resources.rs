@@ -197,18 +197,16 @@ impl Files {
             let of_log = LogOptions::descriptors(segments, config.journal_files) as u64;
             shards as u64 * (EXECUTOR_FILES + of_log)
         };
-        let kafka_nodes = match config.kafka_listen {
-            Some(_) => Nodes::count(config, u16::try_from(shards).unwrap_or(u16::MAX)),
-            None => 0,
-        };
+        let kafka_nodes = Nodes::count(config, u16::try_from(shards).unwrap_or(u16::MAX));
+        let listening = config.listeners_for_kafka().len() * usize::from(kafka_nodes)
+            + config.listeners_for_native().len();
         // Per listed node and direction: one connection per pair of shards, plus the metadata
         // thread's.
         let of_peers = (2 * config.cluster_nodes.len() * (shards * shards + 2)) as u64;
         let of_peers =
             of_peers.min(limit / PEER_FILES_DIVISOR) + u64::from(config.peer_listen.is_some());
         let others = |limit| {
-            let sockets =
-                2 + u64::from(kafka_nodes) + of_peers + max_http_connections(limit) as u64;
+            let sockets = 1 + listening as u64 + of_peers + max_http_connections(limit) as u64;
             machine.open_files + PROCESS_FILES + sockets
         };
         let clients = (CONNECTIONS_MIN + max_pending_rejections(CONNECTIONS_MIN)) as u64;

@@ -11,7 +11,7 @@ use corelog_controller::MetadataError;
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
 use corelog_listener::kafka::{KafkaListener, Nodes};
 use corelog_listener::native::NativeListener;
-use corelog_listener::{Acceptor, ListenerOptions, ReceiveBudget};
+use corelog_listener::{Acceptor, ListenerNames, ListenerOptions, ReceiveBudget};
 use corelog_log::{
     AbsenceReason, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
     Recovered, RecoveryError, RecoveryRules, ShardLog, recover_with_rules, remove_deleted_topics,
@@ -52,6 +52,7 @@ pub struct ShardSetup {
     pub(super) arrivals: IncomingConnections,
     pub(super) images: Subscriber<MetadataImage>,
     pub(super) kafka_nodes: Arc<Nodes>,
+    pub(super) listener_names: ListenerNames,
     pub(super) progress: Progress,
     pub(super) role: StartupRole,
     pub(super) started: remote::ReplySender<Result<(), ShardError>>,
@@ -79,9 +80,9 @@ pub(super) struct FirstShard {
     pub(super) deletions_finished: remote::ReplySender<Option<i64>>,
     pub(super) others: Vec<remote::ReplySender<Arc<RecoveryOutput>>>,
     pub(super) peer_acceptor: PeerAcceptor,
-    pub(super) native: ListeningSocket,
-    /// One per advertised Kafka node.
-    pub(super) kafka: Vec<ListeningSocket>,
+    pub(super) native: Vec<ListeningSocket>,
+    /// For each listener, one per advertised Kafka node.
+    pub(super) kafka: Vec<Vec<ListeningSocket>>,
     /// Resolves when startup is complete.
     pub(super) serve: remote::ReplyReceiver<()>,
 }
@@ -143,6 +144,7 @@ async fn run_unboxed(
         arrivals,
         images,
         kafka_nodes,
+        listener_names,
         progress,
         role,
         started,
@@ -150,6 +152,7 @@ async fn run_unboxed(
         restart,
     } = setup;
     let mut options = ListenerOptions::from(&*config);
+    options.names = listener_names;
     files.bound(&mut options);
     let start = async {
         let storage = storage.map_err(ShardError::Storage)?;
@@ -291,7 +294,7 @@ async fn run_unboxed(
 /// The sockets on which shard 0 accepts clients once startup is complete.
 struct PendingListeners {
     acceptor: Acceptor,
-    kafka: Vec<ListeningSocket>,
+    kafka: Vec<Vec<ListeningSocket>>,
     serve: remote::ReplyReceiver<()>,
 }
 
@@ -305,7 +308,10 @@ async fn start_first_shard(
     first: FirstShard,
     progress: &Progress,
 ) -> Result<(Arc<RecoveryOutput>, PendingListeners), ShardError> {
-    let native = first.native.into_listener().map_err(ShardError::Storage)?;
+    let native = first.native.into_iter().map(ListeningSocket::into_listener);
+    let native = native
+        .collect::<io::Result<Vec<_>>>()
+        .map_err(ShardError::Storage)?;
     let acceptor = Acceptor::open(native, first.peer_acceptor, options, progress.clone());
     let known = first.known.await;
     let known = known.map_err(|_| ShardError::FirstShardFailed)?;
@@ -374,7 +380,7 @@ struct Listeners {
 /// Accepts clients from the end of startup until the listeners stop.
 async fn serve_clients(
     serve: remote::ReplyReceiver<()>,
-    (acceptor, kafka): (Rc<Acceptor>, Vec<ListeningSocket>),
+    (acceptor, kafka): (Rc<Acceptor>, Vec<Vec<ListeningSocket>>),
     listeners: Listeners,
 ) {
     if serve.await.is_err() {
@@ -382,7 +388,8 @@ async fn serve_clients(
         return;
     }
     let limit = Rc::<ConnectionLimit>::default();
-    let kafka = kafka.into_iter().enumerate().map(|(node, socket)| {
+    let kafka = kafka.into_iter().flat_map(|it| it.into_iter().enumerate());
+    let kafka = kafka.map(|(node, socket)| {
         let (listeners, limit) = (&listeners, Rc::clone(&limit));
         async move {
             match socket.into_listener() {

@@ -11,4 +11,4 @@ mod recovery;
 mod replicas;
 mod users;
 
-pub(crate) use processes::Cluster;
+pub(crate) use processes::{Cluster, unused_address};

@@ -289,8 +289,8 @@ final class Tools {
                 + "FinalizedVersionLevel: \\S+");
         says(told, "^Feature: group.version\\s");
         if (Checks.AGAINST_CORELOG) {
-            says(told, "^Feature: corelog.version\\s.*FinalizedVersionLevel: 3");
-            says(run("FeatureCommand", "upgrade", "--feature", "corelog.version=3"), "was upgraded to 3");
+            says(told, "^Feature: corelog.version\\s.*FinalizedVersionLevel: 4");
+            says(run("FeatureCommand", "upgrade", "--feature", "corelog.version=4"), "was upgraded to 4");
         }
     }
 

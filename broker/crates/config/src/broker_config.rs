@@ -7,7 +7,7 @@ use super::secret::HIDDEN;
 use super::table::config_table;
 use super::{
     Allowed, Assignors, ByteSize, Chosen, ClusterNodes, ConfigError, ConnectionOverrides, Cores,
-    ListenAddress, Origin, ProcessRoles, Secret, TopicConfig,
+    Endpoints, ListenAddress, Origin, ProcessRoles, Secret, TopicConfig,
 };
 
 /// Kafka's group timeouts are 32-bit.
@@ -62,8 +62,46 @@ config_table! {
             kafka_advertised_port: u16 = 0,
             Allowed::integer(0, u16::MAX as i64);
 
+        /// Named listeners for Kafka clients and controllers, in place of `kafka.listen`. An empty
+        /// host binds all addresses.
+        "listeners" =>
+            listeners: Endpoints = Endpoints::default(),
+            Endpoints::ALLOWED;
+
+        /// What the clients of each of `listeners` are told. Defaults to the listener's own
+        /// address, with `kafka.advertised.host` or `advertised.host` if set.
+        "advertised.listeners" =>
+            advertised_listeners: Endpoints = Endpoints::default(),
+            Endpoints::ALLOWED;
+
+        /// Each listener's security protocol. Those in use must have PLAINTEXT.
+        "listener.security.protocol.map" =>
+            listener_security_protocol_map: Option<String> = None,
+            Allowed::OptionalText("`NAME:PROTOCOL`, separated by commas");
+
+        /// The `listeners` that serve other nodes instead of Kafka clients.
+        "controller.listener.names" =>
+            controller_listener_names: Option<String> = None,
+            Allowed::OptionalText("names, separated by commas");
+
+        /// The one of `listeners` whose hosts `listen` binds and advertises by default. If not set,
+        /// PLAINTEXT or else the first.
+        "inter.broker.listener.name" =>
+            inter_broker_listener_name: Option<String> = None,
+            Allowed::OptionalText("a name");
+
+        /// Named listeners for native clients, in addition to `listen`.
+        "native.listeners" =>
+            native_listeners: Endpoints = Endpoints::default(),
+            Endpoints::ALLOWED;
+
+        /// What the clients of each of `native.listeners` are told.
+        "native.advertised.listeners" =>
+            native_advertised_listeners: Endpoints = Endpoints::default(),
+            Endpoints::ALLOWED;
+
         /// Presents each shard to Kafka clients as a broker, on consecutive ports from that of
-        /// `kafka.listen`, so that requests arrive at the partition's shard.
+        /// each listener, so that requests arrive at the partition's shard.
         "kafka.shard.listeners" =>
             kafka_shard_listeners: bool = false,
             Allowed::Boolean;
@@ -560,6 +598,9 @@ config_table! {
     also {
         /// What a topic gets for every setting that it does not set itself.
         topic_defaults: TopicConfig = TopicConfig::default();
+        /// What a listener with an empty host advertises. Startup looks it up.
+        #[doc(hidden)]
+        machine_name: String = String::new();
         /// Which settings were set explicitly.
         chosen: Chosen = Chosen::default();
     }
@@ -592,6 +633,7 @@ impl BrokerConfig {
         self.topic_defaults
             .check_defaults(None)
             .map_err(|found| contradiction(found.to_string()))?;
+        self.check_listeners().map_err(contradiction)?;
         self.check_cluster().map_err(contradiction)?;
         self.check_groups()?;
         self.check_connection_limits().map_err(contradiction)?;
@@ -715,7 +757,7 @@ impl BrokerConfig {
     pub fn advertised_host(&self) -> &str {
         self.advertised_host
             .as_deref()
-            .unwrap_or_else(|| self.host_for(&self.listen))
+            .unwrap_or_else(|| self.default_advertised_host())
     }
 }
 

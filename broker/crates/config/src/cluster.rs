@@ -1,6 +1,6 @@
 //! Derives a node's roles and advertised addresses, and validates its cluster settings locally.
 
-use super::{BrokerConfig, ListenAddress, ProcessRoles, listen_address};
+use super::{BrokerConfig, ListenAddress, ProcessRoles, host};
 
 impl BrokerConfig {
     /// Whether this node holds partitions and serves clients.
@@ -14,7 +14,7 @@ impl BrokerConfig {
     }
 
     /// The address advertised to other nodes. `listening` is the bound port of `peer.listen` or,
-    /// without that, of `listen`.
+    /// without that, of the controller listener or `listen`.
     pub fn peer_address(&self, listening: u16) -> ListenAddress {
         let listed = self.cluster_nodes.address(self.broker_id);
         match (&self.peer_advertised, &self.peer_listen, listed) {
@@ -24,9 +24,10 @@ impl BrokerConfig {
             }
             (None, Some(_), Some(listed)) => ListenAddress::new(listed.host(), listening),
             (None, Some(_), None) => ListenAddress::new(self.advertised_host(), listening),
-            (None, None, None) => {
-                ListenAddress::new(self.advertised_host(), self.advertised_port(listening))
-            }
+            (None, None, None) => match self.controller_listener() {
+                Some(listener) => listener.advertised(listening),
+                None => ListenAddress::new(self.advertised_host(), self.advertised_port(listening)),
+            },
         }
     }
 
@@ -36,6 +37,12 @@ impl BrokerConfig {
             Some(listed) if listen.is_every_address() => listed.host(),
             _ => listen.host(),
         }
+    }
+
+    /// Whether `cluster.nodes` lists another node that may be on another machine.
+    pub(super) fn has_remote_nodes(&self) -> bool {
+        let mut nodes = self.cluster_nodes.iter();
+        nodes.any(|(id, address)| id != self.broker_id && !address.is_loopback())
     }
 
     /// Validates the cluster settings. The error includes the remedy.
@@ -80,11 +87,10 @@ impl BrokerConfig {
     /// Rejects advertising loopback to nodes on other machines. An explicit host for clients is
     /// allowed, since containers on one machine need that.
     fn check_loopback(&self) -> Result<(), String> {
-        let mut nodes = self.cluster_nodes.iter();
-        if !nodes.any(|(id, address)| id != self.broker_id && !address.is_loopback()) {
+        if !self.has_remote_nodes() {
             return Ok(());
         }
-        let advertised = |host: &str, remedy: &str| match listen_address::is_loopback(host) {
+        let advertised = |host: &str, remedy: &str| match host::is_loopback(host) {
             true => Err(format!(
                 "this broker tells others to reach it at {host}, which is themselves: {remedy}"
             )),
@@ -106,7 +112,11 @@ impl BrokerConfig {
             "set `listen` to an address that they reach, such as 0.0.0.0:9190, or set \
              `advertised.host`",
         )?;
-        if self.kafka_listen.is_none() || self.kafka_advertised_host.is_some() {
+        let all_have_names = self
+            .listeners_for_kafka()
+            .iter()
+            .all(|it| it.name.is_some());
+        if all_have_names || self.kafka_advertised_host.is_some() {
             return Ok(());
         }
         advertised(

@@ -5,7 +5,7 @@ use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::value::ConfigValue;
-use super::{Allowed, ListenAddress};
+use super::{Allowed, ListenAddress, host};
 
 /// The bootstrap list `cluster.nodes`, sorted by id: `1@a:9190,2@b:9190`. Ids and addresses are
 /// unique.
@@ -68,6 +68,25 @@ impl ClusterNodes {
     pub fn address(&self, broker: BrokerId) -> Option<&ListenAddress> {
         let listed = self.iter().find(|(id, _)| *id == broker);
         listed.map(|(_, address)| address)
+    }
+
+    /// The host at which to reach a node that advertises `advertised`. A broker that was started
+    /// alone may advertise a wildcard; the nodes that join it have it in their lists.
+    #[doc(hidden)]
+    pub fn reachable_host<'a>(&'a self, broker: BrokerId, advertised: &'a str) -> &'a str {
+        let listed = self
+            .address(broker)
+            .filter(|_| host::is_wildcard(advertised));
+        listed.map_or(advertised, ListenAddress::host)
+    }
+
+    /// As `reachable_host`, with the port.
+    #[doc(hidden)]
+    pub fn reachable(&self, broker: BrokerId, advertised: &ListenAddress) -> ListenAddress {
+        let listed = self
+            .address(broker)
+            .filter(|_| advertised.is_every_address());
+        listed.unwrap_or(advertised).clone()
     }
 }
 

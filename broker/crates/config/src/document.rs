@@ -39,7 +39,15 @@ An unknown name or invalid value fails startup. `CORELOG_BROKERS` and
 const AREAS: [(&str, &[&str]); 13] = [
     (
         "Addresses",
-        &["listen", "advertised.", "kafka.", "http.listen"],
+        &[
+            "listen",
+            "advertised.",
+            "kafka.",
+            "native.",
+            "controller.listener.",
+            "inter.broker.listener.",
+            "http.listen",
+        ],
     ),
     (
         "The broker",

@@ -20,9 +20,13 @@ mod cores;
 mod description;
 #[cfg(test)]
 mod document;
+mod endpoints;
+#[doc(hidden)]
+pub mod host;
 mod internal_topics;
 mod layers;
 mod listen_address;
+mod listeners;
 mod process_roles;
 mod secret;
 mod suggestion;
@@ -47,9 +51,12 @@ pub use connection_overrides::ConnectionOverrides;
 pub use contradiction::Contradiction;
 pub use cores::{Cores, CoresError};
 pub use description::{ConfigDescription, ValueSource, ValueType};
+pub use endpoints::Endpoints;
 pub use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use layers::{ConfigError, ConfigLayers, Origin};
 pub use listen_address::ListenAddress;
+#[doc(hidden)]
+pub use listeners::{Listener, PLAINTEXT};
 pub use process_roles::ProcessRoles;
 pub use secret::Secret;
 pub use table::{InvalidValue, Key};

@@ -1,11 +1,11 @@
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{SocketAddr, ToSocketAddrs};
 
 use serde::{Deserialize, Serialize};
 
-use super::Allowed;
 use super::value::ConfigValue;
+use super::{Allowed, host};
 
 /// Where to listen or to connect: a host name or address, and a port. Port 0 lets the system pick one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -32,18 +32,16 @@ impl ListenAddress {
 
     /// Whether the host is a wildcard, such as 0.0.0.0.
     pub(crate) fn is_every_address(&self) -> bool {
-        self.host
-            .parse()
-            .is_ok_and(|ip: IpAddr| ip.is_unspecified())
+        host::is_wildcard(&self.host)
     }
 
     pub(crate) fn is_loopback(&self) -> bool {
-        is_loopback(&self.host)
+        host::is_loopback(&self.host)
     }
 
     /// Whether it names one port of one host.
     pub(crate) fn is_destination(&self) -> bool {
-        self.port != 0 && !self.is_every_address()
+        self.port != 0 && !self.host.is_empty() && !self.is_every_address()
     }
 
     /// Reads `HOST:PORT`.
@@ -69,12 +67,6 @@ impl ListenAddress {
             .next()
             .ok_or_else(|| no_address("the name has no address".to_owned()))
     }
-}
-
-/// Whether `host` is `localhost` or a loopback address. Does not resolve names.
-pub(super) fn is_loopback(host: &str) -> bool {
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|ip| ip.is_loopback())
 }
 
 impl From<SocketAddr> for ListenAddress {
@@ -106,8 +98,7 @@ impl ConfigValue for ListenAddress {
             None if !host.contains(':') => host,
             _ => return None,
         };
-        let not_in_a_host = |c: char| c.is_whitespace() || c == '[' || c == ']';
-        if host.is_empty() || host.contains(not_in_a_host) {
+        if !host::is_valid(host) {
             return None;
         }
         Some(Self::new(host, port.parse().ok()?))

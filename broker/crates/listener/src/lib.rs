@@ -29,6 +29,7 @@ mod wrong_port;
 
 use std::time::Duration;
 
+pub use local_address::ListenerNames;
 pub use native::Acceptor;
 pub use options::{FileBudget, ListenerOptions, max_pending_rejections};
 pub use receive_budget::ReceiveBudget;

@@ -1,60 +1,153 @@
-//! The host to advertise when the broker listens on a wildcard address.
+//! The listener and address by which a client came, which decide the addresses that it is told.
 //!
-//! If no advertised host is configured, each client is given the address that it connected to.
+//! The listener follows from the socket's local address, so a connection carries nothing extra when
+//! it migrates between shards.
 
 use std::cell::OnceCell;
-use std::net::IpAddr;
+use std::net::SocketAddr;
+use std::sync::Arc;
 
-use corelog_runtime::Connection;
+use corelog_config::BrokerConfig;
+use corelog_config::host::{is_loopback, is_wildcard};
+use corelog_metadata::BrokerRegistration;
 
-/// The local address of a client's connection, set when serving starts.
+/// The bound addresses of a broker's named listeners.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LocalAddress(OnceCell<String>);
+pub struct ListenerNames(Vec<(SocketAddr, Arc<str>)>);
 
-impl LocalAddress {
-    #[cfg(test)]
-    pub(super) fn at(address: &str) -> Self {
-        Self(OnceCell::from(address.to_owned()))
+impl ListenerNames {
+    pub fn insert(&mut self, name: &str, bound: &[SocketAddr]) {
+        self.0.extend(bound.iter().map(|it| (*it, name.into())));
     }
 
-    pub(super) fn record(&self, socket: &Connection) {
-        if let Some(address) = socket.local_addr() {
-            let _ = self.0.set(address.ip().to_canonical().to_string());
-        }
-    }
-
-    /// Returns `host`, or the local address if `host` is a wildcard.
-    pub(super) fn host<'a>(&'a self, host: &'a str) -> &'a str {
-        match self.0.get() {
-            Some(reached) if is_wildcard_address(host) => reached,
-            _ => host,
-        }
+    fn of(&self, local: SocketAddr) -> Option<&Arc<str>> {
+        let found = self.0.iter().find(|(bound, _)| {
+            let covers = bound.ip().is_unspecified() && bound.is_ipv4() == local.is_ipv4();
+            bound.port() == local.port() && (covers || bound.ip() == local.ip())
+        });
+        found.map(|(_, name)| name)
     }
 }
 
-/// Whether `host` is 0.0.0.0 or its IPv6 equivalent.
-pub(super) fn is_wildcard_address(host: &str) -> bool {
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    address.is_ok_and(|it| it.is_unspecified())
+/// The local end of a client's connection, set when serving starts.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LocalAddress(OnceCell<Reached>);
+
+#[derive(Clone, Debug)]
+struct Reached {
+    ip: String,
+    listener: Option<Arc<str>>,
+    config: Arc<BrokerConfig>,
+}
+
+impl LocalAddress {
+    #[cfg(test)]
+    pub(super) fn at(ip: &str, listener: Option<&str>, config: BrokerConfig) -> Self {
+        Self(OnceCell::from(Reached {
+            ip: ip.to_owned(),
+            listener: listener.map(Arc::from),
+            config: Arc::new(config),
+        }))
+    }
+
+    pub(super) fn record(
+        &self,
+        local: Option<SocketAddr>,
+        names: &ListenerNames,
+        config: &Arc<BrokerConfig>,
+    ) {
+        if let Some(local) = local {
+            let _ = self.0.set(Reached {
+                ip: local.ip().to_canonical().to_string(),
+                listener: names.of(local).cloned(),
+                config: Arc::clone(config),
+            });
+        }
+    }
+
+    /// `None` for `listen` and `kafka.listen`.
+    pub(super) fn listener(&self) -> Option<&str> {
+        self.0.get()?.listener.as_deref()
+    }
+
+    /// The host and port at which this native client reaches `broker`.
+    pub(super) fn native_address(&self, broker: &BrokerRegistration) -> (String, u16) {
+        let (host, port) = broker.native_listener(self.listener());
+        (self.host(broker, host).to_owned(), port)
+    }
+
+    /// The host to tell the client for one that `broker` advertises. A wildcard is replaced by the
+    /// address that the client reached if the broker is on this machine, else by its native or
+    /// inter-broker host.
+    pub(super) fn host<'a>(
+        &'a self,
+        broker: &'a BrokerRegistration,
+        advertised: &'a str,
+    ) -> &'a str {
+        let Some(Reached { ip, config, .. }) = self.0.get().filter(|_| is_wildcard(advertised))
+        else {
+            return advertised;
+        };
+        let peer_host = config
+            .cluster_nodes
+            .reachable_host(broker.id, &broker.peer_host);
+        if broker.id == config.broker_id || is_loopback(peer_host) || is_wildcard(peer_host) {
+            ip
+        } else if is_wildcard(&broker.host) {
+            peer_host
+        } else {
+            &broker.host
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use corelog_protocol::BrokerId;
+
     use super::*;
 
     #[test]
-    fn only_a_wildcard_host_is_replaced() {
-        let reached = LocalAddress::at("192.0.2.7");
+    fn a_listener_is_known_by_port_and_address() {
+        let mut names = ListenerNames::default();
+        for (name, bound) in [
+            ("A", "0.0.0.0:1"),
+            ("B", "[::1]:1"),
+            ("C", "[::]:2"),
+            ("D", "192.0.2.1:3"),
+        ] {
+            names.insert(name, &[bound.parse().unwrap()]);
+        }
+        for (local, name) in [
+            ("192.0.2.1:1", Some("A")),
+            ("[::1]:1", Some("B")),
+            ("[::ffff:192.0.2.1]:2", Some("C")),
+            ("192.0.2.1:3", Some("D")),
+            ("192.0.2.2:3", None),
+        ] {
+            assert_eq!(names.of(local.parse().unwrap()).map(|it| &**it), name);
+        }
+    }
+
+    #[test]
+    fn a_wildcard_becomes_the_reached_address_or_another_brokers_listed_host() {
+        let config = BrokerConfig {
+            cluster_nodes: "1@a:9190,2@b:9190".parse().unwrap(),
+            ..BrokerConfig::default()
+        };
+        let reached = LocalAddress::at("192.0.2.7", None, config);
+        let told = |id, host| {
+            reached
+                .native_address(&BrokerRegistration::new(BrokerId::new(id), host, 9190, 1))
+                .0
+        };
         for all in ["0.0.0.0", "::", "[::]"] {
-            assert_eq!(reached.host(all), "192.0.2.7");
-            assert_eq!(
-                LocalAddress::default().host(all),
-                all,
-                "nobody knows better"
-            );
+            assert_eq!([told(1, all), told(2, all)], ["192.0.2.7", "b"]);
         }
         for host in ["127.0.0.1", "broker.example", "::1"] {
-            assert_eq!(reached.host(host), host);
+            assert_eq!([told(1, host), told(2, host)], [host; 2]);
         }
     }
 }

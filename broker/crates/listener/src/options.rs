@@ -5,6 +5,8 @@ use std::time::Duration;
 use corelog_config::{BrokerConfig, ByteSize};
 use corelog_protocol::native::FrameLimits;
 
+use crate::ListenerNames;
+
 /// The receive budget is `shard.memory.bytes` divided by this.
 const RECEIVE_SHARE: usize = 4;
 
@@ -43,6 +45,8 @@ pub struct ListenerOptions {
     pub keepalive: Duration,
     /// How long a closing connection waits for in-flight requests.
     pub drain_timeout: Duration,
+    /// Known once the sockets are bound.
+    pub names: ListenerNames,
 }
 
 /// How many connections the process's limit of open files leaves room for.
@@ -91,6 +95,7 @@ impl From<&BrokerConfig> for ListenerOptions {
             idle_timeout: config.connections_max_idle,
             keepalive: config.connection_keepalive,
             drain_timeout: config.shutdown_drain,
+            names: ListenerNames::default(),
         }
     }
 }

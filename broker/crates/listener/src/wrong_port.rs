@@ -2,6 +2,7 @@
 //! protocol where possible, and the log names the right port.
 
 use bytes::Bytes;
+use corelog_config::host::is_wildcard;
 use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::kafka::messages::ApiVersionsResponse;
@@ -10,7 +11,6 @@ use corelog_protocol::native::FRAME_MAGIC;
 use corelog_protocol::{BrokerId, ErrorCode};
 
 use super::close::CloseReason;
-use super::local_address::is_wildcard_address;
 
 /// Whether the stream starts with a native frame. Its magic number follows the length, where a
 /// Kafka request has its API key, and no key is that high.
@@ -80,6 +80,15 @@ pub(super) fn right_port(
                 "native clients connect to {host_and_port} (listen)"
             ))
         }
+        CloseReason::KafkaClient(_)
+            if !config.listeners.is_empty() || !config.advertised_listeners.is_empty() =>
+        {
+            let kafka = image.brokers.get(&broker)?.kafka.as_ref()?;
+            let host_and_port = host_and_port(&kafka.host, *kafka.ports.first()?);
+            Some(format!(
+                "Kafka's clients connect to {host_and_port}, or another of `listeners`"
+            ))
+        }
         CloseReason::KafkaClient(_) => Some(match &config.kafka_listen {
             None => "this broker serves none of them: kafka.listen is empty".to_owned(),
             Some(listen) => {
@@ -101,7 +110,7 @@ pub(super) fn right_port(
 
 /// Formats an address; only the port if `host` is a wildcard.
 fn host_and_port(host: &str, port: u16) -> String {
-    match is_wildcard_address(host) {
+    match is_wildcard(host) {
         true => format!("port {port}"),
         false => ListenAddress::new(host.trim_matches(['[', ']']), port).to_string(),
     }

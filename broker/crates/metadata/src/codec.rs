@@ -88,7 +88,7 @@ impl Kind {
     /// The newest version of it that this code reads.
     fn newest_version(self) -> u8 {
         match self {
-            Self::BrokerRegistered => 3,
+            Self::BrokerRegistered => 4,
             Self::TopicCreated | Self::PartitionsAdded | Self::PartitionsChanged => 3,
             _ => 1,
         }

@@ -13,6 +13,8 @@ pub const REPLICATION_LEVEL: u16 = 2;
 /// A replica whose broker has crashed leads only after its log was compared with the other
 /// replicas' logs.
 pub const COMPARISON_LEVEL: u16 = 3;
+/// Registrations have named listeners.
+pub const LISTENERS_LEVEL: u16 = 4;
 
 /// The inclusive range of feature levels that a node supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -25,7 +27,7 @@ impl FeatureLevels {
     /// The range that this build supports.
     pub const OWN: Self = Self {
         lowest: FIRST_LEVEL,
-        highest: COMPARISON_LEVEL,
+        highest: LISTENERS_LEVEL,
     };
 
     /// Whether the two ranges overlap.

@@ -33,7 +33,9 @@ pub use apply::ApplyError;
 pub use codec::{RecordError, decode_record, encode_record};
 pub use corelog_config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use defaults::{BrokerDefaults, topic_defaults_of};
-pub use features::{COMPARISON_LEVEL, FIRST_LEVEL, FeatureLevels, REPLICATION_LEVEL};
+pub use features::{
+    COMPARISON_LEVEL, FIRST_LEVEL, FeatureLevels, LISTENERS_LEVEL, REPLICATION_LEVEL,
+};
 pub use identity::{DirectoryId, Incarnation, PreviousShutdown, ShutdownKind};
 pub use image::MetadataImage;
 pub use log_summary::{LogReport, LogSummary};

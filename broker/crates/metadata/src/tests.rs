@@ -4,6 +4,7 @@ mod cluster;
 mod comparison;
 mod differences;
 mod indexes;
+mod listeners;
 mod replication;
 
 use std::collections::BTreeMap;
@@ -582,7 +583,7 @@ proptest! {
 
     /// A body with a valid checksum and false counts must not cause allocations beyond its size.
     #[test]
-    fn a_sealed_body_of_noise_is_read_or_rejected(kind in 0u8..21, version in 1u8..4, body in vec(any::<u8>(), 0..200)) {
+    fn a_sealed_body_of_noise_is_read_or_rejected(kind in 0u8..21, version in 1u8..5, body in vec(any::<u8>(), 0..200)) {
         let mut bytes = (body.len() as u32).to_le_bytes().to_vec();
         let mut checked = vec![kind, version];
         checked.extend(&body);

@@ -25,8 +25,9 @@ const RACK_BYTES_MAX: usize = 1024;
 pub struct Reader {
     /// `None`: it is served by whichever replica it asks, in sync or not.
     rack: Option<Rc<str>>,
-    /// It can only be sent to brokers that have a Kafka listener.
+    /// It can only be sent to brokers that have its Kafka listener.
     uses_kafka_protocol: bool,
+    listener: Option<Rc<str>>,
 }
 
 /// The follower that should serve a consumer.
@@ -41,13 +42,15 @@ impl Reader {
         (1..=RACK_BYTES_MAX).contains(&rack.len()).then(|| Self {
             rack: Some(rack.into()),
             uses_kafka_protocol: false,
+            listener: None,
         })
     }
 
-    pub fn of_kafka(rack: &str) -> Option<Self> {
+    pub fn of_kafka(rack: &str, listener: Option<&str>) -> Option<Self> {
         let uses_kafka_protocol = true;
         Self::native(rack).map(|it| Self {
             uses_kafka_protocol,
+            listener: listener.map(Rc::from),
             ..it
         })
     }
@@ -63,7 +66,8 @@ impl Reader {
     fn is_near(&self, broker: &BrokerRegistration) -> bool {
         broker.rack.as_deref() == self.rack.as_deref()
             && !broker.fenced
-            && (broker.kafka.is_some() || !self.uses_kafka_protocol)
+            && (!self.uses_kafka_protocol
+                || broker.kafka_listener(self.listener.as_deref()).is_some())
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod clients;
 mod connection_limits;
+mod listeners;
 mod moves;
 mod operators;
 mod racks;

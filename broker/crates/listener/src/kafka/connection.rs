@@ -64,7 +64,11 @@ impl ProtocolConnection for Connection {
         permit: ConnectionPermit,
         _: Origin,
     ) {
-        self.local_address.record(&socket);
+        self.local_address.record(
+            socket.local_addr(),
+            &self.server.options.names,
+            &self.server.config,
+        );
         let framing = KafkaFraming::new(self.server.options.kafka_request_max_bytes);
         let frames = FrameBuffer::new(bytes_read, framing);
         let (read_half, write_half) = socket.split();

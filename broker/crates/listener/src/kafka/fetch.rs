@@ -130,7 +130,7 @@ fn reader(request: &FetchRequest<'_>) -> Option<Reader> {
     // Version 15 moved the id (KIP-903).
     match [request.replica_id, request.replica_state.replica_id].contains(&DEBUGGING_REPLICA_ID) {
         true => Some(Reader::debugging()),
-        false => Reader::of_kafka(request.rack_id),
+        false => Reader::of_kafka(request.rack_id, context.connection.local_address.listener()),
     }
 }
 

@@ -5,13 +5,11 @@
 //! arrives at the owning shard. The layout is part of each broker's registration and may differ
 //! between brokers. These nodes exist only in the Kafka protocol.
 
-use std::net::IpAddr;
-
 use corelog_config::{BrokerConfig, THROTTLED_REPLICAS};
-use corelog_metadata::{BrokerRegistration, KafkaPorts, MetadataImage, PartitionImage, shard_of};
+use corelog_metadata::{KafkaPorts, MetadataImage, PartitionImage, shard_of};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, ShardId, TopicId};
 
-use crate::local_address::{LocalAddress, is_wildcard_address};
+use crate::local_address::LocalAddress;
 
 /// This broker's node layout.
 #[derive(Clone, Debug)]
@@ -48,12 +46,9 @@ pub(super) struct PartitionNodes {
 }
 
 impl Nodes {
-    /// `listening` holds a port for each of the [`Nodes::count`] nodes.
-    pub fn new(config: &BrokerConfig, listening: &[u16]) -> Self {
-        Self {
-            broker: config.broker_id,
-            ports: KafkaPorts::advertised(config, listening),
-        }
+    /// `ports` are those of any Kafka listener: all have the same [`Nodes::count`] nodes.
+    pub fn new(broker: BrokerId, ports: Option<KafkaPorts>) -> Self {
+        Self { broker, ports }
     }
 
     /// The number of nodes advertised for a broker with `shards` shards.
@@ -89,7 +84,7 @@ impl Nodes {
 }
 
 impl<'a> NodeMap<'a> {
-    /// The nodes of all registered brokers with a Kafka listener, by broker id.
+    /// The nodes of all registered brokers with the client's listener, by broker id.
     pub(super) fn all(self) -> impl Iterator<Item = Node<'a>> {
         let brokers = self.image.brokers.keys();
         brokers.flat_map(move |broker| self.of_broker(*broker))
@@ -100,7 +95,7 @@ impl<'a> NodeMap<'a> {
         self.all().filter(|node| !node.is_fenced)
     }
 
-    /// Empty if the broker is unregistered or has no Kafka listener.
+    /// Empty if the broker is unregistered or lacks the client's listener.
     pub(super) fn of_broker(self, broker: BrokerId) -> impl Iterator<Item = Node<'a>> {
         let nodes = self.ports(broker).map_or(0, |it| it.ports.len());
         let shards = (0..=u16::MAX).take(nodes).map(ShardId::new);
@@ -164,7 +159,7 @@ impl<'a> NodeMap<'a> {
     ) -> PartitionNodes {
         let node = |broker: &BrokerId| self.of_replica(topic, index, *broker);
         let is_online =
-            |broker: &BrokerId| self.image.is_live(*broker) && self.ports(*broker).is_some();
+            |broker: &BrokerId| self.image.is_live(*broker) && self.listener(*broker).is_some();
         let offline = partition.replicas.iter().filter(|it| !is_online(it));
         PartitionNodes {
             leader: partition.leader.filter(is_online).as_ref().map(node),
@@ -204,6 +199,13 @@ impl<'a> NodeMap<'a> {
         own.or_else(|| self.live().next()).map_or(-1, |it| it.id)
     }
 
+    /// The listener at which the client reaches `broker`.
+    fn listener(self, broker: BrokerId) -> Option<&'a KafkaPorts> {
+        let registration = self.image.brokers.get(&broker)?;
+        registration.kafka_listener(self.local_address.listener())
+    }
+
+    /// The ports that determine a broker's node ids, whatever the client's listener.
     fn ports(self, broker: BrokerId) -> Option<&'a KafkaPorts> {
         match broker == self.own.broker {
             true => self.own.ports.as_ref(),
@@ -217,30 +219,15 @@ impl<'a> NodeMap<'a> {
     }
 
     fn of_shard(self, broker: BrokerId, shard: ShardId) -> Option<Node<'a>> {
-        let (registration, kafka) = (self.image.brokers.get(&broker)?, self.ports(broker)?);
+        let (registration, kafka) = (self.image.brokers.get(&broker)?, self.listener(broker)?);
         let number = usize::from(shard.get()).checked_rem(kafka.ports.len())?;
         Some(Node {
             id: node_id(broker, Some(kafka), shard),
-            host: self.host(registration, &kafka.host),
+            host: self.local_address.host(registration, &kafka.host),
             port: kafka.ports[number],
             rack: registration.rack.as_deref(),
             is_fenced: registration.fenced,
         })
-    }
-
-    /// The host to advertise. A wildcard is replaced by the address that the client connected to if
-    /// the broker is on this machine, else by its native or inter-broker host.
-    fn host(self, broker: &'a BrokerRegistration, advertised: &'a str) -> &'a str {
-        if !is_wildcard_address(advertised)
-            || broker.id == self.own.broker
-            || is_loopback(&broker.peer_host)
-        {
-            return self.local_address.host(advertised);
-        }
-        match is_wildcard_address(&broker.host) {
-            true => &broker.peer_host,
-            false => &broker.host,
-        }
     }
 }
 
@@ -284,11 +271,6 @@ fn renumbered(
         .split(',')
         .map(|it| renumber(it).unwrap_or_else(|| it.to_owned()));
     replicas.collect::<Vec<_>>().join(",")
-}
-
-fn is_loopback(host: &str) -> bool {
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host == "localhost" || address.is_ok_and(|it| it.is_loopback())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The acceptor for the native port, which clients and other brokers share.
+//! The acceptor for the native ports, which clients and other brokers share.
 //!
 //! Inter-broker connections are accepted for the thread's whole lifetime, regardless of the
 //! connection limit, because a broker needs the quorum to start and stop. Clients are served only
@@ -36,7 +36,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(4);
 /// Accepts connections until dropped.
 pub struct Acceptor {
     state: Rc<AcceptorState>,
-    _accepting: Task<()>,
+    _accepting: Vec<Task<()>>,
 }
 
 struct AcceptorState {
@@ -57,7 +57,7 @@ struct Clients {
 impl Acceptor {
     /// Starts accepting inter-broker connections. Clients wait for `NativeListener::admit`.
     pub fn open(
-        listener: Listener,
+        listeners: impl IntoIterator<Item = Listener>,
         peer_acceptor: PeerAcceptor,
         options: &ListenerOptions,
         start: Progress,
@@ -70,8 +70,9 @@ impl Acceptor {
             start,
             serving: Event::new(),
         });
+        let accept = |listener| corelog_runtime::spawn(Rc::clone(&state).accept(listener));
         Self {
-            _accepting: corelog_runtime::spawn(Rc::clone(&state).accept(listener)),
+            _accepting: listeners.into_iter().map(accept).collect(),
             state,
         }
     }

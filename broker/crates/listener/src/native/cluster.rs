@@ -24,13 +24,16 @@ pub(super) async fn describe(
 ) -> Result<DescribeClusterResponse, ApiError> {
     let view = router.quorum().await.map_err(rejection)?;
     let image = router.image();
-    let brokers = image.brokers.values().map(|broker| RegisteredBroker {
-        id: broker.id,
-        host: local_address.host(&broker.host).to_owned(),
-        port: broker.port,
-        shards: broker.shards,
-        rack: broker.rack.clone(),
-        fenced: broker.fenced,
+    let brokers = image.brokers.values().map(|broker| {
+        let (host, port) = local_address.native_address(broker);
+        RegisteredBroker {
+            id: broker.id,
+            host,
+            port,
+            shards: broker.shards,
+            rack: broker.rack.clone(),
+            fenced: broker.fenced,
+        }
     });
     Ok(DescribeClusterResponse {
         cluster_id: image.cluster_id.to_string(),

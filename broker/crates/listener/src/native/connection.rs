@@ -82,7 +82,11 @@ impl ProtocolConnection for Connection {
         permit: ConnectionPermit,
         origin: Origin,
     ) {
-        self.local_address.record(&socket);
+        self.local_address.record(
+            socket.local_addr(),
+            &self.server.options.names,
+            &self.server.config,
+        );
         let framing = NativeFraming::new(self.server.options.frame_limits);
         let frames = FrameBuffer::new(bytes_read, framing);
         let (read_half, mut write_half) = socket.split();
@@ -197,7 +201,7 @@ impl Connection {
     pub(super) fn group_member(&self) -> groups::ClientInfo {
         groups::ClientInfo {
             client_id: self.client_id.get().cloned().unwrap_or_default(),
-            client_host: self.peer.ip().to_string(),
+            client_host: self.peer.ip().to_canonical().to_string(),
         }
     }
 

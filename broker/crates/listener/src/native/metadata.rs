@@ -18,11 +18,14 @@ pub(super) fn handle(
     let image = router.image();
     let brokers = image
         .live_brokers()
-        .map(|broker| BrokerInfo {
-            id: broker.id,
-            host: local_address.host(&broker.host).to_owned(),
-            port: broker.port,
-            shards: broker.shards,
+        .map(|broker| {
+            let (host, port) = local_address.native_address(broker);
+            BrokerInfo {
+                id: broker.id,
+                host,
+                port,
+                shards: broker.shards,
+            }
         })
         .collect();
     let topics = match request.topics {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use corelog_broker::broker::node::NodeParts;
 use corelog_broker::broker::resources::Files;
 use corelog_broker::broker::shard_thread::ShardHooks;
+use corelog_broker::broker::sockets::Sockets;
 use corelog_broker::broker::{metadata_thread, shard_thread};
 use corelog_config::BrokerConfig;
 use corelog_metadata::{DirectoryId, Incarnation};
@@ -46,9 +47,13 @@ impl Process {
             directory: self.directory,
             cluster_id: self.cluster_id,
             incarnation: self.incarnation,
-            native: ListeningSocket::bind(SocketAddr::new(machine.address(), PORT)).unwrap(),
-            kafka: Vec::new(),
-            peer: None,
+            sockets: Sockets {
+                native: vec![
+                    ListeningSocket::bind(SocketAddr::new(machine.address(), PORT)).unwrap(),
+                ],
+                kafka: Vec::new(),
+                peer: None,
+            },
             progress: Progress::default(),
         };
         let mut node = parts.assemble().unwrap();

@@ -15,10 +15,6 @@ pub(super) fn describe(
 ) -> Vec<ConfigDescription> {
     let server = context.server();
     let (config, image) = (&*server.config, server.router.image());
-    let node = context.nodes(&image).of_broker(config.broker_id).next();
-    let advertised = node.map(|node| format!("PLAINTEXT://{}:{}", node.host, node.port));
-    let listens = config.kafka_listen.as_ref();
-    let listens = listens.map(|listens| format!("PLAINTEXT://{listens}"));
     let data_dir = config.data_dir.display().to_string();
     let find = |ours: &str| settings.iter().find(|it| it.name == ours);
     // A derived config reports the source of the setting that it is derived from.
@@ -39,12 +35,6 @@ pub(super) fn describe(
         ConfigDescription::new(name, value.to_owned(), allowed, ALWAYS)
     };
     vec![
-        text(
-            "advertised.listeners",
-            "kafka.listen",
-            advertised.unwrap_or_default(),
-        ),
-        text("listeners", "kafka.listen", listens.unwrap_or_default()),
         text("log.dir", "data.dir", data_dir.clone()),
         text("log.dirs", "data.dir", data_dir),
         number(
@@ -58,8 +48,6 @@ pub(super) fn describe(
         always("delete.topic.enable", "true"),
         always("group.consumer.migration.policy", "bidirectional"),
         always("group.coordinator.rebalance.protocols", "classic,consumer"),
-        always("inter.broker.listener.name", ""),
-        always("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT"),
         always("remote.log.storage.system.enable", "false"),
         always("sasl.enabled.mechanisms", ""),
         always("security.inter.broker.protocol", "PLAINTEXT"),

@@ -14,8 +14,8 @@ use corelog_runtime::yield_now;
 use corelog_telemetry::logging;
 use corelog_types::ApiError;
 
-use super::broker_names;
 use super::settings::{self, Resource};
+use super::{broker_names, listener_configs};
 use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
 
@@ -107,6 +107,7 @@ fn describe(
             broker_names::fit_factors(&image, &mut settings);
             // Tools write back whatever is shown as dynamic, and derived configs cannot be set.
             let static_settings = settings::static_config(context, &image).describe();
+            listener_configs::fill_in(context, &mut settings);
             let theirs = broker_names::describe(context, &static_settings);
             [settings, theirs].concat()
         }

@@ -22,6 +22,7 @@ mod describe_quorum;
 mod describe_topic_partitions;
 mod elect_leaders;
 mod list_config_resources;
+mod listener_configs;
 mod reassignments;
 mod settings;
 mod unregister_broker;

@@ -101,7 +101,7 @@ fn node(
     node.ok_or_else(|| {
         ApiError::new(
             ErrorCode::CoordinatorNotAvailable,
-            format!("broker {broker} is not live, or has no listener for Kafka's protocol"),
+            format!("broker {broker} is not live, or lacks the listener that this client uses"),
         )
     })
 }

@@ -41,7 +41,7 @@ async fn call_coordinator(
 
 /// The client's address in Kafka's format.
 fn client_host(context: &RequestContext) -> String {
-    format!("/{}", context.connection.peer.ip())
+    format!("/{}", context.connection.peer.ip().to_canonical())
 }
 
 /// The id of a member, or none where the client leaves it empty.

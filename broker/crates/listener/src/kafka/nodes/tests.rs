@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use corelog_metadata::{BrokerDefaults, MetadataRecord};
+use corelog_metadata::{BrokerDefaults, BrokerRegistration, MetadataRecord};
 
 use super::*;
 
@@ -8,14 +8,8 @@ const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
 
 /// Broker 3, the local broker.
 fn own(config: BrokerConfig, listening: &[u16]) -> Nodes {
-    let broker_id = BrokerId::new(3);
-    Nodes::new(
-        &BrokerConfig {
-            broker_id,
-            ..config
-        },
-        listening,
-    )
+    let ports = KafkaPorts::advertised(&config, &config.listeners_for_kafka()[0], listening);
+    Nodes::new(BrokerId::new(3), Some(ports))
 }
 
 fn broker(id: i32, shards: u16, host: &str, ports: &[u16]) -> BrokerRegistration {
@@ -127,10 +121,12 @@ fn a_replica_is_offline_if_its_broker_is_fenced_or_does_not_speak_kafkas_protoco
 #[test]
 fn the_address_that_the_client_reached_stands_only_for_brokers_of_this_machine() {
     let config = BrokerConfig {
+        broker_id: BrokerId::new(3),
         kafka_advertised_host: Some("0.0.0.0".to_owned()),
         ..BrokerConfig::default()
     };
-    let (own, reached) = (own(config, &[9092]), LocalAddress::at("192.0.2.3"));
+    let own = own(config.clone(), &[9092]);
+    let reached = LocalAddress::at("192.0.2.3", None, config);
     let everywhere = |id, host: &str, peer_host: &str| BrokerRegistration {
         host: host.to_owned(),
         peer_host: peer_host.to_owned(),
@@ -148,4 +144,22 @@ fn the_address_that_the_client_reached_stands_only_for_brokers_of_this_machine()
         .map(|it| it.host)
         .collect();
     assert_eq!(hosts, ["a.example", "b.inside", "192.0.2.3", "192.0.2.3"]);
+}
+
+#[test]
+fn a_broker_without_the_clients_listener_is_offline_under_its_usual_node_id() {
+    let own = own(BrokerConfig::default(), &[9092]);
+    let with = |id, name: &str| BrokerRegistration {
+        kafka_listeners: [(name.to_owned(), broker(id, 2, name, &[7, 8]).kafka.unwrap())].into(),
+        ..broker(id, 2, "first", &[9092, 9093])
+    };
+    let image = image([with(1, "IN"), with(2, "OUT")]);
+    let reached = LocalAddress::at("192.0.2.3", Some("OUT"), BrokerConfig::default());
+    let nodes = own.among(&image, &reached);
+    let live: Vec<_> = nodes.live().map(|it| (it.id, it.host, it.port)).collect();
+    assert_eq!(live, [(2048, "OUT", 7), (2049, "OUT", 8)]);
+    let partition = PartitionImage::with_replicas(&[BrokerId::new(1)]);
+    let told = nodes.of_partition(TOPIC, PartitionIndex::ZERO, &partition);
+    let node = 1024 + i32::from(shard_of(TOPIC, PartitionIndex::ZERO, 2).get());
+    assert_eq!((told.leader, told.offline), (None, vec![node]));
 }

@@ -77,7 +77,7 @@ fn brokers_are_always_served_and_clients_up_to_the_connection_limit() {
         };
         let (peer_acceptor, mut endpoints) = corelog_peer::peer_acceptor(1);
         let (listener, start) = (Listener::bind(address()).unwrap(), Progress::default());
-        let acceptor = Acceptor::open(listener, peer_acceptor, &options, start.clone());
+        let acceptor = Acceptor::open([listener], peer_acceptor, &options, start.clone());
         let _metadata_thread = spawn(async move {
             let peers = Peers::new(&BrokerConfig::default());
             while let Some(incoming) = endpoints.metadata.next().await {

@@ -49,7 +49,7 @@ impl Broker {
     pub(super) async fn start(storage: Storage) -> Self {
         let (socket, options) = (Listener::bind(address()).unwrap(), native_options());
         let acceptor = Acceptor::open(
-            socket,
+            [socket],
             corelog_peer::peer_acceptor(1).0,
             &options,
             Progress::default(),
