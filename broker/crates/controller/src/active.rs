@@ -265,14 +265,16 @@ impl Controller {
         if image.brokers.is_empty() {
             self.bootstrapped_at.set(Some(now()));
         }
+        let nodes = &self.local_node.config.cluster_nodes;
         let before = image.brokers.get(&broker);
         if let Some(before) = before.filter(|it| it.incarnation != registration.incarnation)
             && !before.fenced
             && broker != self.local_node.config.broker_id
-            && let Ok(there) = identify(&self.peers, &before.peer_address()).await
+            && let address = nodes.reachable(broker, &before.peer_address())
+            && let Ok(there) = identify(&self.peers, &address).await
             && there.incarnation == before.incarnation
         {
-            return Err(id_in_use(broker, &before.peer_address()));
+            return Err(id_in_use(broker, &address));
         }
         self.submit(ControllerEvent::Register(call)).await.map(drop)
     }

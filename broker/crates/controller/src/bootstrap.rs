@@ -5,6 +5,7 @@
 //! majority is not enough: two wiped nodes would create a second cluster beside the one that the
 //! third still holds.
 
+use corelog_config::host::is_wildcard;
 use corelog_config::{ClusterNodes, ListenAddress};
 use corelog_protocol::BrokerId;
 
@@ -112,10 +113,16 @@ fn join(wanted: Option<&str>, probed: &[ProbedNode]) -> Option<BootstrapStep> {
         )));
     }
     Some(match members.find_map(|(_, it)| it.controller.clone()) {
-        Some(controller) => BootstrapStep::Join {
-            cluster_id: cluster.id.clone(),
-            controller,
-        },
+        Some((controller, address)) => {
+            // A broker that was started alone may advertise a wildcard.
+            let reached = probed
+                .iter()
+                .find(|it| it.broker == controller && is_wildcard(address.host()));
+            BootstrapStep::Join {
+                cluster_id: cluster.id.clone(),
+                controller: (controller, reached.map_or(address, |it| it.address.clone())),
+            }
+        }
         None => BootstrapStep::Wait(format!(
             "waiting for a controller in cluster `{}`, to which node {first} belongs: most of its voters must \
              run. If their directories are lost for good, see `corelog cluster recover --help`",
@@ -262,6 +269,19 @@ mod tests {
         let message = waits(1, &[empty(2), silent(3)]);
         assert!(message.starts_with("waiting for node 3 at c:9190 (connection refused)"));
         assert!(message.contains("shorten the list"));
+    }
+
+    #[test]
+    fn a_controller_that_advertises_a_wildcard_is_joined_where_it_responded() {
+        let alone = ProbedNode {
+            broker: BrokerId::new(4),
+            ..member(3, "x", Some("0.0.0.0"))
+        };
+        let expected = BootstrapStep::Join {
+            cluster_id: "x".to_owned(),
+            controller: (alone.broker, alone.address.clone()),
+        };
+        assert_eq!(step(1, None, &[alone]), expected);
     }
 
     #[test]

@@ -390,6 +390,8 @@ impl Controller {
             let Some((incarnation, address)) = last(&self.sessions.borrow()) else {
                 return;
             };
+            let nodes = &self.local_node.config.cluster_nodes;
+            let address = nodes.reachable(broker, &address);
             match identify(&self.peers, &address).await {
                 Ok(identity) if identity.incarnation == incarnation => return,
                 Ok(_) | Err(LinkError::Refused(_)) => {

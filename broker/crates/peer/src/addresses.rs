@@ -28,7 +28,7 @@ impl Addresses {
     /// Sets or clears a node's advertised address. Returns whether its address list changed.
     pub(super) fn set(&self, broker: BrokerId, address: Option<ListenAddress>) -> bool {
         let before = self.of(broker);
-        match address {
+        match address.map(|it| self.listed.reachable(broker, &it)) {
             Some(address) => self.learnt.borrow_mut().insert(broker, address),
             None => self.learnt.borrow_mut().remove(&broker),
         };
