@@ -1,11 +1,15 @@
 //! The broker's command line, and how it combines with the configuration file and the environment.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, bail};
 use clap::Parser;
+use clap::builder::BoolishValueParser;
 use corelog_broker::config::{BrokerConfig, ConfigLayers};
+
+/// Where Apache Kafka's image looks for a mounted file.
+const MOUNTED_PROPERTIES: &str = "/mnt/shared/config/server.properties";
 
 /// Corelog's broker: a durable, partitioned log, one shard per core.
 ///
@@ -24,9 +28,14 @@ use corelog_broker::config::{BrokerConfig, ConfigLayers};
                   Exit codes: 0 clean stop, 1 could not start or stop, 2 wrong usage or settings."
 )]
 pub(crate) struct Arguments {
-    /// TOML file to read settings from
+    /// File to read settings from: TOML, or Kafka's server.properties
     #[arg(long, value_name = "FILE", env = "CORELOG_CONFIG")]
     config: Option<PathBuf>,
+
+    /// Also read what Apache Kafka's image reads: KAFKA_* variables, CLUSTER_ID and, without
+    /// --config, /mnt/shared/config/server.properties
+    #[arg(long, env = "CORELOG_KAFKA_ENVIRONMENT", value_parser = BoolishValueParser::new())]
+    kafka_environment: bool,
 
     /// Folder that holds everything the broker keeps [default: corelog-data]
     #[arg(long, value_name = "DIR")]
@@ -66,22 +75,31 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Merges the file, the environment and the flags, in rising order of precedence.
+    /// Merges the file, the environment and the flags, in rising order of precedence. Also returns
+    /// the warnings about them.
     pub(crate) fn configuration(
         &self,
         variables: impl Iterator<Item = (OsString, OsString)>,
-    ) -> Result<BrokerConfig> {
+    ) -> Result<(BrokerConfig, Vec<String>)> {
         let mut layers = ConfigLayers::new();
-        if let Some(path) = &self.config {
+        let mounted = Some(Path::new(MOUNTED_PROPERTIES));
+        // One that cannot be looked at is reported below.
+        let mounted =
+            mounted.filter(|it| self.kafka_environment && it.try_exists().unwrap_or(true));
+        if let Some(path) = self.config.as_deref().or(mounted) {
             let name = path.display().to_string();
-            let text = std::fs::read_to_string(path)
+            let bytes = std::fs::read(path)
                 .map_err(|error| anyhow!("cannot read the configuration file `{name}`: {error}"))?;
-            layers.file(&name, &text)?;
+            layers.file_of_any_format(&name, &bytes)?;
         }
+        let is_read = |name: &&str| {
+            let is_kafkas = name.starts_with("KAFKA_") || *name == "CLUSTER_ID";
+            name.starts_with("CORELOG_") || (is_kafkas && self.kafka_environment)
+        };
         let mut texts = Vec::new();
         for (name, value) in variables {
             // A name that is not UTF-8 cannot be a setting.
-            let Some(name) = name.to_str().filter(|name| name.starts_with("CORELOG_")) else {
+            let Some(name) = name.to_str().filter(is_read) else {
                 continue;
             };
             match value.into_string() {
@@ -89,7 +107,8 @@ impl Arguments {
                 Err(value) => bail!("{name}: {value:?} is not UTF-8"),
             }
         }
-        layers.environment(texts)?;
+        layers.environment(texts.clone())?;
+        layers.kafka_environment(texts)?;
         let flags = [
             ("data.dir", &self.data_dir),
             ("listen", &self.listen),
@@ -107,7 +126,7 @@ impl Arguments {
         for (key, value) in &self.settings {
             layers.flag(key, value)?;
         }
-        Ok(layers.build()?)
+        Ok(layers.build_with_warnings()?)
     }
 }
 
@@ -122,8 +141,6 @@ fn key_and_value(text: &str) -> Result<(String, String), String> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use std::path::Path;
-
     use clap::CommandFactory;
 
     use super::*;
@@ -133,7 +150,19 @@ mod tests {
         let variables = variables
             .iter()
             .map(|(name, value)| (OsString::from(name), OsString::from(value)));
-        Arguments::parse_from(flags).configuration(variables)
+        Ok(Arguments::parse_from(flags).configuration(variables)?.0)
+    }
+
+    #[test]
+    fn kafkas_variables_are_read_only_when_asked_for() {
+        let variables = [("KAFKA_NODE_ID", "7"), ("CLUSTER_ID", "theirs")];
+        assert_eq!(
+            configuration(&[], &variables).unwrap(),
+            BrokerConfig::default()
+        );
+        let config = configuration(&["--kafka-environment"], &variables).unwrap();
+        assert_eq!(config.broker_id.get(), 7);
+        assert_eq!(config.cluster_id.as_deref(), Some("theirs"));
     }
 
     #[test]

@@ -35,16 +35,23 @@ const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let config = match arguments.configuration(std::env::vars_os()) {
-        Ok(config) => config,
+    let (config, warnings) = match arguments.configuration(std::env::vars_os()) {
+        Ok(configured) => configured,
         Err(error) => return report_error(&error, EXIT_USAGE),
     };
     if arguments.print_config {
+        for warning in warnings {
+            eprintln!("corelog-broker: {warning}");
+        }
         let config = Broker::settings_in_force(config);
         return match io::stdout().write_all(config.to_toml().as_bytes()) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => report_error(&error.into(), EXIT_FAILURE),
         };
+    }
+    logging::start();
+    for warning in warnings {
+        tracing::warn!("{warning}");
     }
     match run(config) {
         Ok(()) => ExitCode::SUCCESS,
@@ -53,8 +60,6 @@ fn main() -> ExitCode {
 }
 
 fn run(config: BrokerConfig) -> Result<()> {
-    logging::start();
-
     // Install the handlers first, so that a signal during startup is not lost.
     let mut stop = listen_for_signals()?;
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;

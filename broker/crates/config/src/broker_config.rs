@@ -154,6 +154,17 @@ config_table! {
                 "`ID@HOST:PORT` for each node, separated by commas, with no id or address twice, no port 0 and no host such as 0.0.0.0"
             );
 
+        /// In place of `cluster.nodes`: only the controllers, as in Kafka. Without
+        /// `cluster.secret`, their controller listeners accept nodes from any address.
+        "controller.quorum.voters" =>
+            controller_quorum_voters: ClusterNodes = ClusterNodes::default(),
+            Allowed::OptionalText("`ID@HOST:PORT` for each controller, separated by commas");
+
+        /// Like `controller.quorum.voters`, which overrides it, without the ids.
+        "controller.quorum.bootstrap.servers" =>
+            controller_quorum_bootstrap_servers: Vec<ListenAddress> = Vec::new(),
+            Allowed::OptionalText("`HOST:PORT` for each controller, separated by commas");
+
         /// The shared secret that authenticates nodes; never sent or shown. Without it, nodes are
         /// accepted from loopback and the addresses of listed or registered nodes.
         "cluster.secret" =>
@@ -227,6 +238,11 @@ config_table! {
         "default.replication.factor" =>
             default_replication_factor: u16 = 3,
             Allowed::integer(1, i16::MAX as i64);
+
+        /// Whether topics can be deleted.
+        "delete.topic.enable" =>
+            delete_topic_enable: bool = true,
+            Allowed::Boolean;
 
         /// The default number of partitions.
         "num.partitions" =>
@@ -562,6 +578,11 @@ config_table! {
         "transaction.state.log.replication.factor" =>
             transaction_state_log_replication_factor: u16 = 3,
             Allowed::integer(1, i16::MAX as i64);
+
+        /// `min.insync.replicas` of `__transaction_state`, at its creation. 0: as for any topic.
+        "transaction.state.log.min.isr" =>
+            transaction_state_log_min_isr: u16 = 0,
+            Allowed::integer(0, i16::MAX as i64);
 
         /// `segment.bytes` of `__transaction_state`, at its creation.
         "transaction.state.log.segment.bytes" =>

@@ -18,6 +18,10 @@ impl Chosen {
     pub(super) fn insert(&mut self, key: &'static str) {
         self.0.insert(key);
     }
+
+    pub(super) fn remove(&mut self, key: &str) {
+        self.0.remove(key);
+    }
 }
 
 impl BrokerConfig {

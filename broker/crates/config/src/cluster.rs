@@ -39,10 +39,14 @@ impl BrokerConfig {
         }
     }
 
-    /// Whether `cluster.nodes` lists another node that may be on another machine.
+    /// Whether another node is listed that may be on another machine.
     pub(super) fn has_remote_nodes(&self) -> bool {
         let mut nodes = self.cluster_nodes.iter();
         nodes.any(|(id, address)| id != self.broker_id && !address.is_loopback())
+            || self
+                .controllers_to_discover()
+                .iter()
+                .any(|it| !it.is_loopback())
     }
 
     /// Validates the cluster settings. The error includes the remedy.
@@ -62,6 +66,10 @@ impl BrokerConfig {
                 "`peer.advertised` cannot be `{advertised}`: name the host and the port at which other \
                  nodes reach this one"
             ));
+        }
+        if self.listed_controllers() > 0 {
+            self.check_quorum()?;
+            return self.check_loopback();
         }
         if self.cluster_nodes.is_empty() {
             return match self.process_roles {

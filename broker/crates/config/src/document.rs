@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::kafka::{synonyms, unsupported};
 use super::{
     Allowed, BrokerConfig, ByteSize, GroupConfig, Key, MIN_IN_SYNC, Settings, TopicConfig,
 };
@@ -31,7 +32,8 @@ file.bytes = \"256 MiB\"
 `--print-config` shows the result. Dynamic settings, made with `corelog config set` or `kafka-configs.sh`, override all three and
 survive restarts; `corelog config describe --broker 1` shows them.
 
-An unknown name or invalid value fails startup. `CORELOG_BROKERS` and
+[Kafka's names, files and variables](moving_from_kafka.md#settings) work too. Elsewhere an unknown name fails startup,
+as any invalid value does. The variables that Kubernetes makes for services are passed over. `CORELOG_BROKERS` and
 `CORELOG_LOG` are variables of the command line, and those that begin with `CORELOG_TEST_` are for tests.
 ";
 
@@ -71,6 +73,7 @@ const AREAS: [(&str, &[&str]); 13] = [
         "Topics and partitions",
         &[
             "auto.create.",
+            "delete.topic.enable",
             "num.partitions",
             "topic.partitions.max",
             "partitions.max",
@@ -150,10 +153,26 @@ pub(super) fn page() -> String {
     page.push_str(THROTTLES);
     table(&mut page, TOPICS, TopicConfig::KEYS.iter());
     table(&mut page, GROUPS, GroupConfig::KEYS.iter());
+    kafkas_names(&mut page);
     page.push_str(IGNORED);
     page.push_str(&ignored().join(", "));
     page.push_str(".\n");
     page
+}
+
+fn kafkas_names(page: &mut String) {
+    page.push_str("\n## Kafka's other names\n\n| name | sets |\n|---|---|\n");
+    for synonym in synonyms::ALL {
+        page.push_str(&format!("| `{}` | `{}` |\n", synonym.name, synonym.key));
+    }
+    page.push_str("\n| refused | unless | because |\n|---|---|---|\n");
+    for row in unsupported::ALL {
+        let accepted = row
+            .accepted
+            .map_or("empty".to_owned(), |it| format!("`{it}`"));
+        let names = row.names.join("`, `");
+        page.push_str(&format!("| `{names}` | {accepted} | {} |\n", row.reason));
+    }
 }
 
 fn ignored() -> Vec<String> {

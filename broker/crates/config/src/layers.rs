@@ -1,20 +1,19 @@
-//! The layers of a broker's configuration: file, environment, flags; the later one wins.
+//! The layers of a broker's configuration: file, environment, flags; the later one wins. Each
+//! takes Kafka's names beside Corelog's.
 
-use std::collections::BTreeMap;
+pub(crate) mod environment;
+mod file;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use corelog_protocol::nearest_name;
 
+use super::kafka::{self, ranges, synonyms, unsupported, without_effect};
 use super::table::{DidYouMean, InvalidValue};
 use super::{BrokerConfig, Key, TopicConfig};
-
-/// What every environment variable that sets a key begins with.
-const PREFIX: &str = "CORELOG_";
-
-/// Variables with the prefix that are not settings: the path of the configuration file, and what
-/// the command-line tools and the tests read.
-const NOT_SETTINGS: &[&str] = &["CORELOG_CONFIG", "CORELOG_BROKERS", "CORELOG_LOG"];
-const TEST_PREFIX: &str = "CORELOG_TEST_";
 
 /// Where a value was written.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,12 +50,43 @@ pub enum ConfigError {
     NotAValue { origin: Origin, key: String },
     #[error("{what}")]
     Contradiction { what: String },
+    /// A `server.properties` that cannot be read.
+    #[error("{origin}: {message}")]
+    Properties { origin: Origin, message: String },
+    /// A setting of Kafka's whose promise Corelog cannot keep.
+    #[error("{origin}: Kafka's `{key}` is not supported: {reason}. Remove it to start without")]
+    Unsupported {
+        origin: Origin,
+        key: String,
+        reason: &'static str,
+    },
 }
 
 /// Collects values by key; [`ConfigLayers::build`] makes the configuration of them.
 #[derive(Default, Debug)]
 pub struct ConfigLayers {
     config: BrokerConfig,
+    /// The entry from which each setting has its value, with the rank of the entry's name.
+    in_force: BTreeMap<&'static str, (Entry, u8)>,
+    without_effect: BTreeSet<String>,
+    warnings: Vec<String>,
+}
+
+/// A name and a value, as somebody wrote them.
+#[derive(Clone)]
+struct Entry {
+    origin: Origin,
+    dialect: Dialect,
+    name: String,
+    value: String,
+}
+
+/// The program for which an entry was written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dialect {
+    Corelog,
+    /// Kafka passes over names that it does not know, and allows wider ranges.
+    Kafka,
 }
 
 impl ConfigLayers {
@@ -64,109 +94,227 @@ impl ConfigLayers {
         Self::default()
     }
 
-    /// Reads `text`, the contents of the TOML file at `path`. `log.segment.bytes` may be written
-    /// as one dotted key or in tables.
-    pub fn file(&mut self, path: &str, text: &str) -> Result<(), ConfigError> {
-        let origin = Origin::File(path.to_owned());
-        let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
-            let message = error.to_string();
-            // The message quotes the offending line, which may hold the secret.
-            let shown = message.lines().filter(|line| !line.contains("secret"));
-            let shown: Vec<&str> = shown.collect();
-            ConfigError::Toml {
-                origin: origin.clone(),
-                message: shown.join("\n").trim_end().to_owned(),
-            }
-        })?;
-        self.table(&origin, "", &table)
-    }
-
-    fn table(
-        &mut self,
-        origin: &Origin,
-        prefix: &str,
-        table: &toml::Table,
-    ) -> Result<(), ConfigError> {
-        for (name, value) in table {
-            let key = match prefix {
-                "" => name.clone(),
-                _ => format!("{prefix}.{name}"),
-            };
-            match value {
-                toml::Value::Table(inner) => self.table(origin, &key, inner)?,
-                value => {
-                    let text = scalar_text(value).ok_or_else(|| ConfigError::NotAValue {
-                        origin: origin.clone(),
-                        key: key.clone(),
-                    })?;
-                    self.set(origin, &key, &text)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Reads the variables that begin with `CORELOG_`: `CORELOG_LOG_SEGMENT_BYTES` sets
-    /// `log.segment.bytes`.
-    pub fn environment(
-        &mut self,
-        variables: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<(), ConfigError> {
-        let variables: BTreeMap<String, String> = variables.into_iter().collect();
-        for (variable, value) in &variables {
-            if !variable.starts_with(PREFIX)
-                || variable.starts_with(TEST_PREFIX)
-                || NOT_SETTINGS.contains(&variable.as_str())
-            {
-                continue;
-            }
-            let origin = Origin::Environment(variable.clone());
-            let key = key_names().find(|key| variable_name(key) == *variable);
-            if key.is_none() && is_service_link(&variable[PREFIX.len()..]) {
-                continue;
-            }
-            let Some(key) = key else {
-                let guess = variable[PREFIX.len()..].to_lowercase().replace('_', ".");
-                return Err(ConfigError::UnknownKey {
-                    origin,
-                    nearest: nearest_key(&guess),
-                    key: guess,
-                });
-            };
-            self.set(&origin, key, value)?;
-        }
-        Ok(())
-    }
-
     /// Sets one key from the command line.
     pub fn flag(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
-        self.set(&Origin::Flag, key, value)
+        self.set(&Entry {
+            origin: Origin::Flag,
+            dialect: Dialect::Corelog,
+            name: key.to_owned(),
+            value: value.to_owned(),
+        })
     }
 
     /// The configuration, checked as a whole.
     pub fn build(self) -> Result<BrokerConfig, ConfigError> {
-        self.config.validate()?;
-        Ok(self.config)
+        Ok(self.build_with_warnings()?.0)
     }
 
-    fn set(&mut self, origin: &Origin, name: &str, value: &str) -> Result<(), ConfigError> {
-        let outcome = if let Some(key) = BrokerConfig::key(name) {
-            self.config.chosen.insert(key.name);
-            key.set(&mut self.config, value)
-        } else if let Some((broker_name, key)) = topic_default(name) {
-            self.config.chosen.insert(broker_name);
-            key.set_as(broker_name, &mut self.config.topic_defaults, value)
-        } else {
-            return Err(ConfigError::UnknownKey {
-                origin: origin.clone(),
-                key: name.to_owned(),
-                nearest: nearest_key(name),
-            });
+    /// As [`ConfigLayers::build`], with messages about what is not used as it was written.
+    pub fn build_with_warnings(mut self) -> Result<(BrokerConfig, Vec<String>), ConfigError> {
+        let is_kafkas = |key: &str| {
+            let in_force = self.in_force.get(key);
+            in_force.is_some_and(|(entry, _)| entry.dialect == Dialect::Kafka)
         };
-        outcome.map_err(|error| ConfigError::Invalid {
-            origin: origin.clone(),
-            error,
+        self.warnings
+            .extend(ranges::reconcile(&mut self.config, is_kafkas));
+        self.config.derive_cluster_nodes();
+        self.config.validate()?;
+        // Unknown names are passed over, so a misspelt list would make each node a cluster.
+        if is_kafkas("controller.listener.names") && !self.config.lists_nodes() {
+            let what = "`controller.listener.names` is set, and no controller is listed: set \
+                        `controller.quorum.voters`, or check its spelling";
+            return Err(ConfigError::Contradiction { what: what.into() });
+        }
+        if let Some((entry, _)) = self.in_force.get("data.dir")
+            && entry.name == "metadata.log.dir"
+            && self.config.is_broker()
+        {
+            self.warnings.push(format!(
+                "{entry} holds the records too: `log.dirs` is not set"
+            ));
+        }
+        if let Some(port) = self.config.port_for_unlisted_nodes() {
+            self.warnings.push(format!(
+                "as in Kafka, every program that reaches port {port} can act as a node: set \
+                 `cluster.secret` to prevent that"
+            ));
+        }
+        if !self.without_effect.is_empty() {
+            let names = Vec::from_iter(self.without_effect).join(", ");
+            self.warnings.push(format!(
+                "these settings of Kafka have no effect here: {names}"
+            ));
+        }
+        Ok((self.config, self.warnings))
+    }
+
+    fn set(&mut self, entry: &Entry) -> Result<(), ConfigError> {
+        if entry.is_ignored_by_kafka() {
+            self.without_effect.insert(entry.name.clone());
+            return Ok(());
+        }
+        if let Some(key) = key_names().find(|key| *key == entry.name) {
+            let changed = self.changed_within_range(key, entry)?;
+            return self.adopt(changed, key, entry, 0);
+        }
+        let mut synonyms = synonyms::ALL
+            .iter()
+            .filter(|it| it.name == entry.name)
+            .peekable();
+        if synonyms.peek().is_none() {
+            return self.ignore_or_refuse(entry);
+        }
+        for synonym in synonyms {
+            let invalid = |error| {
+                entry.invalid(InvalidValue {
+                    key: synonym.name,
+                    ..error
+                })
+            };
+            if let Some(value) = synonym.convert(&entry.value).map_err(invalid)? {
+                let changed = self.changed(synonym.key, &value).map_err(invalid)?;
+                self.adopt(changed, synonym.key, entry, synonym.rank)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The configuration so far, with another value for `name`, one of [`key_names`].
+    fn changed(&self, name: &'static str, value: &str) -> Result<BrokerConfig, InvalidValue> {
+        let mut config = self.config.clone();
+        config.chosen.insert(name);
+        match BrokerConfig::key(name) {
+            Some(key) => key.set(&mut config, value)?,
+            None => {
+                let (_, key) = topic_default(name).expect("the name is in one of the tables");
+                key.set_as(name, &mut config.topic_defaults, value)?;
+            }
+        }
+        Ok(config)
+    }
+
+    fn changed_within_range(
+        &mut self,
+        key: &'static str,
+        entry: &Entry,
+    ) -> Result<BrokerConfig, ConfigError> {
+        self.changed(key, &entry.value).or_else(|error| {
+            if entry.dialect == Dialect::Kafka
+                && let Some(nearest) = ranges::nearest_allowed(key, &entry.value, error.allowed)
+                && let Ok(changed) = self.changed(key, &nearest)
+            {
+                self.warnings.push(format!(
+                    "{entry} is read as `{nearest}`, the nearest allowed value"
+                ));
+                return Ok(changed);
+            }
+            Err(entry.invalid(error))
         })
+    }
+
+    /// Continues with `changed`, in which `entry` has set `key`, unless an earlier entry outranks
+    /// or contradicts it.
+    fn adopt(
+        &mut self,
+        changed: BrokerConfig,
+        key: &'static str,
+        entry: &Entry,
+        rank: u8,
+    ) -> Result<(), ConfigError> {
+        if let Some((earlier, earlier_rank)) = self.in_force.get(key) {
+            let (differs, is_outranked) = (changed != self.config, *earlier_rank < rank);
+            if differs && *earlier_rank != rank {
+                let (used, unused) = if is_outranked {
+                    (earlier, entry)
+                } else {
+                    (entry, earlier)
+                };
+                self.warnings
+                    .push(format!("{unused} has no effect beside {used}"));
+            } else if differs && entry.is_other_spelling_in_layer_of(earlier) {
+                let what = format!(
+                    "{earlier} and {entry} are one setting, and differ: remove one of them"
+                );
+                return Err(ConfigError::Contradiction { what });
+            }
+            if is_outranked {
+                return Ok(());
+            }
+        }
+        self.config = changed;
+        self.in_force.insert(key, (entry.clone(), rank));
+        Ok(())
+    }
+
+    /// Handles a name that stands for none of Corelog's settings.
+    fn ignore_or_refuse(&mut self, entry: &Entry) -> Result<(), ConfigError> {
+        let (origin, key) = (entry.origin.clone(), entry.name.clone());
+        if let Some(unsupported) = unsupported::find(&key) {
+            let reason = unsupported.reason;
+            return match unsupported.accepts(&entry.value) {
+                true => Ok(()),
+                false => Err(ConfigError::Unsupported {
+                    origin,
+                    key,
+                    reason,
+                }),
+            };
+        }
+        if without_effect::contains(&key) {
+            self.without_effect.insert(key);
+            return Ok(());
+        }
+        let nearest = nearest_key(&key);
+        if entry.dialect == Dialect::Corelog {
+            return Err(ConfigError::UnknownKey {
+                origin,
+                key,
+                nearest,
+            });
+        }
+        self.warnings.push(format!(
+            "{origin}: `{key}` is no setting of Corelog or Apache Kafka, and is ignored{}",
+            DidYouMean(nearest)
+        ));
+        Ok(())
+    }
+}
+
+impl Entry {
+    fn invalid(&self, error: InvalidValue) -> ConfigError {
+        let origin = self.origin.clone();
+        ConfigError::Invalid { origin, error }
+    }
+
+    /// Kafka 3.0 dropped `advertised.port`, which here is the native protocol's; -1 is its "not
+    /// set" for `broker.id`.
+    fn is_ignored_by_kafka(&self) -> bool {
+        let written = (self.name.as_str(), self.value.as_str());
+        self.dialect == Dialect::Kafka
+            && matches!(written, ("advertised.port", _) | ("broker.id", "-1"))
+    }
+
+    fn is_other_spelling_in_layer_of(&self, other: &Self) -> bool {
+        match (&self.origin, &other.origin) {
+            (Origin::Environment(one), Origin::Environment(another)) => one != another,
+            (one, another) => one == another && self.name != other.name,
+        }
+    }
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.name.as_str() {
+            name @ "cluster.secret" => write!(f, "`{name}` ({})", self.origin),
+            name => write!(f, "`{name}={}` ({})", self.value, self.origin),
+        }
+    }
+}
+
+/// Not derived, which would show the secret.
+impl fmt::Debug for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
@@ -186,41 +334,13 @@ pub(super) fn key_names() -> impl Iterator<Item = &'static str> {
         .chain(TopicConfig::KEYS.iter().filter_map(|key| key.broker_name))
 }
 
-/// Whether `variable`, given without the prefix, is one that Kubernetes or Docker injects for a
-/// service named `corelog`, such as `CORELOG_SERVICE_HOST` or `CORELOG_PORT_9092_TCP_ADDR`.
-fn is_service_link(variable: &str) -> bool {
-    let begins_with_port = |rest: &str| rest.starts_with(|it: char| it.is_ascii_digit());
-    variable == "PORT"
-        || variable == "NAME"
-        || variable.starts_with("SERVICE_HOST")
-        || variable.starts_with("SERVICE_PORT")
-        || variable.starts_with("ENV_")
-        || variable.strip_prefix("PORT_").is_some_and(begins_with_port)
-}
-
-/// The environment variable that sets `key`.
-pub(super) fn variable_name(key: &str) -> String {
-    format!("{PREFIX}{}", key.to_uppercase().replace('.', "_"))
-}
-
-fn scalar_text(value: &toml::Value) -> Option<String> {
-    match value {
-        toml::Value::String(text) => Some(text.clone()),
-        toml::Value::Integer(number) => Some(number.to_string()),
-        toml::Value::Float(number) => Some(number.to_string()),
-        toml::Value::Boolean(truth) => Some(truth.to_string()),
-        toml::Value::Array(items) => {
-            let items: Option<Vec<String>> = items.iter().map(scalar_text).collect();
-            items.map(|items| items.join(","))
-        }
-        toml::Value::Datetime(_) | toml::Value::Table(_) => None,
-    }
-}
-
-/// Suggests a broker setting for a topic-level or misspelled name.
+/// Suggests a broker setting for a topic-level or misspelled name. One of Kafka's is neither.
 pub(super) fn nearest_key(wanted: &str) -> Option<&'static str> {
+    if kafka::is_setting(wanted) {
+        return None;
+    }
     let of_topics = TopicConfig::key(wanted).and_then(|key| key.broker_name);
-    of_topics.or_else(|| nearest_name(wanted, key_names()))
+    of_topics.or_else(|| nearest_name(wanted, key_names().chain(kafka::names())))
 }
 
 impl fmt::Display for Origin {

@@ -24,10 +24,13 @@ mod endpoints;
 #[doc(hidden)]
 pub mod host;
 mod internal_topics;
+mod kafka;
 mod layers;
 mod listen_address;
 mod listeners;
 mod process_roles;
+mod properties;
+mod quorum;
 mod secret;
 mod suggestion;
 mod table;

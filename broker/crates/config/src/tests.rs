@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::layers::{key_names, variable_name};
+use super::layers::environment::setting_name;
+use super::layers::key_names;
 use super::*;
 
 fn broker_with(key: &str, value: &str) -> Result<BrokerConfig, ConfigError> {
@@ -167,9 +168,8 @@ fn names_are_unique_and_no_key_is_the_table_of_another() {
     let names: Vec<&str> = key_names().collect();
     let unique: BTreeSet<&str> = names.iter().copied().collect();
     assert_eq!(names.len(), unique.len());
-    let variables: BTreeSet<String> = names.iter().map(|name| variable_name(name)).collect();
-    assert_eq!(names.len(), variables.len());
     for name in &names {
+        assert_eq!(setting_name(&name.to_uppercase().replace('.', "_")), *name);
         let inside = format!("{name}.");
         let clash = names.iter().find(|other| other.starts_with(&inside));
         assert_eq!(clash, None, "TOML cannot hold both `{name}` and it");

@@ -1,0 +1,31 @@
+//! The broker settings of Kafka 3.x and 4.x that are no rows of Corelog's tables. Each is another
+//! name for a row, has no effect, or is refused unless it asks for what Corelog does anyway.
+
+pub(crate) mod ranges;
+pub(crate) mod synonyms;
+pub(crate) mod unsupported;
+pub(crate) mod without_effect;
+
+/// Every such name, and the patterns of [`matches()`].
+fn patterns() -> impl Iterator<Item = &'static str> {
+    let synonyms = synonyms::ALL.iter().map(|it| it.name);
+    let unsupported = unsupported::ALL.iter().flat_map(|it| it.names);
+    synonyms.chain(unsupported.chain(without_effect::ALL).copied())
+}
+
+/// The names that are listed one by one.
+pub(crate) fn names() -> impl Iterator<Item = &'static str> {
+    patterns().filter(|pattern| !pattern.contains('*'))
+}
+
+pub(crate) fn is_setting(name: &str) -> bool {
+    patterns().any(|pattern| matches(pattern, name))
+}
+
+/// A pattern may have one `*`, which stands for any text.
+fn matches(pattern: &str, name: &str) -> bool {
+    match pattern.split_once('*') {
+        Some((start, end)) => name.strip_prefix(start).is_some_and(|it| it.ends_with(end)),
+        None => pattern == name,
+    }
+}

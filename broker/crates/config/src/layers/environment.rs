@@ -1,0 +1,149 @@
+//! The layer of environment variables: Corelog's own, and those of Apache Kafka's image.
+
+use std::collections::BTreeMap;
+
+use super::{ConfigError, ConfigLayers, Dialect, Entry, Origin};
+
+const PREFIX: &str = "CORELOG_";
+/// What a container image presets.
+const IMAGE_PREFIX: &str = "CORELOG_IMAGE_";
+const TEST_PREFIX: &str = "CORELOG_TEST_";
+const KAFKA_PREFIX: &str = "KAFKA_";
+/// Bitnami's image has this in place of [`KAFKA_PREFIX`].
+const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+
+/// Variables with the prefix that stand for flags, are the command-line tools', or describe a
+/// service named `corelog`.
+const NOT_SETTINGS: &[&str] = &[
+    "CORELOG_BROKERS",
+    "CORELOG_CONFIG",
+    "CORELOG_KAFKA_ENVIRONMENT",
+    "CORELOG_LOG",
+    "CORELOG_NAME",
+    "CORELOG_PORT",
+];
+
+impl ConfigLayers {
+    /// Reads the variables that begin with `CORELOG_`: `CORELOG_LOG_SEGMENT_BYTES` sets
+    /// `log.segment.bytes`.
+    pub fn environment(
+        &mut self,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(), ConfigError> {
+        let mut variables = without_service_links(variables);
+        variables
+            .retain(|it, _| !it.starts_with(TEST_PREFIX) && !NOT_SETTINGS.contains(&it.as_str()));
+        for (variable, value) in &variables {
+            let entry = |name| entry(variable, name, value, Dialect::Corelog);
+            if let Some(name) = variable.strip_prefix(IMAGE_PREFIX) {
+                self.preset(&entry(name))?;
+            } else if let Some(name) = variable.strip_prefix(PREFIX) {
+                self.set(&entry(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the variables of Apache Kafka's image: `CLUSTER_ID`, and those that begin with
+    /// `KAFKA_`. They form one layer with those of [`ConfigLayers::environment`], which come first.
+    pub fn kafka_environment(
+        &mut self,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(), ConfigError> {
+        let variables = without_service_links(variables);
+        for (variable, value) in &variables {
+            let name = match variable.as_str() {
+                "CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID" => Some("CLUSTER_ID"),
+                other => other
+                    .strip_prefix(BITNAMI_PREFIX)
+                    .or(other.strip_prefix(KAFKA_PREFIX)),
+            };
+            match name {
+                Some(_) if is_for_the_jvm(variable) => {
+                    self.without_effect.insert(variable.clone());
+                }
+                Some(name) => self.set(&entry(variable, name, value.trim(), Dialect::Kafka))?,
+                None => {}
+            }
+        }
+        // Apache's image listens on the advertised ports unless it is told otherwise.
+        if let Some((variable, advertised)) = variables.get_key_value("KAFKA_ADVERTISED_LISTENERS")
+            && !self.in_force.contains_key("listeners")
+        {
+            let listeners = on_every_address(advertised);
+            self.set(&entry(variable, "LISTENERS", &listeners, Dialect::Kafka))?;
+        }
+        Ok(())
+    }
+
+    /// An image's preset overrides Corelog's names in a TOML file, which may have been written for
+    /// use outside a container. It yields to everything else, and contradicts nothing.
+    fn preset(&mut self, preset: &Entry) -> Result<(), ConfigError> {
+        let key = preset.name.as_str();
+        let is_overridden = |(entry, _): &(Entry, u8)| {
+            let is_in_file = matches!(entry.origin, Origin::File(_));
+            is_in_file && entry.dialect == Dialect::Corelog && entry.name == key
+        };
+        if self.in_force.get(key).is_none_or(is_overridden) {
+            self.set(preset)?;
+            self.in_force.remove(key);
+        }
+        Ok(())
+    }
+}
+
+fn entry(variable: &str, name: &str, value: &str, dialect: Dialect) -> Entry {
+    Entry {
+        origin: Origin::Environment(variable.to_owned()),
+        dialect,
+        name: setting_name(name),
+        value: value.to_owned(),
+    }
+}
+
+/// `_` stands for a dot, `__` for an underscore and `___` for a dash.
+pub(crate) fn setting_name(variable: &str) -> String {
+    let name = variable.to_lowercase().replace("___", "-");
+    let parts = name.split("__").map(|part| part.replace('_', "."));
+    parts.collect::<Vec<_>>().join("_")
+}
+
+fn without_service_links(
+    variables: impl IntoIterator<Item = (String, String)>,
+) -> BTreeMap<String, String> {
+    let variables = variables.into_iter();
+    variables
+        .filter(|(variable, value)| !is_service_link(variable, value))
+        .collect()
+}
+
+/// Whether Kubernetes or Docker made the variable for a neighbouring service of any name, such as
+/// `CORELOG_0_SERVICE_HOST` or `KAFKA_PORT_9092_TCP_ADDR`.
+fn is_service_link(variable: &str, value: &str) -> bool {
+    let begins_with_digit = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
+    let mut after_port = variable
+        .match_indices("_PORT")
+        .map(|(at, word)| &variable[at + word.len()..]);
+    ["_SERVICE_HOST", "_SERVICE_PORT", "_ENV_"].iter().any(|part| variable.contains(part))
+        || after_port.any(|rest| rest.strip_prefix('_').is_some_and(begins_with_digit))
+        // Settings end in these words too, so the value decides.
+        || (variable.ends_with("_PORT") && value.contains("://"))
+        || (variable.ends_with("_NAME") && value.starts_with('/'))
+}
+
+/// Whether Kafka's start scripts read the variable, and not its broker.
+fn is_for_the_jvm(variable: &str) -> bool {
+    ["_OPTS", "_JMX_", "_LOG4J_"]
+        .iter()
+        .any(|part| variable.contains(part))
+        || matches!(variable, "KAFKA_DEBUG" | "KAFKA_HOME" | "KAFKA_VERSION")
+}
+
+/// `A://a:1,B://b:2` becomes `A://0.0.0.0:1,B://0.0.0.0:2`.
+fn on_every_address(listeners: &str) -> String {
+    let listeners = listeners.split(',').filter_map(|listener| {
+        let (name, address) = listener.split_once("://")?;
+        Some(format!("{name}://0.0.0.0:{}", address.rsplit_once(':')?.1))
+    });
+    listeners.collect::<Vec<_>>().join(",")
+}
