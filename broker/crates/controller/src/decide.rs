@@ -52,6 +52,8 @@ pub(crate) struct ControllerConfig {
     /// `default.replication.factor` is set explicitly, so too few brokers fail a topic creation
     /// instead of lowering the factor.
     pub is_factor_explicit: bool,
+    /// `delete.topic.enable`
+    pub deletes_topics: bool,
     pub topic_partitions_max: u32,
     pub partitions_max: u32,
     /// The default group configs, and the limits on overrides.
@@ -68,6 +70,7 @@ impl From<&BrokerConfig> for ControllerConfig {
             offsets_factor: config.offsets_topic_replication_factor,
             transactions_factor: config.transaction_state_log_replication_factor,
             is_factor_explicit: config.is_chosen("default.replication.factor"),
+            deletes_topics: config.delete_topic_enable,
             topic_partitions_max: config.topic_partitions_max,
             partitions_max: config.partitions_max,
             groups: GroupConfig::of_broker(config),
@@ -179,6 +182,10 @@ pub(crate) fn decide(
             topics,
             validate_only,
         } => create_topics::create_topics(rules, image, topics, *validate_only, new_id),
+        Command::DeleteTopics { topics } if !rules.deletes_topics => Decision {
+            records: Vec::new(),
+            outcome: deletion_disabled(image, topics),
+        },
         Command::DeleteTopics { topics } => delete_topics(image, topics),
         Command::AlterTopicConfigs {
             topics,
@@ -312,6 +319,21 @@ fn check_cluster_bound(
              {held}"
         ),
     ))
+}
+
+/// The outcome with `delete.topic.enable=false`, on the receiving broker or on the controller.
+pub(super) fn deletion_disabled(image: &MetadataImage, selectors: &[TopicSelector]) -> Outcome {
+    let outcomes = selectors.iter().map(|selector| {
+        let name = &find(image, selector)?.name;
+        let message =
+            format!("topic `{name}` cannot be deleted while `delete.topic.enable` is false");
+        Err(TopicError::named(
+            name,
+            ErrorCode::TopicDeletionDisabled,
+            message,
+        ))
+    });
+    Outcome::DeleteTopics(outcomes.collect())
 }
 
 fn delete_topics(image: &MetadataImage, selectors: &[TopicSelector]) -> Decision {

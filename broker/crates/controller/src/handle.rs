@@ -27,7 +27,7 @@ use super::calls::{
     ChangeVoters, Execute, ExecuteResponse, HeartbeatResponse, Register, ViewCluster,
 };
 use super::confirmations::Confirmations;
-use super::decide::{ControllerConfig, outcome_below_feature_level};
+use super::decide::{ControllerConfig, deletion_disabled, outcome_below_feature_level};
 use super::event_loop::{BATCH_EVENTS_MAX, ControllerEvent, EventLoop, EventResult, QueuedEvent};
 use super::health::SelfCheck;
 use super::node::{IDENTIFY_TIMEOUT, JoinError, LocalNode, StartupWait};
@@ -193,7 +193,7 @@ impl Controller {
 
     /// No other node is a member, or is listed to become one.
     pub fn is_alone(&self) -> bool {
-        self.quorum.members().nodes.len() == 1 && self.local_node.config.cluster_nodes.len() <= 1
+        self.quorum.members().nodes.len() == 1 && !self.local_node.config.lists_other_nodes()
     }
 
     /// According to the controller's last heartbeat response.
@@ -229,6 +229,11 @@ impl Controller {
             outcome_below_feature_level(&self.local_node.config, &self.image(), &command)
         {
             return Ok(outcome);
+        }
+        if let Command::DeleteTopics { topics } = &command
+            && !self.local_node.config.delete_topic_enable
+        {
+            return Ok(deletion_disabled(&self.image(), topics));
         }
         let (call, began) = (Execute { command }, now());
         let ExecuteResponse { outcome, offset } = loop {
@@ -453,7 +458,7 @@ impl Controller {
     /// restart would copy them from other nodes.
     pub async fn lost_files(&self) -> Option<String> {
         let error = self.quorum.failed().await;
-        let can_rejoin = self.local_node.config.cluster_nodes.len() > 1;
+        let can_rejoin = self.local_node.config.lists_other_nodes();
         (self.quorum.has_lost_files() && can_rejoin).then(|| error.to_string())
     }
 

@@ -259,6 +259,24 @@ fn validating_changes_nothing() {
 }
 
 #[test]
+fn no_topic_is_deleted_while_that_is_disabled() {
+    let (image, _) = create(&image_of_brokers(&[1]), &[topic("a")]);
+    let rules = ControllerConfig::from(&BrokerConfig {
+        delete_topic_enable: false,
+        ..BrokerConfig::default()
+    });
+    let command = Command::DeleteTopics {
+        topics: vec![TopicSelector::Name("a".to_owned())],
+    };
+    let decision = decide(&rules, &image, &[], &command, &mut || TopicId::ZERO);
+    assert!(decision.records.is_empty());
+    let Outcome::DeleteTopics(outcomes) = &decision.outcome else {
+        panic!("{decision:?}");
+    };
+    assert_eq!(rejection(&outcomes[0]).0, ErrorCode::TopicDeletionDisabled);
+}
+
+#[test]
 fn topics_are_deleted_by_name_or_id() {
     let (image, _) = create(&image_of_brokers(&[1]), &[topic("a"), topic("b")]);
     let (a, b) = (image.topic("a").unwrap().id, image.topic("b").unwrap().id);

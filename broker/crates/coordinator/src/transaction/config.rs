@@ -1,3 +1,4 @@
+use std::num::NonZeroU16;
 use std::time::Duration;
 
 use corelog_config::BrokerConfig;
@@ -15,6 +16,8 @@ pub struct TransactionConfig {
     pub topic_partitions: u32,
     /// `transaction.state.log.segment.bytes`
     pub topic_segment_bytes: u64,
+    /// `transaction.state.log.min.isr`, if set.
+    pub topic_min_isr: Option<NonZeroU16>,
     /// `transaction.max.timeout.ms`
     pub max_timeout: Duration,
     /// `transactional.id.expiration.ms`
@@ -46,6 +49,7 @@ impl From<&BrokerConfig> for TransactionConfig {
         Self {
             topic_partitions: partitions.min(config.topic_partitions_max),
             topic_segment_bytes: config.transaction_state_log_segment_bytes.get(),
+            topic_min_isr: NonZeroU16::new(config.transaction_state_log_min_isr),
             max_timeout: config.transaction_max_timeout,
             id_expiration: config.transactional_id_expiration,
             ids_max: config.transaction_coordinator_ids_max as usize,

@@ -125,9 +125,16 @@ async fn create_missing(
     let image = router.image();
     let names = asked.iter().filter_map(|topic| topic.name);
     let names = names.filter(|name| image.topic(name).is_none() && !is_internal(name));
+    // Kafka takes these from the broker, so a dedicated controller's file need not have them.
+    let config = &context.server().config;
+    let is_own = |name| config.listed_controllers() > 0 && config.is_chosen(name);
+    let (partitions, factor) = (config.num_partitions, config.default_replication_factor);
     let topics: Vec<_> = names
         .map(|name| NewTopic {
             name: name.to_owned(),
+            partitions: is_own("num.partitions").then_some(partitions.cast_signed()),
+            replication_factor: is_own("default.replication.factor")
+                .then_some(factor.cast_signed()),
             ..NewTopic::default()
         })
         .collect();

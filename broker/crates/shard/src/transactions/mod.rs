@@ -33,6 +33,7 @@ mod write_markers;
 use std::cell::Cell;
 use std::rc::{Rc, Weak};
 
+use corelog_config::MIN_IN_SYNC;
 use corelog_coordinator::transaction::{Command, RequestContext, Response, TransactionConfig};
 use corelog_metadata::command::NewTopic;
 use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
@@ -167,6 +168,11 @@ impl TransactionCoordinators {
         // Losing a commit or abort decision to a power failure would break atomicity.
         let durability = ("durability".to_owned(), "sync".to_owned());
         topic.configs.push(durability);
+        if let Some(min_isr) = self.config.topic_min_isr {
+            topic
+                .configs
+                .push((MIN_IN_SYNC.to_owned(), min_isr.to_string()));
+        }
         topic
     }
 }

@@ -1,6 +1,6 @@
 //! Broker configs that Kafka's tools expect. Each is derived from a Corelog setting or is constant.
 
-use corelog_config::{Allowed, ConfigDescription, MIN_IN_SYNC, ValueSource};
+use corelog_config::{Allowed, ConfigDescription, ValueSource};
 use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
 
 use crate::kafka::context::RequestContext;
@@ -13,8 +13,7 @@ pub(super) fn describe(
     context: &RequestContext,
     settings: &[ConfigDescription],
 ) -> Vec<ConfigDescription> {
-    let server = context.server();
-    let (config, image) = (&*server.config, server.router.image());
+    let config = &context.server().config;
     let data_dir = config.data_dir.display().to_string();
     let find = |ours: &str| settings.iter().find(|it| it.name == ours);
     // A derived config reports the source of the setting that it is derived from.
@@ -45,17 +44,11 @@ pub(super) fn describe(
         number("log.roll.hours", "log.roll.ms", hours("log.roll.ms")),
         number("node.id", "broker.id", config.broker_id.to_string()),
         always("authorizer.class.name", ""),
-        always("delete.topic.enable", "true"),
         always("group.consumer.migration.policy", "bidirectional"),
         always("group.coordinator.rebalance.protocols", "classic,consumer"),
         always("remote.log.storage.system.enable", "false"),
         always("sasl.enabled.mechanisms", ""),
         always("security.inter.broker.protocol", "PLAINTEXT"),
-        number(
-            "transaction.state.log.min.isr",
-            MIN_IN_SYNC,
-            transactions_min_in_sync(&image).to_string(),
-        ),
     ]
 }
 
@@ -81,11 +74,19 @@ pub(super) fn fit_factors(image: &MetadataImage, settings: &mut [ConfigDescripti
     }
 }
 
-/// `__transaction_state` does not exist before the first transaction.
-fn transactions_min_in_sync(image: &MetadataImage) -> u16 {
-    image
-        .topic(TRANSACTIONS_TOPIC)
-        .map_or(1, |topic| topic.config.min_insync_replicas)
+/// Shows an unset `transaction.state.log.min.isr` as the value in force.
+pub(super) fn resolve_min_isr(image: &MetadataImage, settings: &mut [ConfigDescription]) {
+    for setting in settings {
+        if setting.name == "transaction.state.log.min.isr" && setting.source == ValueSource::Default
+        {
+            // The topic does not exist before the first transaction.
+            let topic = image.topic(TRANSACTIONS_TOPIC);
+            setting.value = topic
+                .map_or(1, |it| it.config.min_insync_replicas)
+                .to_string();
+            setting.default_value.clone_from(&setting.value);
+        }
+    }
 }
 
 /// A setting in milliseconds as whole hours; -1 for no limit.

@@ -105,6 +105,7 @@ fn describe(
         Resource::Broker(_) => {
             let mut settings = settings::of_broker(context, &image, asked);
             broker_names::fit_factors(&image, &mut settings);
+            broker_names::resolve_min_isr(&image, &mut settings);
             // Tools write back whatever is shown as dynamic, and derived configs cannot be set.
             let static_settings = settings::static_config(context, &image).describe();
             listener_configs::fill_in(context, &mut settings);
