@@ -92,7 +92,7 @@ impl DataDir {
         reject_running_kafka(&path.join(IMPORT))?;
         // An aborted first startup must not determine whether this one bootstraps a standalone
         // cluster.
-        let has_others = !config.cluster_nodes.is_empty();
+        let has_others = config.lists_nodes();
         if properties.cluster_id.is_empty() != has_others && is_unused(&path, &properties)? {
             properties.cluster_id = Properties::draw(config).cluster_id;
             replace(&path, META, properties.to_text().as_bytes())?;

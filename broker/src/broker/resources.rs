@@ -202,7 +202,8 @@ impl Files {
             + config.listeners_for_native().len();
         // Per listed node and direction: one connection per pair of shards, plus the metadata
         // thread's.
-        let of_peers = (2 * config.cluster_nodes.len() * (shards * shards + 2)) as u64;
+        let nodes = config.cluster_nodes.len().max(config.listed_controllers());
+        let of_peers = (2 * nodes * (shards * shards + 2)) as u64;
         let of_peers =
             of_peers.min(limit / PEER_FILES_DIVISOR) + u64::from(config.peer_listen.is_some());
         let others = |limit| {

@@ -171,7 +171,7 @@ async fn run_unboxed(
         };
         // Receive buffers for requests and for replication come out of the same budget.
         let mut memory = config.shard_memory_bytes.as_usize();
-        if config.cluster_nodes.len() > 1 || found.image.brokers.len() > 1 {
+        if config.lists_other_nodes() || found.image.brokers.len() > 1 {
             memory -= receive_budget_of(&config);
         }
         let mut pool = BufferPool::new(memory.saturating_sub(options.receive_budget));
@@ -439,7 +439,7 @@ fn recovery_rules(image: &MetadataImage, config: &BrokerConfig) -> RecoveryRules
         .filter(|it| it.replicas.contains(&config.broker_id))
         .peekable();
     // A cluster member without replicas has nothing to lose.
-    let has_others = image.brokers.len() > 1 || config.cluster_nodes.len() > 1;
+    let has_others = image.brokers.len() > 1 || config.lists_other_nodes();
     let is_spare = has_others && held.peek().is_none();
     RecoveryRules {
         keeps_manifests: image.compares_logs(),

@@ -56,9 +56,9 @@ impl Properties {
         let random_id = || TopicId::random().to_string();
         Self {
             format: FORMAT_VERSION,
-            cluster_id: match config.cluster_nodes.is_empty() {
-                true => config.cluster_id.clone().unwrap_or_else(random_id),
-                false => String::new(),
+            cluster_id: match config.lists_nodes() {
+                false => config.cluster_id.clone().unwrap_or_else(random_id),
+                true => String::new(),
             },
             was_adopted: false,
             node_id: config.broker_id,

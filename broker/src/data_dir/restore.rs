@@ -19,7 +19,7 @@ use super::{DataDirError, META, failed, kept, read_bounded, replace, sync};
 
 /// Does nothing if the file is intact, or if the metadata may belong to another data directory.
 pub(super) fn restore_properties(dir: &Path, config: &BrokerConfig) -> Result<(), DataDirError> {
-    if config.cluster_nodes.len() < 2 {
+    if !config.lists_other_nodes() {
         return Ok(());
     }
     let Some(owner) = owner_of_metadata(dir) else {

@@ -4,6 +4,7 @@ mod changing_leaders;
 mod coordinators;
 mod dead_brokers;
 mod forming;
+mod kafkas_quorum;
 mod lost_quorum;
 mod members;
 mod processes;

@@ -10,7 +10,7 @@ use corelog_peer::{Call, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{now, timeout};
 
-use super::bootstrap::VOTERS;
+use super::bootstrap::{VOTERS, voter_count};
 use super::calls::{
     ChangeVoters, Execute, ExecuteResponse, Heartbeat, Join, LeaseHeartbeat, Register, ViewCluster,
 };
@@ -241,12 +241,12 @@ impl Controller {
         Ok(node)
     }
 
-    /// Only an operator can add voters beyond [`VOTERS`].
+    /// Only an operator can add voters beyond [`voter_count`].
     fn lacks_voters(&self) -> bool {
         let members = self.quorum.members();
         let wanting = members.nodes.values().filter(|it| it.wants_vote);
         let brokers: BTreeSet<BrokerId> = wanting.map(|it| it.broker).collect();
-        brokers.len() < VOTERS
+        brokers.len() < voter_count(&self.local_node.config)
     }
 
     pub(super) async fn handle_register(&self, call: Register) -> Result<(), ControllerError> {
@@ -294,6 +294,10 @@ impl Controller {
                  begin without it",
                 self.local_node.config.broker_id
             ),
+            None if wanting < self.local_node.config.controllers_to_discover().len() => {
+                "waiting for all of `controller.quorum.bootstrap.servers` to join the new cluster"
+                    .to_owned()
+            }
             None if wanting >= VOTERS && members.sole_voter().is_some() => {
                 "waiting for the voters of the new cluster to catch up".to_owned()
             }

@@ -6,7 +6,7 @@
 //! third still holds.
 
 use corelog_config::host::is_wildcard;
-use corelog_config::{ClusterNodes, ListenAddress};
+use corelog_config::{BrokerConfig, ClusterNodes, ListenAddress};
 use corelog_protocol::BrokerId;
 
 use super::calls::NodeInfo;
@@ -76,10 +76,15 @@ pub(super) fn next_step_to_rejoin(wanted: Option<&str>, probed: &[ProbedNode]) -
     BootstrapStep::Wait(format!("this node cannot use its metadata; {message}"))
 }
 
-/// Whether `me` is to be a voter.
-pub(super) fn wants_vote(me: &NodeInfo, probed: &[ProbedNode]) -> bool {
+/// How many nodes become voters by themselves. Controllers listed in Kafka's way all do.
+pub(super) fn voter_count(config: &BrokerConfig) -> usize {
+    VOTERS.max(config.listed_controllers())
+}
+
+/// Whether `me` is to be one of that many `voters`.
+pub(super) fn wants_vote(me: &NodeInfo, probed: &[ProbedNode], voters: usize) -> bool {
     let before = probed.iter().filter(|it| it.broker < me.broker);
-    me.may_vote && before.filter(|it| it.may_vote()).count() < VOTERS
+    me.may_vote && before.filter(|it| it.may_vote()).count() < voters
 }
 
 impl ProbedNode {
@@ -260,8 +265,16 @@ mod tests {
         let fourth = changed(3, |it| it.broker = BrokerId::new(4))
             .response
             .unwrap();
-        assert!(!wants_vote(&fourth, &[empty(1), silent(2), empty(3)]));
-        assert!(wants_vote(&fourth, &[only_broker(1), silent(2), empty(3)]));
+        assert!(!wants_vote(
+            &fourth,
+            &[empty(1), silent(2), empty(3)],
+            VOTERS
+        ));
+        assert!(wants_vote(
+            &fourth,
+            &[only_broker(1), silent(2), empty(3)],
+            VOTERS
+        ));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Node startup: opens the metadata store, bootstraps or joins the cluster, and serves peer RPCs
 //! throughout.
 
+mod discovery;
 mod rejoin;
 
 use std::cell::{Cell, RefCell};
@@ -8,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_config::{BrokerConfig, ListenAddress};
+use corelog_config::{BrokerConfig, ClusterNodes, ListenAddress};
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
 use corelog_peer::{Call, IncomingConnections, LinkError, Peers, Reply, Request};
@@ -16,7 +17,9 @@ use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
 use futures_util::future::{LocalBoxFuture, join_all};
 
-use super::bootstrap::{BootstrapStep, ProbedNode, next_step, next_step_to_rejoin, wants_vote};
+use super::bootstrap::{
+    BootstrapStep, ProbedNode, next_step, next_step_to_rejoin, voter_count, wants_vote,
+};
 use super::calls::{ClusterInfo, Heartbeat, Identify, Join, LeaseHeartbeat, NodeInfo};
 use super::decide::brokers::RegistrationError;
 use super::event_loop::random_id;
@@ -61,6 +64,8 @@ pub enum JoinError {
 pub struct Node {
     local_node: Rc<LocalNode>,
     peers: Rc<Peers>,
+    /// `cluster.nodes`, or the controllers discovered so far.
+    listed: RefCell<ClusterNodes>,
     /// Set as soon as the data directory has one.
     cluster_id: RefCell<Option<String>>,
     /// The state read from disk at startup. Cleared when it is discarded or catch-up begins.
@@ -75,6 +80,7 @@ impl Node {
     pub fn new(local_node: LocalNode) -> Rc<Self> {
         Rc::new(Self {
             peers: Peers::new(&local_node.config),
+            listed: RefCell::new(local_node.config.cluster_nodes.clone()),
             local_node: Rc::new(local_node),
             cluster_id: RefCell::default(),
             opened: RefCell::default(),
@@ -117,7 +123,7 @@ impl Node {
         let interval = config.metadata_snapshot_interval_bytes;
         let opened = MetadataStore::open(storage.clone(), self.member(), defaults, interval).await;
         let damage = opened.as_ref().err().and_then(MetadataError::damage);
-        let opened = match damage.filter(|_| config.cluster_nodes.len() > 1) {
+        let opened = match damage.filter(|_| config.lists_other_nodes()) {
             Some(damage) => Opened::Empty(Box::new(self.replacement(&storage, &damage))),
             None => opened?,
         };
@@ -139,7 +145,7 @@ impl Node {
         let store = match opened {
             Opened::Store(store) => {
                 observer::emit(|| ObservedEvent::Opened(store.image()));
-                let probed = self.probe_peers(&probe_client).await;
+                let probed = self.probe_known(&probe_client, &store).await;
                 self.check_peers(&probe_client, &store, &probed).await?;
                 match self
                     .outdated_sole_voter(&probe_client, &store, probed)
@@ -175,7 +181,11 @@ impl Node {
         let quorum = Quorum::start(store, Rc::clone(&self.peers), options).await?;
         let controller =
             Controller::start(Rc::clone(&self.local_node), Rc::clone(&self.peers), quorum);
-        if config.cluster_nodes.len() > 1 {
+        if !config.controllers_to_discover().is_empty() {
+            controller
+                .spawn_background(Rc::clone(self).discover_the_rest(Rc::clone(&probe_client)));
+        }
+        if config.lists_other_nodes() {
             controller
                 .spawn_background(Rc::clone(self).watch_peers(probe_client, controller.clone()));
         }
@@ -205,7 +215,7 @@ impl Node {
             directory: self.local_node.directory,
             incarnation: self.local_node.incarnation,
             may_vote: self.local_node.config.is_controller(),
-            nodes: self.local_node.config.cluster_nodes.clone(),
+            nodes: self.listed.borrow().clone(),
             features: FeatureLevels::OWN,
             cluster: self.cluster_id.borrow().clone().map(|id| ClusterInfo {
                 id,
@@ -229,19 +239,18 @@ impl Node {
         self.is_forming.set(true);
         let wanted = empty.former_cluster().map(str::to_owned).or(cluster_id);
         let (mut waiting, first_id) = (StartupWait::new(&self.local_node), empty.directory());
+        let config = &self.local_node.config;
         loop {
-            let listed = self
-                .local_node
-                .config
-                .cluster_nodes
-                .address(self.member().broker);
-            self.reject_duplicate_id(probe_client, listed).await?;
+            let missing = self.discover(probe_client).await;
+            let listed = self.listed.borrow().clone();
+            self.reject_duplicate_id(probe_client, listed.address(config.broker_id))
+                .await?;
             let (me, probed) = (self.identity(), self.probe_peers(probe_client).await);
             let step = match empty.is_replacement() {
                 true => next_step_to_rejoin(wanted.as_deref(), &probed),
                 false => next_step(&me, wanted.as_deref(), &probed),
             };
-            match step {
+            match discovery::unless_incomplete(step, config, &listed, missing) {
                 BootstrapStep::Bootstrap => {
                     let id = wanted.unwrap_or_else(|| random_id().to_string());
                     let others = probed.iter().filter_map(|it| it.response.as_ref().ok());
@@ -258,7 +267,7 @@ impl Node {
                         cluster_id,
                         member: Member {
                             directory: empty.directory(),
-                            wants_vote: wants_vote(&me, &probed),
+                            wants_vote: wants_vote(&me, &probed, voter_count(config)),
                             ..self.member()
                         },
                         folder: self.local_node.directory,
@@ -304,7 +313,8 @@ impl Node {
         probed: &[ProbedNode],
     ) -> Result<(), JoinError> {
         let me = self.member().broker;
-        let listed = self.local_node.config.cluster_nodes.address(me);
+        let nodes = self.listed.borrow().clone();
+        let listed = nodes.address(me);
         reject_if_recovered(store, probed)?;
         if store.state().members.nodes.len() != 1 {
             let image = store.image();
@@ -357,7 +367,31 @@ impl Node {
     /// Sends `Identify` to the other listed nodes. Each handshake names its target, because the
     /// response says where to connect next and must be authenticated.
     async fn probe_peers(&self, probe_client: &Peers) -> Vec<ProbedNode> {
-        let nodes = self.local_node.config.cluster_nodes.iter();
+        let nodes = self.listed.borrow().clone();
+        self.probe(probe_client, nodes.iter()).await
+    }
+
+    /// As [`Node::probe_peers`], for a restart. Where only controllers are listed, a sole voter has
+    /// nobody but the registered brokers to tell it that its metadata is outdated.
+    async fn probe_known(&self, probe_client: &Peers, store: &MetadataStore) -> Vec<ProbedNode> {
+        self.discover(probe_client).await;
+        let (listed, image) = (self.listed.borrow().clone(), store.image());
+        let asks_brokers = self.local_node.config.listed_controllers() > 0
+            && store.newest_members().sole_voter() == Some(store.node());
+        let unlisted: Vec<_> = (image.brokers.values())
+            .filter(|it| asks_brokers && listed.address(it.id).is_none())
+            .map(|it| (it.id, it.peer_address()))
+            .collect();
+        let unlisted = unlisted.iter().map(|(id, address)| (*id, address));
+        self.probe(probe_client, listed.iter().chain(unlisted))
+            .await
+    }
+
+    async fn probe(
+        &self,
+        probe_client: &Peers,
+        nodes: impl Iterator<Item = (BrokerId, &ListenAddress)>,
+    ) -> Vec<ProbedNode> {
         let others = nodes.filter(|(broker, _)| *broker != self.member().broker);
         let probed = others.map(async |(broker, address)| ProbedNode {
             broker,

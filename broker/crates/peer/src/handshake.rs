@@ -128,7 +128,7 @@ impl Handshake<'_> {
         last.0 = PeerProof::API;
         let source = self.writer.peer_addr().ip().to_canonical();
         check_proof(self.node, hello.from, &transcript, &theirs)?;
-        if self.node.secret.is_none() {
+        if self.node.secret.is_none() && !self.is_open_to_unlisted_nodes() {
             check_source(self.node, hello.from, source, endpoint).await?;
         }
         check_destination(self.node, &hello, endpoint)?;
@@ -138,6 +138,11 @@ impl Handshake<'_> {
             id: hello.from,
             names_this_node: hello.to.is_some(),
         })
+    }
+
+    fn is_open_to_unlisted_nodes(&self) -> bool {
+        let is_local = |port| self.writer.local_addr().is_some_and(|it| it.port() == port);
+        self.node.port_for_unlisted_nodes.is_some_and(is_local)
     }
 
     async fn send(

@@ -22,6 +22,8 @@ pub(super) struct Node {
     pub(super) secret: Option<Secret>,
     pub(super) cluster_id: RefCell<Option<String>>,
     pub(super) addresses: Addresses,
+    /// The local port at which a caller's address is not checked.
+    pub(super) port_for_unlisted_nodes: Option<u16>,
     /// The warning about trusting remote nodes without a secret was logged.
     pub(super) has_warned: Cell<bool>,
     /// The warnings logged within [`REPEAT_AFTER`]. The rate limiter bounds their number.
@@ -36,6 +38,7 @@ impl Node {
             secret: config.cluster_secret.clone(),
             cluster_id: RefCell::new(config.cluster_id.clone()),
             addresses: Addresses::new(config.cluster_nodes.clone(), resolver),
+            port_for_unlisted_nodes: config.port_for_unlisted_nodes(),
             has_warned: Cell::new(false),
             logged: RefCell::default(),
             log_rate_limiter: RefCell::default(),

@@ -306,13 +306,7 @@ impl Connection {
 
     /// The local address of the connection, if known.
     pub fn local_addr(&self) -> Option<SocketAddr> {
-        match &*self.stream {
-            Stream::Real(stream, _) => {
-                let address = stream.with_socket(|socket| socket.local_addr());
-                address.ok()?.as_socket()
-            }
-            Stream::Simulated(stream) => stream.local_addr(),
-        }
+        self.stream.local_addr()
     }
 
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
@@ -400,6 +394,11 @@ impl WriteHalf {
         self.0.peer_addr()
     }
 
+    /// See [`Connection::local_addr`].
+    pub fn local_addr(&self) -> Option<SocketAddr> {
+        self.0.local_addr()
+    }
+
     /// See [`Connection::shutdown`]: stops the other half too.
     pub fn shutdown(&self) -> io::Result<()> {
         self.0.shutdown()
@@ -418,6 +417,16 @@ impl WriteHalf {
 }
 
 impl Stream {
+    fn local_addr(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Real(stream, _) => {
+                let address = stream.with_socket(|socket| socket.local_addr());
+                address.ok()?.as_socket()
+            }
+            Self::Simulated(stream) => stream.local_addr(),
+        }
+    }
+
     fn peer_addr(&self) -> SocketAddr {
         match self {
             Self::Real(_, peer_addr) => *peer_addr,

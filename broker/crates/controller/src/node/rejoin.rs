@@ -91,18 +91,19 @@ impl Node {
             if let Some(ProbedNode { broker, .. }) = probed.iter().find(is_ahead) {
                 return Some(format!("it is older than that of node {broker}"));
             }
-            let ProbedNode {
-                broker, address, ..
-            } = probed.iter().find(is_awaited)?;
+            let awaited = match probed.iter().find(is_awaited) {
+                Some(it) => format!("node {} at {}", it.broker, it.address),
+                None => format!("the controller at {}", self.undiscovered().first()?),
+            };
             if began.elapsed() >= self.local_node.config.controller_quorum_restart_timeout {
                 return None;
             }
             let message = format!(
-                "waiting for node {broker} at {address}, which may have newer metadata, for \
+                "waiting for {awaited}, which may have newer metadata, for \
                  `controller.quorum.restart.timeout.ms` at most"
             );
             waiting.pause(message).await;
-            probed = self.probe_peers(probe_client).await;
+            probed = self.probe_known(probe_client, store).await;
         }
     }
 }

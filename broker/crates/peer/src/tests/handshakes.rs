@@ -177,6 +177,29 @@ fn a_node_that_is_not_listed_needs_the_secret_or_to_be_known() {
 }
 
 #[test]
+fn only_the_controller_listener_of_kafkas_quorum_accepts_unlisted_nodes() {
+    for (list, port, secret, is_accepted) in [
+        ("controller.quorum.voters", 9190, "", true),
+        ("controller.quorum.voters", 9190, "a", false),
+        ("controller.quorum.voters", 9093, "", false),
+        ("cluster.nodes", 9190, "", false),
+    ] {
+        let settings = format!(
+            "{list} = '1@10.0.0.1:{port}'
+             listeners = 'QUORUM://10.0.0.1:{port}'
+             controller.listener.names = 'QUORUM'
+             process.roles = 'controller'
+             cluster.secret = '{secret}'"
+        );
+        let mut layers = corelog_config::ConfigLayers::new();
+        layers.file("c.toml", &settings).unwrap();
+        Pair::run_with(1, layers.build().unwrap(), config(2), async move |pair| {
+            assert_eq!(pair.ping().await.is_ok(), is_accepted, "{settings}");
+        });
+    }
+}
+
+#[test]
 fn another_cluster_is_rejected_also_over_a_connection_that_stands() {
     Pair::run(1, async |pair| {
         pair.theirs.set_cluster_id("red");
