@@ -6,6 +6,7 @@
 //! about partitions, topics or offsets.
 
 mod close;
+mod configs;
 mod connection_quotas;
 mod duplicates;
 mod flow;

@@ -14,7 +14,8 @@ use corelog_protocol::kafka::messages::{
     UnregisterBrokerResponse,
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
-use corelog_protocol::{ErrorCode, TopicId};
+use corelog_protocol::native::{ConfigResource, DescribeConfigsRequest, DescribeConfigsResponse};
+use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 
 use super::{MetadataView, SETTINGS, code, connect, create_on, until_all_know, with_controller};
 use crate::cluster::Cluster;
@@ -97,6 +98,13 @@ fn brokers_share_their_defaults_and_take_settings_for_each_other(cluster: &Clust
     let overruled = if shared == "1000000" { 3 } else { 1 };
     let warning = format!("not this broker's: log.retention.ms={shared}");
     until(|| cluster.broker(overruled).stderr_text().contains(&warning));
+    let resources = vec![ConfigResource {
+        keys: Some(vec!["log.retention.ms".to_owned()]),
+        ..ConfigResource::broker(BrokerId::new(overruled))
+    }];
+    let mut native = cluster.broker(overruled).connect();
+    let response: DescribeConfigsResponse = native.ask(&DescribeConfigsRequest { resources });
+    assert_eq!(response.resources[0].configs[0].value, shared);
 
     let change = [("log.retention.ms", 0, Some("7000"))];
     assert_eq!(

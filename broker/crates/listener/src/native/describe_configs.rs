@@ -11,6 +11,7 @@ use corelog_shard::Router;
 use corelog_types::ApiError;
 
 use super::describe_topics::config_source;
+use crate::configs::static_config;
 
 /// How many times one response includes the documentation of the broker's configs.
 const EXPLAINED_TIMES: usize = 8;
@@ -107,6 +108,7 @@ fn settings(
                 let image = router.image();
                 let all = image.settings(&SettingsOwner::AllBrokers);
                 let own = image.settings(&SettingsOwner::Broker(id));
+                let config = static_config(config, &image);
                 return Ok(config.describe_changed(router.shards(), all, own));
             }
             Err(ApiError::new(

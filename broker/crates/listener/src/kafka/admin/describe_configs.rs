@@ -17,6 +17,7 @@ use corelog_types::ApiError;
 use super::settings::{self, Resource};
 use super::{broker_names, listener_configs};
 use crate::close::CloseReason;
+use crate::configs::static_config;
 use crate::kafka::context::{RequestContext, Response};
 
 /// The most resources per request. With documentation, that is a response of about 20 MB.
@@ -107,7 +108,7 @@ fn describe(
             broker_names::fit_factors(&image, &mut settings);
             broker_names::resolve_min_isr(&image, &mut settings);
             // Tools write back whatever is shown as dynamic, and derived configs cannot be set.
-            let static_settings = settings::static_config(context, &image).describe();
+            let static_settings = static_config(&server.config, &image).describe();
             listener_configs::fill_in(context, &mut settings);
             let theirs = broker_names::describe(context, &static_settings);
             [settings, theirs].concat()

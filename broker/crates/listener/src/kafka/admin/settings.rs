@@ -1,12 +1,11 @@
 //! Config resources, sources and types in the Kafka protocol.
 
-use corelog_config::{
-    BrokerConfig, ConfigDescription, Settings, TopicConfig, ValueSource, ValueType,
-};
+use corelog_config::{ConfigDescription, Settings, ValueSource, ValueType};
 use corelog_metadata::{MetadataImage, SettingsOwner, TopicImage};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_types::ApiError;
 
+use crate::configs::static_config;
 use crate::kafka::context::RequestContext;
 
 /// Kafka's `ConfigResource`.
@@ -111,16 +110,7 @@ pub(super) fn of_broker(
         Resource::Broker(id) => image.settings(&SettingsOwner::Broker(id)),
         _ => &none,
     };
-    static_config(context, image).describe_changed(server.router.shards(), all, own)
-}
-
-/// This broker's static config, with the cluster's topic defaults in place of its own.
-pub(super) fn static_config(context: &RequestContext, image: &MetadataImage) -> BrokerConfig {
-    let mut config = BrokerConfig::clone(&context.server().config);
-    if let Some(defaults) = image.cluster_defaults() {
-        config.topic_defaults = TopicConfig::default().with_changed(defaults);
-    }
-    config
+    static_config(&server.config, image).describe_changed(server.router.shards(), all, own)
 }
 
 /// Sets the source of topic configs that are inherited from dynamic broker configs.
