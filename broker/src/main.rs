@@ -17,7 +17,7 @@ use clap::Parser;
 use corelog_broker::broker::{Addresses, Broker};
 use corelog_broker::config::BrokerConfig;
 use corelog_broker::logging;
-use corelog_telemetry::printable::printable_lines;
+use corelog_telemetry::printable::{Printable, printable_lines};
 use futures_util::future::{Either, select};
 use mimalloc::MiMalloc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     };
     if arguments.print_config {
         for warning in warnings {
-            eprintln!("corelog-broker: {warning}");
+            eprintln!("corelog-broker: {}", Printable(warning));
         }
         let config = Broker::settings_in_force(config);
         return match io::stdout().write_all(config.to_toml().as_bytes()) {
