@@ -21,7 +21,7 @@ use crate::interrupt;
 use crate::latency::Latencies;
 use crate::plan::{Plan, SLICE_BYTES};
 
-/// Producers that connect or close at a time: the default listen backlog of Kafka.
+/// Producers that connect at a time: the default listen backlog of Kafka.
 const AT_A_TIME: usize = 50;
 
 const BATCH: usize = 1 << 10;
@@ -81,14 +81,8 @@ impl<'a> ManyClients<'a> {
         let measured = times.latency - times.warm_up;
         let latencies = self.load(&mut clients, measured).await?;
         let ended = Instant::now();
-        let sent: Vec<u64> = stream::iter(clients)
-            .map(|client| async move {
-                client.sender.close().await?;
-                anyhow::Ok(client.sent)
-            })
-            .buffered(AT_A_TIME)
-            .try_collect()
-            .await?;
+        let sent: Vec<u64> = clients.iter().map(|client| client.sent).collect();
+        try_join_all(clients.into_iter().map(|client| client.sender.close())).await?;
         Ok(Requests {
             sent,
             started,

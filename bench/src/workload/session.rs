@@ -119,6 +119,8 @@ impl<'a> Session<'a> {
             largest: batch_size.max(self.plan.record_size) + BATCH_OVERHEAD,
             linger_ms,
             record_size: self.plan.record_size,
+            #[cfg(feature = "kafka")]
+            producers: self.plan.producers,
             #[cfg(feature = "redis")]
             retention_bytes: self.retention_bytes,
         };

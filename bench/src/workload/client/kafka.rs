@@ -1,6 +1,7 @@
 //! librdkafka, for any broker that speaks Kafka's protocol.
 
 mod leaders;
+mod polled_producer;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,11 +21,12 @@ use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{Consumer, StreamConsumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::producer::{
-    BaseRecord, DeliveryResult, NoCustomPartitioner, Producer, ProducerContext, ThreadedProducer,
+    BaseRecord, DeliveryResult, NoCustomPartitioner, Producer, ProducerContext,
 };
 use rdkafka::{ClientContext, Message, TopicPartitionList};
 use tokio::sync::Notify;
 
+use self::polled_producer::PolledProducer;
 use super::{ExistingTopic, LEAST_MESSAGE, Pauses, Received, SenderOptions, TopicOptions};
 use crate::latency::Latencies;
 use crate::plan::IN_FLIGHT;
@@ -89,7 +91,7 @@ impl ProducerContext<NoCustomPartitioner> for Acknowledgements {
 
 /// A producer that tracks its acknowledgements.
 pub(crate) struct KafkaSender<'a> {
-    producer: ThreadedProducer<Acknowledgements>,
+    producer: PolledProducer,
     told: Arc<DeliveryReports>,
     sent: u64,
     acknowledged: u64,
@@ -130,8 +132,9 @@ impl<'a> KafkaSender<'a> {
         let context = Acknowledgements::default();
         let told = Arc::clone(&context.0);
         let producer = config.create_with_context(context);
+        let producer = producer.context("cannot start a producer")?;
         Ok(Self {
-            producer: producer.context("cannot start a producer")?,
+            producer: PolledProducer::new(producer, options.producers)?,
             told,
             sent: 0,
             acknowledged: 0,
@@ -148,6 +151,7 @@ impl<'a> KafkaSender<'a> {
     pub(crate) async fn prepare(&self, topic: &str) -> Result<()> {
         let known = self
             .producer
+            .get()
             .client()
             .fetch_metadata(Some(topic), RESPONSE_TIMEOUT);
         known.context("no metadata of the topic")?;
@@ -173,7 +177,7 @@ impl<'a> KafkaSender<'a> {
             record = record.partition(partition.get());
         }
         loop {
-            match self.producer.send(record) {
+            match self.producer.get().send(record) {
                 Ok(()) => break,
                 Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), back)) => {
                     record = back;
@@ -255,10 +259,7 @@ impl<'a> KafkaSender<'a> {
 
     pub(crate) async fn close(mut self) -> Result<Latencies> {
         self.take_ready().await?;
-        // Dropping waits for the producer's threads, which must not hold up other producers.
-        let producer = self.producer;
-        let closed = tokio::task::spawn_blocking(move || drop(producer)).await;
-        closed.context("cannot close a producer")?;
+        self.producer.close().await?;
         Ok(self.latencies)
     }
 }

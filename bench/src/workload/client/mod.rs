@@ -32,6 +32,9 @@ pub(crate) struct SenderOptions {
     pub(crate) linger_ms: u32,
     /// Bytes of each record's value.
     pub(crate) record_size: usize,
+    /// How many producers run at a time.
+    #[cfg(feature = "kafka")]
+    pub(crate) producers: usize,
     /// As [`TopicOptions::retention_bytes`], because in Redis the producer trims the stream.
     #[cfg(feature = "redis")]
     pub(crate) retention_bytes: Option<usize>,
