@@ -58,6 +58,7 @@ impl Reader {
     /// A client that has sent Kafka's debugging replica id.
     pub fn debugging() -> Self {
         Self {
+            listener: None,
             rack: None,
             uses_kafka_protocol: true,
         }

@@ -45,7 +45,12 @@ pub(super) async fn handle(
             new_id,
         );
         match begun {
-            Ok(fetch) => (fetch, isolation, fetch_params(&request), reader(&request)),
+            Ok(fetch) => (
+                fetch,
+                isolation,
+                fetch_params(&request),
+                reader(&context, &request),
+            ),
             Err(code) => {
                 return Ok(context.reply(&FetchResponse {
                     error_code: context.record_error(code),
@@ -126,7 +131,7 @@ pub(super) async fn handle(
     Ok(reply(&context, response, records))
 }
 
-fn reader(request: &FetchRequest<'_>) -> Option<Reader> {
+fn reader(context: &RequestContext, request: &FetchRequest<'_>) -> Option<Reader> {
     // Version 15 moved the id (KIP-903).
     match [request.replica_id, request.replica_state.replica_id].contains(&DEBUGGING_REPLICA_ID) {
         true => Some(Reader::debugging()),

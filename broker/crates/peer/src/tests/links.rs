@@ -137,8 +137,7 @@ fn an_advertised_address_is_tried_before_the_configured_one() {
 #[test]
 fn a_node_that_advertises_a_wildcard_is_reached_at_its_configured_address() {
     Pair::run(1, async |pair| {
-        pair.peers
-            .learn(ONE, corelog_config::ListenAddress::new("0.0.0.0", 9190));
+        pair.peers.learn(ONE, ListenAddress::new("0.0.0.0", 9190));
         assert_eq!(pair.peers.address(ONE), Some(address_of(1)));
     });
 }
