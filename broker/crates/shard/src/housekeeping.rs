@@ -5,15 +5,20 @@
 //! over the interval, so ten thousand partitions cause no burst and appends never queue behind
 //! other partitions' deletions. Each shard starts at a random phase.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::time::Duration;
 
 use corelog_runtime::{ShutdownSignal, Task, random_u64, sleep, spawn};
+use corelog_types::TopicPartition;
 use futures_util::future::{Either, select};
+use futures_util::{StreamExt, stream};
 
 use super::replicas::PartitionSlot;
 use super::router::Router;
+
+/// Visits overlap, so that on a saturated disk many new log start offsets share one fsync.
+const MAX_CONCURRENT_VISITS: usize = 256;
 
 /// The handle to the housekeeping task.
 pub(super) struct Housekeeping {
@@ -35,7 +40,7 @@ impl Housekeeping {
         *self.task.borrow_mut() = Some(task);
     }
 
-    /// Waits for the task to finish its current partition.
+    /// Waits for the task to finish its current partitions.
     pub(super) async fn stop(&self) {
         self.shutdown.trigger();
         if let Some(task) = self.task.take() {
@@ -58,38 +63,54 @@ async fn round(router: &Router, interval: Duration, stop: &ShutdownSignal) -> bo
     // Hold ids only, so that a partition deleted meanwhile is not kept alive.
     let ids = shard.replicas.ids();
     let between = interval / u32::try_from(ids.len().max(1)).unwrap_or(u32::MAX);
-    let mut files_wait = false;
-    for id in &ids {
-        if shard.storage.log().failure().is_none()
-            && let Some(PartitionSlot::Open(partition)) = shard.replicas.get(*id)
-        {
-            // Wait for current metadata, since retention may have been raised while the broker was
-            // down. The exception is a full disk, where fetching the metadata may itself need
-            // space.
-            if shard.is_registered() || shard.storage.log().is_disk_full().await {
-                match partition.enforce_retention().await {
-                    Ok(wait) => files_wait |= wait,
-                    Err(rejection) => {
-                        let reason = &rejection.message;
-                        tracing::warn!(partition = %id, "retention was not enforced: {reason}");
-                    }
-                }
-                shard.metrics.retention_checks.increment();
+    let needs_checkpoint = &Cell::new(false);
+    stream::iter(ids.iter().enumerate())
+        .take_while(|&(index, _)| async move { index == 0 || pause(between, stop).await })
+        .for_each_concurrent(MAX_CONCURRENT_VISITS, |(_, id)| async move {
+            if visit(router, *id).await {
+                needs_checkpoint.set(true);
             }
-            partition.forget_idle_producers();
-            if let Err(rejection) = router.abort_hanging_transactions(*id, &partition).await {
-                let reason = &rejection.message;
-                tracing::warn!(partition = %id, "cannot abort possibly hanging transactions: {reason}");
-            }
-        }
-        if !pause(between, stop).await {
-            return false;
-        }
+        })
+        .await;
+    if !pause(between, stop).await {
+        return false;
     }
-    if files_wait && let Err(error) = shard.storage.log().checkpoint_now().await {
+    if needs_checkpoint.get()
+        && let Err(error) = shard.storage.log().checkpoint_now().await
+    {
         tracing::warn!("cannot remove the files of deleted segments yet: {error}");
     }
-    !ids.is_empty() || pause(between, stop).await
+    true
+}
+
+/// Maintains one partition. Returns whether its deleted segments wait for a checkpoint.
+async fn visit(router: &Router, id: TopicPartition) -> bool {
+    let shard = &router.shard;
+    let Some(PartitionSlot::Open(partition)) = shard.replicas.get(id) else {
+        return false;
+    };
+    if shard.storage.log().failure().is_some() {
+        return false;
+    }
+    let mut needs_checkpoint = false;
+    // Wait for current metadata, since retention may have been raised while the broker was down.
+    // The exception is a full disk, where fetching the metadata may itself need space.
+    if shard.is_registered() || shard.storage.log().is_disk_full().await {
+        match partition.enforce_retention().await {
+            Ok(waits) => needs_checkpoint = waits,
+            Err(rejection) => {
+                let reason = &rejection.message;
+                tracing::warn!(partition = %id, "retention was not enforced: {reason}");
+            }
+        }
+        shard.metrics.retention_checks.increment();
+    }
+    partition.forget_idle_producers();
+    if let Err(rejection) = router.abort_hanging_transactions(id, &partition).await {
+        let reason = &rejection.message;
+        tracing::warn!(partition = %id, "cannot abort possibly hanging transactions: {reason}");
+    }
+    needs_checkpoint
 }
 
 /// Sleeps. Returns false if stopped.

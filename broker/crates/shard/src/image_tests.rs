@@ -91,11 +91,15 @@ async fn apply(shard: &Shard, image: MetadataImage) {
 }
 
 async fn produce(shard: &Shard, bytes: usize) {
+    produce_to(shard, ID, bytes).await;
+}
+
+async fn produce_to(shard: &Shard, id: TopicPartition, bytes: usize) {
     let mut batch = BatchBuilder::new(Compression::None, bytes + 1024);
     let (time, value) = (Timestamp::new(unix_millis()), vec![1; bytes]);
     let appended = batch.append(time, Some(b"key".as_slice()), Some(&value), &[]);
     appended.unwrap();
-    let (router, command) = (shard.router(), append_of(ID, None, batch.finish(None)));
+    let (router, command) = (shard.router(), append_of(id, None, batch.finish(None)));
     router.produce(command, None).await.result.unwrap();
 }
 
@@ -257,6 +261,38 @@ fn retention_waits_for_the_registration_unless_the_disk_is_full() {
             assert!(extent(&shard).0 > 0, "full disk: {fills_up}");
         });
     }
+}
+
+#[test]
+fn retention_does_not_wait_for_a_slow_disk_once_per_partition() {
+    let topic = OneTopic {
+        partitions: 20,
+        configs: &[("segment.bytes", "1048576"), ("retention.bytes", "1")],
+        ..ORDERS
+    };
+    let mut simulator = Simulator::new(4);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let shard = start(&disk, &topic.known(), topic.image()).await;
+        for id in shard.0.replicas.ids().repeat(2) {
+            produce_to(&shard, id, 600_000).await;
+        }
+        sleep(10 * SECOND).await;
+        shard.run_housekeeping(SECOND);
+        // The disk works ten times, each for less than the pause between two visits.
+        for _ in 0..10 {
+            disk.stall();
+            sleep(SECOND).await;
+            disk.resume();
+            sleep(SECOND / 25).await;
+        }
+        for id in shard.0.replicas.ids() {
+            let Some(PartitionSlot::Open(partition)) = shard.0.replicas.get(id) else {
+                panic!("{id} is not served");
+            };
+            assert_eq!(partition.offsets().log_start_offset.get(), 1, "{id}");
+        }
+    });
 }
 
 #[test]
