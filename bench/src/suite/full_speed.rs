@@ -92,11 +92,7 @@ impl Suite<'_> {
             bytes: records * self.plan.record_size as u64,
             elapsed: span(produced.iter().map(|it| (it.started, it.ended))) + flushing,
         };
-        let slice = Slice {
-            records,
-            transfer,
-            observed,
-        };
+        let slice = Slice::of_producers(records, transfer, observed);
         let longest_pause = produced.iter().map(|it| it.longest_pause).max();
         Ok((slice, longest_pause.unwrap_or_default()))
     }

@@ -14,7 +14,7 @@ use crate::report::{Latency, LatencyCeiling, RateCeiling};
 use crate::workload::clients;
 use crate::workload::many_clients::ManyClients;
 use crate::workload::session::Topic;
-use crate::{embedded, interrupt, timeline};
+use crate::{embedded, interrupt};
 
 const ECHO: &str = "loopback echo";
 
@@ -109,7 +109,7 @@ impl Suite<'_> {
         let threads = plan.cores.client_threads().min(plan.producers);
         let first_of = |thread: usize| thread * plan.producers / threads;
         let (session, progress) = (&self.session, self.progress.bytes());
-        let (results, mut observed) = self.watched_from_start(threads, |line| {
+        let (results, observed) = self.watched_from_start(threads, |line| {
             clients::run(&plan.cores, threads, |thread| {
                 let (numbers, place) = (first_of(thread)..first_of(thread + 1), line.place());
                 async move {
@@ -135,15 +135,7 @@ impl Suite<'_> {
             bytes: records * plan.record_size as u64,
             elapsed: span(results.iter().map(|it| (it.started, it.ended))),
         };
-        // Closing the producers is no standstill.
-        let steps = transfer.elapsed.div_duration_f64(timeline::STEP) as usize;
-        observed.course.mb_per_s.0.truncate(steps);
-        observed.course.flushed_s.0.truncate(steps);
-        let slice = Slice {
-            records,
-            transfer,
-            observed,
-        };
+        let slice = Slice::of_producers(records, transfer, observed);
         Ok(Some((slice, latencies)))
     }
 }

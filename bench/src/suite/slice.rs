@@ -12,7 +12,7 @@ use crate::embedded::is_broker_thread;
 use crate::latency::Distribution;
 use crate::machine::CpuTimes;
 use crate::report::{Busy, CpuPerGb, RateCeiling, Throughput};
-use crate::timeline::{Timeline, Timelines};
+use crate::timeline::{self, Timeline, Timelines};
 use crate::workload::consume::Consumed;
 use crate::workload::start_barrier::StartBarrier;
 
@@ -32,6 +32,18 @@ pub(super) struct Observed {
 }
 
 impl Slice {
+    /// Ends the timelines with the transfer: closing the producers is no standstill.
+    pub(super) fn of_producers(records: u64, transfer: Transfer, mut observed: Observed) -> Self {
+        let steps = transfer.elapsed.div_duration_f64(timeline::STEP) as usize;
+        observed.course.mb_per_s.0.truncate(steps);
+        observed.course.flushed_s.0.truncate(steps);
+        Self {
+            records,
+            transfer,
+            observed,
+        }
+    }
+
     pub(super) fn of_consumers(consumed: &[&Consumed], observed: Observed) -> Self {
         Self {
             records: consumed.iter().map(|part| part.records).sum(),

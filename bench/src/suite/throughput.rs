@@ -147,11 +147,7 @@ impl Suite<'_> {
             bytes: records * self.plan.record_size as u64,
             elapsed: span(produced.iter().map(|part| (part.started, part.ended))) + flushing,
         };
-        Ok(Some(Slice {
-            records,
-            transfer,
-            observed,
-        }))
+        Ok(Some(Slice::of_producers(records, transfer, observed)))
     }
 
     /// Warms up with separate producer numbers, after those of the slice. The records are verified
