@@ -751,7 +751,12 @@ impl BrokerConfig {
                 Ok(number) => toml::Value::Integer(number),
                 Err(_) => toml::Value::String(value),
             };
-            format!("{name} = {value}\n")
+            // TOML cannot have both a value `a` and a table `a`, which an unquoted `a.b` implies.
+            let mut tables = name.match_indices('.').map(|(at, _)| &name[..at]);
+            match tables.any(|table| Self::key(table).is_some()) {
+                true => format!("\"{name}\" = {value}\n"),
+                false => format!("{name} = {value}\n"),
+            }
         };
         broker.chain(topics).map(line).collect()
     }

@@ -23,6 +23,7 @@ log.retention.ms = \"3d\"
 file.bytes = \"256 MiB\"
 ```
 
+- **Quotes**: beside `max.connections`, TOML needs them around a longer name such as `'max.connections.per.ip'`.
 - **Environment**: `log.segment.bytes` is `CORELOG_LOG_SEGMENT_BYTES`: capitals, and `_` for each dot.
 - **Flags**: `--set log.segment.bytes=1GiB` for any setting. `--data-dir`, `--listen`, `--kafka-listen`,
   `--http-listen`, `--cores`, `--broker-id` and `--cluster-nodes` are short for the most used ones.

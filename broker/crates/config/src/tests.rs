@@ -164,15 +164,12 @@ fn a_topics_setting_and_its_default_on_the_broker_have_one_range() {
 }
 
 #[test]
-fn names_are_unique_and_no_key_is_the_table_of_another() {
+fn names_are_unique_and_each_has_a_variable() {
     let names: Vec<&str> = key_names().collect();
     let unique: BTreeSet<&str> = names.iter().copied().collect();
     assert_eq!(names.len(), unique.len());
     for name in &names {
         assert_eq!(setting_name(&name.to_uppercase().replace('.', "_")), *name);
-        let inside = format!("{name}.");
-        let clash = names.iter().find(|other| other.starts_with(&inside));
-        assert_eq!(clash, None, "TOML cannot hold both `{name}` and it");
     }
 }
 
