@@ -11,7 +11,7 @@ RUN groupadd --system --gid 999 corelog \
 # the directory that it covers; without one, only root could write to it.
 RUN install --directory --owner 999 --group 0 --mode 1777 /var/lib/kafka /var/lib/kafka/data \
     /opt/kafka /tmp/kafka-logs /tmp/kraft-combined-logs /tmp/kraft-broker-logs /tmp/kraft-controller-logs
-COPY corelog-broker corelog /usr/bin/
+COPY corelog-broker corelog corelog-entrypoint /usr/bin/
 # Kubernetes checks runAsNonRoot only against a number.
 USER 999:999
 WORKDIR /var/lib/corelog
@@ -27,4 +27,4 @@ EXPOSE 9092 9190 9191
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10m \
     CMD ["bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/9191 && printf 'GET /health HTTP/1.0\\r\\n\\r\\n' >&3 && head -n 1 <&3 | grep -q ' 200 '"]
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["corelog-broker"]
+ENTRYPOINT ["corelog-entrypoint"]

@@ -99,7 +99,7 @@ CONTROL
 
 docker_image() {
     mkdir "$work/image"
-    cp "$here/Dockerfile" "$work"/bin/* "$work/image/"
+    cp "$here"/{Dockerfile,corelog-entrypoint} "$work"/bin/* "$work/image/"
     docker build --tag "corelog:$version" "$work/image"
     # The image's C library may be older than this machine's.
     docker run --rm "corelog:$version" --version

@@ -41,7 +41,6 @@ services:
       <<: *settings
       KAFKA_NODE_ID: 3
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-3:19092,OUTSIDE://localhost:9094
-      KAFKA_LOG_DIRS: /tmp/kafka-logs
     ports: ["9094:9092"]
     volumes: ["logs-3:/tmp/kafka-logs"]
     user: "1000:1000"

@@ -6,7 +6,7 @@ import shutil
 import signal
 from pathlib import Path
 
-from checks import require_known, run
+from checks import require, require_known, run
 
 
 class Image:
@@ -22,7 +22,7 @@ class Image:
         for line in dockerfile.read_text().replace("\\\n", " ").splitlines():
             if line and not line.startswith("#"):
                 instruction, argument = line.split(maxsplit=1)
-                self._apply(instruction, argument, binaries)
+                self._apply(instruction, argument, [binaries, dockerfile.parent])
         run("umount", str(self.root / "usr"))
 
     def _create_base(self, directory: Path) -> None:
@@ -39,7 +39,7 @@ class Image:
         layers = f"lowerdir=/usr,upperdir={directory}/upper,workdir={directory}/work"
         run("mount", "-t", "overlay", "-o", layers, "overlay", str(self.usr))
 
-    def _apply(self, instruction: str, argument: str, binaries: Path) -> None:
+    def _apply(self, instruction: str, argument: str, context: list[Path]) -> None:
         match instruction:
             case "RUN" if argument.startswith("apt-get"):
                 pass
@@ -48,7 +48,9 @@ class Image:
             case "COPY":
                 *sources, target = argument.split()
                 for source in sources:
-                    shutil.copy(binaries / source, self.root / target.lstrip("/"))
+                    found = [it / source for it in context if (it / source).exists()]
+                    require(found, f"there is no {source} in {context[0]}")
+                    shutil.copy(found[0], self.root / target.lstrip("/"))
             case "ENV":
                 self.environment.update(pair.partition("=")[::2] for pair in shlex.split(argument))
             case "USER":

@@ -92,7 +92,8 @@ def forward(source: Address, target: Callable[[], Address | None]) -> None:
     def relay(client: socket.socket) -> None:
         with client, contextlib.suppress(OSError):
             if address := target():
-                with socket.create_connection(address) as upstream:
+                with socket.create_connection(address, timeout=1) as upstream:
+                    upstream.settimeout(None)
                     responses = Thread(target=copy, args=(upstream, client), daemon=True)
                     responses.start()
                     copy(client, upstream)

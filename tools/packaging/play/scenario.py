@@ -64,6 +64,9 @@ class Scenario:
             self._deployment.start(name)
             time.sleep(START_GAP_S)
         self._wait_until_ready()
+        for name, spec in self._deployment.specs.items():
+            has_data = any((it / "meta.properties").exists() for it in spec.volumes.values())
+            require(has_data, f"{name} keeps its data outside its volume")
         print(f"ok: a cluster forms in the order {', '.join(order)}")
 
     def _check_probes_without_quorum(self, name: str) -> None:
