@@ -9,7 +9,9 @@ use std::rc::Rc;
 
 use corelog_runtime::Storage;
 
+use crate::LogFailure;
 use crate::partition::PartitionLog;
+use crate::paths::DATA_FOLDER;
 use crate::segments::{IndexCache, Segment};
 
 /// Writes the indexes of these segments, and the leader epochs of their log.
@@ -45,10 +47,28 @@ pub(super) async fn write_index(storage: &Storage, segment: &Segment) -> bool {
     }
 }
 
-/// Writes the checksums of segments just closed.
-pub(super) async fn write_checksums(storage: &Storage, closed: &[Rc<Segment>]) {
-    for segment in closed {
-        is_written(segment.path(), segment.write_checksums(storage).await);
+/// Writes the checksums of segments just closed, in one batch: two fsyncs for each would take longer
+/// than filling a small segment.
+pub(super) async fn write_checksums(
+    storage: &Storage,
+    closed: impl Iterator<Item = &Rc<Segment>>,
+) -> Result<(), LogFailure> {
+    use io::ErrorKind::{NotFound, PermissionDenied, StorageFull};
+
+    let files: Vec<_> = closed.filter_map(|it| it.take_checksums_file()).collect();
+    if files.is_empty() {
+        return Ok(());
+    }
+    let beside = Path::new(DATA_FOLDER);
+    match storage.replace_files(files).await {
+        // The files are optional, but the error of a syncfs may be a segment's.
+        Err(error) if !matches!(error.kind(), NotFound | PermissionDenied | StorageFull) => {
+            Err(LogFailure::new("write", beside, &error))
+        }
+        written => {
+            is_written(beside, written);
+            Ok(())
+        }
     }
 }
 

@@ -164,6 +164,8 @@ impl Checkpointer {
             let logs: Vec<_> = written.iter().map(|it| Rc::clone(&it.log)).collect();
             self.save_partial_blocks(&logs).await?;
         }
+        let closed = written.iter().flat_map(|it| &it.closed);
+        caches::write_checksums(&resources.storage, closed).await?;
         let finalized: Vec<(Rc<PartitionLog>, LogSnapshot)> = stream::iter(written)
             .map(|written| self.finalize(written))
             .buffer_unordered(CONCURRENCY)
@@ -297,7 +299,7 @@ impl Checkpointer {
             .await
     }
 
-    /// Writes the sidecar files of finished segments. If the log is idle, releases its memory and
+    /// Writes the indexes of finished segments. If the log is idle, releases its memory and
     /// closes its files.
     async fn finalize(&self, written: WrittenLog) -> (Rc<PartitionLog>, LogSnapshot) {
         // A truncation blocks index loading while it waits for a checkpoint, so loading that
@@ -314,7 +316,6 @@ impl Checkpointer {
             &finished,
         )
         .await;
-        caches::write_checksums(storage, &written.closed).await;
         let (log, log_snapshot) = (written.log, written.log_snapshot);
         if log_snapshot.start.next_offset == log.log_end_offset() {
             log.release_memory(0);

@@ -119,7 +119,9 @@ pub(super) async fn swap(
             tracing::warn!(path = %segment.path().display(), "index not written: {error}");
         }
     }
-    if let Err(error) = segment.write_checksums(storage).await {
+    if let Some((path, bytes)) = segment.take_checksums_file()
+        && let Err(error) = storage.replace_if_room(&path, &bytes).await
+    {
         tracing::warn!(path = %segment.path().display(), "checksums not written: {error}");
     }
     Ok(())

@@ -33,8 +33,8 @@ impl PartitionLog {
     /// must be the log end offset.
     ///
     /// Offsets and the leader epoch are assigned during the copy, and timestamps too if
-    /// `append_time` is set. Waits only for memory and for disk allocation. Transactional batches
-    /// are fsynced regardless of the topic's durability.
+    /// `append_time` is set. Waits only for memory, disk allocation and throttled rolls.
+    /// Transactional batches are fsynced regardless of the topic's durability.
     ///
     /// # Errors
     /// Batches before the one that failed may have been appended; check
@@ -227,6 +227,10 @@ impl PartitionLog {
             let (bytes, limit) = (prefix_bytes, limit as u64);
             return Err(AppendError::TooLarge { bytes, limit });
         }
+        if roll && self.state().has_unfinished_segments() {
+            // Boxed, so that this rare wait does not enlarge every append's future.
+            Box::pin(self.throttle_roll()).await?;
+        }
         // Roll only after the next segment is allocated, so that a full disk leaves the log
         // unchanged.
         let segment = match roll {
@@ -254,6 +258,16 @@ impl PartitionLog {
         })?;
         self.submit_to_journal(&appended, prefix_bytes);
         Ok((prefix_bytes, appended.max_timestamp))
+    }
+
+    async fn throttle_roll(&self) -> Result<(), AppendError> {
+        let _pending = self.resources.progress.track_pending_append();
+        self.resources.checkpoints.throttle_roll().await;
+        self.resources.check_running()?;
+        match self.state().is_deleted() {
+            true => Err(AppendError::Deleted),
+            false => Ok(()),
+        }
     }
 
     /// Durably removes the file of a segment that was created but never used, unless `next` reuses

@@ -3,12 +3,19 @@
 use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
-use corelog_runtime::{Notify, Permit, Semaphore, WaitFor};
+use corelog_runtime::{Notify, Permit, Semaphore, WaitFor, timeout};
 use futures_util::future::select;
 
 use super::Lifecycle;
 use crate::LogFailure;
+
+/// The repeated rolls that start a checkpoint. See [`CheckpointRequests::throttle_roll`].
+const ROLLS_PER_CHECKPOINT: u32 = 128;
+/// A repeated roll waits [`ROLL_DELAY`] for each one beyond this many that no checkpoint covers.
+const MAX_UNTHROTTLED_ROLLS: u32 = 2 * ROLLS_PER_CHECKPOINT;
+const ROLL_DELAY: Duration = Duration::from_millis(1);
 
 pub(crate) struct CheckpointRequests {
     lifecycle: Rc<Lifecycle>,
@@ -25,6 +32,9 @@ pub(crate) struct CheckpointRequests {
     forced: Cell<u64>,
     /// Bytes that bypassed the journal since they last triggered a checkpoint.
     bypassed: Cell<u64>,
+    /// Repeated rolls since the last checkpoint began, and since the last durable one began.
+    new_rolls: Cell<u32>,
+    uncovered_rolls: Cell<u32>,
     /// The next group waits for journal space.
     pub(crate) blocks_appends: Cell<bool>,
     /// Whether checkpoints use the format with manifests.
@@ -43,6 +53,8 @@ impl CheckpointRequests {
             durable: WaitFor::new(0),
             forced: Cell::new(0),
             bypassed: Cell::new(0),
+            new_rolls: Cell::new(0),
+            uncovered_rolls: Cell::new(0),
             blocks_appends: Cell::new(false),
             keep_manifests: Cell::new(false),
         }
@@ -96,6 +108,27 @@ impl CheckpointRequests {
         }
     }
 
+    /// Counts a repeated roll: one of a log whose previous segment still waits for a checkpoint.
+    ///
+    /// A checkpoint's work grows with the closed segments, and none is deleted before it ends. So
+    /// if appends close segments faster than checkpoints finish them, rolls are delayed in
+    /// proportion to the backlog.
+    pub(crate) async fn throttle_roll(&self) {
+        self.new_rolls.update(|rolls| rolls + 1);
+        self.uncovered_rolls.update(|rolls| rolls + 1);
+        if self.new_rolls.get() == ROLLS_PER_CHECKPOINT {
+            self.request();
+        }
+        let excess = self
+            .uncovered_rolls
+            .get()
+            .saturating_sub(MAX_UNTHROTTLED_ROLLS);
+        if excess > 0 {
+            // The append itself reports that the logs have stopped.
+            let _ended = timeout(ROLL_DELAY * excess, self.force()).await;
+        }
+    }
+
     /// Resolves when a checkpoint is requested or the logs have stopped.
     pub(crate) async fn due(&self) {
         while !self.is_due.replace(false) && !self.lifecycle.is_stopped() {
@@ -114,12 +147,14 @@ impl CheckpointRequests {
             self.under_way.available() == 0,
             "the checkpoint lock is held"
         );
+        self.new_rolls.set(0);
         self.begun.set(self.begun.get() + 1);
         self.begun.get()
     }
 
     pub(crate) fn mark_durable(&self, number: u64) {
         assert!(number == self.begun.get(), "checkpoints do not overlap");
+        self.uncovered_rolls.set(self.new_rolls.get());
         self.durable.advance(number);
     }
 

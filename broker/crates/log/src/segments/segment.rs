@@ -518,16 +518,12 @@ impl Segment {
         Ok(())
     }
 
-    /// Writes the checksums of a closed segment, if any of it was appended since it was opened, and
-    /// releases their memory.
-    pub(crate) async fn write_checksums(&self, storage: &Storage) -> io::Result<()> {
+    /// The path and contents of a closed segment's checksums file, if any of the segment was
+    /// appended since it was opened. Releases the checksums' memory.
+    pub(crate) fn take_checksums_file(&self) -> Option<(PathBuf, Vec<u8>)> {
         let checksums = self.checksums.replace(Checksums::new(self.size.get()));
-        if checksums.is_empty() {
-            return Ok(());
-        }
         let path = self.path.with_extension(checksums::EXTENSION);
-        let bytes = checksums.encode(self.base_offset);
-        storage.replace_if_room(&path, &bytes).await
+        (!checksums.is_empty()).then(|| (path, checksums.encode(self.base_offset)))
     }
 
     /// Installs an index that covers the whole segment.

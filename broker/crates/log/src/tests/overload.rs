@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::Durability;
-use corelog_runtime::{Simulator, sleep, spawn};
+use corelog_runtime::{Simulator, sleep, spawn, timeout};
 
 use crate::testing::rig::{EPOCH, batch, small_options, start, storage};
 use crate::{LogConfig, PartitionLog};
@@ -77,5 +77,30 @@ fn deletion_keeps_up_with_small_segments() {
             .filter(|(path, _)| is_segment(path.to_str().unwrap()))
             .count();
         assert!(left < 250, "{left} of 1,000 segments are left");
+    });
+}
+
+#[test]
+fn rolls_are_throttled_while_checkpoints_fall_behind() {
+    let mut simulator = Simulator::new(3);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        // Only the number of rolls can start a checkpoint.
+        let mut options = small_options();
+        options.journal.file_bytes = 16 << 20;
+        options.journal.checkpoint_bytes = u64::MAX;
+        let rig = start(disk, options, &[config(32 << 10), config(64 << 10)]).await;
+        let (log, other) = (&rig.logs[&0], &rig.logs[&1]);
+        let stalled_checkpoint = rig.shard.resources().checkpoints.lock().await;
+        let producer = spawn(append(log.clone(), 1000));
+        sleep(Duration::from_secs(20)).await;
+        let segments = log.segments().len();
+        assert!((256..500).contains(&segments), "{segments} segments");
+
+        let first_roll = timeout(Duration::from_millis(100), append(other.clone(), 3));
+        assert!(first_roll.await.is_ok(), "a log's first roll does not wait");
+
+        drop(stalled_checkpoint);
+        assert!(timeout(Duration::from_secs(20), producer).await.is_ok());
     });
 }

@@ -311,7 +311,7 @@ impl LogState {
 
     /// The log changed since the last checkpoint.
     pub(crate) fn needs_checkpoint(&self) -> bool {
-        self.checkpointed_revision < self.revision || !self.unfinished.is_empty()
+        self.checkpointed_revision < self.revision || self.has_unfinished_segments()
     }
 
     /// The log's state in the last checkpoint.

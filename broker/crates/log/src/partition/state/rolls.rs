@@ -74,6 +74,11 @@ impl LogState {
             .take_if(|it| it.base_offset() != next.base_offset())
     }
 
+    /// Whether a closed segment waits for a checkpoint.
+    pub(crate) fn has_unfinished_segments(&self) -> bool {
+        !self.unfinished.is_empty()
+    }
+
     /// Takes the untrimmed closed segments below `base`, which are now fully written out.
     pub(crate) fn take_finished(&mut self, base: Offset) -> Vec<Rc<Segment>> {
         let closed = std::mem::take(&mut self.unfinished).into_iter();
