@@ -57,12 +57,12 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
     let topics = match &asked {
         None => image
             .topics()
-            .map(|topic| describe(nodes, topic, &mut is_replaced))
+            .map(|topic| describe(nodes, topic, context.version, &mut is_replaced))
             .collect(),
         Some(asked) => asked
             .iter()
             .map(|asked| match find(&image, asked) {
-                Some(topic) => describe(nodes, topic, &mut is_replaced),
+                Some(topic) => describe(nodes, topic, context.version, &mut is_replaced),
                 None => missing(context, asked, &rejected),
             })
             .collect(),
@@ -231,13 +231,14 @@ fn missing<'a>(
 fn describe<'a>(
     nodes: NodeMap<'_>,
     topic: &'a TopicImage,
+    version: i16,
     mut is_replaced: impl FnMut(&PartitionImage) -> bool,
 ) -> MetadataResponseTopic<'a> {
     let partition = |(index, partition): (PartitionIndex, &PartitionImage)| {
         let mut nodes = nodes.of_partition(topic.id, index, partition);
         nodes.leader.take_if(|_| is_replaced(partition));
         MetadataResponsePartition {
-            error_code: nodes.error().code(),
+            error_code: nodes.metadata_error(version).code(),
             partition_index: index.get(),
             leader_id: nodes.leader.unwrap_or(-1),
             leader_epoch: partition.leader_epoch.get(),

@@ -43,6 +43,8 @@ pub(super) struct PartitionNodes {
     pub(super) replicas: Vec<i32>,
     pub(super) in_sync: Vec<i32>,
     pub(super) offline: Vec<i32>,
+    /// The leader is live, but does not have the client's listener.
+    leader_lacks_listener: bool,
 }
 
 impl Nodes {
@@ -166,6 +168,9 @@ impl<'a> NodeMap<'a> {
             replicas: partition.replicas.iter().map(node).collect(),
             in_sync: partition.in_sync_replicas.iter().map(node).collect(),
             offline: offline.map(node).collect(),
+            leader_lacks_listener: partition
+                .leader
+                .is_some_and(|it| self.image.is_live(it) && self.listener(it).is_none()),
         }
     }
 
@@ -232,6 +237,15 @@ impl<'a> NodeMap<'a> {
 }
 
 impl PartitionNodes {
+    /// The partition's error in a Metadata response of `version`.
+    pub(super) fn metadata_error(&self, version: i16) -> ErrorCode {
+        const FIRST_WITH_LISTENER_NOT_FOUND: i16 = 6;
+        match self.leader_lacks_listener && version >= FIRST_WITH_LISTENER_NOT_FOUND {
+            true => ErrorCode::ListenerNotFound,
+            false => self.error(),
+        }
+    }
+
     pub(super) fn error(&self) -> ErrorCode {
         match self.leader {
             Some(_) => ErrorCode::None,

@@ -108,9 +108,14 @@ fn a_replica_is_offline_if_its_broker_is_fenced_or_does_not_speak_kafkas_protoco
     let nodes = own.among(&image, &reached);
     assert_eq!(nodes.live().map(|it| it.id).collect::<Vec<_>>(), [2]);
     assert_eq!(nodes.controller(), 2);
-    for (id, leader, offline) in [(1, None, vec![1]), (2, Some(2), vec![]), (3, None, vec![3])] {
+    for (id, leader, offline, error) in [
+        (1, None, vec![1], ErrorCode::ListenerNotFound),
+        (2, Some(2), vec![], ErrorCode::None),
+        (3, None, vec![3], ErrorCode::LeaderNotAvailable),
+    ] {
         let partition = PartitionImage::with_replicas(&[BrokerId::new(id)]);
         let advertised = nodes.of_partition(TOPIC, PartitionIndex::ZERO, &partition);
+        assert_eq!(advertised.metadata_error(12), error);
         assert_eq!(
             (advertised.leader, advertised.replicas, advertised.offline),
             (leader, vec![id], offline)
@@ -161,5 +166,7 @@ fn a_broker_without_the_clients_listener_is_offline_under_its_usual_node_id() {
     let partition = PartitionImage::with_replicas(&[BrokerId::new(1)]);
     let told = nodes.of_partition(TOPIC, PartitionIndex::ZERO, &partition);
     let node = 1024 + i32::from(shard_of(TOPIC, PartitionIndex::ZERO, 2).get());
+    assert_eq!(told.metadata_error(5), ErrorCode::LeaderNotAvailable);
+    assert_eq!(told.metadata_error(6), ErrorCode::ListenerNotFound);
     assert_eq!((told.leader, told.offline), (None, vec![node]));
 }
