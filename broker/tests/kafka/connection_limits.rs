@@ -1,5 +1,7 @@
 //! Connection limits that change while the broker runs.
 
+use std::time::{Duration, Instant};
+
 use corelog_protocol::ErrorCode;
 use tempfile::TempDir;
 
@@ -52,4 +54,19 @@ fn a_dynamic_limit_survives_a_restart_and_leaves_room_for_the_operator() {
     let (error, _) = RawClient::connect(broker.native()).error();
     assert_eq!(error.code, ErrorCode::ThrottlingQuotaExceeded);
     assert!(error.message.contains(PER_IP), "{}", error.message);
+}
+
+#[test]
+fn connections_above_the_creation_rate_are_served_later() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 1);
+    let began = Instant::now();
+    let mut admin = KafkaClient::connect(broker.kafka());
+    let rate = ("max.connection.creation.rate", 0, Some("2"));
+    assert_eq!(alter(&mut admin, BROKER, "", &[rate]), ErrorCode::None);
+    // Five connections span three windows, and so the whole of the second.
+    for mut client in [(); 4].map(|()| KafkaClient::connect(broker.kafka())) {
+        client.topic("orders");
+    }
+    assert!(began.elapsed() >= Duration::from_secs(1));
 }

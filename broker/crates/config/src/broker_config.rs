@@ -389,8 +389,8 @@ config_table! {
                 "`IP:COUNT` for each address, separated by commas, with no host names and no address twice"
             );
 
-        /// The most new client connections per second. Further ones are rejected, where Kafka
-        /// delays them.
+        /// The most new client connections per second. Further Kafka clients wait, and native ones
+        /// are rejected.
         "max.connection.creation.rate" =>
             max_connection_creation_rate: usize = i32::MAX as usize,
             Allowed::integer(1, i32::MAX as i64);

@@ -35,7 +35,7 @@ impl ConnectionQuotas {
         }
     }
 
-    /// The limit that one more connection from `address` would exceed.
+    /// The limit that one more connection from `address` would exceed; the rate only if no other.
     pub(super) fn exceeded(
         &self,
         image: &Arc<MetadataImage>,

@@ -6,6 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
@@ -52,6 +53,10 @@ pub(super) trait ProtocolConnection: Sized + 'static {
 
     /// Whether an operator on the broker's host may connect beyond the dynamic limits.
     const HAS_RESERVED_CONNECTIONS: bool = false;
+
+    /// Whether [`Server::accept`] delays connections above the creation rate. Otherwise they are
+    /// rejected: a port that other nodes share must keep accepting.
+    const IS_DELAYED_BY_RATE: bool = false;
 
     fn new(server: Rc<Server<Self>>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self>;
 
@@ -124,11 +129,13 @@ impl<C: ProtocolConnection> Server<C> {
     pub(super) async fn accept(
         &self,
         listener: Listener,
+        limit: &ConnectionLimit,
         mut on_accept: impl FnMut(AcceptedSocket),
     ) {
         loop {
             let stop = pin!(self.stopping.wait());
-            let accepted = match select(stop, pin!(listener.accept())).await {
+            let next = pin!(self.accept_within_rate(&listener, limit));
+            let accepted = match select(stop, next).await {
                 Either::Left(((), _)) => return,
                 Either::Right((accepted, _)) => accepted,
             };
@@ -142,6 +149,29 @@ impl<C: ProtocolConnection> Server<C> {
                 }
             }
         }
+    }
+
+    /// Above the creation rate, holds the connection until the next second, while later ones wait
+    /// in the kernel's backlog. It waits only once, so that a busy port cannot starve another.
+    async fn accept_within_rate(
+        &self,
+        listener: &Listener,
+        limit: &ConnectionLimit,
+    ) -> io::Result<AcceptedSocket> {
+        let socket = listener.accept().await?;
+        if let Some(CloseReason::ConnectionRate { limit: rate }) =
+            self.exceeded_limit(limit, &socket)
+        {
+            self.log(|suppressed| {
+                tracing::warn!(
+                    rate,
+                    suppressed,
+                    "max.connection.creation.rate delays new connections"
+                );
+            });
+            corelog_runtime::sleep(limit.rest_of_second()).await;
+        }
+        Ok(socket)
     }
 
     /// The limit that this connection exceeds, if it is a client's.
@@ -164,7 +194,11 @@ impl<C: ProtocolConnection> Server<C> {
         let metrics = self.router.metrics();
         metrics.connections_accepted.increment();
         let address = socket.peer_addr().ip();
-        let Some(rejection) = self.exceeded_limit(limit, socket) else {
+        let mut exceeded = self.exceeded_limit(limit, socket);
+        exceeded.take_if(|it| {
+            C::IS_DELAYED_BY_RATE && matches!(it, CloseReason::ConnectionRate { .. })
+        });
+        let Some(rejection) = exceeded else {
             return Some((limit.permit(address), None));
         };
         if C::HAS_RESERVED_CONNECTIONS

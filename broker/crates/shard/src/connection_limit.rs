@@ -96,6 +96,11 @@ impl ConnectionLimit {
         self.current_window().1
     }
 
+    /// The time until [`Self::admitted_this_second`] starts again from zero.
+    pub fn rest_of_second(&self) -> Duration {
+        RATE_WINDOW.saturating_sub(self.current_window().0.elapsed())
+    }
+
     fn current_window(&self) -> (Instant, usize) {
         match self.window.get() {
             Some(window @ (start, _)) if start.elapsed() < RATE_WINDOW => window,

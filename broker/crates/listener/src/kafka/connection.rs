@@ -43,6 +43,8 @@ pub(super) struct Connection {
 impl ProtocolConnection for Connection {
     type Shared = super::server::Shared;
 
+    const IS_DELAYED_BY_RATE: bool = true;
+
     fn new(server: Rc<Server>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self> {
         let flow = server.new_flow();
         // The Kafka protocol has no handshake.

@@ -99,7 +99,7 @@ impl KafkaListener {
                 }
             }
         };
-        server.accept(listener, on_accept).await;
+        server.accept(listener, &limit, on_accept).await;
     }
 
     /// Drains all connections and waits until they are closed.
