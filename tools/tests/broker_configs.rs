@@ -40,6 +40,14 @@ fn mistakes_are_explained_and_change_nothing() {
     for (arguments, expected) in [
         ("set --cluster log.roll.ms=1h cores=1", "while brokers run"),
         ("set --cluster log.roll.ms=soon", "cannot be `soon`"),
+        ("set --cluster log.retention.hours=1", "`log.retention.ms`?"),
+        ("unset --cluster log.roll.hours", "`log.roll.ms`?"),
+        ("get --broker 1 log.dirs", "`data.dir`?"),
+        ("set --broker 1 node.id=2", "start them with another value"),
+        (
+            "set --cluster max.connections.per.ip.overrides=app:5",
+            "no host names",
+        ),
         ("set --broker 7 log.roll.ms=1h", "there is no broker 7"),
         ("unset --broker 1 cores", "not a dynamic broker setting"),
         ("unset --cluster log.rol.ms", "did you mean `log.roll.ms`?"),

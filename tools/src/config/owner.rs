@@ -3,6 +3,7 @@
 use std::fmt;
 
 use anyhow::{anyhow, bail};
+use corelog_broker::config::BrokerConfig;
 use corelog_client::{Admin, AdminError, BrokerId, ConfigDescription, ConfigResource, ErrorCode};
 use corelog_protocol::nearest_name;
 
@@ -50,7 +51,9 @@ impl Owner<'_> {
                 bail!("`{name}` is not set for the cluster: `--broker ID` shows a broker's value")
             }
         };
-        let hint = match nearest_name(name, settings.iter().map(|it| it.name.as_str())) {
+        let names = || settings.iter().map(|it| it.name.as_str());
+        let synonym = BrokerConfig::key_of_synonym(name).filter(|key| names().any(|it| it == *key));
+        let hint = match synonym.or_else(|| nearest_name(name, names())) {
             Some(nearest) => format!("did you mean `{nearest}`?"),
             None => "`corelog config describe` lists them with --all".to_owned(),
         };

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::kafka::synonyms;
 use super::layers::{key_names, nearest_key, topic_default};
 use super::table::config_table;
 use super::{Allowed, BrokerConfig, ConfigDescription, Key, TopicConfig, ValueSource};
@@ -84,6 +85,12 @@ fn kept() -> impl Iterator<Item = Kept> {
     threads.chain(throttles).chain(kerberos)
 }
 
+fn is_dynamic(name: &str) -> bool {
+    topic_default(name).is_some()
+        || CHANGEABLE.contains(&name)
+        || kept().any(|kept| kept.name == name)
+}
+
 const LONGEST_MILLIS: u64 = i32::MAX as u64;
 
 config_table! {
@@ -138,7 +145,7 @@ pub enum SettingError {
     #[error("`{name}` does not change while brokers run: {}", instead(.nearest))]
     Fixed {
         name: String,
-        /// For an unknown name, the closest known one.
+        /// For an unknown name, the closest known one; for a synonym, its dynamic spelling.
         nearest: Option<&'static str>,
     },
     #[error(transparent)]
@@ -180,10 +187,24 @@ impl BrokerConfig {
         }
         // An unknown name may be a static Kafka setting, for which Kafka returns the same error.
         let is_known = key_names().any(|known| known == name);
+        let nearest = match Self::key_of_synonym(name) {
+            Some(key) if is_dynamic(key) => Some(key),
+            _ if is_known => None,
+            _ => nearest_key(name),
+        };
         Err(SettingError::Fixed {
             name: name.to_owned(),
-            nearest: if is_known { None } else { nearest_key(name) },
+            nearest,
         })
+    }
+
+    /// The setting behind another of Kafka's names: `log.retention.ms` for `log.retention.hours`.
+    #[doc(hidden)]
+    pub fn key_of_synonym(name: &str) -> Option<&'static str> {
+        synonyms::ALL
+            .iter()
+            .find(|it| it.name == name)
+            .map(|it| it.key)
     }
 
     /// Applies the dynamic values that `value_of` finds, except topic defaults. Invalid ones, which
@@ -223,9 +244,7 @@ impl BrokerConfig {
             ConfigDescription::new(kept.name, value.to_string(), kept.allowed, kept.why)
         }));
         for setting in &mut described {
-            setting.read_only = topic_default(setting.name).is_none()
-                && !CHANGEABLE.contains(&setting.name)
-                && !kept().any(|kept| kept.name == setting.name);
+            setting.read_only = !is_dynamic(setting.name);
             let layers = [
                 (all, ValueSource::AllBrokers),
                 (own, ValueSource::ThisBroker),

@@ -150,7 +150,9 @@ fn select(
             ConfigResourceKind::Broker if resource.name.is_empty() => "dynamic broker",
             ConfigResourceKind::Broker => "broker",
         };
-        let nearest = nearest_name(key, settings.iter().map(|it| it.name));
+        let names = || settings.iter().map(|it| it.name);
+        let synonym = BrokerConfig::key_of_synonym(key).filter(|key| names().any(|it| it == *key));
+        let nearest = synonym.or_else(|| nearest_name(key, names()));
         let hint = nearest.map_or_else(String::new, |it| format!("; did you mean `{it}`?"));
         return Err(ApiError::new(
             ErrorCode::InvalidConfig,
