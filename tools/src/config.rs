@@ -63,6 +63,9 @@ struct Setting {
     name: String,
     value: String,
     source: &'static str,
+    /// Refines the source `broker` in text. JSON keeps the protocol's three sources.
+    #[serde(skip)]
+    is_cluster_wide: bool,
     default: String,
     #[serde(rename = "type")]
     value_type: &'static str,
@@ -79,7 +82,20 @@ async fn describe(
 ) -> anyhow::Result<()> {
     let mut settings = owner.settings(admin).await?;
     settings.retain(|setting| all || setting.source != ConfigSource::Default);
-    let settings = Vec::from_iter(settings.into_iter().map(Setting::from));
+    let cluster_wide = match owner {
+        Owner::Topic(_) => Vec::new(),
+        // An older broker cannot list them.
+        Owner::Broker(_) => Owner::Cluster.settings(admin).await.unwrap_or_default(),
+        Owner::Cluster => settings.clone(),
+    };
+    let settings = Vec::from_iter(settings.into_iter().map(|setting| {
+        Setting {
+            is_cluster_wide: cluster_wide
+                .iter()
+                .any(|it| it.name == setting.name && it.value == setting.value),
+            ..setting.into()
+        }
+    }));
     output::print(format, &settings, |out| {
         if settings.is_empty() && owner == Owner::Cluster {
             writeln!(out, "nothing is set for the cluster")
@@ -120,7 +136,7 @@ fn tabulate(settings: &[Setting], out: &mut TextWriter) -> io::Result<()> {
         table.row([
             setting.name.clone(),
             shown(&setting.value).to_owned(),
-            setting.source.to_owned(),
+            setting.shown_source().to_owned(),
             shown(&setting.default).to_owned(),
             setting.value_type.to_owned(),
         ]);
@@ -129,6 +145,13 @@ fn tabulate(settings: &[Setting], out: &mut TextWriter) -> io::Result<()> {
 }
 
 impl Setting {
+    fn shown_source(&self) -> &'static str {
+        match self.is_cluster_wide {
+            true => "cluster",
+            false => self.source,
+        }
+    }
+
     /// On lines of its own, since an explanation is longer than a column.
     fn explain(&self, out: &mut TextWriter) -> io::Result<()> {
         writeln!(
@@ -136,7 +159,7 @@ impl Setting {
             "{} = {}  ({}; {}, by default {})",
             self.name,
             shown(&self.value),
-            self.source,
+            self.shown_source(),
             self.value_type,
             shown(&self.default)
         )?;
@@ -155,6 +178,7 @@ impl From<ConfigDescription> for Setting {
             name: setting.name,
             value: setting.value,
             source: source_name(setting.source),
+            is_cluster_wide: false,
             default: setting.default_value,
             value_type: match setting.value_type {
                 ConfigType::Boolean => "boolean",

@@ -12,6 +12,11 @@ fn a_brokers_value_overrides_the_clusters_until_it_is_unset() {
     let broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "orders"]);
     let config = |arguments| String::from_utf8(broker.run(&words(arguments))).unwrap();
+    let source = |arguments| {
+        let table = config(arguments);
+        let row = table.lines().find(|it| it.starts_with("log.roll.ms"));
+        row.unwrap().split_whitespace().nth(2).unwrap().to_owned()
+    };
 
     config("set --cluster log.roll.ms=1h");
     assert_eq!(
@@ -25,9 +30,12 @@ fn a_brokers_value_overrides_the_clusters_until_it_is_unset() {
     );
     assert_eq!(config("get --topic orders segment.ms"), "7200000\n");
     assert_eq!(config("describe --cluster").lines().count(), 2);
+    assert_eq!(source("describe --cluster"), "cluster");
+    assert_eq!(source("describe --broker 1"), "broker");
 
     config("unset --broker 1 log.roll.ms");
     assert_eq!(config("get --broker 1 log.roll.ms"), "3600000\n");
+    assert_eq!(source("describe --broker 1"), "cluster");
     config("unset --cluster log.roll.ms");
     assert_eq!(config("get --broker 1 log.roll.ms"), "604800000\n");
     assert_eq!(config("describe --cluster --format json"), "[]\n");
