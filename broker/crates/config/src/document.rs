@@ -28,7 +28,7 @@ file.bytes = \"256 MiB\"
 - **Flags**: `--set log.segment.bytes=1GiB` for any setting. `--data-dir`, `--listen`, `--kafka-listen`,
   `--http-listen`, `--cores`, `--broker-id` and `--cluster-nodes` are short for the most used ones.
 - **Units**: bytes may have `KiB`, `MiB`, `GiB` or `TiB`; milliseconds `ms`, `s`, `min`, `h` or `d`;
-  microseconds `us`, `ms` or `s`.
+  microseconds `us`, `ms` or `s`. Where -1 bytes means no limit, so does any negative number.
 
 `--print-config` shows the result. Dynamic settings, made with `corelog config set` or `kafka-configs.sh`, override all three and
 survive restarts; `corelog config describe --broker 1` shows them.
