@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use corelog_telemetry::printable::Printable;
 use tokio::signal::unix::{SignalKind, signal};
 
 static REQUESTED: AtomicBool = AtomicBool::new(false);
@@ -57,7 +58,7 @@ pub(crate) fn watch() -> Result<()> {
         if let Some(scratch) = SCRATCH.get()
             && let Err(error) = std::fs::remove_dir_all(scratch)
         {
-            eprintln!("cannot remove {}: {error}", scratch.display());
+            eprintln!("cannot remove {}: {error}", Printable(scratch.display()));
         }
         process::exit(EXIT_CODE.into());
     };

@@ -36,7 +36,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Error, Result};
 use clap::Parser;
 use corelog_telemetry::loggers::filter_from_env;
-use corelog_telemetry::printable::{PrintableFields, printable_lines};
+use corelog_telemetry::printable::{PrintableFields, PrintableJson, printable_lines};
 use mimalloc::MiMalloc;
 use serde::Serialize;
 
@@ -141,7 +141,7 @@ fn compare(reports: &[PathBuf], html: Option<&Path>) -> Result<()> {
     let runs = reports.iter().map(read).collect::<Result<Vec<_>>>()?;
     let comparison = Comparison::new(runs.into_iter().flatten().collect())?;
     let html = OutputFile::create(html)?;
-    print!("{}", comparison.to_text());
+    println!("{}", printable_lines(&comparison.to_text()));
     html.write(|out| Ok(out.write_all(comparison.to_html().as_bytes())?))
 }
 
@@ -303,7 +303,12 @@ impl<'a> OutputFile<'a> {
     }
 }
 
+/// Writes a report, escaped because it quotes brokers and workload files.
 fn show(args: &Args, text: &str) -> Result<()> {
+    let text = match args.format() {
+        Format::Text => printable_lines(text) + "\n",
+        Format::Json => PrintableJson(text).to_string(),
+    };
     match &args.output {
         Some(path) => fs::write(path, text)
             .with_context(|| format!("cannot write the report to {}", path.display())),

@@ -6,6 +6,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use corelog_telemetry::printable::Printable;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::latency::{Micros, RecentLatencies};
@@ -58,7 +59,7 @@ impl Progress {
 
     /// Says what the run does next, and for how long.
     pub(crate) fn step(&self, what: impl Into<String>, planned: Duration) {
-        let what = what.into();
+        let what = Printable(what.into()).to_string();
         if let Some(steps) = &self.steps {
             // The painter ends only after this sender was dropped.
             let _painted = steps.send(Step { what, planned });

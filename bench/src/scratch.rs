@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
+use corelog_telemetry::printable::Printable;
 
 use crate::ceilings::ring::Handle;
 
@@ -43,7 +44,7 @@ impl Scratch {
             let dir = self.folder.keep();
             eprintln!(
                 "corelog-bench: the brokers' files and logs stay in {}",
-                dir.display()
+                Printable(dir.display())
             );
         }
     }

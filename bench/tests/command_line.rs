@@ -139,13 +139,19 @@ fn a_run_leaves_a_page_and_a_log_of_histograms_and_its_report_can_be_compared() 
     assert!(log.contains("Tag=produce-written-16-KiB,"), "{log}");
 
     // The page holds the same report.
-    let compare = ["compare", &report, &page, "--html", &comparison];
+    let renamed = report.replace(".json", "\x1b[2J.json");
+    std::fs::rename(&report, &renamed).unwrap();
+    let compare = ["compare", &renamed, &page, "--html", &comparison];
     let compared = Command::new(env!("CARGO_BIN_EXE_corelog-bench"))
         .args(compare)
         .output()
         .unwrap();
     assert_eq!(compared.status.code(), Some(0), "{}", stderr(&compared));
     let text = String::from_utf8(compared.stdout).unwrap();
+    assert!(
+        text.contains(r"\x1b[2J") && !text.contains('\x1b'),
+        "{text:?}"
+    );
     let line = text.lines().find(|line| line.starts_with("produce"));
     assert!(line.unwrap().ends_with("1.00"), "{text}");
     assert!(

@@ -10,6 +10,7 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use corelog_telemetry::printable::Printable;
 use tokio::net::TcpSocket;
 
 use crate::embedded::{Embedded, Options};
@@ -151,7 +152,8 @@ pub(crate) fn serve_if_called() -> Option<ExitCode> {
     Some(match serve(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("corelog-bench: the broker's process: {error:#}");
+            let error = Printable(format!("{error:#}"));
+            eprintln!("corelog-bench: the broker's process: {error}");
             ExitCode::FAILURE
         }
     })

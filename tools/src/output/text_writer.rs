@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{self, Write};
 
-use corelog_telemetry::printable::{Printable, needs_escape};
+use corelog_telemetry::printable::{Printable, PrintableJson};
 
 /// Writes whole lines, with control characters escaped.
 ///
@@ -31,14 +31,7 @@ impl<W: Write + ?Sized> TextWriter<W> {
 
     /// Writes a serialized JSON document and a line end. It parses to the same values.
     pub(crate) fn json(&mut self, document: &str) -> io::Result<()> {
-        // In strings, JSON has escaped all below the space. The others occur only in strings.
-        let is_left = |(_, c): &(usize, char)| *c > ' ' && needs_escape(*c);
-        let mut written = 0;
-        for (at, c) in document.char_indices().filter(is_left) {
-            write!(self.0, "{}\\u{:04x}", &document[written..at], u32::from(c))?;
-            written = at + c.len_utf8();
-        }
-        writeln!(self.0, "{}", &document[written..])
+        writeln!(self.0, "{}", PrintableJson(document))
     }
 
     /// Writes a record's data for a terminal. Newlines and tabs are kept, and no line end is added.

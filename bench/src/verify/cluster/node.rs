@@ -8,6 +8,7 @@ use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use corelog_telemetry::printable::Printable;
 use libc::c_int;
 use tokio::net::TcpStream;
 use tokio::signal::unix::{SignalKind, signal};
@@ -207,7 +208,8 @@ pub(crate) fn serve_if_called() -> Option<ExitCode> {
     Some(match serve(Path::new(&settings)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("corelog-bench: the broker's process: {error:#}");
+            let error = Printable(format!("{error:#}"));
+            eprintln!("corelog-bench: the broker's process: {error}");
             ExitCode::FAILURE
         }
     })

@@ -25,6 +25,22 @@ pub fn printable_lines(text: &str) -> String {
     Vec::from_iter(lines).join("\n")
 }
 
+/// Displays a serialized JSON document with JSON's own escapes, so it parses to the same values.
+pub struct PrintableJson<'a>(pub &'a str);
+
+impl Display for PrintableJson<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // In strings, JSON has escaped all below the space. The others occur only in strings.
+        let is_left = |(_, c): &(usize, char)| *c > ' ' && needs_escape(*c);
+        let mut written = 0;
+        for (at, c) in self.0.char_indices().filter(is_left) {
+            write!(f, "{}\\u{:04x}", &self.0[written..at], u32::from(c))?;
+            written = at + c.len_utf8();
+        }
+        f.write_str(&self.0[written..])
+    }
+}
+
 /// `tracing`'s usual format of messages and fields, escaped.
 pub struct PrintableFields;
 
@@ -36,7 +52,7 @@ impl<'writer> FormatFields<'writer> for PrintableFields {
 
 /// True for control characters, Unicode's line and paragraph separators, and the bidirectional
 /// embeddings, overrides and isolates, which reorder the rest of a line.
-pub fn needs_escape(c: char) -> bool {
+fn needs_escape(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
