@@ -3,7 +3,9 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::LazyLock;
 use std::thread;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +17,12 @@ pub(crate) const STEAL_WORTH_SAYING: f64 = 0.02;
 const OTHERS_WORTH_SAYING: f64 = 0.15;
 
 /// The sentences that open the report of a run on a busy machine. `others` is `None` if it may
-/// include the broker's own process.
-pub(crate) fn busy_warnings(steal: f64, others: Option<f64>) -> Vec<String> {
+/// include the broker's own process; then [`others_before_load`] takes its place.
+pub(crate) fn busy_warnings(
+    steal: f64,
+    others: Option<f64>,
+    others_before: Option<f64>,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     if steal > STEAL_WORTH_SAYING {
         warnings.push(format!(
@@ -31,8 +37,26 @@ pub(crate) fn busy_warnings(steal: f64, others: Option<f64>) -> Vec<String> {
              low, the latencies too high.",
             others * 100.0
         ));
+    } else if let Some(others) = others_before.filter(|share| *share > OTHERS_WORTH_SAYING) {
+        warnings.push(format!(
+            "Warning: other processes took {:.0} % of this machine's CPU time before the run: the \
+             figures may be too low, the latencies too high.",
+            others * 100.0
+        ));
     }
     warnings
+}
+
+/// The share of CPU time that other processes take while external brokers are still idle. Only the
+/// first call measures, since a later one would count the brokers' work left from earlier rounds.
+pub(crate) fn others_before_load() -> f64 {
+    const SAMPLE: Duration = Duration::from_millis(500);
+    static SHARE: LazyLock<f64> = LazyLock::new(|| {
+        let before = CpuTimes::now();
+        thread::sleep(SAMPLE);
+        CpuTimes::now().others_since(&before)
+    });
+    *SHARE
 }
 
 /// What a reader needs to know to compare two reports.

@@ -66,6 +66,9 @@ pub(crate) struct Report {
     pub(crate) steal: f64,
     /// The share that went to other processes and to the kernel's own threads.
     pub(crate) others: f64,
+    /// The same just before the run, if the brokers are external.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) others_before: Option<f64>,
     pub(crate) elapsed_s: f64,
     /// A signal ended the run before its time.
     pub(crate) interrupted: bool,
@@ -389,14 +392,19 @@ impl Report {
 
     /// Warns of a busy machine, with the worst shares among `reports`.
     fn warnings<'a>(reports: impl IntoIterator<Item = &'a Self>) -> Vec<String> {
-        let (mut steal, mut others) = (0.0, None);
+        let (mut steal, mut others, mut before) = (0.0, None, None);
         for report in reports {
             steal = report.steal.max(steal);
+            before = report
+                .others_before
+                .into_iter()
+                .chain(before)
+                .reduce(f64::max);
             if report.settings.brokers == "embedded" {
                 others = Some(report.others.max(others.unwrap_or(0.0)));
             }
         }
-        busy_warnings(steal, others)
+        busy_warnings(steal, others, before)
     }
 
     /// Caveats about the results, as sentences.

@@ -27,7 +27,7 @@ use crate::ceilings::{Ceilings, Served};
 use crate::disk_flushes::DiskFlushes;
 use crate::interrupt;
 use crate::latency::Latencies;
-use crate::machine::{CpuTimes, Machine};
+use crate::machine::{CpuTimes, Machine, others_before_load};
 use crate::plan::{GroupPlan, KneePlan, Part, Plan};
 use crate::progress::Progress;
 use crate::report::{Group, Knee, Latency, Recording, Report, Settings, Steady, Throughput};
@@ -60,6 +60,7 @@ pub(crate) struct Suite<'a> {
     /// The read ceiling's slices, paired with `read_back`.
     read_loop: Vec<Served>,
     recordings: Vec<Recording>,
+    others_before: Option<f64>,
     began: Instant,
 }
 
@@ -80,6 +81,7 @@ impl<'a> Suite<'a> {
     pub(crate) fn new(plan: &'a Plan, servers: Servers, scratch: Option<&'a Scratch>) -> Self {
         Self {
             plan,
+            others_before: plan.brokers.is_some().then(others_before_load),
             session: Session::new(plan, servers),
             progress: Progress::start(planned(plan)),
             scratch,
@@ -130,6 +132,7 @@ impl<'a> Suite<'a> {
             broker: None,
             steal: cpu_now.steal_since(&cpu),
             others: cpu_now.others_since(&cpu),
+            others_before: self.others_before,
             elapsed_s: self.began.elapsed().as_secs_f64(),
             interrupted: interrupt::requested(),
             recordings: self.recordings,

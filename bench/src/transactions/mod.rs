@@ -22,7 +22,7 @@ use crate::args::Args;
 use crate::cores::{CoreLayout, pin_this_thread};
 use crate::embedded::{Embedded, Options};
 use crate::interrupt;
-use crate::machine::{CpuTimes, Machine};
+use crate::machine::{CpuTimes, Machine, others_before_load};
 use crate::progress::Progress;
 use crate::scratch::Scratch;
 use crate::servers::Servers;
@@ -143,6 +143,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Report> {
 /// All clients run on this thread.
 fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Report> {
     let machine = Machine::observe(scratch.map(Scratch::path));
+    let others_before = plan.brokers.is_some().then(others_before_load);
     let progress = Progress::start(plan.duration);
     pin_this_thread(plan.cores.client_core(0));
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -176,6 +177,7 @@ fn measure(plan: &Plan, servers: &str, scratch: Option<&Scratch>) -> Result<Repo
         rows,
         steal: now.steal_since(&cpu),
         others: plan.brokers.is_none().then(|| now.others_since(&cpu)),
+        others_before,
         elapsed_s: began.elapsed().as_secs_f64(),
     })
 }

@@ -22,6 +22,8 @@ pub(crate) struct Report {
     pub(super) steal: f64,
     /// The share that other processes took; `None` for external brokers.
     pub(super) others: Option<f64>,
+    /// The same just before the run; `None` for the embedded broker.
+    pub(super) others_before: Option<f64>,
     pub(super) elapsed_s: f64,
 }
 
@@ -107,7 +109,7 @@ fn write_line(out: &mut fmt::Formatter<'_>, cells: [&str; 6]) -> fmt::Result {
 
 impl fmt::Display for Report {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for warning in busy_warnings(self.steal, self.others) {
+        for warning in busy_warnings(self.steal, self.others, self.others_before) {
             writeln!(out, "{warning}")?;
         }
         let machine = &self.machine;

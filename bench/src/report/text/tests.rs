@@ -128,6 +128,7 @@ pub(in crate::report) fn report() -> Report {
         }),
         steal: 0.0,
         others: 0.0,
+        others_before: None,
         elapsed_s: 30.2,
         interrupted: false,
         recordings: Vec::new(),
@@ -352,6 +353,21 @@ fn without_ceilings_there_is_no_column_for_them() {
     );
     assert!(!text.contains("What this machine can do"), "{text}");
     assert!(text.lines().all(|line| !line.ends_with(' ')), "{text}");
+}
+
+#[test]
+fn beside_external_brokers_only_the_load_before_the_run_is_warned_of() {
+    let mut report = report();
+    report.settings.brokers = "localhost:9190".into();
+    report.others = 0.6;
+    report.others_before = Some(0.01);
+    assert!(!report.to_text().contains("Warning"));
+    report.others_before = Some(0.3);
+    let text = report.to_text();
+    assert!(
+        text.starts_with("Warning: other processes took 30 %"),
+        "{text}"
+    );
 }
 
 #[test]
