@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::kafka::{synonyms, unsupported};
 use super::{
-    Allowed, BrokerConfig, ByteSize, GroupConfig, Key, MIN_IN_SYNC, Settings, TopicConfig,
+    Allowed, BrokerConfig, ByteSize, Endpoints, GroupConfig, Key, MIN_IN_SYNC, Settings,
+    TopicConfig,
 };
 
 const HEAD: &str = "\
@@ -163,8 +164,9 @@ pub(super) fn page() -> String {
 
 fn kafkas_names(page: &mut String) {
     page.push_str("\n## Kafka's other names\n\n| name | sets |\n|---|---|\n");
-    for synonym in synonyms::ALL {
-        page.push_str(&format!("| `{}` | `{}` |\n", synonym.name, synonym.key));
+    for same in synonyms::ALL.chunk_by(|one, next| one.key == next.key) {
+        let names = Vec::from_iter(same.iter().map(|it| it.name)).join("`, `");
+        page.push_str(&format!("| `{names}` | `{}` |\n", same[0].key));
     }
     page.push_str("\n| refused | unless | because |\n|---|---|---|\n");
     for row in unsupported::ALL {
@@ -210,10 +212,13 @@ fn row<C>(page: &mut String, key: &Key<C>, default: &C) {
         Some(name) => format!("<br>`{name}`"),
         None => String::new(),
     };
+    let allowed = match key.allowed == Endpoints::ALLOWED && key.name != "listeners" {
+        true => "like `listeners`".to_owned(),
+        false => range(key.allowed),
+    };
     page.push_str(&format!(
-        "| `{}`{broker_name} | {default} | {} | {} |\n",
+        "| `{}`{broker_name} | {default} | {allowed} | {} |\n",
         key.name,
-        range(key.allowed),
         key.explanation().replace('|', "\\|"),
     ));
 }
