@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
+use corelog_broker::metadata_copy::MetadataCopy;
 use corelog_client::{Admin, ClientConfig};
 
 use super::processes::unused_address;
 use super::users::{Operator, eventually};
-use crate::harness::BrokerProcess;
+use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of};
 
 const BROKER: i32 = 0;
 /// One more than vote by default.
@@ -62,11 +63,7 @@ async fn a_sole_controller_learns_from_an_unlisted_broker_that_it_is_outdated() 
     let broker = spawn(folder, BROKER, &quorum, None).serving().unwrap();
     let (data_dir, backup) = (folder.join("1"), folder.join("backup"));
     controller.pause();
-    let copied = Command::new("cp")
-        .arg("-r")
-        .args([&data_dir, &backup])
-        .status();
-    assert!(copied.unwrap().success());
+    copy(&data_dir, &backup);
     controller.resume();
     let operator = operator_at(&broker).await;
     operator.create("newer", 1).await;
@@ -77,6 +74,51 @@ async fn a_sole_controller_learns_from_an_unlisted_broker_that_it_is_outdated() 
     let controller = spawn(folder, 1, &quorum, Some(&address));
     let words = "it is older than that of node 0";
     eventually(words, async || controller.stderr_text().contains(words)).await;
+}
+
+/// The only controller loses its disk, and forms an empty cluster under the same id. A broker that
+/// followed it, or was told to start empty, would give up every partition.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_refuses_a_wiped_controller_and_keeps_its_records_for_the_recovery() {
+    let (folder, address) = (tempfile::tempdir().unwrap(), unused_address());
+    let folder = folder.path();
+    let quorum = format!("controller.quorum.voters=1@{address}\ncluster.id=same");
+    let start_controller = || spawn(folder, 1, &quorum, Some(&address)).serving().unwrap();
+    let start_broker = || spawn(folder, BROKER, &quorum, None).serving();
+    let (controller, broker) = (start_controller(), start_broker().unwrap());
+    let topic = broker
+        .connect()
+        .create_topic(NewTopicBuilder::new("orders", 1));
+    broker.connect().produce(topic, 0, &batch_of(["kept"]));
+    let records = broker.connect().read_all(topic, 0);
+    assert_eq!(records.len(), 1);
+
+    let [controller_dir, broker_dir] = [1, BROKER].map(|id| folder.join(id.to_string()));
+    controller.kill();
+    std::fs::remove_dir_all(&controller_dir).unwrap();
+    let controller = start_controller();
+    let words = "the controllers have lost their metadata";
+    eventually(words, async || broker.stderr_text().contains(words)).await;
+    broker.kill();
+    let refusal = start_broker().err().expect("the broker must not start");
+    assert!(refusal.errors.contains(words), "{refusal:?}");
+
+    controller.kill();
+    std::fs::remove_dir_all(controller_dir.join("metadata")).unwrap();
+    copy(&broker_dir.join("metadata"), &controller_dir);
+    let open = |data_dir| MetadataCopy::open(data_dir).unwrap();
+    open(&controller_dir).make_cluster_of_one().unwrap();
+    open(&broker_dir).prepare_to_join().unwrap();
+    let (_controller, broker) = (start_controller(), start_broker().unwrap());
+    let operator = operator_at(&broker).await;
+    let is_led = async || operator.describes("orders").await == [(Some(BROKER), 1)];
+    eventually("the partition has a leader", is_led).await;
+    assert_eq!(broker.connect().read_all(topic, 0), records);
+}
+
+fn copy(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-r").args([from, to]).status();
+    assert!(copied.unwrap().success());
 }
 
 /// A dedicated controller at that address, or else a broker.

@@ -134,6 +134,10 @@ pub(super) struct Confirmation {
     pub node: RaftNodeId,
     /// The index of its last log entry, committed or not.
     pub last_index: u64,
+    /// The directory id behind `node`. A cluster that is formed again under the same `cluster.id`
+    /// repeats the node numbers, but not this.
+    #[serde(default)]
+    pub directory: Option<DirectoryId>,
 }
 
 /// Forwards a command from any broker to the controller.

@@ -13,7 +13,6 @@ use corelog_runtime::timeout;
 use futures_util::FutureExt;
 use futures_util::future::select;
 
-use super::active::not_a_member_message;
 use super::calls::HeartbeatResponse;
 use super::canary::{Canary, is_planted};
 use super::handle::Controller;
@@ -55,9 +54,7 @@ impl Controller {
                     return Ok(Membership::Replaced);
                 }
                 Some(heartbeat_response) if !heartbeat_response.is_member => {
-                    return Err(JoinError::Refused(not_a_member_message(
-                        self.local_node.config.broker_id,
-                    )));
+                    return Err(JoinError::Refused(self.why_not_a_member()));
                 }
                 _ if self.has_caught_up() => return Ok(Membership::Current),
                 _ => {}

@@ -62,6 +62,8 @@ pub struct Shared {
     pub(super) last_response: Cell<Option<HeartbeatResponse>>,
     /// The sender of `last_response`, while it keeps responding as the controller.
     pub(super) responding_controller: Cell<Option<BrokerId>>,
+    /// The sender of `last_response` leads another quorum under this cluster's id.
+    pub(super) has_foreign_controller: Cell<bool>,
     /// Notified when the controller responds to a heartbeat.
     pub(super) response_received: Notify,
     /// The nodes to which the last heartbeat failed, and why.
@@ -119,6 +121,7 @@ impl Controller {
             sessions_changed: Notify::new(),
             last_response: Cell::default(),
             responding_controller: Cell::default(),
+            has_foreign_controller: Cell::new(false),
             response_received: Notify::new(),
             unreachable_voters: RefCell::default(),
             confirmations: RefCell::default(),
@@ -199,6 +202,18 @@ impl Controller {
     /// According to the controller's last heartbeat response.
     pub(super) fn is_removed_from_quorum(&self) -> bool {
         self.last_response.get().is_some_and(|it| !it.is_member)
+    }
+
+    /// The cause and the remedy, if the node [is removed](Controller::is_removed_from_quorum).
+    pub(super) fn why_not_a_member(&self) -> String {
+        if !self.has_foreign_controller.get() {
+            return not_a_member_message(self.local_node.config.broker_id);
+        }
+        "the controllers have lost their metadata, and formed a new cluster under the same id. Keep this data \
+         directory, which holds its partitions and a copy of the metadata. Give the controllers their old \
+         directories back, or run `corelog cluster recover` on that copy: see \"Lost controllers\" in \
+         broker/docs/faults.md"
+            .to_owned()
     }
 
     /// The active controller, if this node knows of one.
@@ -337,7 +352,7 @@ impl Controller {
                 }
                 // A removed node hears from the controller only through heartbeat responses.
                 Err(_) if self.is_removed_from_quorum() => {
-                    return Err(JoinError::Refused(not_a_member_message(id)));
+                    return Err(JoinError::Refused(self.why_not_a_member()));
                 }
                 Err(ControllerError::NoController) => waiting.pause(self.why_no_controller()).await,
                 Err(error) => waiting.after(error).await?,

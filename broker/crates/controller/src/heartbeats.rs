@@ -20,7 +20,6 @@ use corelog_runtime::{Instant, Task, WaitFor, now, sleep, sleep_until, spawn};
 use corelog_types::LEASE_DURATION;
 use futures_util::future::select;
 
-use super::active::not_a_member_message;
 use super::calls::{Confirmation, Heartbeat, HeartbeatResponse, LeaseHeartbeat};
 use super::canary::{Canary, is_planted};
 use super::decide::is_recovering_alone;
@@ -266,7 +265,7 @@ impl Controller {
                     && !heartbeat_response.is_member
                     && !self.is_replaced(heartbeat_response)
                 {
-                    tracing::error!("{}", not_a_member_message(self.local_node.config.broker_id));
+                    tracing::error!("{}", self.why_not_a_member());
                 }
             }
         }
@@ -303,8 +302,23 @@ impl Controller {
             .peers
             .call(to, Endpoint::Metadata, &call, time_limit)
             .await?;
-        self.record_confirmation(confirmation, sent_at);
+        let is_foreign = self.is_of_another_quorum(&confirmation);
+        if confirmation.heartbeat_response.is_some() {
+            self.has_foreign_controller.set(is_foreign);
+        }
+        if !is_foreign {
+            self.record_confirmation(confirmation, sent_at);
+        }
         Ok(confirmation.heartbeat_response)
+    }
+
+    /// Whether the sender has a node number that this node's quorum gave to another directory, or
+    /// has retired. Its log then says nothing about this node's metadata, and must renew no lease.
+    fn is_of_another_quorum(&self, sender: &Confirmation) -> bool {
+        match self.quorum.directory_of(sender.node) {
+            Some(known) => sender.directory.is_some_and(|it| it != known),
+            None => sender.node < self.quorum.members().next_number,
+        }
     }
 
     /// Below this feature level, some node may not support `LeaseHeartbeat`.
@@ -320,6 +334,7 @@ impl Controller {
             heartbeat_response,
             node: self.quorum.node(),
             last_index: self.quorum.last_index(),
+            directory: self.quorum.directory_of(self.quorum.node()),
         }
     }
 

@@ -13,7 +13,6 @@ use corelog_telemetry::metrics::ClusterSnapshot;
 use futures_util::FutureExt;
 
 use self::replicas::ReplicationStats;
-use super::active::not_a_member_message;
 use super::handle::Controller;
 use super::quorum::{MemberState, Role};
 
@@ -60,7 +59,7 @@ impl Controller {
         let last_response = self.last_response.get();
         let mut failures = Vec::from_iter(self.metadata_failure());
         if self.is_removed_from_quorum() {
-            failures.push(not_a_member_message(me));
+            failures.push(self.why_not_a_member());
         }
         let mut troubles = Vec::from_iter(self.other_cluster.borrow().clone());
         troubles.extend(self.lost_records.borrow().clone());

@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_config::ByteSize;
-use corelog_metadata::{MetadataImage, MetadataRecord};
+use corelog_metadata::{DirectoryId, MetadataImage, MetadataRecord};
 use corelog_peer::{Call, Peers, Reply, Request};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Task;
@@ -157,6 +157,12 @@ impl Quorum {
     /// The membership as of the image. Empty on a new node that has received nothing yet.
     pub(crate) fn members(&self) -> Members {
         self.node.machine.published().members.clone()
+    }
+
+    /// The directory id of a member, as of the image.
+    pub(crate) fn directory_of(&self, node: RaftNodeId) -> Option<DirectoryId> {
+        let state = self.node.machine.published();
+        state.members.nodes.get(&node).map(|it| it.directory)
     }
 
     pub(crate) fn describe(&self) -> QuorumStatus {
