@@ -4,7 +4,6 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
-use corelog_config::host::is_wildcard;
 use corelog_config::{BrokerConfig, ListenAddress, Listener};
 use corelog_listener::ListenerNames;
 use corelog_listener::kafka::Nodes;
@@ -27,14 +26,6 @@ impl Sockets {
     pub(super) fn bind(config: &BrokerConfig, shards: u16) -> Result<Self, StartError> {
         let nodes = Nodes::count(config, shards);
         config.check_ports(nodes)?;
-        // A wildcard, which the image presets, was not meant to keep anybody out.
-        let restricts = config
-            .kafka_listen
-            .as_ref()
-            .is_none_or(|it| !is_wildcard(it.host()));
-        if restricts && config.is_chosen("kafka.listen") && !config.listeners.is_empty() {
-            tracing::warn!("`kafka.listen` has no effect, because `listeners` is set: remove one");
-        }
         let kafka = config.listeners_for_kafka().into_iter();
         let kafka = kafka
             .map(|it| bind_nodes(config, &it, nodes))

@@ -747,6 +747,9 @@ impl BrokerConfig {
             if value == HIDDEN {
                 return format!("# {name} is set, and not shown\n");
             }
+            if let Some(other) = self.contradicted_by(name) {
+                return format!("# {name} has no effect beside {other}\n");
+            }
             let value = match value.parse() {
                 Ok(number) => toml::Value::Integer(number),
                 Err(_) => toml::Value::String(value),

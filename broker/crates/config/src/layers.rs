@@ -68,6 +68,8 @@ pub struct ConfigLayers {
     config: BrokerConfig,
     /// The entry from which each setting has its value, with the rank of the entry's name.
     in_force: BTreeMap<&'static str, (Entry, u8)>,
+    /// The entries that ask for a setting not to be 0.
+    switched_on: BTreeMap<&'static str, Entry>,
     without_effect: BTreeSet<String>,
     warnings: Vec<String>,
 }
@@ -125,6 +127,7 @@ impl ConfigLayers {
                         `controller.quorum.voters`, or check its spelling";
             return Err(ConfigError::Contradiction { what: what.into() });
         }
+        self.check_listener_spellings()?;
         if let Some((entry, _)) = self.in_force.get("data.dir")
             && entry.name == "metadata.log.dir"
             && self.config.is_broker()
@@ -146,6 +149,21 @@ impl ConfigLayers {
             ));
         }
         Ok((self.config, self.warnings))
+    }
+
+    /// Kafka's lists of listeners take the place of Corelog's single addresses.
+    fn check_listener_spellings(&mut self) -> Result<(), ConfigError> {
+        for (key, (unused, _)) in &self.in_force {
+            let other = self.config.contradicted_by(key);
+            if let Some((used, _)) = other.and_then(|it| self.in_force.get(it)) {
+                if used.is_other_spelling_in_layer_of(unused) {
+                    return Err(unused.contradiction(used));
+                }
+                self.warnings
+                    .push(format!("{unused} has no effect beside {used}"));
+            }
+        }
+        Ok(())
     }
 
     fn set(&mut self, entry: &Entry) -> Result<(), ConfigError> {
@@ -171,11 +189,26 @@ impl ConfigLayers {
                     ..error
                 })
             };
-            if let Some(value) = synonym.convert(&entry.value).map_err(invalid)? {
-                let changed = self.changed(synonym.key, &value).map_err(invalid)?;
-                self.adopt(changed, synonym.key, entry, synonym.rank)?;
+            match synonym.convert(&entry.value).map_err(invalid)? {
+                Some(value) => {
+                    let changed = self.changed(synonym.key, &value).map_err(invalid)?;
+                    self.adopt(changed, synonym.key, entry, synonym.rank)?;
+                }
+                None => self.switch_on(synonym.key, entry)?,
             }
         }
+        Ok(())
+    }
+
+    /// `entry` asks for any value of `key` but 0, which it replaces with the default.
+    fn switch_on(&mut self, key: &'static str, entry: &Entry) -> Result<(), ConfigError> {
+        let row = BrokerConfig::key(key).expect("a switch stands for a broker setting");
+        if row.get(&self.config) == synonyms::OFF {
+            let changed = self.changed(key, &row.get(&BrokerConfig::default()));
+            self.adopt(changed.map_err(|it| entry.invalid(it))?, key, entry, 0)?;
+            self.in_force.remove(key);
+        }
+        self.switched_on.insert(key, entry.clone());
         Ok(())
     }
 
@@ -221,8 +254,20 @@ impl ConfigLayers {
         entry: &Entry,
         rank: u8,
     ) -> Result<(), ConfigError> {
+        if let Some(switch) = self.switched_on.get(key)
+            && entry.is_other_spelling_in_layer_of(switch)
+            && BrokerConfig::key(key).is_some_and(|it| it.get(&changed) == synonyms::OFF)
+        {
+            return Err(switch.contradiction(entry));
+        }
         if let Some((earlier, earlier_rank)) = self.in_force.get(key) {
             let (differs, is_outranked) = (changed != self.config, *earlier_rank < rank);
+            // Kafka ranks only its own names.
+            let is_ranked =
+                *earlier_rank != rank && [earlier, entry].iter().all(|it| it.name != "data.dir");
+            if differs && !is_ranked && entry.is_other_spelling_in_layer_of(earlier) {
+                return Err(earlier.contradiction(entry));
+            }
             if differs && *earlier_rank != rank {
                 let (used, unused) = if is_outranked {
                     (earlier, entry)
@@ -231,11 +276,6 @@ impl ConfigLayers {
                 };
                 self.warnings
                     .push(format!("{unused} has no effect beside {used}"));
-            } else if differs && entry.is_other_spelling_in_layer_of(earlier) {
-                let what = format!(
-                    "{earlier} and {entry} are one setting, and differ: remove one of them"
-                );
-                return Err(ConfigError::Contradiction { what });
             }
             if is_outranked {
                 return Ok(());
@@ -284,6 +324,11 @@ impl Entry {
     fn invalid(&self, error: InvalidValue) -> ConfigError {
         let origin = self.origin.clone();
         ConfigError::Invalid { origin, error }
+    }
+
+    fn contradiction(&self, other: &Self) -> ConfigError {
+        let what = format!("{self} and {other} are one setting, and differ: remove one of them");
+        ConfigError::Contradiction { what }
     }
 
     /// Kafka 3.0 dropped `advertised.port`, which here is the native protocol's; -1 is its "not

@@ -6,7 +6,7 @@ mod checks;
 mod tests;
 
 use super::endpoints::items;
-use super::host::{is_loopback, is_wildcard};
+use super::host::{is_loopback, is_wildcard, unbracketed};
 use super::{BrokerConfig, Endpoints, ListenAddress};
 
 /// The only security protocol, and the name of Kafka's default listener.
@@ -37,6 +37,13 @@ impl Listener<'_> {
             self.host
         };
         ListenAddress::new(host, self.port)
+    }
+
+    /// Port 0 in `address` stands for any.
+    fn binds(&self, address: &ListenAddress) -> bool {
+        let has_host = self.host.eq_ignore_ascii_case(address.host())
+            || (binds_all(self.host) && binds_all(address.host()));
+        has_host && [0, self.port].contains(&address.port())
     }
 
     /// The advertised address, given the bound port.
@@ -130,6 +137,28 @@ impl BrokerConfig {
             None if self.has_remote_nodes() => &self.machine_name,
             None => host,
         }
+    }
+
+    /// The setting in Kafka's spelling that takes the place of `key`, if it says something else.
+    pub(super) fn contradicted_by(&self, key: &str) -> Option<&'static str> {
+        let listeners = self.listeners_for_kafka();
+        let (other, agrees) = match key {
+            "kafka.listen" if !self.listeners.is_empty() => {
+                let is_bound = |address| listeners.iter().any(|it| it.binds(address));
+                (
+                    "listeners",
+                    self.kafka_listen.as_ref().is_some_and(is_bound),
+                )
+            }
+            "kafka.advertised.host" if !self.advertised_listeners.is_empty() => {
+                let host = unbracketed(self.kafka_advertised_host.as_deref()?);
+                let has_host =
+                    |it: &Listener<'_>| unbracketed(it.advertised_host).eq_ignore_ascii_case(host);
+                ("advertised.listeners", listeners.iter().any(has_host))
+            }
+            _ => return None,
+        };
+        (self.is_broker() && !agrees).then_some(other)
     }
 
     fn default_kafka_listener(&self) -> Option<Listener<'_>> {

@@ -24,6 +24,7 @@ fn clients_are_told_the_addresses_of_their_listener() {
                 "listeners=IN://{inside},OUT://{outside},CONTROLLER://{}",
                 cluster.address(id)
             ),
+            format!("kafka.listen={inside}"),
             format!("advertised.listeners=IN://in.invalid:{id},OUT://out.invalid:{id}"),
             format!("native.listeners=OUT://{native}"),
             format!("native.advertised.listeners=OUT://native.invalid:{id}"),

@@ -22,9 +22,12 @@ enum Conversion {
         unit: i64,
         min: i32,
     },
-    /// `false` is 0, and `true` changes nothing.
+    /// `false` is 0, and `true` is any other value.
     Switch,
 }
+
+/// The value of a setting that is switched off.
+pub(crate) const OFF: &str = "0";
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -94,7 +97,7 @@ const fn time(unit: i64, min: i32) -> Conversion {
 }
 
 impl Synonym {
-    /// The value for [`Self::key`], or `None` if that stays as it is.
+    /// The value for [`Self::key`], or `None` for any but [`OFF`].
     pub(crate) fn convert(&self, value: &str) -> Result<Option<String>, InvalidValue> {
         let invalid = |allowed| InvalidValue {
             key: self.name,
@@ -119,7 +122,7 @@ impl Synonym {
                 Ok(Some((units * unit).max(-1).to_string()))
             }
             Conversion::Switch => match bool::parse(value, &Allowed::Boolean) {
-                Some(is_on) => Ok((!is_on).then(|| "0".to_owned())),
+                Some(is_on) => Ok((!is_on).then(|| OFF.to_owned())),
                 None => Err(invalid(Allowed::Boolean)),
             },
         }

@@ -53,7 +53,7 @@ fn assert_sets(loaded: Loaded, expected: &str) -> String {
         assert_eq!(setting.value, value, "{name}");
     }
     let printed = load("printed", config.to_toml().as_bytes(), "", "");
-    assert_eq!(printed.unwrap().0, config);
+    assert_eq!(printed.unwrap().0.to_toml(), config.to_toml());
     warnings.join("\n")
 }
 
@@ -179,6 +179,64 @@ fn two_spellings_must_agree_within_a_layer() {
         "broker.id=3",
     );
     assert_sets(properties("node.id=2\nbroker.id=-1"), "broker.id=2");
+}
+
+#[test]
+fn spellings_that_kafka_does_not_rank_are_refused_by_both_names() {
+    for (one, other) in [
+        ("data.dir=/a", "log.dir=/b"),
+        ("data.dir=/a", "metadata.log.dir=/b"),
+        ("kafka.listen=127.0.0.1:9092", "listeners=A://:9092"),
+        ("kafka.listen=a:1", "listeners=A://a:2"),
+        ("kafka.listen=", "listeners=A://a:2"),
+        (
+            "kafka.advertised.host=a",
+            "advertised.listeners=PLAINTEXT://b:1",
+        ),
+        (
+            "controlled.shutdown.timeout.ms=0",
+            "controlled.shutdown.enable=true",
+        ),
+        (
+            "controlled.shutdown.timeout.ms=5",
+            "controlled.shutdown.enable=false",
+        ),
+    ] {
+        for both in [format!("{one}\n{other}"), format!("{other}\n{one}")] {
+            for loaded in [flags(&both), properties(&both)] {
+                assert_refused(loaded.clone(), one);
+                assert_refused(loaded, other);
+            }
+        }
+        load("s.properties", one.as_bytes(), "", other).unwrap();
+    }
+}
+
+#[test]
+fn spellings_may_agree_or_be_in_different_layers() {
+    for (one, other) in [
+        ("kafka.listen=0.0.0.0:2", "listeners=A://a:1,B://:2"),
+        ("kafka.listen=a:0", "listeners=A://a:1"),
+        (
+            "kafka.advertised.host=a",
+            "advertised.listeners=PLAINTEXT://a:1",
+        ),
+        (
+            "controlled.shutdown.timeout.ms=5",
+            "controlled.shutdown.enable=true",
+        ),
+    ] {
+        for both in [format!("{one}\n{other}"), format!("{other}\n{one}")] {
+            assert_eq!(assert_sets(flags(&both), one), "");
+        }
+    }
+    let loaded = load("s.properties", b"listeners=A://a:1", "", "kafka.listen=b:1");
+    assert_eq!(
+        assert_sets(loaded, "listeners=A://a:1"),
+        "`kafka.listen=b:1` (command line) has no effect beside `listeners=A://a:1` (s.properties)"
+    );
+    let [off, on] = [false, true].map(|it| format!("controlled.shutdown.enable={it}"));
+    assert_eq!(load("s.properties", off.as_bytes(), "", &on), flags(""));
 }
 
 #[test]
