@@ -14,6 +14,7 @@ use corelog_protocol::kafka::messages::{
     WriteTxnMarkersResponse,
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
+use corelog_protocol::native::{ConfigResource, DescribeConfigsRequest, DescribeConfigsResponse};
 use tempfile::TempDir;
 
 use super::producer::{Producer, TIMEOUT_MS, V1, V2};
@@ -281,4 +282,25 @@ fn one_request_describes_2000_ids_and_writes_as_many_markers() {
     let last = written.markers[0].topics[0].partitions[1999..].iter();
     let errors: Vec<_> = last.map(|it| code(it.error_code)).collect();
     assert_eq!(errors, [ErrorCode::None, ErrorCode::InvalidRequest]);
+}
+
+#[test]
+fn the_state_log_has_its_own_min_isr_if_that_is_set() {
+    for (setting, expected) in [("", "3"), ("transaction.state.log.min.isr = 2", "2")] {
+        let dir = TempDir::new().unwrap();
+        let broker = start_with(dir.path(), &format!("min.insync.replicas = 3\n{setting}"));
+        // The minimum is capped at the replication factor, so a single broker commits.
+        let mut producer = Producer::new(&broker, "job", V2);
+        producer.write(0, "value");
+        producer.commit();
+        for (topic, expected) in [("__transaction_state", expected), (TOPIC, "3")] {
+            let resources = vec![ConfigResource {
+                keys: Some(vec!["min.insync.replicas".to_owned()]),
+                ..ConfigResource::topic(topic)
+            }];
+            let described: DescribeConfigsResponse =
+                broker.connect().ask(&DescribeConfigsRequest { resources });
+            assert_eq!(described.resources[0].configs[0].value, expected, "{topic}");
+        }
+    }
 }
