@@ -10,12 +10,14 @@ RUN groupadd --system --gid 999 corelog \
 # Where compose files for Kafka keep their logs, under any `user:`. A new volume takes the mode of
 # the directory that it covers; without one, only root could write to it.
 RUN install --directory --owner 999 --group 0 --mode 1777 /var/lib/kafka /var/lib/kafka/data \
-    /opt/kafka /tmp/kafka-logs /tmp/kraft-combined-logs /tmp/kraft-broker-logs /tmp/kraft-controller-logs
+    /bitnami/kafka /opt/kafka /tmp/kafka-logs \
+    /tmp/kraft-combined-logs /tmp/kraft-broker-logs /tmp/kraft-controller-logs
 COPY corelog-broker corelog corelog-entrypoint /usr/bin/
 # Kubernetes checks runAsNonRoot only against a number.
 USER 999:999
 WORKDIR /var/lib/corelog
-VOLUME /var/lib/corelog /var/lib/kafka/data
+# None of Kafka's directories: the entrypoint takes a mount there for the user's choice.
+VOLUME /var/lib/corelog
 # The CORELOG_IMAGE_ variables yield to the user's, such as KAFKA_LOG_DIRS.
 ENV CORELOG_KAFKA_ENVIRONMENT=true \
     CORELOG_IMAGE_DATA_DIR=/var/lib/corelog \

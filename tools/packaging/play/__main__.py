@@ -18,6 +18,7 @@ from container import Host
 from deployment import Deployment
 from image import Image
 from kubernetes import RESOLVER_OPTIONS, Kubernetes
+from mounts import check_mounts
 from network import GATEWAY, Network
 from scenario import Bootstrap, Scenario
 
@@ -40,6 +41,8 @@ def main() -> int:
         return max(isolate(it, options.logs) for it in PLAYS if options.only in (None, it))
     try:
         deployment, bootstrap = deploy(options.only, options.binaries, options.inside)
+        if options.only == "from-kafka":
+            check_mounts(deployment.host)
         Scenario(deployment, bootstrap).play(all_orders=not options.quick)
     except (Failure, subprocess.TimeoutExpired) as failure:
         for log in sorted(options.inside.glob("*.log")):

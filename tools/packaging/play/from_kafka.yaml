@@ -21,7 +21,6 @@ services:
       <<: *settings
       KAFKA_NODE_ID: 1
       KAFKA_ADVERTISED_LISTENERS: INSIDE://kafka-1:19092,OUTSIDE://localhost:9092
-      KAFKA_LOG_DIRS: /var/lib/kafka/data
     ports: ["9092:9092"]
     volumes: ["logs-1:/var/lib/kafka/data"]
 

@@ -14,6 +14,7 @@ class Image:
         self.root, self.usr = directory / "root", directory / "usr"
         self.environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
         self.entrypoint: list[str] = []
+        self.volumes: list[str] = []
         self.health_check: list[str] = []
         self.user, self.workdir, self.stop_signal = "0:0", "/", signal.SIGTERM
 
@@ -53,6 +54,8 @@ class Image:
                     shutil.copy(found[0], self.root / target.lstrip("/"))
             case "ENV":
                 self.environment.update(pair.partition("=")[::2] for pair in shlex.split(argument))
+            case "VOLUME":
+                self.volumes += argument.split()
             case "USER":
                 self.user = argument
             case "WORKDIR":
@@ -64,4 +67,4 @@ class Image:
             case "STOPSIGNAL":
                 self.stop_signal = signal.Signals[argument]
             case _:
-                require_known([instruction], "FROM EXPOSE VOLUME")
+                require_known([instruction], "FROM EXPOSE")
