@@ -9,6 +9,12 @@ use crate::{BrokerConfig, ConfigError, host};
 
 const SECURITY_PROTOCOLS: [&str; 4] = [PLAINTEXT, "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
+/// Kafka refuses every listener without a protocol. Here it is PLAINTEXT, unless its name has one
+/// of these.
+const SECURITY_WORDS: [&str; 11] = [
+    "AUTH", "CRYPT", "GSSAPI", "HTTPS", "KERBEROS", "KRB", "SASL", "SCRAM", "SECUR", "SSL", "TLS",
+];
+
 impl BrokerConfig {
     pub(crate) fn check_listeners(&self) -> Result<(), String> {
         self.check_hosts()?;
@@ -80,6 +86,13 @@ impl BrokerConfig {
             let protocol = match protocols.get(&name) {
                 Some(protocol) => protocol,
                 None if SECURITY_PROTOCOLS.contains(&&*name) => &name,
+                None if SECURITY_WORDS.iter().any(|word| name.contains(word)) => {
+                    return Err(format!(
+                        "listener {name} has no security protocol, and Corelog has neither TLS nor SASL: \
+                         remove it, or set {name}:PLAINTEXT in `listener.security.protocol.map` if the \
+                         network is trusted"
+                    ));
+                }
                 // Its entry may be a misspelt one that asks for encryption.
                 None if protocols
                     .iter()

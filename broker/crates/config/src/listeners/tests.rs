@@ -199,3 +199,16 @@ fn the_ports_of_shards_must_not_reach_another_listener() {
         assert!(rejected.contains(words), "{rejected}");
     }
 }
+
+#[test]
+fn a_name_that_suggests_security_is_plaintext_only_if_the_map_says_so() {
+    for setting in ["listeners", "native.listeners"] {
+        for name in ["TLS", "sasl", "EXTERNAL_SSL", "mTLS", "SECURE", "OAUTH"] {
+            let listener = format!("{setting}={name}://:1");
+            let rejected = configured(&listener).unwrap_err();
+            assert!(rejected.contains("no security protocol"), "{rejected}");
+            let map = format!("listener.security.protocol.map={name}:PLAINTEXT");
+            configured(&format!("{listener} {map}")).unwrap();
+        }
+    }
+}
