@@ -3,6 +3,7 @@
 
 pub(crate) mod environment;
 mod file;
+mod roles;
 #[cfg(test)]
 mod tests;
 
@@ -142,6 +143,7 @@ impl ConfigLayers {
                  `cluster.secret` to prevent that"
             ));
         }
+        self.warnings.extend(self.warning_of_other_role());
         if !self.without_effect.is_empty() {
             let names = Vec::from_iter(self.without_effect).join(", ");
             self.warnings.push(format!(

@@ -364,6 +364,28 @@ fn the_variables_of_any_service_are_no_settings() {
     assert_refused(variables("CORELOG_KAFKA_PORT=80"), "no setting");
 }
 
+#[test]
+fn settings_of_a_role_that_the_node_lacks_are_warned_of() {
+    let warning = |id, roles| {
+        let loaded = flags(&format!(
+            "controller.quorum.voters=1@localhost:9093\nnode.id={id}\nprocess.roles={roles}\n\
+             min.insync.replicas=1\nlog.retention.hours=1\nlog.roll.hours=168\ngroup.max.size=5\n\
+             num.partitions=6\ndefault.replication.factor=3\noffsets.topic.replication.factor=1"
+        ));
+        let mut warnings = loaded.unwrap().1.into_iter();
+        warnings.find_map(|it| Some(it.split_once("set there: ")?.1.to_owned()))
+    };
+    assert_eq!(
+        warning(1, "controller").unwrap(),
+        "group.max.size, log.retention.hours, min.insync.replicas"
+    );
+    assert_eq!(
+        warning(2, "broker").unwrap(),
+        "default.replication.factor, num.partitions, offsets.topic.replication.factor"
+    );
+    assert_eq!(warning(1, "broker,controller"), None);
+}
+
 proptest! {
     #[test]
     fn no_text_makes_the_reader_of_properties_panic(text in r"[a.=:#u0é \\\r\n]{0,40}") {
