@@ -27,7 +27,7 @@ pub(super) struct Node {
     /// The warning about trusting remote nodes without a secret was logged.
     pub(super) has_warned: Cell<bool>,
     /// The warnings logged within [`REPEAT_AFTER`]. The rate limiter bounds their number.
-    logged: RefCell<BTreeMap<String, Instant>>,
+    pub(super) logged: RefCell<BTreeMap<String, Instant>>,
     log_rate_limiter: RefCell<LogRateLimiter>,
 }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use corelog_protocol::native::peers::{PeerAnswer, PeerCall, PeerMessage};
-use corelog_protocol::native::{Frame, FrameKind, FrameLimits};
+use corelog_protocol::native::{Frame, FrameError, FrameKind, FrameLimits};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{Permit, Semaphore, WriteHalf, queue};
 use futures_util::future::select;
@@ -118,6 +118,16 @@ async fn accept_handshake(
         Err(HandshakeError::ConnectionError(
             ConnectionError::Closed | ConnectionError::Socket(_),
         )) => return None,
+        Err(HandshakeError::ConnectionError(ConnectionError::Frame(FrameError::Magic {
+            ..
+        }))) => {
+            peers.node.warn(format!(
+                "a connection from {source} is rejected: it uses another protocol, and this port is only \
+                 for Corelog's nodes. Give Kafka's clients and tools a broker's address: \
+                 `--bootstrap-server`, not `--bootstrap-controller`"
+            ));
+            return None;
+        }
         Err(why) => {
             peers
                 .node

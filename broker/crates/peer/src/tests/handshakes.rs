@@ -373,3 +373,16 @@ fn all_callers_share_the_memory_and_a_call_that_stalls_loses_it() {
         pair.call(&large).await.unwrap();
     });
 }
+
+#[test]
+fn the_log_says_where_a_kafka_client_should_connect() {
+    Pair::run(1, async |pair| {
+        let api_versions = b"\0\0\0\x17\0\x12\0\0\0\0\0\x01\0\x0dadminclient-1";
+        let mut client = RawConnection::connect().await;
+        client.write(Bytes::from_static(api_versions)).await;
+        while client.receive().await.is_some() {}
+        let logged = pair.theirs.node.logged.borrow();
+        let has_remedy = logged.keys().any(|it| it.contains("--bootstrap-server"));
+        assert!(has_remedy, "{logged:?}");
+    });
+}
