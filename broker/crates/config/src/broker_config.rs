@@ -144,7 +144,7 @@ config_table! {
         /// or a random one.
         "cluster.id" =>
             cluster_id: Option<String> = None,
-            Allowed::OptionalText("1 to 64 letters, digits, `_` and `-`");
+            Allowed::OptionalText("1 to 64 letters, digits and `_-.+/=`");
 
         /// All nodes, including this one. A new cluster forms when all run with the same list; a
         /// new node joins their existing cluster. Empty: a single broker.
@@ -648,7 +648,7 @@ impl BrokerConfig {
             && !is_cluster_id(id)
         {
             return Err(contradiction(format!(
-                "`cluster.id` cannot be `{id}`: it must be 1 to 64 letters, digits, `_` and `-`"
+                "`cluster.id` cannot be `{id}`: it must be 1 to 64 letters, digits and `_-.+/=`"
             )));
         }
         self.topic_defaults
@@ -824,10 +824,10 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Accepts Kafka's generated cluster ids, and simple names.
+/// Accepts Base64 in either alphabet, with or without padding, and simple names.
 pub fn is_cluster_id(id: &str) -> bool {
     (1..=64).contains(&id.len())
         && id
             .bytes()
-            .all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
+            .all(|b| b.is_ascii_alphanumeric() || b"_-.+/=".contains(&b))
 }

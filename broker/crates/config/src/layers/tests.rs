@@ -386,6 +386,15 @@ fn settings_of_a_role_that_the_node_lacks_are_warned_of() {
     assert_eq!(warning(1, "broker,controller"), None);
 }
 
+#[test]
+fn a_cluster_id_may_be_any_base64() {
+    for id in ["MkU3OEVBNTcwNTJENDM2Qg==", "a+b/c-d_", "orders.eu"] {
+        let loaded = variables(&format!("CLUSTER_ID={id}"));
+        assert_sets(loaded, &format!("cluster.id={id}"));
+    }
+    assert_refused(variables("CLUSTER_ID=${ID}"), "`cluster.id` cannot be");
+}
+
 proptest! {
     #[test]
     fn no_text_makes_the_reader_of_properties_panic(text in r"[a.=:#u0é \\\r\n]{0,40}") {
