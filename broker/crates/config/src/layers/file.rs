@@ -60,15 +60,9 @@ impl ConfigLayers {
     /// as one dotted key or in tables.
     pub fn file(&mut self, path: &str, text: &str) -> Result<(), ConfigError> {
         let origin = Origin::File(path.to_owned());
-        let table: toml::Table = text.parse().map_err(|error: toml::de::Error| {
-            let message = error.to_string();
-            // The message quotes the offending line, which may hold the secret.
-            let shown = message.lines().filter(|line| !line.contains("secret"));
-            let shown: Vec<&str> = shown.collect();
-            ConfigError::Toml {
-                origin: origin.clone(),
-                message: shown.join("\n").trim_end().to_owned(),
-            }
+        let table: toml::Table = text.parse().map_err(|error| ConfigError::Toml {
+            origin: origin.clone(),
+            message: syntax_error(text, &error),
         })?;
         self.table(&origin, "", &table)
     }
@@ -102,6 +96,22 @@ impl ConfigLayers {
         }
         Ok(())
     }
+}
+
+/// Gives only the position, whereas the error's own text quotes a line that may hold a password.
+fn syntax_error(text: &str, error: &toml::de::Error) -> String {
+    let before = error.span().and_then(|span| text.get(..span.start));
+    let position = before.map_or_else(String::new, |before| {
+        let line = before.split('\n').count();
+        let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+        format!(" at line {line}, column {column}")
+    });
+    let all = properties::parse(text).unwrap_or_default();
+    let hint = match all.iter().any(|it| kafka::is_setting(&it.key)) {
+        true => ". If the file holds Java properties, end its name in `.properties`",
+        false => "",
+    };
+    format!("TOML parse error{position}: {}{hint}", error.message())
 }
 
 /// UTF-16 by its byte-order mark, else UTF-8, else ISO 8859-1, as which Kafka reads properties.

@@ -395,6 +395,22 @@ fn a_cluster_id_may_be_any_base64() {
     assert_refused(variables("CLUSTER_ID=${ID}"), "`cluster.id` cannot be");
 }
 
+#[test]
+fn a_syntax_error_gives_its_position_and_quotes_no_value() {
+    for (line, position) in [
+        ("ssl.key.password=hunter2", "line 2, column 18"),
+        ("sasl.jaas.config=Login password='hunter2';", "line 2"),
+        ("cluster.secret=\"\"\"\nhunter2\\q\"\"\"", "line 3"),
+    ] {
+        let text = format!("node.id=1\n{line}\nbroker.rack='a'");
+        let error = load("k.conf", text.as_bytes(), "", "").unwrap_err();
+        assert!(!error.contains("hunter2"), "{error}");
+        assert!(error.contains(position), "{error}");
+        let is_properties = !line.contains('\n');
+        assert_eq!(error.contains("`.properties`"), is_properties, "{error}");
+    }
+}
+
 proptest! {
     #[test]
     fn no_text_makes_the_reader_of_properties_panic(text in r"[a.=:#u0é \\\r\n]{0,40}") {
