@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::kafka::synonyms;
+use super::kafka::{synonyms, unsupported, without_effect};
 use super::layers::{key_names, nearest_key, topic_default};
 use super::table::config_table;
 use super::{Allowed, BrokerConfig, ConfigDescription, Key, TopicConfig, ValueSource};
@@ -142,7 +142,7 @@ config_table! {
 pub enum SettingError {
     #[error("there is no setting `{name}` of {of}")]
     Unknown { name: String, of: &'static str },
-    #[error("`{name}` does not change while brokers run: {}", instead(.nearest))]
+    #[error("`{name}` does not change while brokers run: {}", instead(.name, .nearest))]
     Fixed {
         name: String,
         /// For an unknown name, the closest known one; for a synonym, its dynamic spelling.
@@ -152,10 +152,18 @@ pub enum SettingError {
     Invalid(#[from] super::InvalidValue),
 }
 
-fn instead(nearest: &Option<&'static str>) -> String {
-    match nearest {
-        Some(nearest) => format!("did you mean `{nearest}`?"),
-        None => "start them with another value".to_owned(),
+/// Advises a restart only if startup would apply the setting.
+fn instead(name: &str, nearest: &Option<&'static str>) -> String {
+    if let Some(nearest) = nearest {
+        format!("did you mean `{nearest}`?")
+    } else if key_names().any(|it| it == name) || BrokerConfig::key_of_synonym(name).is_some() {
+        "start them with another value".to_owned()
+    } else if let Some(found) = unsupported::find(name) {
+        format!("it is not supported at all, as {}", found.reason)
+    } else if without_effect::contains(name) {
+        "this setting of Kafka has no effect here".to_owned()
+    } else {
+        "there is no such setting".to_owned()
     }
 }
 
