@@ -121,7 +121,11 @@ async fn get(
     let all = owner.settings(admin).await?;
     let mut settings = Vec::new();
     for name in names {
-        settings.push(Setting::from(owner.find(&all, name)?.clone()));
+        let setting = match owner.find(&all, name) {
+            Ok(listed) => listed.clone(),
+            Err(unknown) => owner.unlisted(admin, name).await?.ok_or(unknown)?,
+        };
+        settings.push(Setting::from(setting));
     }
     output::print(format, &settings, |out| {
         settings

@@ -28,6 +28,7 @@ fn a_brokers_value_overrides_the_clusters_until_it_is_unset() {
         config("get --broker 1 log.roll.ms broker.id"),
         "7200000\n1\n"
     );
+    assert_eq!(config("get --broker 1 log.roll.hours node.id"), "2\n1\n");
     assert_eq!(config("get --topic orders segment.ms"), "7200000\n");
     assert_eq!(config("describe --cluster").lines().count(), 2);
     assert_eq!(source("describe --cluster"), "cluster");
@@ -50,7 +51,7 @@ fn mistakes_are_explained_and_change_nothing() {
         ("set --cluster log.roll.ms=soon", "cannot be `soon`"),
         ("set --cluster log.retention.hours=1", "`log.retention.ms`?"),
         ("unset --cluster log.roll.hours", "`log.roll.ms`?"),
-        ("get --broker 1 log.dirs", "`data.dir`?"),
+        ("get --broker 1 node.id metadata.log.dir", "`data.dir`?"),
         ("set --broker 1 node.id=2", "start them with another value"),
         (
             "set --cluster max.connections.per.ip.overrides=app:5",

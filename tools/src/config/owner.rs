@@ -35,6 +35,28 @@ impl Owner<'_> {
         }
     }
 
+    /// A setting under Kafka's name, such as `node.id`, which a broker describes only on request.
+    pub(super) async fn unlisted(
+        self,
+        admin: &Admin,
+        name: &str,
+    ) -> anyhow::Result<Option<ConfigDescription>> {
+        let Self::Broker(id) = self else {
+            return Ok(None);
+        };
+        let resource = ConfigResource {
+            keys: Some(vec![name.to_owned()]),
+            ..ConfigResource::broker(id)
+        };
+        match admin.describe_configs(&[resource]).await?.remove(0) {
+            Err(AdminError::Broker {
+                code: ErrorCode::InvalidConfig,
+                ..
+            }) => Ok(None),
+            described => Ok(described?.pop()),
+        }
+    }
+
     /// Looks up `name` in this owner's `settings`.
     pub(super) fn find<'s>(
         self,

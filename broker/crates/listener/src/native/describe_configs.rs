@@ -11,7 +11,7 @@ use corelog_shard::Router;
 use corelog_types::ApiError;
 
 use super::describe_topics::config_source;
-use crate::configs::static_config;
+use crate::configs::{kafka_configs, static_config};
 
 /// How many times one response includes the documentation of the broker's configs.
 const EXPLAINED_TIMES: usize = 8;
@@ -109,7 +109,12 @@ fn settings(
                 let all = image.settings(&SettingsOwner::AllBrokers);
                 let own = image.settings(&SettingsOwner::Broker(id));
                 let config = static_config(config, &image);
-                return Ok(config.describe_changed(router.shards(), all, own));
+                let mut settings = config.describe_changed(router.shards(), all, own);
+                // Only by name, so that the full list has each setting once.
+                if resource.keys.is_some() {
+                    settings.extend(kafka_configs(&config, &settings));
+                }
+                return Ok(settings);
             }
             Err(ApiError::new(
                 ErrorCode::InvalidRequest,

@@ -17,7 +17,7 @@ use corelog_types::ApiError;
 use super::settings::{self, Resource};
 use super::{broker_names, listener_configs};
 use crate::close::CloseReason;
-use crate::configs::static_config;
+use crate::configs::{kafka_configs, static_config};
 use crate::kafka::context::{RequestContext, Response};
 
 /// The most resources per request. With documentation, that is a response of about 20 MB.
@@ -110,7 +110,7 @@ fn describe(
             // Tools write back whatever is shown as dynamic, and derived configs cannot be set.
             let static_settings = static_config(&server.config, &image).describe();
             listener_configs::fill_in(context, &mut settings);
-            let theirs = broker_names::describe(context, &static_settings);
+            let theirs = kafka_configs(&server.config, &static_settings);
             [settings, theirs].concat()
         }
         // Only dynamic cluster-wide defaults.
