@@ -1,8 +1,12 @@
 //! Warnings that the controller logs for committed records that put data or availability at risk.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use corelog_metadata::{MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage};
+use corelog_config::{ListenAddress, host};
+use corelog_metadata::{
+    BrokerRegistration, MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage,
+};
 
 /// `image` must already include `records`.
 pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<String> {
@@ -36,7 +40,41 @@ pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<Strin
         }
         _ => None,
     });
-    minimums.chain(elections).chain(waits).collect()
+    let addresses = records.iter().filter_map(|record| match record {
+        MetadataRecord::BrokerRegistered(broker) => of_shared_address(image, broker),
+        _ => None,
+    });
+    minimums
+        .chain(elections)
+        .chain(waits)
+        .chain(addresses)
+        .collect()
+}
+
+/// Fenced brokers count, because brokers that start together all register as fenced.
+fn of_shared_address(image: &MetadataImage, broker: &BrokerRegistration) -> Option<String> {
+    let own = BTreeSet::from_iter(advertised(broker));
+    let mut others = image.brokers.values().filter(|it| it.id != broker.id);
+    others.find_map(|other| {
+        let (host, port) = advertised(other).find(|it| own.contains(it))?;
+        Some(format!(
+            "brokers {} and {} both advertise {}, so clients reach only one of them: give each its own \
+             address, in `advertised.listeners` or the other `advertised` settings",
+            other.id, broker.id, ListenAddress::new(host, port)
+        ))
+    })
+}
+
+/// The addresses that clients are told, except wildcards, which stand for the address they reached.
+fn advertised(broker: &BrokerRegistration) -> impl Iterator<Item = (String, u16)> {
+    let kafka = broker.kafka.iter().chain(broker.kafka_listeners.values());
+    let native = broker.native_listeners.values();
+    kafka
+        .flat_map(|it| it.ports.iter().map(move |port| (it.host.as_str(), *port)))
+        .chain(native.map(|it| (it.host(), it.port())))
+        .chain([(broker.host.as_str(), broker.port)])
+        .filter(|(name, _)| !host::is_wildcard(name))
+        .map(|(name, port)| (name.to_ascii_lowercase(), port))
 }
 
 /// Warns of partitions that are still leaderless although all live replicas have reported their
@@ -112,7 +150,7 @@ fn of_unclean_elections(topic: &TopicImage, changes: &[PartitionChange]) -> Opti
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use corelog_metadata::{BrokerDefaults, PartitionImage};
+    use corelog_metadata::{BrokerDefaults, KafkaPorts, PartitionImage};
     use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
 
     use super::*;
@@ -165,5 +203,32 @@ mod tests {
                 "{messages:?}"
             );
         }
+    }
+
+    #[test]
+    fn an_address_that_two_brokers_advertise_is_warned_of() {
+        let registered = |id, host: &str, port| {
+            let mut broker = BrokerRegistration::new(BrokerId::new(id), &format!("b{id}"), 9190, 2);
+            let outside = KafkaPorts {
+                host: host.to_owned(),
+                ports: vec![port, port + 1],
+                per_shard: true,
+            };
+            broker.kafka_listeners.insert("OUTSIDE".to_owned(), outside);
+            MetadataRecord::BrokerRegistered(broker)
+        };
+        let warnings = |one, other, port| {
+            let records = [registered(1, one, 9092), registered(2, other, port)];
+            let empty = MetadataImage::empty(BrokerDefaults::default());
+            of(&records[1..], &empty.apply(&records).unwrap()).concat()
+        };
+        let shared = warnings("edge", "EDGE", 9093);
+        assert!(
+            shared.contains("1 and 2 both advertise edge:9093"),
+            "{shared}"
+        );
+        assert_eq!(warnings("edge", "edge", 9094), "");
+        assert_eq!(warnings("edge", "other", 9092), "");
+        assert_eq!(warnings("0.0.0.0", "0.0.0.0", 9092), "");
     }
 }
