@@ -41,6 +41,19 @@ impl Display for PrintableJson<'_> {
     }
 }
 
+/// Escapes a metric's label value, as in `\u{1b}`. Text that looks like such an escape is escaped
+/// too, so distinct values stay distinct. Line feeds are left to the exposition format.
+pub(crate) fn printable_label(text: &str) -> String {
+    let mut label = String::with_capacity(text.len());
+    for (at, c) in text.char_indices() {
+        match (c != '\n' && needs_escape(c)) || text[at..].starts_with(r"\u{") {
+            true => label.extend(c.escape_unicode()),
+            false => label.push(c),
+        }
+    }
+    label
+}
+
 /// `tracing`'s usual format of messages and fields, escaped.
 pub struct PrintableFields;
 

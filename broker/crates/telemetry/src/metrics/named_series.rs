@@ -10,6 +10,7 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
 use super::{PartitionStats, ShardStats};
+use crate::printable::printable_label;
 
 /// A metric's name (without `corelog_`), help text and accessor.
 type PartitionMetric = (&'static str, &'static str, fn(&PartitionStats) -> u64);
@@ -191,6 +192,7 @@ impl Collector for NamedSeries {
             MetricType::Gauge,
         )?;
         for (group, lags) in &self.lags {
+            let group = printable_label(group);
             for (topic, partition, lag) in lags {
                 let partition = partition.to_string();
                 let labels = [
@@ -220,7 +222,7 @@ mod tests {
     use corelog_protocol::Offset;
 
     use super::*;
-    use crate::metrics::CommittedOffset;
+    use crate::metrics::{CommittedOffset, FollowerLags, Page, encode_with_cluster};
 
     fn partition(index: i32, end: i64) -> PartitionStats {
         PartitionStats {
@@ -301,5 +303,26 @@ mod tests {
         assert_eq!(fits(0), ([0, 0, 0], [10, 1, 33]));
         let stats = named_series(shards(7), 100);
         assert_eq!(stats.left_out[1], ("groups", 7), "the shard told of them");
+    }
+
+    #[test]
+    fn group_labels_are_printable_and_distinct() {
+        for (group, label) in [
+            ("a\x1b\r\x07", r"a\\u{1b}\\u{d}\\u{7}"),
+            ("\x1b", r"\\u{1b}"),
+            (r"\u{1b}", r"\\u{5c}u{1b}"),
+            ("a\nb", r"a\nb"),
+            (r"größe\user", r"größe\\user"),
+        ] {
+            let mut stats = shard("orders", vec![partition(0, 1)]);
+            stats.committed = vec![committed(group, "orders", 0, 0)];
+            let page = Page {
+                figures: vec![Arc::new(stats)],
+                series_max: 100,
+                ..Page::default()
+            };
+            let text = encode_with_cluster(page, None, FollowerLags::default(), "");
+            assert!(text.contains(&format!("group=\"{label}\",")), "{text}");
+        }
     }
 }
