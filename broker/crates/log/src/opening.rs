@@ -503,6 +503,8 @@ impl LogLoader<'_> {
             let path = self.dir.join(&entry.name);
             if path.extension().is_some_and(|it| it == DELETED_SUFFIX) {
                 self.shard.segments().removal.take_over(path);
+            } else if entry.name.ends_with(checksums::TEMPORARY_SUFFIX) {
+                needless.push(path);
             } else if let Some(base) = directory::sidecar_base(&path) {
                 sidecars.push((base, path, entry.len));
             } else if let Some(base) = base_offset_of(&entry.name) {

@@ -59,17 +59,18 @@ pub(super) async fn write_checksums(
     if files.is_empty() {
         return Ok(());
     }
-    let beside = Path::new(DATA_FOLDER);
-    match storage.replace_files(files).await {
-        // The files are optional, but the error of a syncfs may be a segment's.
-        Err(error) if !matches!(error.kind(), NotFound | PermissionDenied | StorageFull) => {
-            Err(LogFailure::new("write", beside, &error))
-        }
-        written => {
-            is_written(beside, written);
-            Ok(())
-        }
+    let Err(error) = storage.replace_files(files.clone()).await else {
+        return Ok(());
+    };
+    // The files are optional, but the error of a syncfs may be a segment's.
+    if !matches!(error.kind(), NotFound | PermissionDenied | StorageFull) {
+        return Err(LogFailure::new("write", Path::new(DATA_FOLDER), &error));
     }
+    // One file that cannot be written must not cost the others.
+    for (path, bytes) in files {
+        is_written(&path, storage.replace_if_room(&path, &bytes).await);
+    }
+    Ok(())
 }
 
 /// A segment's index files, or `None` if it was truncated or retired concurrently.

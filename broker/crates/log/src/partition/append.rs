@@ -227,7 +227,7 @@ impl PartitionLog {
             let (bytes, limit) = (prefix_bytes, limit as u64);
             return Err(AppendError::TooLarge { bytes, limit });
         }
-        if roll && self.state().has_unfinished_segments() {
+        if roll {
             // Boxed, so that this rare wait does not enlarge every append's future.
             Box::pin(self.throttle_roll()).await?;
         }
@@ -258,16 +258,6 @@ impl PartitionLog {
         })?;
         self.submit_to_journal(&appended, prefix_bytes);
         Ok((prefix_bytes, appended.max_timestamp))
-    }
-
-    async fn throttle_roll(&self) -> Result<(), AppendError> {
-        let _pending = self.resources.progress.track_pending_append();
-        self.resources.checkpoints.throttle_roll().await;
-        self.resources.check_running()?;
-        match self.state().is_deleted() {
-            true => Err(AppendError::Deleted),
-            false => Ok(()),
-        }
     }
 
     /// Durably removes the file of a segment that was created but never used, unless `next` reuses

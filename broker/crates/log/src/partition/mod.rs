@@ -18,6 +18,7 @@ mod replicated;
 mod reservation;
 mod retention;
 mod revocable;
+mod roll_throttle;
 mod skip;
 mod start;
 mod state;

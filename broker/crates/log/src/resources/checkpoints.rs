@@ -3,19 +3,15 @@
 use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
 
-use corelog_runtime::{Notify, Permit, Semaphore, WaitFor, timeout};
+use corelog_runtime::{Notify, Permit, Semaphore, WaitFor};
 use futures_util::future::select;
 
 use super::Lifecycle;
 use crate::LogFailure;
 
-/// The repeated rolls that start a checkpoint. See [`CheckpointRequests::throttle_roll`].
-const ROLLS_PER_CHECKPOINT: u32 = 128;
-/// A repeated roll waits [`ROLL_DELAY`] for each one beyond this many that no checkpoint covers.
-const MAX_UNTHROTTLED_ROLLS: u32 = 2 * ROLLS_PER_CHECKPOINT;
-const ROLL_DELAY: Duration = Duration::from_millis(1);
+/// The repeated rolls that start a checkpoint. See `partition::roll_throttle`.
+const ROLLS_PER_CHECKPOINT: usize = 128;
 
 pub(crate) struct CheckpointRequests {
     lifecycle: Rc<Lifecycle>,
@@ -33,8 +29,8 @@ pub(crate) struct CheckpointRequests {
     /// Bytes that bypassed the journal since they last triggered a checkpoint.
     bypassed: Cell<u64>,
     /// Repeated rolls since the last checkpoint began, and since the last durable one began.
-    new_rolls: Cell<u32>,
-    uncovered_rolls: Cell<u32>,
+    new_rolls: Cell<usize>,
+    uncovered_rolls: Cell<usize>,
     /// The next group waits for journal space.
     pub(crate) blocks_appends: Cell<bool>,
     /// Whether checkpoints use the format with manifests.
@@ -108,25 +104,14 @@ impl CheckpointRequests {
         }
     }
 
-    /// Counts a repeated roll: one of a log whose previous segment still waits for a checkpoint.
-    ///
-    /// A checkpoint's work grows with the closed segments, and none is deleted before it ends. So
-    /// if appends close segments faster than checkpoints finish them, rolls are delayed in
-    /// proportion to the backlog.
-    pub(crate) async fn throttle_roll(&self) {
+    /// Counts a repeated roll. Returns how many of them no durable checkpoint covers.
+    pub(crate) fn count_repeated_roll(&self) -> usize {
         self.new_rolls.update(|rolls| rolls + 1);
         self.uncovered_rolls.update(|rolls| rolls + 1);
         if self.new_rolls.get() == ROLLS_PER_CHECKPOINT {
             self.request();
         }
-        let excess = self
-            .uncovered_rolls
-            .get()
-            .saturating_sub(MAX_UNTHROTTLED_ROLLS);
-        if excess > 0 {
-            // The append itself reports that the logs have stopped.
-            let _ended = timeout(ROLL_DELAY * excess, self.force()).await;
-        }
+        self.uncovered_rolls.get()
     }
 
     /// Resolves when a checkpoint is requested or the logs have stopped.

@@ -15,6 +15,8 @@ use crc32c::{crc32c, crc32c_append};
 
 /// The extension of the file.
 pub const EXTENSION: &str = "checksums";
+/// The ending of a file whose write was interrupted. It is never written again.
+pub(crate) const TEMPORARY_SUFFIX: &str = ".checksums.tmp";
 pub(crate) const MAGIC: [u8; 4] = *b"CLSC";
 pub(crate) const FORMAT_VERSION: u16 = 1;
 /// Magic, version, two bytes of zeros, CRC of what follows, base offset, covered from, count.

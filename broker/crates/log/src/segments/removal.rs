@@ -40,9 +40,11 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// Deletion switches to batches when it lags the appends by this many steps, or by [`MAX_LAG`].
 const MAX_LAG_STEPS: u64 = 256;
 const MAX_LAG: u64 = 256 << 20;
-/// The most segments renamed, and files unlinked, in one batch. Segment creation queues behind it.
-const BATCH_SEGMENTS: usize = 16;
-const BATCH_FILES: usize = 64;
+/// A batch takes an eighth of the retired segments, within these limits. Segment creation queues
+/// behind it.
+const MIN_BATCH_SEGMENTS: usize = 16;
+const MAX_BATCH_SEGMENTS: usize = 64;
+const FILES_PER_SEGMENT: usize = 1 + SIDECAR_EXTENSIONS.len();
 
 /// A shard's queue of files to delete.
 pub(crate) struct SegmentDeleter {
@@ -55,6 +57,8 @@ pub(crate) struct SegmentDeleter {
     most_emptied: usize,
     /// Bytes freed since the task was last idle.
     freed_bytes: Cell<u64>,
+    /// See [`SegmentDeleter::count_roll`].
+    rolls_ahead: Cell<usize>,
     work: Notify,
     /// Held while files are renamed, removed or emptied, and while a directory is removed.
     at_work: Semaphore,
@@ -119,6 +123,7 @@ impl SegmentDeleter {
             emptied: RefCell::default(),
             most_emptied: resources.options.open_files / EMPTIED_SHARE,
             freed_bytes: Cell::new(0),
+            rolls_ahead: Cell::new(0),
             work: Notify::new(),
             at_work: Semaphore::new(1),
         }
@@ -132,6 +137,14 @@ impl SegmentDeleter {
             .borrow_mut()
             .push_back(Retired { segment, delay });
         self.work.notify_waiters();
+    }
+
+    /// Counts a segment roll. Returns by how many segments the rolls have outpaced deletion while it
+    /// had work. So one large deletion is no backlog, as long as it is faster than the rolls.
+    pub(crate) fn count_roll(&self) -> usize {
+        let retired = self.retired.borrow().len();
+        self.rolls_ahead.update(|rolls| retired.min(rolls + 1));
+        self.rolls_ahead.get()
     }
 
     /// Schedules the deletion of a file left by an earlier run.
@@ -275,12 +288,14 @@ impl SegmentDeleter {
             return false;
         }
         self.give_back(lag()).await;
+        let segments = self.retired.borrow().len() / 8;
+        let segments = segments.clamp(MIN_BATCH_SEGMENTS, MAX_BATCH_SEGMENTS);
         let retired = std::iter::from_fn(|| self.retired.borrow_mut().pop_front());
-        let retired: Vec<_> = retired.take(BATCH_SEGMENTS).collect();
+        let retired: Vec<_> = retired.take(segments).collect();
         let has_renamed = !retired.is_empty();
         join_all(retired.into_iter().map(|it| self.rename_retired(it))).await;
         let mut due = Vec::new();
-        while due.len() < BATCH_FILES
+        while due.len() < segments * FILES_PER_SEGMENT
             && lag() > 0
             && let Ok(path) = self.next_due()
         {
@@ -304,6 +319,7 @@ impl SegmentDeleter {
         };
         let renamed = self.rename(&segment, remove_at).await;
         report(segment.path(), "rename", renamed);
+        self.rolls_ahead.update(|rolls| rolls.saturating_sub(1));
     }
 
     fn count_freed(&self, bytes: u64) {

@@ -104,3 +104,28 @@ fn rolls_are_throttled_while_checkpoints_fall_behind() {
         assert!(timeout(Duration::from_secs(20), producer).await.is_ok());
     });
 }
+
+#[test]
+fn rolls_are_throttled_while_deletion_falls_behind() {
+    let mut simulator = Simulator::new(4);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let rig = start(disk, small_options(), &[config(32 << 10)]).await;
+        let log = &rig.logs[&0];
+        let stalled_deletion = rig.shard.segments().removal.pause_deletions().await;
+        let retained = log.clone();
+        let producer = spawn(async move {
+            for _ in 0..100 {
+                let end = retained.log_end_offset();
+                append(retained.clone(), 10).await;
+                retained.advance_log_start(end).await.unwrap();
+            }
+        });
+        sleep(Duration::from_secs(20)).await;
+        let segments = log.log_end_offset().get();
+        assert!((256..600).contains(&segments), "{segments} segments");
+
+        drop(stalled_deletion);
+        assert!(timeout(Duration::from_secs(20), producer).await.is_ok());
+    });
+}
