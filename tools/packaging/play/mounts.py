@@ -13,13 +13,15 @@ Mounts = dict[str, dict[str, str]]
 
 
 def check_mounts(host: Host) -> None:
-    used = {"meta.properties": ""}
+    used = {"metadata": ""}
     settings = {"server.properties": "log.dirs=/data/file"}
     expect(host, {OWN: {}}, OWN)
     expect(host, {KAFKA: {}}, KAFKA)
     expect(host, {"/var/lib/kafka": {}}, KAFKA)
     expect(host, {"/bitnami/kafka": {}}, "/bitnami/kafka/data")
     expect(host, {OWN: used, KAFKA: {}}, OWN)
+    expect(host, {OWN: {}, KAFKA: {"meta.properties": ""}}, OWN)
+    expect(host, {OWN: {}, KAFKA: used}, KAFKA)
     expect(host, {KAFKA: used, "/tmp/kafka-logs": {}}, KAFKA)
     expect(host, {CONFIG: {}, KAFKA: {}}, KAFKA)
     expect(host, {CONFIG: settings, "/data": {}}, "/data/file")
