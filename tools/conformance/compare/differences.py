@@ -36,6 +36,7 @@ REASONS = [
     ("^ApiVersions", r"Features\[(share|streams|kraft|corelog)", "features of what is not served, and the feature level"),
     ("^DescribeConfigs 5", r"Configs\[[^\]]*\]$", "settings of parts that Corelog does not have, or sizes by itself; and its own"),
     ("^DescribeConfigs 5", rf"Configs\[({OWN_VALUES})\]\.Value$", "addresses, folders, cores and what each broker was started with; `null` where Kafka has the value in hours"),
+    ("^DescribeConfigs 5", r"Configs\[controller\.(listener\.names|quorum\.voters)\]\.Value$", "Kafka was started with them; a single Corelog broker needs neither"),
     ("^DescribeConfigs 5", rf"Configs\[({SHORTER_DEFAULTS})\]\.Value$", "shorter defaults for a faster failover: see moving_from_kafka.md"),
     ("^DescribeConfigs 5", r"(ConfigSource|ReadOnly|ConfigType|Synonyms)$", "each broker shows its own configuration"),
     ("^DescribeConfigs 8", "", "each broker has loggers of its own"),
