@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use corelog_protocol::native::messages;
 use corelog_protocol::native::{
-    DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest, MetadataRequest,
-    TopicPartitions, TopicSelector,
+    ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
+    MetadataRequest, TopicPartitions, TopicSelector,
 };
 use corelog_protocol::{BrokerId, ErrorCode, ShardId, TopicId};
 use futures_util::future::join_all;
@@ -193,6 +193,34 @@ impl Admin {
             .find(|deleted| deleted.group == group)
             .ok_or_else(|| missing_group(ACTION, group))?;
         check_group_error(deleted.error, deleted.error_message.as_ref(), group)
+    }
+
+    /// Removes a member from a consumer group (KIP-848), so that its partitions are reassigned
+    /// before its session times out. A member that still runs joins again. Succeeds if there is no
+    /// such member.
+    ///
+    /// # Errors
+    /// The request is rejected, or `default.api.timeout.ms` expires.
+    pub async fn remove_group_member(
+        &self,
+        group: &str,
+        member_id: &str,
+    ) -> Result<(), AdminError> {
+        const ACTION: &str = "removing a member";
+        let request = ConsumerGroupHeartbeatRequest {
+            group: group.to_owned(),
+            member_id: member_id.to_owned(),
+            member_epoch: ConsumerGroupHeartbeatRequest::LEAVE_EPOCH,
+            ..ConsumerGroupHeartbeatRequest::default()
+        };
+        let coordinator = self.coordinator(group);
+        let response = self
+            .call_at(&coordinator, ACTION, &request, RetrySafety::AlwaysSafe)
+            .await?;
+        match response.error {
+            ErrorCode::UnknownMemberId => Ok(()),
+            code => check_group_error(code, response.error_message.as_ref(), group),
+        }
     }
 
     pub(super) fn coordinator(&self, group: &str) -> Coordinator {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::keys::Keys;
+use super::reader::ConfigReader;
 use super::settings::MAX_MS;
 use super::{ClientConfig, ConfigError, ConsumerSettings, Role};
 
@@ -12,6 +12,8 @@ pub(crate) struct GroupSettings {
     pub(crate) consumer: ConsumerSettings,
     pub(crate) group_id: String,
     pub(crate) instance_id: Option<String>,
+    /// `group.member.id`; `None` draws one.
+    pub(crate) member_id: Option<String>,
     /// `group.remote.assignor`; `None` uses the group's assignor.
     pub(crate) assignor: Option<String>,
     pub(crate) rack: Option<String>,
@@ -22,13 +24,13 @@ pub(crate) struct GroupSettings {
 
 impl GroupSettings {
     pub(crate) fn read(config: &ClientConfig) -> Result<Self, ConfigError> {
-        let mut keys = Keys::of(config);
+        let mut keys = ConfigReader::new(config);
         let settings = Self::read_keys(&mut keys)?;
         keys.finish(Role::GroupConsumer)?;
         Ok(settings)
     }
 
-    pub(super) fn read_keys(keys: &mut Keys<'_>) -> Result<Self, ConfigError> {
+    pub(super) fn read_keys(keys: &mut ConfigReader<'_>) -> Result<Self, ConfigError> {
         let consumer = ConsumerSettings::read_keys(keys)?;
         let group_id = name(keys, "group.id")?;
         let instance_id = name(keys, "group.instance.id")?;
@@ -46,6 +48,7 @@ impl GroupSettings {
             consumer,
             group_id: group_id.ok_or(ConfigError::MissingValue { name: "group.id" })?,
             instance_id,
+            member_id: name(keys, "group.member.id")?,
             assignor,
             rack,
             auto_commit: automatic.then_some(interval),
@@ -55,7 +58,10 @@ impl GroupSettings {
 }
 
 /// Reads an optional string, which must not be empty.
-pub(super) fn name(keys: &mut Keys<'_>, key: &'static str) -> Result<Option<String>, ConfigError> {
+pub(super) fn name(
+    keys: &mut ConfigReader<'_>,
+    key: &'static str,
+) -> Result<Option<String>, ConfigError> {
     match keys.text(key) {
         Some("") => Err(ConfigError::InvalidValue {
             name: key,

@@ -5,7 +5,7 @@
 
 mod group;
 mod iso_duration;
-mod keys;
+mod reader;
 mod settings;
 mod transactions;
 
@@ -14,6 +14,7 @@ use std::fmt;
 
 pub(crate) use group::GroupSettings;
 pub use iso_duration::parse_iso_duration;
+pub use reader::ConfigReader;
 pub(crate) use settings::{
     AdminSettings, BackoffSettings, ConnectionSettings, ConsumerSettings, KeyHash, ProducerSettings,
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use corelog_protocol::{Acks, Compression, IsolationLevel};
 
 use super::iso_duration::parse_iso_duration;
-use super::keys::Keys;
+use super::reader::ConfigReader;
 use super::{ClientConfig, ConfigError, Role, TransactionSettings};
 
 pub(super) const MAX_MS: u64 = i32::MAX as u64;
@@ -80,12 +80,12 @@ impl ConnectionSettings {
     /// The names of these settings.
     pub(super) fn names() -> Vec<&'static str> {
         let config = ClientConfig::new().set("bootstrap.servers", "localhost:9190");
-        let mut keys = Keys::of(&config);
+        let mut keys = ConfigReader::new(&config);
         Self::read(&mut keys).expect("every other setting has its default");
         keys.into_names()
     }
 
-    fn read(keys: &mut Keys<'_>) -> Result<Self, ConfigError> {
+    fn read(keys: &mut ConfigReader<'_>) -> Result<Self, ConfigError> {
         let servers = keys.text("bootstrap.servers").unwrap_or_default();
         let bootstrap_servers = parse_servers(servers)?;
         let retry_backoff = read_backoff(keys, "retry.backoff.ms", 100, "retry.backoff.max.ms")?;
@@ -129,13 +129,13 @@ pub(crate) struct ProducerSettings {
 
 impl ProducerSettings {
     pub(crate) fn read(config: &ClientConfig) -> Result<Self, ConfigError> {
-        let mut keys = Keys::of(config);
+        let mut keys = ConfigReader::new(config);
         let settings = Self::read_keys(&mut keys)?;
         keys.finish(Role::Producer)?;
         Ok(settings)
     }
 
-    pub(super) fn read_keys(keys: &mut Keys<'_>) -> Result<Self, ConfigError> {
+    pub(super) fn read_keys(keys: &mut ConfigReader<'_>) -> Result<Self, ConfigError> {
         let connection = ConnectionSettings::read(keys)?;
         let linger = keys.millis("linger.ms", 5, 0..=MAX_MS)?;
         let least_delivery = linger + connection.request_timeout;
@@ -216,7 +216,7 @@ impl ProducerSettings {
 /// Reads `enable.idempotence`. As in Kafka, it defaults to on, and a conflicting setting disables
 /// it unless it was set explicitly. If it is off, returns the setting needed to enable it.
 fn read_idempotence(
-    keys: &mut Keys<'_>,
+    keys: &mut ConfigReader<'_>,
     acks: Acks,
     retries: u32,
     max_in_flight: usize,
@@ -269,14 +269,14 @@ pub(crate) struct ConsumerSettings {
 
 impl ConsumerSettings {
     pub(crate) fn read(config: &ClientConfig) -> Result<Self, ConfigError> {
-        let mut keys = Keys::of(config);
+        let mut keys = ConfigReader::new(config);
         let settings = Self::read_keys(&mut keys)?;
         keys.finish(Role::Consumer)?;
         Ok(settings)
     }
 
     /// The settings of every consumer, in a group or alone.
-    pub(super) fn read_keys(keys: &mut Keys<'_>) -> Result<Self, ConfigError> {
+    pub(super) fn read_keys(keys: &mut ConfigReader<'_>) -> Result<Self, ConfigError> {
         let mut connection = ConnectionSettings::read(keys)?;
         connection.rack = super::group::name(keys, "client.rack")?;
         Ok(Self {
@@ -334,7 +334,7 @@ impl AdminSettings {
     }
 
     pub(crate) fn read(config: &ClientConfig) -> Result<Self, ConfigError> {
-        let mut keys = Keys::of(config);
+        let mut keys = ConfigReader::new(config);
         let connection = ConnectionSettings::read(&mut keys)?;
         let is_set = config.get("request.timeout.ms").is_some();
         let settings = Self {
@@ -348,7 +348,7 @@ impl AdminSettings {
     }
 }
 
-fn read_offset_reset(keys: &mut Keys<'_>) -> Result<AutoOffsetReset, ConfigError> {
+fn read_offset_reset(keys: &mut ConfigReader<'_>) -> Result<AutoOffsetReset, ConfigError> {
     const NAME: &str = "auto.offset.reset";
     let text = keys.text(NAME).unwrap_or("latest");
     let found = match text {
@@ -395,13 +395,16 @@ fn parse_servers(text: &str) -> Result<Vec<String>, ConfigError> {
 }
 
 /// `-1` leaves the size of the socket's buffer to the operating system.
-fn read_socket_buffer(keys: &mut Keys<'_>, name: &'static str) -> Result<Option<u32>, ConfigError> {
+fn read_socket_buffer(
+    keys: &mut ConfigReader<'_>,
+    name: &'static str,
+) -> Result<Option<u32>, ConfigError> {
     let bytes: i64 = keys.number(name, -1, -1..=i64::from(MAX_BYTES))?;
     Ok(u32::try_from(bytes).ok())
 }
 
 fn read_backoff(
-    keys: &mut Keys<'_>,
+    keys: &mut ConfigReader<'_>,
     first_name: &'static str,
     default_first_ms: u64,
     max_name: &'static str,

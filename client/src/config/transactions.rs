@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use corelog_protocol::IsolationLevel;
 
-use super::keys::Keys;
+use super::reader::ConfigReader;
 use super::settings::MAX_MS;
 use super::{ClientConfig, ConfigError, GroupSettings, ProducerSettings, Role};
 
@@ -25,7 +25,7 @@ impl TransactionSettings {
     /// Transactions require idempotence. If it is off, `lacking` is the setting needed to enable
     /// it.
     pub(super) fn read(
-        keys: &mut Keys<'_>,
+        keys: &mut ConfigReader<'_>,
         lacking: Option<&str>,
     ) -> Result<Option<Self>, ConfigError> {
         let timeout = keys.millis(TIMEOUT, 60_000, 1..=MAX_MS)?;
@@ -76,7 +76,7 @@ impl TransformSettings {
                 config = config.set(name, default);
             }
         }
-        let mut keys = Keys::of(&config);
+        let mut keys = ConfigReader::new(&config);
         let group = GroupSettings::read_keys(&mut keys)?;
         let producer = ProducerSettings::read_keys(&mut keys)?;
         let commit_interval = keys.millis(INTERVAL, 100, 0..=MAX_MS)?;

@@ -67,6 +67,8 @@ struct State {
     topic_id: Option<TopicId>,
     /// The partition is being revoked, so `poll` returns none of its records.
     withheld: bool,
+    /// The end offset in the latest fetch response.
+    known_end: Option<Offset>,
 }
 
 impl State {
@@ -83,6 +85,7 @@ impl State {
             returned_until: None,
             topic_id: None,
             withheld: false,
+            known_end: None,
         }
     }
 }
@@ -268,6 +271,7 @@ impl Assignment {
         state.last_fetched_epoch = None;
         state.position_epoch = None;
         state.has_backlog = false;
+        state.known_end = None;
         if let SeekTo::Offset(offset) = to {
             state.returned_until = state.returned_until.min(Some(offset));
         }
@@ -279,6 +283,24 @@ impl Assignment {
             other => FetchState::Seeking(other),
         };
         true
+    }
+
+    /// Sets the leader epoch of the last record before a position that was just sought.
+    pub(super) fn set_epoch(&mut self, partition: &TopicPartition, epoch: Option<LeaderEpoch>) {
+        if let Some(state) = self.partitions.get_mut(partition) {
+            state.last_fetched_epoch = epoch;
+            state.position_epoch = epoch;
+        }
+    }
+
+    pub(super) fn known_end(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.partitions.get(partition)?.known_end
+    }
+
+    pub(super) fn set_known_end(&mut self, target: &FetchTarget, end: Offset) {
+        if let Some(state) = self.current(&target.partition, target.generation) {
+            state.known_end = Some(end);
+        }
     }
 
     pub(super) fn set_paused(&mut self, partition: &TopicPartition, paused: bool) -> bool {

@@ -12,7 +12,7 @@ use corelog_protocol::native::{
     FetchResponse, Frame, SubscribeRequest,
 };
 use corelog_protocol::record::split_batches;
-use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use tokio::sync::watch;
 use tracing::debug;
 
@@ -313,6 +313,11 @@ impl Fetcher<'_> {
             }
             return;
         }
+        let end = match shared.settings.isolation {
+            IsolationLevel::ReadUncommitted => response.high_watermark,
+            IsolationLevel::ReadCommitted => response.last_stable_offset,
+        };
+        shared.assignment().set_known_end(target, end);
         let checked = check_batches(&bytes, target.offset, shared.settings.check_crcs);
         if checked.bytes > 0 {
             // Hold the lock until the data is buffered, or another fetcher could buffer later

@@ -30,6 +30,7 @@ pub use batch::ConsumerBatch;
 use crate::cluster::Cluster;
 use crate::config::{ClientConfig, ConsumerSettings};
 use crate::error::{ConnectError, ConsumeError};
+use crate::group::CommittedOffset;
 use crate::offsets::{each_once, list_offsets};
 use crate::record::{ConsumerRecord, TopicPartition};
 use poll::Poller;
@@ -192,6 +193,25 @@ impl Consumer {
         Ok(())
     }
 
+    /// Like [`seek`](Self::seek) to an offset. With its leader epoch, the first fetch detects
+    /// whether the log was truncated below it in the meantime (KIP-320).
+    ///
+    /// # Errors
+    /// [`ConsumeError::NotAssigned`].
+    pub async fn seek_committed(
+        &mut self,
+        partition: &TopicPartition,
+        to: &CommittedOffset,
+    ) -> Result<(), ConsumeError> {
+        self.change(partition, |assignment| {
+            let is_assigned = assignment.seek(partition, SeekTo::Offset(to.offset));
+            assignment.set_epoch(partition, to.leader_epoch);
+            is_assigned
+        })?;
+        self.poller.note_seek(&self.shared);
+        Ok(())
+    }
+
     /// Stops fetching a partition and returning its records, until [`resume`](Self::resume).
     ///
     /// # Errors
@@ -341,6 +361,13 @@ impl Consumer {
         partitions: &[TopicPartition],
     ) -> Result<HashMap<TopicPartition, Offset>, ConsumeError> {
         self.offsets(partitions, OffsetQuery::Latest).await
+    }
+
+    /// Like [`end_offsets`](Self::end_offsets), as of the latest fetch response, without a request.
+    /// `None` if the partition is not assigned, or nothing has arrived since its last seek.
+    #[must_use]
+    pub fn known_end_offset(&self, partition: &TopicPartition) -> Option<Offset> {
+        self.shared.assignment().known_end(partition)
     }
 
     async fn offsets(

@@ -258,6 +258,12 @@ impl MemberAssignment {
         named(&self.owned)
     }
 
+    pub(super) fn find_owned(&self, name: &TopicPartition) -> Option<OwnedPartition> {
+        let mut owned = self.owned.iter();
+        let found = owned.find(|(id, it)| id.partition == name.partition && it.topic == name.topic);
+        found.map(named_one)
+    }
+
     /// The partitions to report as owned in a heartbeat. Includes incoming ones, because `poll` may
     /// start on them while the heartbeat is in flight.
     pub(super) fn claimed(&self) -> BTreeSet<TopicIdPartition> {

@@ -91,6 +91,7 @@ use shared::Shared;
 /// |---|---|---|
 /// | `group.id` | required | the group's name |
 /// | `group.instance.id` | none | enables static membership: an instance that restarts within the broker's session timeout keeps its partitions |
+/// | `group.member.id` | random | a member that restarts under its old id has its partitions at once, even after a crash. The application must ensure that no two running consumers share one |
 /// | `group.remote.assignor` | the group's | the broker-side assignor: `uniform` or `range` |
 /// | `group.protocol` | `consumer` | the only supported protocol |
 /// | `enable.auto.commit` | `true` | whether to commit positions automatically |
@@ -257,13 +258,20 @@ impl GroupConsumer {
     }
 
     /// Counts as a poll, and takes no records. True if [`rebalance`](Self::rebalance) is due.
-    pub(crate) async fn must_rebalance(&mut self) -> Result<bool, GroupError> {
+    ///
+    /// New partitions join the [`assignment`](Self::assignment), but none leaves it, so the caller
+    /// can end its transaction first.
+    ///
+    /// # Errors
+    /// The group cannot be joined, or there is no subscription.
+    pub async fn must_rebalance(&mut self) -> Result<bool, GroupError> {
         let polled = self.poll_with(Duration::ZERO, RevokeWhen::Later, |_| Ok(true));
         Ok(!polled.await?)
     }
 
-    /// Releases lost and revoked partitions.
-    pub(crate) async fn rebalance(&mut self) {
+    /// Releases lost and revoked partitions, as [`poll`](Self::poll) does. A revocation that waits
+    /// for a commit of this consumer is completed by a later call.
+    pub async fn rebalance(&mut self) {
         self.reconcile(RevokeWhen::Now).await;
     }
 
@@ -527,6 +535,18 @@ impl GroupConsumer {
     #[must_use]
     pub fn offsets_at(&self, offsets: &[(TopicPartition, CommittedOffset)]) -> GroupOffsets {
         GroupOffsets::of_member(&self.member, offsets.iter().cloned())
+    }
+
+    /// Like [`offsets_at`](Self::offsets_at), for partitions of any topic that are read by whoever
+    /// is assigned `owned`. The transaction commits only while this member owns that partition.
+    /// These offsets are sent even if unchanged, so they also fence a transaction without input.
+    #[must_use]
+    pub fn offsets_tied_to(
+        &self,
+        owned: &TopicPartition,
+        offsets: &[(TopicPartition, CommittedOffset)],
+    ) -> GroupOffsets {
+        GroupOffsets::tied_to(&self.member, owned, offsets.iter().cloned())
     }
 
     /// Seeks every partition to its committed offset or, if there is none, to this member's initial

@@ -26,7 +26,8 @@ impl Shared {
     pub(super) fn new(settings: GroupSettings, cluster: Arc<Cluster>) -> Self {
         let identity = MemberConfig {
             group: settings.group_id.clone(),
-            member_id: uuid::Uuid::new_v4().to_string(),
+            member_id: (settings.member_id.clone())
+                .unwrap_or_else(|| uuid::Uuid::new_v4().to_string()),
             instance_id: settings.instance_id.clone(),
             rack: settings.rack.clone(),
             assignor: settings.assignor.clone(),

@@ -43,10 +43,18 @@ pub struct GroupOffsets {
 #[derive(Clone, Debug)]
 struct Entry {
     offset: CommittedOffset,
-    /// The ownership when the offset was taken. `None` if not owned, or if there is no member.
+    /// The ownership, when the offset was taken, of its partition or of the one that it is tied to.
+    /// `None` if not owned, or if there is no member.
     owned: Option<OwnedPartition>,
     /// The group has this offset already.
     is_committed: bool,
+}
+
+impl Entry {
+    /// The ownership, unless the entry is tied to another partition.
+    fn ownership_of(&self, partition: &TopicPartition) -> Option<&OwnedPartition> {
+        self.owned.as_ref().filter(|it| it.name == *partition)
+    }
 }
 
 pub(crate) enum TxnOffsetCommitError {
@@ -101,6 +109,22 @@ impl GroupOffsets {
         this
     }
 
+    pub(super) fn tied_to(
+        member: &Member,
+        owned: &TopicPartition,
+        offsets: impl IntoIterator<Item = (TopicPartition, CommittedOffset)>,
+    ) -> Self {
+        let shared = &member.shared;
+        let owned = shared.membership().member_assignment.find_owned(owned);
+        let mut this = Self::without_member(shared.settings.group_id.clone(), offsets);
+        for entry in this.entries.values_mut() {
+            entry.owned.clone_from(&owned);
+        }
+        this.abandoned.clone_from(&member.abandoned);
+        this.member = Some(Arc::clone(shared));
+        this
+    }
+
     /// The group.
     #[must_use]
     pub fn group(&self) -> &str {
@@ -149,14 +173,20 @@ impl GroupOffsets {
         self.entries.iter().filter(|(_, entry)| !entry.is_committed)
     }
 
+    /// The partitions whose topic ids come from the metadata, not from the assignment.
+    fn unassigned(&self) -> impl Iterator<Item = &TopicPartition> {
+        let entries = self.uncommitted_entries();
+        entries.filter_map(|(name, entry)| entry.ownership_of(name).is_none().then_some(name))
+    }
+
     /// Updates the member's cached offsets after the transaction commits.
     pub(crate) fn record_committed(&self) {
         let Some(member) = &self.member else {
             return;
         };
         let member_assignment = &mut member.membership().member_assignment;
-        for (_, entry) in self.uncommitted_entries() {
-            if let Some(owned) = &entry.owned {
+        for (partition, entry) in self.uncommitted_entries() {
+            if let Some(owned) = entry.ownership_of(partition) {
                 member_assignment.record_committed(owned, entry.offset.offset);
             }
         }
@@ -189,7 +219,7 @@ impl GroupOffsets {
             }
         };
         let taken = self.check(response.map_err(classify_error)?.0, &named);
-        if self.member.is_none() && matches!(taken, Err(TxnOffsetCommitError::Fatal(_))) {
+        if matches!(taken, Err(TxnOffsetCommitError::Fatal(_))) && self.unassigned().count() > 0 {
             // A topic may have been recreated. Refresh its id for the next transaction.
             drop(cluster.refresh(cluster.image().version).await);
         }
@@ -233,12 +263,8 @@ impl GroupOffsets {
         cluster: &Cluster,
     ) -> Result<Vec<Named<'_>>, TxnOffsetCommitError> {
         let mut image = cluster.image();
-        if self.member.is_none()
-            && self
-                .uncommitted_entries()
-                .any(|(partition, _)| !image.has(partition))
-        {
-            for (partition, _) in self.uncommitted_entries() {
+        if self.unassigned().any(|partition| !image.has(partition)) {
+            for partition in self.unassigned() {
                 cluster.track_topic(&partition.topic);
             }
             // Refresh twice: the first may join a refresh that started before the topics were
@@ -251,7 +277,8 @@ impl GroupOffsets {
             }
         }
         let named = self.uncommitted_entries().map(|(partition, entry)| {
-            let topic_id = match (&entry.owned, image.topics.get(&partition.topic)) {
+            let owned = entry.ownership_of(partition);
+            let topic_id = match (owned, image.topics.get(&partition.topic)) {
                 (Some(owned), _) => owned.id.topic_id,
                 (None, Some(topic)) => topic.id,
                 (None, None) => {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use corelog_client::{
-    ClientConfig, ErrorCode, GroupConsumer, GroupError, GroupOffsets, Offset, PartitionIndex,
-    Producer, ProducerRecord, Remedy, TopicPartition, TransactionError,
+    ClientConfig, Consumer, ErrorCode, GroupConsumer, GroupError, GroupOffsets, Offset,
+    PartitionIndex, Producer, ProducerRecord, Remedy, TopicPartition, TransactionError,
 };
 use corelog_protocol::TransactionOutcome::Commit;
 
@@ -90,6 +90,51 @@ async fn offsets_are_sent_under_the_epoch_that_the_member_has_by_then_and_only_o
     producer.commit_offsets(consumer.offsets()).unwrap();
     producer.commit().await.unwrap();
     assert_eq!(ended(&broker), [Commit]);
+}
+
+#[tokio::test]
+async fn tied_offsets_are_sent_even_if_unchanged_until_the_partition_is_released() {
+    let broker = broker().await;
+    let (mut consumer, producer) = processed(&broker).await;
+    producer.commit().await.unwrap();
+    let owned = TopicPartition::new("orders", PartitionIndex::ZERO);
+    let other = TopicPartition::new("orders", PartitionIndex::new(1));
+    let commit = async |consumer: &GroupConsumer, partition: &TopicPartition| {
+        let offsets = [(partition.clone(), Offset::new(5).into())];
+        producer.begin()?;
+        producer.commit_offsets(consumer.offsets_tied_to(&owned, &offsets))?;
+        producer.commit().await
+    };
+    commit(&consumer, &owned).await.unwrap();
+    assert_eq!(ended(&broker), [Commit, Commit]);
+
+    broker.change(|state| state.group.assigned.clear());
+    while !consumer.must_rebalance().await.unwrap() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    commit(&consumer, &other).await.unwrap();
+    assert_eq!(broker.state().group.committed.get(&1), Some(&5));
+
+    consumer.rebalance().await;
+    let error = commit(&consumer, &other).await.unwrap_err();
+    assert_eq!(error.remedy(), Remedy::Abort, "{error}");
+}
+
+#[tokio::test]
+async fn a_standalone_consumer_resumes_at_a_committed_offset_and_learns_the_end() {
+    let broker = broker().await;
+    let mut consumer = Consumer::new(&broker.config()).await.unwrap();
+    let partitions = [TopicPartition::new("orders", PartitionIndex::ZERO)];
+    let (partition, committed) = (&partitions[0], Offset::new(3).into());
+    consumer.assign(&partitions).await.unwrap();
+    consumer
+        .seek_committed(partition, &committed)
+        .await
+        .unwrap();
+    assert_eq!(consumer.known_end_offset(partition), None);
+    let records = consumer.poll(Duration::from_secs(30)).await.unwrap();
+    assert_eq!(records[0].offset, Offset::new(3));
+    assert_eq!(consumer.known_end_offset(partition), Some(Offset::new(5)));
 }
 
 #[tokio::test]

@@ -6,15 +6,29 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::{ClientConfig, ConfigError, Role};
+use super::{ClientConfig, ConfigError, ConnectionSettings};
 
-pub(super) struct Keys<'a> {
+/// Reads the settings of a library that is built on the clients, with the clients' own errors.
+///
+/// ```
+/// use corelog_client::{ClientConfig, ConfigReader};
+///
+/// let config = ClientConfig::new().set("thread", 4);
+/// let mut reader = ConfigReader::new(&config);
+/// assert_eq!(reader.number("threads", 1, 1..=64), Ok(1));
+/// let error = reader.finish("mirror").unwrap_err();
+/// assert!(error.to_string().ends_with("did you mean `threads`?"));
+/// ```
+#[derive(Debug)]
+pub struct ConfigReader<'a> {
     config: &'a ClientConfig,
     known: Vec<&'static str>,
 }
 
-impl<'a> Keys<'a> {
-    pub(super) fn of(config: &'a ClientConfig) -> Self {
+impl<'a> ConfigReader<'a> {
+    /// A reader that knows no name yet.
+    #[must_use]
+    pub fn new(config: &'a ClientConfig) -> Self {
         Self {
             config,
             known: Vec::with_capacity(32),
@@ -26,14 +40,23 @@ impl<'a> Keys<'a> {
         self.known
     }
 
+    /// The settings that every client accepts, as [`ClientConfig::of_connections`].
+    pub fn connections(&mut self) -> ClientConfig {
+        self.known.extend(ConnectionSettings::names());
+        self.config.of_connections()
+    }
+
     /// The text given for a name, if any.
-    pub(super) fn text(&mut self, name: &'static str) -> Option<&'a str> {
+    pub fn text(&mut self, name: &'static str) -> Option<&'a str> {
         self.known.push(name);
         self.config.get(name).map(str::trim)
     }
 
     /// A whole number within a range.
-    pub(super) fn number<N>(
+    ///
+    /// # Errors
+    /// [`ConfigError::InvalidValue`].
+    pub fn number<N>(
         &mut self,
         name: &'static str,
         default: N,
@@ -56,7 +79,10 @@ impl<'a> Keys<'a> {
     }
 
     /// A time in milliseconds within a range.
-    pub(super) fn millis(
+    ///
+    /// # Errors
+    /// [`ConfigError::InvalidValue`].
+    pub fn millis(
         &mut self,
         name: &'static str,
         default_ms: u64,
@@ -67,7 +93,10 @@ impl<'a> Keys<'a> {
     }
 
     /// One of a fixed set of values.
-    pub(super) fn choice<T: Copy>(
+    ///
+    /// # Errors
+    /// [`ConfigError::InvalidValue`].
+    pub fn choice<T: Copy>(
         &mut self,
         name: &'static str,
         default: T,
@@ -90,8 +119,11 @@ impl<'a> Keys<'a> {
             })
     }
 
-    /// Rejects any key that was never read.
-    pub(super) fn finish(mut self, role: Role) -> Result<(), ConfigError> {
+    /// Rejects any key that was never read. `role` names what is configured, such as `producer`.
+    ///
+    /// # Errors
+    /// [`ConfigError::UnknownName`].
+    pub fn finish(mut self, role: impl Display) -> Result<(), ConfigError> {
         self.known.sort_unstable();
         self.known.dedup();
         for (name, _) in self.config.iter() {
