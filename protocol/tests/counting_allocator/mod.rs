@@ -63,14 +63,19 @@ pub(crate) struct Taken {
     pub(crate) peak_bytes: usize,
 }
 
+/// The calls that have asked for memory on this thread.
+pub(crate) fn calls() -> usize {
+    CALLS.get()
+}
+
 /// Runs `code` and returns its allocations.
 pub(crate) fn measure<T>(code: impl FnOnce() -> T) -> (T, Taken) {
-    let calls = CALLS.get();
+    let before = calls();
     let live = LIVE.get();
     PEAK.set(live);
     let result = code();
     let taken = Taken {
-        calls: CALLS.get() - calls,
+        calls: calls() - before,
         peak_bytes: (PEAK.get() - live) as usize,
     };
     (result, taken)

@@ -1,0 +1,23 @@
+//! A table's change in a repartition topic or a store: the optional old value, then the new.
+
+use std::sync::Arc;
+
+use super::{Codec, Decode, Encode, put_optional, take_optional};
+use crate::{BoxError, Change};
+
+pub(crate) struct ChangeCodec<V>(pub(crate) Arc<dyn Codec<V>>);
+
+impl<V: 'static> Encode<Change<V>> for ChangeCodec<V> {
+    fn encode(&self, change: &Change<V>, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        put_optional(out, &*self.0, change.old.as_ref())?;
+        put_optional(out, &*self.0, change.new.as_ref())
+    }
+}
+
+impl<V: 'static> Decode<Change<V>> for ChangeCodec<V> {
+    fn decode(&self, mut bytes: &[u8]) -> Result<Change<V>, BoxError> {
+        let old = take_optional(&mut bytes, &*self.0)?;
+        let new = take_optional(&mut bytes, &*self.0)?;
+        Ok(Change { old, new })
+    }
+}

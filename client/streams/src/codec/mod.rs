@@ -1,0 +1,112 @@
+//! How keys and values become bytes.
+
+mod change;
+mod json;
+mod key;
+mod message_pack;
+mod plain;
+
+pub(crate) use change::ChangeCodec;
+pub use json::{Json, JsonKey};
+pub use key::Key;
+pub(crate) use key::decode_key;
+pub use message_pack::MessagePack;
+pub use plain::{Nullable, Number, Raw, Text};
+
+use crate::BoxError;
+
+/// Serializes values of type `T`, like Kafka's `Serializer`.
+pub trait Encode<T>: Send + Sync + 'static {
+    /// Appends the bytes of `value` to `out`, leaving what `out` holds already.
+    fn encode(&self, value: &T, out: &mut Vec<u8>) -> Result<(), BoxError>;
+
+    /// Whether a sink writes this value as null, instead of calling [`encode`](Self::encode).
+    fn is_null(&self, _value: &T) -> bool {
+        false
+    }
+}
+
+/// Deserializes values of type `T`, like Kafka's `Deserializer`.
+pub trait Decode<T>: Send + Sync + 'static {
+    /// Reads one value from all of `bytes`.
+    fn decode(&self, bytes: &[u8]) -> Result<T, BoxError>;
+
+    /// The value that null stands for in a stream. With `None`, null is a decoding error.
+    fn null(&self) -> Option<T> {
+        None
+    }
+}
+
+/// Both [`Encode`] and [`Decode`], like Kafka's `Serde`. Implemented for whatever has the two.
+pub trait Codec<T>: Encode<T> + Decode<T> {}
+
+impl<T, C: Encode<T> + Decode<T>> Codec<T> for C {}
+
+pub(crate) fn decode_value<T: 'static>(
+    codec: &dyn Decode<T>,
+    bytes: Option<&[u8]>,
+) -> Result<T, BoxError> {
+    match bytes {
+        Some(bytes) => codec.decode(bytes),
+        None => codec
+            .null()
+            .ok_or_else(|| "the value is null, which only a `Nullable` codec accepts".into()),
+    }
+}
+
+/// Appends what `write` appends, preceded by its length in four bytes.
+pub(crate) fn put_sized(
+    out: &mut Vec<u8>,
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), BoxError>,
+) -> Result<(), BoxError> {
+    out.extend_from_slice(&[0; 4]);
+    let start = out.len();
+    write(out)?;
+    let length = u32::try_from(out.len() - start)?;
+    out[start - 4..start].copy_from_slice(&length.to_be_bytes());
+    Ok(())
+}
+
+const TRUNCATED: &str = "the bytes end too early";
+
+/// Takes what [`put_sized`] wrote.
+pub(crate) fn take_sized<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], BoxError> {
+    let length = u32::from_be_bytes(take_array(bytes)?) as usize;
+    Ok(bytes.split_off(..length).ok_or(TRUNCATED)?)
+}
+
+pub(crate) fn take_array<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], BoxError> {
+    let (array, rest) = bytes.split_first_chunk().ok_or(TRUNCATED)?;
+    *bytes = rest;
+    Ok(*array)
+}
+
+pub(crate) fn take_bool(bytes: &mut &[u8]) -> Result<bool, BoxError> {
+    match take_array(bytes)? {
+        [0] => Ok(false),
+        [1] => Ok(true),
+        [other] => Err(format!("expected the byte 0 or 1, found {other}").into()),
+    }
+}
+
+/// Appends 0, or 1 and the sized value.
+pub(crate) fn put_optional<T: 'static>(
+    out: &mut Vec<u8>,
+    codec: &dyn Encode<T>,
+    value: Option<&T>,
+) -> Result<(), BoxError> {
+    out.push(u8::from(value.is_some()));
+    value.map_or(Ok(()), |value| {
+        put_sized(out, |out| codec.encode(value, out))
+    })
+}
+
+/// Takes what [`put_optional`] wrote.
+pub(crate) fn take_optional<T: 'static>(
+    bytes: &mut &[u8],
+    codec: &dyn Decode<T>,
+) -> Result<Option<T>, BoxError> {
+    take_bool(bytes)?
+        .then(|| codec.decode(take_sized(bytes)?))
+        .transpose()
+}

@@ -1,0 +1,23 @@
+//! The typed handles with which a program adds operators to a graph.
+
+mod builder;
+mod change;
+mod draft;
+mod grouped;
+mod kstream;
+mod kstream_joins;
+mod ktable;
+mod ktable_joins;
+mod repartition;
+mod store;
+mod windowed;
+
+pub use builder::StreamsBuilder;
+pub use change::Change;
+pub use grouped::{KGroupedStream, KGroupedTable};
+pub use kstream::KStream;
+pub use ktable::{GlobalKTable, KTable};
+pub use repartition::{Repartition, Repartitioned};
+pub(crate) use store::StoreOptions;
+pub use store::{Materialized, Store};
+pub use windowed::{WindowedStream, WindowedTable, Windows};

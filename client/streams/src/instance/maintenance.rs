@@ -1,0 +1,116 @@
+//! The state thread's periodic work.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_client::DeleteUntil;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::Instance;
+use crate::error::{StreamsError, retrying};
+use crate::state::blocking;
+
+const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Runs until the instance has to end.
+pub(super) async fn run(instance: &Arc<Instance>) -> Result<(), StreamsError> {
+    tokio::select! {
+        result = check_topics(instance) => result,
+        result = purge_repartition_topics(instance) => result,
+        never = delete_unused_files(instance) => never,
+        never = name_blocking_operators(instance) => never,
+    }
+}
+
+async fn check_topics(instance: &Instance) -> Result<(), StreamsError> {
+    let topics = &instance.topics;
+    loop {
+        sleep(TOPIC_CHECK_INTERVAL).await;
+        let listed = retrying(|| instance.admin.list_topics()).await?;
+        let sources = instance
+            .topology
+            .subtopologies()
+            .iter()
+            .flat_map(|it| &it.sources);
+        for topic in sources
+            .map(|it| &topics.by_id[it.topic])
+            .chain(&topics.of_stores)
+        {
+            let now = listed.iter().find(|it| *it.name == *topic.name);
+            if now.is_some_and(|now| now.id != topic.id || now.partitions > topic.partitions) {
+                return Err(StreamsError::TopicChanged {
+                    topic: topic.name.to_string(),
+                });
+            }
+        }
+    }
+}
+
+/// Deletes the records whose offsets are committed, for the tasks that run here.
+async fn purge_repartition_topics(instance: &Instance) -> Result<(), StreamsError> {
+    let Instance {
+        admin,
+        settings,
+        topology,
+        ..
+    } = instance;
+    loop {
+        sleep(settings.purge_interval).await;
+        let committed = retrying(|| admin.group_offsets(settings.application_id())).await?;
+        let mut deletions = Vec::new();
+        for task in instance.workers.iter().flat_map(|it| it.task_ids()) {
+            let sources = &topology.subtopologies()[task.subtopology].sources;
+            for (source, partition) in sources.iter().zip(instance.sources_of(task)) {
+                if topology.topics()[source.topic].internal
+                    && let Some(at) = committed.get(&partition)
+                {
+                    deletions.push((partition, DeleteUntil::Offset(at.offset)));
+                }
+            }
+        }
+        if let Some(error) = admin
+            .delete_records(&deletions)
+            .await
+            .into_values()
+            .find_map(Result::err)
+        {
+            warn!(%error, "a repartition topic is not purged this time");
+        }
+    }
+}
+
+async fn delete_unused_files(instance: &Arc<Instance>) -> ! {
+    let delay = instance.settings.cleanup_delay;
+    loop {
+        sleep(SECOND.max(delay / 10)).await;
+        let instance = Arc::clone(instance);
+        if let Err(error) = blocking(move || instance.directory.delete_unused(delay)).await {
+            warn!(%error, "unused files in state.dir are not deleted this time");
+        }
+    }
+}
+
+async fn name_blocking_operators(instance: &Instance) -> ! {
+    let mut seen = vec![(None, 0_u64); instance.workers.len()];
+    loop {
+        sleep(SECOND).await;
+        for (worker, (before, seconds)) in seen.iter_mut().enumerate() {
+            let now = instance.workers[worker].running_operator();
+            *seconds = if now == *before { *seconds + 1 } else { 0 };
+            *before = now;
+            if let Some((operator, _)) = now
+                && seconds.is_power_of_two()
+            {
+                let operator = instance.topology.operator_name(operator);
+                warn!(
+                    worker,
+                    operator,
+                    seconds,
+                    "an operator blocks its worker, whose transaction is aborted after transaction.timeout.ms"
+                );
+            }
+        }
+    }
+}

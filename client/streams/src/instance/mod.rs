@@ -1,0 +1,98 @@
+//! What the threads of one running [`Streams`](crate::Streams) share.
+
+mod lifecycle;
+mod maintenance;
+mod members;
+mod partition_counts;
+pub(crate) mod state_thread;
+mod topics;
+mod upstream;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use corelog_client::{Admin, CommittedOffset, ConsumeError, Offset, OffsetQuery, TopicPartition};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, watch};
+
+pub(crate) use lifecycle::{Lifecycle, Phase};
+pub(crate) use topics::{Topic, Topics, checked_metadata};
+pub(crate) use upstream::{Hold, Observation};
+
+use crate::settings::Settings;
+use crate::state::{StateDirectory, StateStore};
+use crate::worker::WorkerHandle;
+use crate::{TaskId, Topology};
+use members::MemberCache;
+
+pub(crate) type CommittedOffsets = BTreeMap<TopicPartition, CommittedOffset>;
+
+pub(crate) struct Instance {
+    pub(crate) topology: Topology,
+    pub(crate) settings: Settings,
+    pub(crate) topics: Topics,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) workers: Arc<[WorkerHandle]>,
+    pub(crate) state_thread: Handle,
+    /// Only for the state thread, on which its connections live.
+    pub(crate) admin: Admin,
+    members: MemberCache,
+    /// Bounds the connections and the memory of restores.
+    pub(crate) restores: Semaphore,
+    pub(crate) upstream: watch::Sender<Observation>,
+    pub(crate) global_stores: BTreeMap<usize, Arc<StateStore>>,
+    /// Last, so that it is unlocked after the files are closed.
+    pub(crate) directory: StateDirectory,
+}
+
+impl Instance {
+    pub(crate) fn worker_of(&self, task: TaskId) -> Option<&WorkerHandle> {
+        self.workers
+            .iter()
+            .find(|it| it.published().tasks.contains_key(&task))
+    }
+
+    /// The source whose partitions stand for the sub-topology's tasks in the group.
+    pub(crate) fn leading_topic(&self, subtopology: usize) -> &Topic {
+        &self.topics.by_id[self.topology.subtopologies()[subtopology].sources[0].topic]
+    }
+
+    pub(crate) fn leading_topics(&self) -> impl Iterator<Item = &Topic> {
+        (0..self.topology.subtopologies().len()).map(|it| self.leading_topic(it))
+    }
+
+    pub(crate) fn tasks_of(&self, subtopology: usize) -> impl Iterator<Item = TaskId> {
+        let partitions = self.leading_topic(subtopology).indexes();
+        partitions.map(move |partition| TaskId {
+            subtopology,
+            partition,
+        })
+    }
+
+    /// A task's source partitions, the leading one first.
+    pub(crate) fn sources_of(&self, task: TaskId) -> Vec<TopicPartition> {
+        let sources = self.topology.subtopologies()[task.subtopology]
+            .sources
+            .iter();
+        sources
+            .map(|it| self.topics.by_id[it.topic].partition(task.partition))
+            .collect()
+    }
+
+    /// The log start offset or the high watermark of every one of these partitions.
+    pub(crate) async fn list_offsets(
+        &self,
+        partitions: &[TopicPartition],
+        query: OffsetQuery,
+    ) -> Result<HashMap<TopicPartition, Offset>, ConsumeError> {
+        let queries = Vec::from_iter(partitions.iter().map(|it| (it.clone(), query)));
+        let listed = self.admin.list_offsets(&queries).await?;
+        let offsets = queries
+            .into_iter()
+            .map(|(partition, _)| match listed.get(&partition) {
+                Some(Some(listed)) => Ok((partition, listed.offset)),
+                _ => Err(ConsumeError::NoSuchPartition { partition }),
+            });
+        offsets.collect()
+    }
+}

@@ -1,0 +1,143 @@
+//! The thread that starts an instance and outlives its workers. Meanwhile it runs their restores and
+//! checkpoints, feeds the global stores, and does all that needs the admin client.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use corelog_client::Admin;
+use futures_util::future::{join_all, try_join_all};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tracing::info;
+
+use super::{Instance, Lifecycle, MemberCache, Phase, Topics, maintenance, upstream};
+use crate::Topology;
+use crate::error::StreamsError;
+use crate::settings::Settings;
+use crate::state::{Restorer, StateDirectory, checkpoint};
+use crate::worker::{Query, Worker, WorkerHandle};
+
+const CONCURRENT_RESTORES: usize = 4;
+
+/// The receiver gets the instance once all workers are connected, and nothing after a failure.
+pub(crate) fn spawn(
+    topology: Topology,
+    settings: Settings,
+    lifecycle: &Arc<Lifecycle>,
+) -> oneshot::Receiver<Arc<Instance>> {
+    let (started, receiver) = oneshot::channel();
+    let shared = Arc::clone(lifecycle);
+    lifecycle.spawn("streams-state".to_owned(), async move || {
+        let (workers, queries): (Vec<_>, Vec<_>) =
+            (0..settings.threads).map(|_| WorkerHandle::new()).unzip();
+        let instance = tokio::select! {
+            instance = prepare(topology, settings, &shared, workers) => Arc::new(instance?),
+            () = shared.reached(Phase::Halting) => return Ok(()),
+        };
+        if start_workers(&instance, queries).await {
+            drop(started.send(Arc::clone(&instance)));
+        } else {
+            drop(started);
+        }
+        tokio::select! {
+            Err(error) = serve(&instance) => shared.fail(error),
+            () = shared.reached(Phase::Closing) => {}
+        }
+        join_all(instance.workers.iter().map(WorkerHandle::ended)).await;
+        shared.until_halted(close(&instance)).await
+    });
+    receiver
+}
+
+async fn prepare(
+    topology: Topology,
+    settings: Settings,
+    lifecycle: &Arc<Lifecycle>,
+    workers: Vec<WorkerHandle>,
+) -> Result<Instance, StreamsError> {
+    let directory = StateDirectory::open(&settings.directory)?;
+    info!(
+        application = settings.application_id(),
+        process = %directory.process_id,
+        directory = %settings.directory.display(),
+        "an instance starts"
+    );
+    let admin = Admin::new(&settings.admin).await?;
+    let topics = Topics::prepare(&admin, &topology, &settings).await?;
+    let mut global_stores = BTreeMap::new();
+    for (id, spec) in topology.stores().iter().enumerate() {
+        if spec.subtopology.is_none() {
+            global_stores.insert(
+                id,
+                directory
+                    .open_store(spec, None, topics.of_stores[id].id)
+                    .await?,
+            );
+        }
+    }
+    let instance = Instance {
+        topology,
+        settings,
+        topics,
+        lifecycle: Arc::clone(lifecycle),
+        workers: workers.into(),
+        state_thread: Handle::current(),
+        admin,
+        members: MemberCache::default(),
+        restores: Semaphore::new(CONCURRENT_RESTORES),
+        upstream: watch::Sender::default(),
+        global_stores,
+        directory,
+    };
+    for (id, store) in &instance.global_stores {
+        let partitions = instance.topics.of_stores[*id].all_partitions();
+        Restorer::new(&instance, *id, store)
+            .restore(&partitions, None, &AtomicU64::default())
+            .await?;
+    }
+    // An earlier run may have had more workers, whose tasks would wait for their session timeout.
+    instance
+        .remove_members_from(instance.settings.threads)
+        .await?;
+    Ok(instance)
+}
+
+/// Returns whether all have connected.
+async fn start_workers(instance: &Arc<Instance>, queries: Vec<mpsc::Receiver<Query>>) -> bool {
+    let workers = queries.into_iter().enumerate().map(|(index, queries)| {
+        let (connected, receiver) = oneshot::channel();
+        let shared = Arc::clone(instance);
+        instance
+            .lifecycle
+            .spawn(format!("streams-{index}"), async move || {
+                let work = async {
+                    let worker = Worker::connect(Arc::clone(&shared), index, queries).await?;
+                    connected.send(()).ok();
+                    worker.run().await
+                };
+                shared.lifecycle.until_halted(work).await
+            });
+        receiver
+    });
+    try_join_all(workers).await.is_ok()
+}
+
+async fn serve(instance: &Arc<Instance>) -> Result<(), StreamsError> {
+    let global_stores = instance.global_stores.iter();
+    let feeds =
+        global_stores.map(async |(id, store)| Restorer::new(instance, *id, store).follow().await);
+    tokio::try_join!(
+        try_join_all(feeds),
+        upstream::observe(instance),
+        maintenance::run(instance)
+    )?;
+    Ok(())
+}
+
+async fn close(instance: &Instance) -> Result<(), StreamsError> {
+    if instance.lifecycle.leaves_group.load(Ordering::Acquire) {
+        instance.remove_members_from(0).await?;
+    }
+    checkpoint(instance.global_stores.values().cloned().collect()).await
+}

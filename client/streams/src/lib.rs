@@ -1,0 +1,189 @@
+//! Stream processing on Corelog: what Kafka Streams is for Java, for Rust.
+//!
+//! A program describes how topics become other topics, by filtering, mapping, aggregating in windows
+//! and joining. The library shares the partitions among threads and processes, and commits output,
+//! state and offsets in one transaction. After any crash, a `read_committed` consumer sees each
+//! result exactly once.
+//!
+//! # A first program
+//!
+//! This counts the views of each page per minute. The [`TestDriver`] runs it without a broker.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use corelog_streams::*;
+//!
+//! const MINUTE: Duration = Duration::from_secs(60);
+//!
+//! fn topology() -> Result<Topology, TopologyError> {
+//!     let builder = StreamsBuilder::new();
+//!     builder
+//!         .stream::<(), String>("views", Text) // `()` ignores the key; the value is the page
+//!         .filter(|_, page| page != "/health")
+//!         .group_by("by-page", |_, page| page.clone())
+//!         .windowed_by(TimeWindows::tumbling(MINUTE).grace(MINUTE / 6))
+//!         .count("counts")
+//!         .on_window_close()
+//!         .to("views-per-minute", Json);
+//!     builder.build()
+//! }
+//!
+//! let mut driver = TestDriver::new(topology()?)?;
+//! driver.pipe("views", Text, (), "/home", 1_000)?;
+//! driver.restart()?; // loses all memory
+//! driver.pipe("views", Text, (), "/home", 2_000)?;
+//! driver.pipe("views", Text, (), "/shop", 70_000)?; // closes the first minute
+//!
+//! let results = driver.read::<String, String>("views-per-minute", Text)?;
+//! assert_eq!(results.len(), 1);
+//! assert_eq!(results[0].key, "/home");
+//! assert_eq!(results[0].value, r#"{"window":{"start":0,"end":60000},"value":2}"#);
+//! # Ok::<(), BoxError>(())
+//! ```
+//!
+//! On a cluster, create the two topics and start the same topology. More processes with the same
+//! `application.id` share the work. [`Streams`] describes settings, queries and metrics.
+//!
+//! ```no_run
+//! # use std::time::Duration;
+//! # use corelog_streams::*;
+//! # fn topology() -> Result<Topology, TopologyError> { StreamsBuilder::new().build() }
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), BoxError> {
+//!     let config = ClientConfig::new()
+//!         .set("bootstrap.servers", "127.0.0.1:9190")
+//!         .set("application.id", "page-views");
+//!     let streams = Streams::start(topology()?, &config).await?;
+//!     tokio::select! {
+//!         ended = streams.ended() => ended?,
+//!         pressed = tokio::signal::ctrl_c() => pressed?,
+//!     }
+//!     streams.close(Duration::from_secs(30)).await?;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! ```toml
+//! [dependencies]
+//! corelog-streams = { path = "../corelog/client/streams" }
+//! serde = { version = "1", features = ["derive"] } # for types of your own
+//! tokio = { version = "1", features = ["macros", "rt", "signal"] }
+//! ```
+//!
+//! # Keys, values and closures
+//!
+//! The type of a [`Key`] decides its bytes, so a join of different key types does not compile.
+//! Values take a codec at each source and sink: [`Json`], [`Text`], [`Number`], [`Raw`], or your own
+//! [`Encode`] and [`Decode`]. Stores and internal topics use [`MessagePack`], unless a [`Store`] or
+//! [`Repartition`] says otherwise.
+//!
+//! All workers share an operator's closure. It cannot await and should not block. What needs state
+//! of its own is a [`Processor`].
+//!
+//! # Time
+//!
+//! Each windowed operator of each task has a *stream time*: the largest record time that has reached
+//! it. Stream time closes [`TimeWindows`], [`SlidingWindows`], [`SessionWindows`] and
+//! [`JoinWindows`]. A record whose windows are all closed is late: it is counted, and dropped or
+//! [written to a topic](WindowedStream::late_to).
+//!
+//! - Stream time is committed, so a restart changes no result.
+//! - Behind a repartition, it waits for the slowest task upstream that is not idle. The exception is
+//!   a topic that leads back to the sub-topology that wrote it, as those of a foreign-key join do.
+//! - A record more than `max.timestamp.ahead.ms` ahead of the clock is an error, and closes nothing.
+//! - Without records it stands still, and the last windows stay open. With `stream.time.idle.ms` it
+//!   then follows the clock at that distance, which makes older records late.
+//!
+//! # Errors
+//!
+//! By default, a record that cannot be decoded, processed or encoded ends the application with a
+//! [`TaskError`]. With `errors.dead.letter.queue.topic.name` it goes to that topic instead. Handlers
+//! such as [`StreamsBuilder::on_decode_error`] decide case by case. A panic always ends it.
+//!
+//! # Changing a program
+//!
+//! You name all stores and internal topics, so stateless operators and sinks can come and go, and a
+//! grace period can change. A stored type can get fields with `#[serde(default)]`.
+//!
+//! If a sub-topology's sources, stores or window sizes have changed, the application refuses its old
+//! state: take a new `application.id`, or run `corelog streams reset`. Do that too when a key's type,
+//! or the meaning of a stored value, changes; the library cannot tell.
+//!
+//! # Coming from Kafka Streams
+//!
+//! | Kafka Streams | here |
+//! |---|---|
+//! | `processing.guarantee` | always exactly once |
+//! | automatic repartitioning | [`repartition`](KStream::repartition); `build` tells where one is missing |
+//! | `Materialized`, `Repartitioned` | a name, or a [`Store`] or [`Repartition`] |
+//! | `Initializer`, `Aggregator` | `Default`, and a closure that changes the aggregate in place |
+//! | `Windowed<K>` as the key | [`Windowed<V>`] as the value |
+//! | `toStream()` | [`updates`](KTable::updates), [`changes`](KTable::changes) or [`to`](KTable::to) |
+//! | `suppress` | [`on_window_close`](WindowedTable::on_window_close), [`at_most_every`](KTable::at_most_every) |
+//! | a cache size of 0 | [`emit_every_update`](KTable::emit_every_update) |
+//! | the overloads of `join` | [`join`](KStream::join), [`join_table`](KStream::join_table), [`join_global`](KStream::join_global), [`join_on`](KTable::join_on) |
+//! | null keys and values | `Option<K>`, [`Nullable`] |
+//! | `TimestampExtractor` | [`stream_with_time`](StreamsBuilder::stream_with_time) |
+//!
+//! Some results differ from those of Kafka Streams 4.4:
+//!
+//! - Sessions accept records for the grace period; Kafka, for one more gap. Add the gap to the grace
+//!   period when you port a program.
+//! - In a join of streams both sides expire by one stream time. A record without a partner leaves
+//!   exactly when its window closes, and finds none later.
+//! - A record that one sliding window has accepted counts in all later ones that hold its time.
+//! - Tables send no tombstones for absent keys, and a foreign-key join's result has the latest time
+//!   of its rows.
+//! - The results of one record may come in another order.
+//!
+//! There are no standby replicas, sources by pattern, versioned stores or `cogroup`, and the brokers
+//! must be Corelog's.
+#![warn(missing_docs)]
+
+#[doc(hidden)]
+pub mod canary;
+mod codec;
+mod dsl;
+mod error;
+mod handlers;
+mod instance;
+mod metrics;
+mod operator;
+mod query;
+mod settings;
+mod state;
+mod streams;
+mod task;
+mod test_driver;
+mod time;
+mod topology;
+mod worker;
+mod working_set;
+
+pub use codec::{
+    Codec, Decode, Encode, Json, JsonKey, Key, MessagePack, Nullable, Number, Raw, Text,
+};
+pub use dsl::{
+    Change, GlobalKTable, KGroupedStream, KGroupedTable, KStream, KTable, Materialized,
+    Repartition, Repartitioned, Store, StreamsBuilder, WindowedStream, WindowedTable, Windows,
+};
+pub use error::StreamsError;
+pub use handlers::{BoxError, DropReason, ErrorResponse, RecordPosition, TaskError, TaskErrorKind};
+pub use metrics::{
+    OperatorMetrics, StoreMetrics, StreamsMetrics, TaskId, TaskMetrics, TaskState, WorkerMetrics,
+};
+pub use operator::{InitContext, KeyValueStore, Processor, ProcessorContext};
+pub use query::{QueryError, ReadOnlyStore, ReadOnlyWindowStore, StoreRange};
+pub use streams::Streams;
+pub use test_driver::{TestDriver, TestDriverError, TestRecord};
+pub use time::{
+    JoinWindows, PunctuationType, Schedule, SessionWindows, SlidingWindows, TimeWindows, Window,
+    Windowed,
+};
+pub use topology::{Topology, TopologyError};
+pub use working_set::StateError;
+
+pub use corelog_client::{
+    ClientConfig, ConfigError, Header, Offset, PartitionIndex, RecordHeader, Timestamp,
+};

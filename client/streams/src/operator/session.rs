@@ -1,0 +1,99 @@
+//! Session windows. A key's open sessions lie more than the gap apart, so they are in the same
+//! order by start as by end, and a record touches at most two.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::table::ListUpdates;
+use super::windowed::{Arrival, Windowing, close_timelines};
+use crate::task::{Context, Flow, Next};
+use crate::time::WindowedKey;
+use crate::working_set::{TimelineSet, Update, unshared};
+use crate::{Key, Window, Windowed};
+
+pub(crate) struct Sessions<M> {
+    pub(crate) gap: i64,
+    /// Merges a later session's aggregate into an earlier one's.
+    pub(crate) merge: M,
+}
+
+impl<K: Key, A: 'static, M: Fn(&K, A, &mut A) + Send + Sync + 'static> Windowing<K, A>
+    for Sessions<M>
+{
+    type Set = TimelineSet<K, A>;
+
+    const UPDATES: ListUpdates<Self::Set, WindowedKey<K>, A> = TimelineSet::updates;
+
+    fn add(
+        &self,
+        cx: &mut Context<'_>,
+        set: &mut Self::Set,
+        record: &Arrival<'_, K, A>,
+        fold: impl Fn(&mut Option<Rc<A>>),
+    ) -> Flow<bool> {
+        let Arrival {
+            key,
+            time,
+            horizon,
+            emitter,
+        } = *record;
+        let slot = set.slot(key)?;
+        let first = set
+            .within(slot, time.max(horizon) - self.gap..=i64::MAX)
+            .start;
+        let open = &set.items(slot)[first..];
+        let touched = &open
+            [..open.partition_point(|session| session.window().start.get() - self.gap <= time)];
+        let start = touched
+            .first()
+            .map_or(time, |session| session.window().start.get().min(time));
+        let end = touched
+            .last()
+            .map_or(time, |session| session.time.max(time));
+        if end < horizon {
+            return Ok(false);
+        }
+
+        let window = Window::of_millis(start, end);
+        let update = if matches!(touched, [session] if session.window() == window) {
+            set.update(slot, first, emitter.folding(end, fold))??
+        } else {
+            let mut merged = None;
+            for _ in 0..touched.len() {
+                let replaced = set.items(slot)[first].window();
+                let aggregate = set.remove(slot, first)?;
+                let deletion = || Update {
+                    old: Some(Rc::clone(&aggregate)),
+                    new: None,
+                    time: replaced.end.get(),
+                };
+                record.emit(cx, replaced, emitter.every_update.then(deletion))?;
+                match &mut merged {
+                    None => merged = Some(aggregate),
+                    Some(earlier) => {
+                        let later = Rc::into_inner(aggregate).expect("the loan has ended");
+                        (self.merge)(key, later, unshared(earlier));
+                    }
+                }
+            }
+            fold(&mut merged);
+            set.insert(
+                slot,
+                (end, start),
+                emitter.folding(end, |aggregate| *aggregate = merged),
+            )??
+        };
+        record.emit(cx, window, update)?;
+        Ok(true)
+    }
+
+    fn close(
+        &self,
+        cx: &mut Context<'_>,
+        set: &mut Self::Set,
+        horizons: &Range<i64>,
+        finals: &Next<K, Windowed<A>>,
+    ) -> Flow {
+        close_timelines(cx, set, horizons, self.gap, finals)
+    }
+}

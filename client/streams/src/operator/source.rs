@@ -1,0 +1,84 @@
+//! Decodes a topic's records, checks their times, and moves the task's stream time.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use corelog_protocol::Timestamp;
+use corelog_protocol::record::Record;
+
+use crate::codec::decode_key;
+use crate::task::{Context, Flow, Next, Source};
+use crate::time::{MAX_TIME, check_time};
+use crate::topology::{Recipe, recipe};
+use crate::{BoxError, Key, TaskErrorKind};
+
+pub(crate) type TimeExtractor<K, V> = Arc<dyn Fn(&K, &V) -> Timestamp + Send + Sync>;
+
+pub(crate) fn source<K: Key, V: 'static>(
+    topic: usize,
+    decode: impl Fn(Option<&[u8]>) -> Result<V, BoxError> + Send + Sync + 'static,
+    extractor: Option<TimeExtractor<K, V>>,
+) -> Recipe {
+    recipe(decode, move |decode, wiring| {
+        let internal = wiring.params.topology.topics()[topic].internal;
+        let source = Decoder {
+            decode,
+            extractor: extractor.clone(),
+            internal,
+            next: wiring.next(0),
+        };
+        wiring.on_input(topic, source);
+    })
+}
+
+struct Decoder<K: Key, V, D> {
+    decode: Arc<D>,
+    extractor: Option<TimeExtractor<K, V>>,
+    internal: bool,
+    next: Next<K, V>,
+}
+
+impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Decoder<K, V, D> {
+    fn decode(&self, record: &Record<'_>) -> Result<(K, V, i64), BoxError> {
+        let (key, value) = (decode_key(record.key)?, (self.decode)(record.value)?);
+        let time = self
+            .extractor
+            .as_ref()
+            .map_or(record.timestamp, |extract| extract(&key, &value));
+        Ok((key, value, time.get()))
+    }
+
+    /// An internal topic's records were checked upstream, perhaps by another machine's clock.
+    fn check_time(&self, cx: &Context<'_>, time: i64) -> Result<(), BoxError> {
+        check_time(
+            time,
+            if self.internal {
+                MAX_TIME
+            } else {
+                cx.latest_time()
+            },
+        )
+    }
+}
+
+impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<K, V, D> {
+    fn time_of(&self, cx: &Context<'_>, record: &Record<'_>) -> Option<i64> {
+        let time = match self.extractor {
+            Some(_) => self.decode(record).ok()?.2,
+            None => record.timestamp.get(),
+        };
+        self.check_time(cx, time).is_ok().then_some(time)
+    }
+
+    fn process(&self, cx: &mut Context<'_>, record: &Record<'_>) -> Flow {
+        let (key, value, time) = match self.decode(record) {
+            Ok(decoded) => decoded,
+            Err(cause) => return cx.reject(TaskErrorKind::Decode, cause),
+        };
+        if let Err(cause) = self.check_time(cx, time) {
+            return cx.reject(TaskErrorKind::Timestamp, cause);
+        }
+        cx.advance(cx.task_time(), time);
+        self.next.send(cx, Cow::Owned(key), value, time)
+    }
+}

@@ -1,0 +1,59 @@
+//! Limits the rate of a table's changes. A key's first change waits for the interval, in stream
+//! time, and those that follow meanwhile replace its new value.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::task::Context;
+use crate::topology::Recipe;
+use crate::working_set::{TimelineSet, unshared};
+use crate::{Change, Key};
+
+pub(crate) fn at_most_every<K: Key, V: Clone + 'static>(store: usize, interval: i64) -> Recipe {
+    // A change is due when stream time has passed it by more than this.
+    let delay = interval - 1;
+    Arc::new(move |wiring| {
+        let set = wiring.store::<TimelineSet<K, Change<V>>>(store);
+        let (stream_time, next) = (
+            wiring.stream_time(store),
+            Rc::new(wiring.next_table::<K, V>()),
+        );
+        let advance = {
+            let (set, stream_time, next) = (set.clone(), stream_time.clone(), next.clone());
+            move |cx: &mut Context<'_>, time| {
+                let Some(horizons) = cx.advance(&stream_time, time) else {
+                    return Ok(());
+                };
+                let due = set.borrow_mut().due(&horizons, delay, |_| true)?;
+                cx.without_input(|cx| {
+                    due.iter().try_for_each(|due| {
+                        next.send(cx, &due.key, due.row.value.borrowed(), due.row.time)
+                    })
+                })
+            }
+        };
+        wiring.on_tick(advance.clone());
+        wiring.on_change::<K, V>(0, move |cx, key, change, time| {
+            let mut set = set.borrow_mut();
+            let slot = set.slot(key)?;
+            let first_waiting = stream_time.horizon() - delay;
+            if let Some(index) = set.within(slot, first_waiting..=i64::MAX).next() {
+                set.update(slot, index, |entry, _| {
+                    if let Some(waiting) = &mut entry.value {
+                        unshared(waiting).new = change.new.cloned();
+                    }
+                    entry.time = time;
+                })?;
+            } else if time < first_waiting || change.is_empty() {
+                return next.send(cx, key, change, time);
+            } else {
+                set.insert(slot, (time, 0), |entry, _| {
+                    entry.set(Some(change.map(V::clone)), time)
+                })?;
+            }
+            drop(set);
+            // As in Kafka, the change that ends a key's wait is still part of what leaves.
+            advance(cx, time)
+        });
+    })
+}

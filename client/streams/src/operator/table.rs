@@ -1,0 +1,193 @@
+//! A table in a store: how it is written and read, and when its changes go downstream.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::drops_null_key;
+use crate::task::{Context, Flow, NextTable, Wiring};
+use crate::topology::Recipe;
+use crate::working_set::{Backing, Entry, KeyValueSet, Row, Update, Updates};
+use crate::{Key, StateError};
+
+pub(super) struct Table<K, V> {
+    set: Rc<RefCell<KeyValueSet<K, V>>>,
+    emitter: Rc<Emitter<K, V>>,
+}
+
+impl<K: Key, V: 'static> Table<K, V> {
+    pub(super) fn new(wiring: &mut Wiring<'_>, store: usize) -> Self {
+        Self {
+            set: wiring.store(store),
+            emitter: Emitter::new(wiring, store, KeyValueSet::updates),
+        }
+    }
+
+    /// Sets or deletes a row.
+    pub(super) fn put(&self, cx: &mut Context<'_>, key: &K, value: Option<V>, time: i64) -> Flow {
+        let mut set = self.set.borrow_mut();
+        if !self.emitter.every_update {
+            set.put(key, value, time)?;
+            return Ok(());
+        }
+        let needs_old = self.emitter.with_old || value.is_none();
+        let old = if needs_old { set.get(key)? } else { None };
+        let update = Update::new(old.map(|row| row.value), set.put(key, value, time)?);
+        drop(set);
+        self.emitter.send(cx, key, &update)
+    }
+
+    /// Changes an aggregate in place.
+    pub(super) fn fold(
+        &self,
+        cx: &mut Context<'_>,
+        key: &K,
+        time: i64,
+        fold: impl FnOnce(&mut Option<Rc<V>>),
+    ) -> Flow {
+        let update = self
+            .set
+            .borrow_mut()
+            .update(key, self.emitter.folding(time, fold))??;
+        update.map_or(Ok(()), |update| self.emitter.send(cx, key, &update))
+    }
+}
+
+/// The recipe of a table that keeps each key's last value, where `None` deletes.
+pub(crate) fn latest<K: Key, I: 'static, V: 'static>(
+    store: usize,
+    row_of: fn(I) -> Option<V>,
+) -> Recipe {
+    Arc::new(move |wiring| {
+        let table = Table::new(wiring, store);
+        wiring.on_record::<K, I>(0, move |cx, key, value, time| {
+            if drops_null_key(cx, &*key) {
+                return Ok(());
+            }
+            table.put(cx, &*key, row_of(value), time)
+        });
+    })
+}
+
+/// Sends a store's changes downstream: each as it happens, or the last of each key at a commit.
+pub(super) struct Emitter<K, V> {
+    next: NextTable<K, V>,
+    pub(super) every_update: bool,
+    with_old: bool,
+}
+
+/// Lists a working set's changes since the last commit, with or without the old values.
+pub(super) type ListUpdates<S, K, V> = fn(&mut S, bool) -> Result<Updates<K, V>, StateError>;
+
+impl<K: Key, V: 'static> Emitter<K, V> {
+    pub(super) fn new<S: 'static>(
+        wiring: &mut Wiring<'_>,
+        store: usize,
+        list: ListUpdates<S, K, V>,
+    ) -> Rc<Self> {
+        let (node, next) = (wiring.node(), wiring.next_table());
+        let is_read = !next.is_empty();
+        let emitter = Rc::new(Self {
+            next,
+            every_update: is_read && node.every_update,
+            with_old: node.sends_old,
+        });
+        if is_read && !node.every_update {
+            let (emitter, set) = (Rc::clone(&emitter), wiring.store::<S>(store));
+            wiring.on_flush(move |cx| {
+                let mut updates = list(&mut set.borrow_mut(), emitter.with_old)?;
+                // One commit can span hours of old input, and a window may follow.
+                updates.sort_by_key(|(_, update)| update.time);
+                updates
+                    .iter()
+                    .try_for_each(|(key, update)| emitter.send(cx, key, update))
+            });
+        }
+        emitter
+    }
+
+    pub(super) fn send(&self, cx: &mut Context<'_>, key: &K, update: &Update<V>) -> Flow {
+        self.next.send(cx, key, update.change(), update.time)
+    }
+
+    /// The change of an entry that folds a record into it. It gives the update to send now, if any.
+    pub(super) fn folding(
+        &self,
+        time: i64,
+        fold: impl FnOnce(&mut Option<Rc<V>>),
+    ) -> impl FnOnce(&mut Entry<V>, &Backing<V>) -> Flow<Option<Update<V>>> {
+        move |entry, backing| {
+            let old = entry
+                .value
+                .as_ref()
+                .filter(|_| self.every_update && self.with_old);
+            let old = old
+                .map(|value| backing.copy(value).map(Rc::new))
+                .transpose()?;
+            fold(&mut entry.value);
+            entry.time = entry.time.max(time);
+            Ok(self.every_update.then(|| Update::new(old, entry)))
+        }
+    }
+}
+
+/// Reads a table's present row, also if its change has not been sent yet.
+pub(crate) type Lookup<K, V> = Box<dyn Fn(&K) -> Flow<Option<Row<V>>>>;
+
+type CreateLookup<K, V> = dyn Fn(&Wiring<'_>) -> Lookup<K, V> + Send + Sync;
+
+/// The recipe of a [`Lookup`].
+pub(crate) struct View<K, V> {
+    /// The stores that it reads.
+    pub(crate) stores: Vec<usize>,
+    create: Arc<CreateLookup<K, V>>,
+}
+
+impl<K, V> Clone for View<K, V> {
+    fn clone(&self) -> Self {
+        Self {
+            stores: self.stores.clone(),
+            create: Arc::clone(&self.create),
+        }
+    }
+}
+
+impl<K: Key, V: 'static> View<K, V> {
+    pub(crate) fn new(
+        stores: Vec<usize>,
+        create: impl Fn(&Wiring<'_>) -> Lookup<K, V> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            stores,
+            create: Arc::new(create),
+        }
+    }
+
+    pub(crate) fn of_store(store: usize) -> Self {
+        Self::new(vec![store], move |wiring| {
+            let set = wiring.store::<KeyValueSet<K, V>>(store);
+            Box::new(move |key| Ok(set.borrow_mut().get(key)?))
+        })
+    }
+
+    pub(crate) fn filter_map<W: 'static>(
+        self,
+        map: impl Fn(&K, Rc<V>) -> Option<Rc<W>> + Clone + Send + Sync + 'static,
+    ) -> View<K, W> {
+        View::new(self.stores.clone(), move |wiring| {
+            let (lookup, map) = (self.lookup(wiring), map.clone());
+            Box::new(move |key| {
+                Ok(lookup(key)?.and_then(|row| {
+                    Some(Row {
+                        value: map(key, row.value)?,
+                        time: row.time,
+                    })
+                }))
+            })
+        })
+    }
+
+    pub(crate) fn lookup(&self, wiring: &Wiring<'_>) -> Lookup<K, V> {
+        (self.create)(wiring)
+    }
+}

@@ -1,0 +1,127 @@
+//! Joins that look a key up in a table: of a stream, and of another table.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::drops_null_key;
+use super::table::{Table, View};
+use crate::Key;
+use crate::task::Context;
+use crate::time::NO_TIME;
+use crate::topology::{Recipe, recipe};
+use crate::working_set::Row;
+
+/// Any kind of join: it gives `None` where a side that it needs is missing.
+pub(crate) trait Joiner<K, V, W, R>:
+    Fn(&K, Option<&V>, Option<&W>) -> Option<R> + Send + Sync + 'static
+{
+}
+
+impl<K, V, W, R, F> Joiner<K, V, W, R> for F where
+    F: Fn(&K, Option<&V>, Option<&W>) -> Option<R> + Send + Sync + 'static
+{
+}
+
+pub(crate) fn stream_with_table<K: Key, V: 'static, W: 'static, R: 'static>(
+    table: View<K, W>,
+    joiner: impl Fn(&K, V, Option<&W>) -> Option<R> + Send + Sync + 'static,
+) -> Recipe {
+    recipe(joiner, move |joiner, wiring| {
+        let (lookup, next) = (table.lookup(wiring), wiring.next(0));
+        wiring.on_record::<K, V>(0, move |cx, key, value, time| {
+            let row = if key.is_null() { None } else { lookup(&key)? };
+            let Some(result) = joiner(&key, value, row.map(|row| row.value).as_deref()) else {
+                drops_null_key(cx, &*key);
+                return Ok(());
+            };
+            next.send(cx, key, result, time)
+        });
+    })
+}
+
+/// Another thread writes a global store, so its rows are not cached.
+pub(crate) fn stream_with_global<K: Key, V: 'static, G: Key, W: 'static, R: 'static>(
+    store: usize,
+    key_of: impl Fn(&K, &V) -> G + Send + Sync + 'static,
+    joiner: impl Fn(&K, V, Option<&W>) -> Option<R> + Send + Sync + 'static,
+) -> Recipe {
+    recipe((key_of, joiner), move |shared, wiring| {
+        let (table, next) = (wiring.global_store::<G, W>(store), wiring.next(0));
+        let stored_key = RefCell::new(Vec::new());
+        wiring.on_record::<K, V>(0, move |cx, key, value, time| {
+            let (key_of, joiner) = &*shared;
+            let table_key = key_of(&key, &value);
+            let row = if table_key.is_null() {
+                None
+            } else {
+                let mut stored_key = stored_key.borrow_mut();
+                stored_key.clear();
+                table.encode_key(&table_key, &mut stored_key)?;
+                table.read_value(&stored_key)?
+            };
+            let Some(result) = joiner(&key, value, row.as_ref()) else {
+                drops_null_key(cx, &table_key);
+                return Ok(());
+            };
+            next.send(cx, key, result, time)
+        });
+    })
+}
+
+/// Computes a joined row from the present rows of both sides.
+pub(crate) fn joined_view<K: Key, V: 'static, W: 'static, R: 'static>(
+    left: View<K, V>,
+    right: View<K, W>,
+    joiner: impl Joiner<K, V, W, R>,
+) -> View<K, R> {
+    let joiner = Arc::new(joiner);
+    View::new([&left.stores[..], &right.stores].concat(), move |wiring| {
+        let (left, right, joiner) = (
+            left.lookup(wiring),
+            right.lookup(wiring),
+            Arc::clone(&joiner),
+        );
+        Box::new(move |key| {
+            let (left, left_time) = left(key)?.map(|row| (row.value, row.time)).unzip();
+            let (right, right_time) = right(key)?.map(|row| (row.value, row.time)).unzip();
+            let time = left_time.max(right_time).unwrap_or(NO_TIME);
+            let result = joiner(key, left.as_deref(), right.as_deref());
+            Ok(result.map(|value| Row {
+                value: Rc::new(value),
+                time,
+            }))
+        })
+    })
+}
+
+/// Stores the rows of a [`joined_view`]. When both sides change within one commit, neither's old
+/// value tells what was sent last; the store does.
+pub(crate) fn table_with_table<K: Key, V: 'static, W: 'static, R: 'static>(
+    store: usize,
+    (left, right): (View<K, V>, View<K, W>),
+    joined: View<K, R>,
+) -> Recipe {
+    Arc::new(move |wiring| {
+        let (table, joined) = (Table::new(wiring, store), joined.lookup(wiring));
+        let (left, right) = (left.lookup(wiring), right.lookup(wiring));
+        let refresh = Rc::new(move |cx: &mut Context<'_>, key: &K, time: i64| {
+            let (result, latest) = match joined(key)? {
+                Some(row) => (
+                    Some(Rc::into_inner(row.value).expect("a joined row is new")),
+                    Some(row.time),
+                ),
+                None => (
+                    None,
+                    left(key)?
+                        .map(|row| row.time)
+                        .max(right(key)?.map(|row| row.time)),
+                ),
+            };
+            table.put(cx, key, result, time.max(latest.unwrap_or(NO_TIME)))
+        });
+        let refresh_too = Rc::clone(&refresh);
+        wiring.on_change::<K, V>(0, move |cx, key, _, time| refresh(cx, key, time));
+        wiring.on_change::<K, W>(1, move |cx, key, _, time| refresh_too(cx, key, time));
+    })
+}

@@ -1,0 +1,127 @@
+//! What all windowed aggregations share: a record first moves stream time, which may close
+//! windows, and is then added or dropped as late.
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::aggregate::Fold;
+use super::table::{Emitter, ListUpdates};
+use super::{LateTopic, drop_late, drops_null_key};
+use crate::task::{Context, Flow, Next};
+use crate::time::WindowedKey;
+use crate::topology::{Recipe, recipe};
+use crate::working_set::{TimelineSet, Update};
+use crate::{Key, Window, Windowed};
+
+/// A kind of windows.
+pub(crate) trait Windowing<K: Key, A: 'static>: Send + Sync + 'static {
+    type Set: 'static;
+
+    const UPDATES: ListUpdates<Self::Set, WindowedKey<K>, A>;
+
+    /// Folds a record into its open windows, and returns whether it has any.
+    fn add(
+        &self,
+        cx: &mut Context<'_>,
+        set: &mut Self::Set,
+        record: &Arrival<'_, K, A>,
+        fold: impl Fn(&mut Option<Rc<A>>),
+    ) -> Flow<bool>;
+
+    /// Sends the results of the windows that close while the horizon moves over `horizons`.
+    fn close(
+        &self,
+        cx: &mut Context<'_>,
+        set: &mut Self::Set,
+        horizons: &Range<i64>,
+        finals: &Next<K, Windowed<A>>,
+    ) -> Flow;
+}
+
+/// A record that is being added.
+pub(crate) struct Arrival<'a, K, A> {
+    pub(super) key: &'a K,
+    pub(super) time: i64,
+    pub(super) horizon: i64,
+    pub(super) emitter: &'a Emitter<WindowedKey<K>, A>,
+}
+
+impl<K: Key, A: 'static> Arrival<'_, K, A> {
+    pub(super) fn emit(
+        &self,
+        cx: &mut Context<'_>,
+        window: Window,
+        update: Option<Update<A>>,
+    ) -> Flow {
+        let Some(update) = update else { return Ok(()) };
+        self.emitter.send(
+            cx,
+            &WindowedKey {
+                window,
+                key: self.key.clone(),
+            },
+            &update,
+        )
+    }
+}
+
+/// The first output has the changes, the second the final results. No other operator uses the
+/// store, so it may stay borrowed while they are sent.
+pub(crate) fn aggregate<K: Key, V: 'static, A: 'static, W: Windowing<K, A>>(
+    store: usize,
+    windows: W,
+    fold: impl Fold<K, V, A>,
+    late: Option<LateTopic<V>>,
+) -> Recipe {
+    recipe((windows, fold, late), move |shared, wiring| {
+        let (set, stream_time) = (wiring.store::<W::Set>(store), wiring.stream_time(store));
+        let emitter = Emitter::new(wiring, store, W::UPDATES);
+        let finals = Rc::new(wiring.next(1));
+        let advance = {
+            let (shared, set, stream_time) = (shared.clone(), set.clone(), stream_time.clone());
+            move |cx: &mut Context<'_>, time| match cx.advance(&stream_time, time) {
+                Some(horizons) if !finals.is_empty() => cx.without_input(|cx| {
+                    let (windows, ..) = &*shared;
+                    windows.close(cx, &mut set.borrow_mut(), &horizons, &finals)
+                }),
+                _ => Ok(()),
+            }
+        };
+        wiring.on_tick(advance.clone());
+        wiring.on_record::<K, V>(0, move |cx, key, value, time| {
+            let ((windows, fold, late), key) = (&*shared, &*key);
+            if drops_null_key(cx, key) {
+                return Ok(());
+            }
+            advance(cx, time)?;
+            let record = Arrival {
+                key,
+                time,
+                horizon: stream_time.horizon(),
+                emitter: &emitter,
+            };
+            if windows.add(cx, &mut set.borrow_mut(), &record, |aggregate| {
+                fold(key, &value, aggregate)
+            })? {
+                return Ok(());
+            }
+            drop_late(cx, late.as_ref(), key, &value, time)
+        });
+    })
+}
+
+/// Closes the windows whose end the horizon has passed by more than `delay`.
+pub(super) fn close_timelines<K: Key, A: 'static>(
+    cx: &mut Context<'_>,
+    set: &mut TimelineSet<K, A>,
+    horizons: &Range<i64>,
+    delay: i64,
+    finals: &Next<K, Windowed<A>>,
+) -> Flow {
+    for due in set.due(horizons, delay, |_| true)? {
+        let result = Windowed::new(due.window, set.backing().copy(&due.row.value)?);
+        finals.send(cx, Cow::Owned(due.key), result, due.row.time)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,209 @@
+//! Takes a query to the worker that has its partition, or finds the instance that does.
+
+use std::ops::{ControlFlow, RangeInclusive};
+use std::sync::{Arc, Weak};
+
+use corelog_client::PartitionIndex;
+use corelog_protocol::partition_for_key;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+use crate::instance::Instance;
+use crate::settings::SERVER_SEPARATOR;
+use crate::state::StateStore;
+use crate::task::Task;
+use crate::worker::ActiveTask;
+use crate::working_set::{CommittedStore, StoredEntries};
+use crate::{BoxError, QueryError, StateError, TaskId, Window};
+
+#[derive(Clone)]
+pub(super) struct Route {
+    /// Never upgraded across an await, or a forgotten query would keep `state.dir` locked.
+    instance: Weak<Instance>,
+    id: usize,
+    pub(super) name: Arc<str>,
+    /// `None` for a global store, which the caller's thread reads itself.
+    subtopology: Option<usize>,
+    partitions: usize,
+    pub(super) partition: Option<PartitionIndex>,
+}
+
+/// What a query reads: one partition of a store, or without a task a global store.
+pub(super) struct StoreView<'a> {
+    id: usize,
+    task: Option<&'a Task>,
+    committed: &'a Arc<StateStore>,
+}
+
+impl Route {
+    pub(super) fn new(instance: &Arc<Instance>, id: usize) -> Self {
+        let spec = &instance.topology.stores()[id];
+        Self {
+            instance: Arc::downgrade(instance),
+            id,
+            name: spec.name.as_str().into(),
+            subtopology: spec.subtopology,
+            partitions: instance.topics.of_stores[id].partitions,
+            partition: None,
+        }
+    }
+
+    pub(super) fn partition_of(&self, key: &[u8]) -> PartitionIndex {
+        let partitions = i32::try_from(self.partitions).unwrap_or(i32::MAX);
+        self.partition
+            .unwrap_or_else(|| partition_for_key(key, partitions))
+    }
+
+    pub(super) fn local_partitions(&self) -> Result<Vec<PartitionIndex>, QueryError> {
+        let (Some(subtopology), None) = (self.subtopology, self.partition) else {
+            return Ok(vec![self.partition.unwrap_or(PartitionIndex::ZERO)]);
+        };
+        let instance = self.instance()?;
+        let local = instance
+            .tasks_of(subtopology)
+            .filter(|it| instance.worker_of(*it).is_some());
+        Ok(local.map(|it| it.partition).collect())
+    }
+
+    pub(super) async fn ask<T: Send + 'static>(
+        &self,
+        partition: PartitionIndex,
+        read: impl FnOnce(StoreView<'_>) -> Result<T, BoxError> + Send + 'static,
+    ) -> Result<T, QueryError> {
+        let (id, partitions) = (self.id, self.partitions);
+        let Some(subtopology) = self.subtopology else {
+            let committed = &self.instance()?.global_stores[&id];
+            return read(StoreView {
+                id,
+                task: None,
+                committed,
+            })
+            .map_err(|cause| self.failed(cause));
+        };
+        if !usize::try_from(partition.get()).is_ok_and(|it| it < partitions) {
+            return Err(QueryError::UnknownPartition {
+                partition,
+                partitions,
+            });
+        }
+        let task = TaskId {
+            subtopology,
+            partition,
+        };
+        let (sender, response) = oneshot::channel();
+        let answer = Box::new(move |active: Option<&ActiveTask>| {
+            let view = active.map(|it| StoreView {
+                id,
+                task: Some(&it.task),
+                committed: &it.stores[&id],
+            });
+            drop(sender.send(view.map(read)));
+        });
+        let Some(asked) = self
+            .instance()?
+            .worker_of(task)
+            .map(|it| it.ask(task, answer))
+        else {
+            return Err(self.locate(task).await?);
+        };
+        asked?;
+        let response = response.await.map_err(|_| QueryError::Closed)?;
+        response
+            .ok_or(QueryError::NotReady { task })?
+            .map_err(|cause| self.failed(cause))
+    }
+
+    /// Returns the error that says where a task is.
+    async fn locate(&self, task: TaskId) -> Result<QueryError, QueryError> {
+        let instance = self.instance()?;
+        let state_thread = instance.state_thread.clone();
+        // Dropping the set cancels the request.
+        let mut request = JoinSet::new();
+        request.spawn_on(async move { locate(&instance, task).await }, &state_thread);
+        request
+            .join_next()
+            .await
+            .and_then(Result::ok)
+            .ok_or(QueryError::Closed)
+    }
+
+    pub(super) fn failed(&self, cause: BoxError) -> QueryError {
+        QueryError::State(match cause.downcast() {
+            Ok(error) => *error,
+            Err(cause) => StateError {
+                store: Arc::clone(&self.name),
+                cause: cause.into(),
+            },
+        })
+    }
+
+    fn instance(&self) -> Result<Arc<Instance>, QueryError> {
+        let instance = self.instance.upgrade();
+        instance
+            .filter(|it| it.lifecycle.is_running())
+            .ok_or(QueryError::Closed)
+    }
+}
+
+async fn locate(instance: &Instance, task: TaskId) -> QueryError {
+    let leading = instance
+        .leading_topic(task.subtopology)
+        .partition(task.partition);
+    let members = instance.recent_members().await;
+    let owner = members
+        .iter()
+        .find(|it| it.epoch >= 0 && it.assigned.contains(&leading));
+    match owner.filter(|it| instance.worker_index(it).is_none()) {
+        Some(owner) => {
+            let server = owner.client_id.rsplit_once(SERVER_SEPARATOR);
+            QueryError::NotLocal {
+                task,
+                server: server.map(|(_, it)| it.to_owned()),
+            }
+        }
+        None => QueryError::NotReady { task },
+    }
+}
+
+impl StoreView<'_> {
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, BoxError> {
+        match self.task {
+            Some(task) => task.get(self.id, key),
+            None => self.get_committed(key),
+        }
+    }
+
+    pub(super) fn get_committed(&self, key: &[u8]) -> Result<Option<Vec<u8>>, BoxError> {
+        let mut value = Vec::new();
+        Ok(self.committed.get(key, &mut value)?.then_some(value))
+    }
+
+    pub(super) fn range(
+        &self,
+        from: &[u8],
+        to: Option<&[u8]>,
+        limit: usize,
+    ) -> Result<StoredEntries, BoxError> {
+        if let Some(task) = self.task {
+            return task.range(self.id, from, to, limit);
+        }
+        let mut entries = StoredEntries::new();
+        self.committed.scan(from, to, &mut |key, value| {
+            entries.push((key.to_vec(), value.to_vec()));
+            match entries.len() < limit {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
+        })?;
+        Ok(entries)
+    }
+
+    pub(super) fn windows(
+        &self,
+        key: &[u8],
+        starts: RangeInclusive<i64>,
+    ) -> Result<Vec<(Window, Vec<u8>)>, BoxError> {
+        let task = self.task.expect("no global store has windows");
+        task.windows(self.id, key, starts)
+    }
+}

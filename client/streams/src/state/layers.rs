@@ -1,0 +1,183 @@
+//! The content of a store: the changes since the last checkpoint began, those that it is writing,
+//! and the file. A read looks at them in that order. A store in memory has only the first.
+
+use std::ops::{Bound, ControlFlow, RangeInclusive};
+use std::sync::Arc;
+
+use corelog_client::{PartitionIndex, Timestamp};
+use redb::{ReadableTable, StorageError};
+use smallvec::SmallVec;
+
+use super::changes::Changes;
+use super::disk::Snapshot;
+use super::mark::{Mark, Position};
+use super::tables::{TableId, TableKind, bucket_of};
+use crate::topology::Layout;
+use crate::working_set::Visit;
+
+type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+pub(crate) struct Layers {
+    pub(super) layout: Layout,
+    pub(super) mark: Mark,
+    pub(super) recent: Changes,
+    pub(super) writing: Arc<Changes>,
+    pub(super) file: Option<Snapshot>,
+}
+
+impl Layers {
+    /// Applies a committed record. The mark must follow before the store's lock is released.
+    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let time = self.layout.time_of(key);
+        let bucket = bucket_of(self.layout, time);
+        self.set(TableKind::Entries.of(bucket), key, value);
+        if let (Layout::TimeLast { indexed: true, .. }, Some(time)) = (self.layout, time) {
+            let mut by_time = SmallVec::<[u8; 128]>::from_slice(&time.to_be_bytes());
+            by_time.extend_from_slice(key);
+            self.set(TableKind::ByTime.of(bucket), &by_time, value.and(Some(&[])));
+        }
+    }
+
+    fn set(&mut self, table: TableId, key: &[u8], value: Option<&[u8]>) {
+        match (value, &self.file) {
+            (None, None) => self.recent.remove(table, key),
+            _ => self.recent.insert(table, key, value),
+        }
+    }
+
+    /// Drops the buckets that lie wholly before a time.
+    pub(crate) fn expire_before(&mut self, time: i64) {
+        self.recent
+            .expire_before(bucket_of(self.layout, Some(time)));
+    }
+
+    pub(crate) fn advance_mark(&mut self, partition: PartitionIndex, position: Position) {
+        self.mark.positions.insert(partition, position);
+    }
+
+    /// Notes that the store holds all that was committed before `time`.
+    pub(crate) fn renew_mark(&mut self, time: Timestamp) {
+        self.mark.time = time;
+    }
+
+    pub(super) fn clear(&mut self, mark: Mark) {
+        self.recent = Changes::default();
+        self.recent.expire_before(i64::MAX);
+        self.mark = mark;
+    }
+
+    pub(super) fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, StorageError> {
+        let table = TableKind::Entries.of(bucket_of(self.layout, self.layout.time_of(key)));
+        let mut copy = |found: Option<&[u8]>| {
+            value.extend_from_slice(found.unwrap_or_default());
+            found.is_some()
+        };
+        let changed = self.recent.get(table, key);
+        if let Some(found) = changed.or_else(|| self.writing.get(table, key)) {
+            return Ok(copy(found));
+        }
+        match self.file.as_ref().and_then(|file| file.get(&table)) {
+            Some(table) => Ok(copy(table.get(key)?.as_ref().map(|it| it.value()))),
+            None => Ok(false),
+        }
+    }
+
+    /// Visits the keys in `[from, to)`, ordered by bucket and then by key.
+    pub(super) fn scan(
+        &self,
+        kind: TableKind,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: Visit<'_>,
+    ) -> Result<(), StorageError> {
+        if to.is_some_and(|to| to <= from) {
+            return Ok(());
+        }
+        let keys = (
+            Bound::Included(from),
+            to.map_or(Bound::Unbounded, Bound::Excluded),
+        );
+        let mut bucket = self.leading_bucket(kind, from).unwrap_or(0);
+        let last = to
+            .and_then(|to| self.leading_bucket(kind, to))
+            .unwrap_or(i64::MAX);
+        while bucket <= last
+            && let Some(table) = self.first_table(kind.of(bucket)..=kind.of(last))
+            && self.scan_table(table, keys, visit)?.is_continue()
+        {
+            bucket = table.bucket + 1;
+        }
+        Ok(())
+    }
+
+    /// The bucket of a bound, where keys begin with their time.
+    fn leading_bucket(&self, kind: TableKind, bound: &[u8]) -> Option<i64> {
+        let has_time = kind == TableKind::ByTime || matches!(self.layout, Layout::TimeFirst { .. });
+        let time = i64::from_be_bytes(*bound.first_chunk()?);
+        (has_time && time >= 0).then(|| bucket_of(self.layout, Some(time)))
+    }
+
+    fn first_table(&self, among: RangeInclusive<TableId>) -> Option<TableId> {
+        let changed = [&self.recent, &*self.writing].into_iter();
+        let changed = changed.filter_map(|it| Some(*it.tables.range(among.clone()).next()?.0));
+        let stored = self
+            .file
+            .iter()
+            .filter_map(|it| Some(*it.range(among.clone()).next()?.0));
+        changed.chain(stored).min()
+    }
+
+    fn scan_table(
+        &self,
+        table: TableId,
+        keys: KeyBounds<'_>,
+        visit: Visit<'_>,
+    ) -> Result<ControlFlow<()>, StorageError> {
+        let mut changed = self.changed(table, keys).peekable();
+        let mut visit_live = |(key, value): (&[u8], Option<&[u8]>)| match value {
+            Some(value) => visit(key, value),
+            None => ControlFlow::Continue(()),
+        };
+        if table.bucket >= self.recent.first_bucket.max(self.writing.first_bucket)
+            && let Some(stored) = self.file.as_ref().and_then(|file| file.get(&table))
+        {
+            for entry in stored.range(keys)? {
+                let (key, value) = entry?;
+                let key = key.value();
+                while let Some(earlier) = changed.next_if(|it| it.0 < key) {
+                    if visit_live(earlier).is_break() {
+                        return Ok(ControlFlow::Break(()));
+                    }
+                }
+                let newer = changed.next_if(|it| it.0 == key);
+                if visit_live(newer.unwrap_or((key, Some(value.value())))).is_break() {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+        }
+        Ok(changed.try_for_each(visit_live))
+    }
+
+    /// Merges the two layers of changes.
+    fn changed<'a>(
+        &'a self,
+        table: TableId,
+        keys: KeyBounds<'a>,
+    ) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> {
+        let is_live = table.bucket >= self.recent.first_bucket;
+        let tables = [
+            self.recent.tables.get(&table),
+            self.writing.tables.get(&table).filter(|_| is_live),
+        ];
+        let [mut newer, mut older] = tables.map(|table| {
+            let entries = table.map(|it| it.entries.range::<[u8], _>(keys));
+            entries.unwrap_or_default().peekable()
+        });
+        std::iter::from_fn(move || {
+            let earlier = older.next_if(|old| newer.peek().is_none_or(|new| old.0 < new.0));
+            let (key, value) = earlier.or_else(|| newer.next())?;
+            older.next_if(|old| old.0 == key);
+            Some((key.as_slice(), value.as_deref()))
+        })
+    }
+}

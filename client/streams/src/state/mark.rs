@@ -1,0 +1,100 @@
+//! How much of its topic a store holds, and whether a restore can continue from there.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Buf;
+use corelog_client::{CommittedOffset, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Mark {
+    pub(super) topic_id: TopicId,
+    /// When the store was last known to lack no tombstone.
+    pub(super) time: Timestamp,
+    /// The partitions that had records: one at most, except in a global store.
+    pub(super) positions: BTreeMap<PartitionIndex, Position>,
+}
+
+/// The offset after a record, and that record's leader epoch or a later one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    pub(crate) offset: Offset,
+    pub(crate) epoch: Option<LeaderEpoch>,
+}
+
+/// For each partition, its log start offset and the offset at which a restore ends.
+pub(super) type Targets = BTreeMap<PartitionIndex, Range<Offset>>;
+
+impl Mark {
+    pub(super) fn empty(topic_id: TopicId) -> Self {
+        Self {
+            topic_id,
+            time: Timestamp::now(),
+            positions: BTreeMap::new(),
+        }
+    }
+
+    /// Why the store has to be rebuilt, if it has to.
+    pub(super) fn defect(
+        &self,
+        topic_id: TopicId,
+        targets: &Targets,
+        oldest: Timestamp,
+    ) -> Option<String> {
+        if self.topic_id != topic_id {
+            return Some(format!(
+                "it is of the topic id {}, not {topic_id}",
+                self.topic_id
+            ));
+        }
+        self.positions.iter().find_map(|(partition, Position { offset, .. })| {
+            let Some(Range { start, end }) = targets.get(partition) else {
+                return Some(format!("it is of partition {partition}"));
+            };
+            if offset < start || offset > end {
+                return Some(format!("it is at offset {offset} of partition {partition}, outside {start} to {end}"));
+            }
+            let why = "it is older than half of delete.retention.ms, so tombstones may be gone";
+            (self.time < oldest).then(|| why.to_owned())
+        })
+    }
+
+    /// Topic id (16 bytes), time (8), then for each position: partition (4), offset (8), and leader
+    /// epoch or -1 (4). Numbers are big-endian.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes = self.topic_id.as_bytes().to_vec();
+        bytes.extend(self.time.get().to_be_bytes());
+        for (partition, position) in &self.positions {
+            bytes.extend(partition.get().to_be_bytes());
+            bytes.extend(position.offset.get().to_be_bytes());
+            bytes.extend(LeaderEpoch::to_sentinel(position.epoch).to_be_bytes());
+        }
+        bytes
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (topic_id, mut rest) = bytes.split_first_chunk()?;
+        let time = Timestamp::new(rest.try_get_i64().ok()?);
+        let mut positions = BTreeMap::new();
+        while !rest.is_empty() {
+            let partition = PartitionIndex::from_sentinel(rest.try_get_i32().ok()?)?;
+            let offset = Offset::from_sentinel(rest.try_get_i64().ok()?)?;
+            let epoch = LeaderEpoch::from_sentinel(rest.try_get_i32().ok()?);
+            positions.insert(partition, Position { offset, epoch });
+        }
+        Some(Self {
+            topic_id: TopicId::from_bytes(*topic_id),
+            time,
+            positions,
+        })
+    }
+}
+
+impl From<Position> for CommittedOffset {
+    fn from(position: Position) -> Self {
+        Self {
+            leader_epoch: position.epoch,
+            ..position.offset.into()
+        }
+    }
+}

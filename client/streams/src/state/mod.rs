@@ -1,0 +1,26 @@
+//! Committed state, as bytes: what lies below the tasks' working sets.
+//!
+//! A store holds exactly the committed records of its topic before its mark. So neither an abort
+//! nor a crash needs a rollback: the store is restored from the mark on.
+
+mod changes;
+mod directory;
+mod disk;
+mod layers;
+mod mark;
+mod restore;
+mod store;
+mod tables;
+
+pub(crate) use directory::StateDirectory;
+pub(crate) use mark::Position;
+pub(crate) use restore::{EXPIRED_BEFORE_HEADER, Restorer};
+pub(crate) use store::{StateStore, checkpoint};
+
+/// Runs file I/O beside the state thread, which goes on restoring meanwhile.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    crate::error::joined(tokio::task::spawn_blocking(work).await)
+}
+
+#[cfg(test)]
+mod tests;

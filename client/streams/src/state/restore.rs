@@ -1,0 +1,275 @@
+//! Reads a topic into a store, from the store's mark on. Runs on the state thread.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use corelog_client::{
+    ConsumeError, Consumer, ConsumerBatch, Offset, OffsetQuery, PartitionIndex, Record, Timestamp,
+    TopicPartition,
+};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::layers::Layers;
+use super::mark::{Mark, Position, Targets};
+use super::{StateStore, checkpoint};
+use crate::RecordPosition;
+use crate::error::{StreamsError, retrying};
+use crate::instance::{Instance, Topic};
+use crate::topology::{Origin, StoreSpec};
+use crate::worker::Canary;
+
+/// On the first changelog record of a commit: the time before which windows had expired (8 bytes,
+/// big-endian). It keeps a restore from piling up all the windows that the changelog still holds.
+pub(crate) const EXPIRED_BEFORE_HEADER: &str = "expired-before";
+
+const CHECKPOINT_BYTES: usize = 32 << 20;
+const POLL_BATCHES: usize = 16;
+/// A poll does not return for a transaction marker, with which a changelog ends.
+const POLL_TIMEOUT: Duration = Duration::from_millis(10);
+
+pub(crate) struct Restorer<'a> {
+    instance: &'a Instance,
+    id: usize,
+    spec: &'a StoreSpec,
+    topic: &'a Topic,
+    store: &'a Arc<StateStore>,
+}
+
+impl<'a> Restorer<'a> {
+    pub(crate) fn new(instance: &'a Instance, id: usize, store: &'a Arc<StateStore>) -> Self {
+        Self {
+            instance,
+            id,
+            spec: &instance.topology.stores()[id],
+            topic: &instance.topics.of_stores[id],
+            store,
+        }
+    }
+
+    /// Restores up to `end`, or else up to where the logs end now. Rebuilds a store that does not
+    /// match them. `left` shows the offsets that remain.
+    pub(crate) async fn restore(
+        &self,
+        partitions: &[TopicPartition],
+        end: Option<Offset>,
+        left: &AtomicU64,
+    ) -> Result<(), StreamsError> {
+        loop {
+            let began = Timestamp::now();
+            let targets = retrying(|| self.targets(partitions, end)).await?;
+            let oldest = began.saturating_add(-(self.topic.delete_retention_ms / 2));
+            let defect = self
+                .store
+                .read()
+                .mark
+                .defect(self.topic.id, &targets, oldest);
+            if let Some(reason) = defect {
+                self.discard(partitions, &reason);
+            }
+            match retrying(|| self.read(&targets, left)).await {
+                Ok(()) => {
+                    self.store.write().renew_mark(began);
+                    return Ok(());
+                }
+                Err(StreamsError::Consume(
+                    error @ (ConsumeError::LogTruncated { .. }
+                    | ConsumeError::OffsetOutOfRange { .. }),
+                )) => {
+                    self.discard(partitions, &error.to_string());
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Feeds a restored global store, until that fails. Tasks are reading it, so it is not rebuilt.
+    pub(crate) async fn follow(&self) -> Result<(), StreamsError> {
+        let partitions = self.topic.all_partitions();
+        let mut listed_at = Timestamp::now();
+        let mut targets = retrying(|| self.targets(&partitions, None)).await?;
+        let mut consumer = retrying(|| self.consumer(&targets)).await?;
+        loop {
+            let due = Instant::now() + self.instance.settings.checkpoint_interval;
+            while let Some(timeout) = due.checked_duration_since(Instant::now()) {
+                for batch in consumer.poll_batches(timeout, POLL_BATCHES).await? {
+                    self.apply(&batch, Offset::MAX)?;
+                }
+                self.checkpoint_if_full().await?;
+            }
+            if self.left(&targets, |it| consumer.position(it).ok()?) == 0 {
+                self.store.write().renew_mark(listed_at);
+                // One partition without a leader must not hold up the others for long.
+                let (now, listing) = (Timestamp::now(), self.targets(&partitions, None));
+                if let Ok(Ok(newer)) = tokio::time::timeout(Duration::from_secs(1), listing).await {
+                    (listed_at, targets) = (now, newer);
+                }
+            }
+            checkpoint(vec![Arc::clone(self.store)]).await?;
+        }
+    }
+
+    /// A log ends at its high watermark. Behind the last stable offset, the open transaction of a
+    /// dead worker may hide committed records (KAFKA-10167).
+    async fn targets(
+        &self,
+        partitions: &[TopicPartition],
+        end: Option<Offset>,
+    ) -> Result<Targets, StreamsError> {
+        let starts = self
+            .instance
+            .list_offsets(partitions, OffsetQuery::Earliest)
+            .await?;
+        let mut ends = self
+            .instance
+            .list_offsets(partitions, OffsetQuery::Latest)
+            .await?;
+        if Canary::RestoreEndsAtLastStableOffset.is_planted() {
+            let consumer = Consumer::new(&self.instance.settings.restore_consumer()).await?;
+            ends = consumer.end_offsets(partitions).await?;
+        }
+        let target = |it| starts[it]..ends[it].min(end.unwrap_or(Offset::MAX));
+        Ok(partitions
+            .iter()
+            .map(|it| (it.partition, target(it)))
+            .collect())
+    }
+
+    fn discard(&self, partitions: &[TopicPartition], reason: &str) {
+        let from = Vec::from_iter(partitions.iter().map(ToString::to_string)).join(", ");
+        warn!(
+            store = self.spec.name,
+            from, reason, "a store is discarded, and rebuilt from its topic"
+        );
+        self.store.write().clear(Mark::empty(self.topic.id));
+    }
+
+    async fn read(&self, targets: &Targets, left: &AtomicU64) -> Result<(), StreamsError> {
+        let publish = |offsets| {
+            left.store(offsets, Ordering::Relaxed);
+            offsets
+        };
+        let offsets = publish(self.left(targets, |it| Some(self.position(it.partition)?.offset)));
+        if offsets == 0 {
+            return Ok(());
+        }
+        let _permit = self.instance.restores.acquire().await;
+        let began = Instant::now();
+        let mut consumer = self.consumer(targets).await?;
+        while publish(self.left(targets, |it| consumer.position(it).ok()?)) > 0 {
+            for batch in consumer.poll_batches(POLL_TIMEOUT, POLL_BATCHES).await? {
+                self.apply(&batch, targets[&batch.partition].end)?;
+            }
+            self.checkpoint_if_full().await?;
+        }
+        let partitions = Vec::from_iter(targets.keys().map(|it| it.get()));
+        info!(store = self.spec.name, ?partitions, offsets, took = ?began.elapsed(), "a store is restored");
+        Ok(())
+    }
+
+    fn position(&self, partition: PartitionIndex) -> Option<Position> {
+        self.store.read().mark.positions.get(&partition).copied()
+    }
+
+    fn left(&self, targets: &Targets, position: impl Fn(&TopicPartition) -> Option<Offset>) -> u64 {
+        let left = targets.iter().map(|(index, target)| {
+            let position = position(&self.topic.partition(*index)).unwrap_or(target.start);
+            u64::try_from(target.end.distance_from(position)).unwrap_or(0)
+        });
+        left.sum()
+    }
+
+    /// A consumer at the mark.
+    async fn consumer(&self, targets: &Targets) -> Result<Consumer, StreamsError> {
+        let mut consumer = Consumer::new(&self.instance.settings.restore_consumer()).await?;
+        let partitions = Vec::from_iter(targets.keys().map(|it| self.topic.partition(*it)));
+        consumer.assign(&partitions).await?;
+        for (partition, target) in partitions.iter().zip(targets.values()) {
+            let from = self
+                .position(partition.partition)
+                .map_or(target.start.into(), Into::into);
+            consumer.seek_committed(partition, &from).await?;
+        }
+        Ok(consumer)
+    }
+
+    async fn checkpoint_if_full(&self) -> Result<(), StreamsError> {
+        if self.store.unwritten_bytes() >= CHECKPOINT_BYTES {
+            checkpoint(vec![Arc::clone(self.store)]).await?;
+        }
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    /// Applies the records before `end`.
+    fn apply(&self, batch: &ConsumerBatch, end: Offset) -> Result<(), StreamsError> {
+        let ahead = self.instance.settings.task.max_timestamp_ahead.as_millis();
+        let latest = Timestamp::now().saturating_add(i64::try_from(ahead).unwrap_or(i64::MAX));
+        let mut layers = self.store.write();
+        let (mut next, mut failure) = (None, None);
+        let decoded = batch.for_each_record(|record| {
+            if record.offset >= end || failure.is_some() {
+                return;
+            }
+            match self.spec.origin {
+                Origin::Changelog => apply_change(&mut layers, record),
+                Origin::Source { .. } | Origin::Global { .. } => {
+                    failure = self.apply_input(&mut layers, batch, record, latest).err();
+                }
+            }
+            if failure.is_none() {
+                next = record.offset.checked_add(1);
+            }
+        });
+        if let Some(offset) = next {
+            let epoch = batch.view().partition_leader_epoch();
+            layers.advance_mark(batch.partition, Position { offset, epoch });
+        }
+        decoded?;
+        failure.map_or(Ok(()), Err)
+    }
+
+    fn apply_input(
+        &self,
+        layers: &mut Layers,
+        batch: &ConsumerBatch,
+        record: &Record<'_>,
+        latest: Timestamp,
+    ) -> Result<(), StreamsError> {
+        let entry = catch_unwind(AssertUnwindSafe(|| self.spec.entry_of(record, latest)));
+        let position = || RecordPosition {
+            topic: Arc::clone(&batch.topic),
+            partition: batch.partition,
+            offset: record.offset,
+        };
+        let entry = entry.map_err(|panic| {
+            let place = format!("the codec of store {}, at {}", self.spec.name, position());
+            StreamsError::panicked(place, &*panic)
+        })?;
+        match (entry, &self.spec.origin) {
+            (Ok((key, value)), _) => layers.apply(&key, value.as_deref()),
+            (Err(cause), Origin::Global { .. }) => {
+                let Instance {
+                    topology, settings, ..
+                } = self.instance;
+                topology.reject_global(self.id, position(), cause, &settings.task)?;
+            }
+            // The task's handler skipped it too, or its offset would not be committed.
+            (Err(_), _) => {}
+        }
+        Ok(())
+    }
+}
+
+fn apply_change(layers: &mut Layers, record: &Record<'_>) {
+    for header in record.headers.filter(|it| it.key == EXPIRED_BEFORE_HEADER) {
+        if let Some(time) = header.value.and_then(<[u8]>::first_chunk) {
+            layers.expire_before(i64::from_be_bytes(*time));
+        }
+    }
+    if let Some(key) = record.key {
+        layers.apply(key, record.value);
+    }
+}

@@ -1,0 +1,139 @@
+//! One partition of a store, or a whole global store, shared by workers and the state thread.
+//!
+//! A checkpoint holds the lock of the layers only to exchange them, so workers read and commit while
+//! it writes.
+
+use std::mem;
+use std::ops::{ControlFlow, Range};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use corelog_client::TopicId;
+
+use super::blocking;
+use super::changes::Changes;
+use super::directory::FileLease;
+use super::disk::StoreFile;
+use super::layers::Layers;
+use super::mark::Mark;
+use super::tables::{TableKind, format_of};
+use crate::BoxError;
+use crate::error::StreamsError;
+use crate::topology::Layout;
+use crate::working_set::{CommittedStore, Visit};
+
+pub(crate) struct StateStore {
+    // Dropped in this order: the file's readers, the file, its lease.
+    layers: RwLock<Layers>,
+    file: Option<(Mutex<StoreFile>, FileLease)>,
+}
+
+impl StateStore {
+    pub(super) fn in_memory(layout: Layout, topic_id: TopicId) -> Self {
+        let layers = Layers {
+            layout,
+            mark: Mark::empty(topic_id),
+            recent: Changes::default(),
+            writing: Arc::default(),
+            file: None,
+        };
+        Self {
+            layers: RwLock::new(layers),
+            file: None,
+        }
+    }
+
+    /// Blocks while the file is verified.
+    pub(super) fn on_disk(
+        layout: Layout,
+        topic_id: TopicId,
+        lease: FileLease,
+    ) -> Result<Self, StreamsError> {
+        let failed = |error| StreamsError::storage(&lease.path, error);
+        let file = StoreFile::open(&lease.path, &format_of(layout)).map_err(failed)?;
+        let mut store = Self::in_memory(layout, topic_id);
+        store.write().file = Some(file.snapshot().map_err(failed)?);
+        if let Some(mark) = &file.mark {
+            store.write().mark = mark.clone();
+        }
+        store.file = Some((Mutex::new(file), lease));
+        Ok(store)
+    }
+
+    pub(super) fn read(&self) -> RwLockReadGuard<'_, Layers> {
+        self.layers.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Layers> {
+        self.layers.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether its topic had a committed record.
+    pub(crate) fn has_records(&self) -> bool {
+        !self.read().mark.positions.is_empty()
+    }
+
+    /// The memory of the changes that wait for a checkpoint.
+    pub(crate) fn unwritten_bytes(&self) -> usize {
+        self.file.as_ref().map_or(0, |_| self.read().recent.bytes())
+    }
+
+    /// Moves the committed changes into the file. Blocks.
+    pub(super) fn write_checkpoint(&self) -> Result<(), StreamsError> {
+        let Some((file, lease)) = &self.file else {
+            return Ok(());
+        };
+        let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
+        let (changes, mark) = {
+            let mut layers = self.write();
+            if !layers.writing.is_empty() {
+                // A later mark would claim the changes that were not written.
+                return Err(StreamsError::storage(
+                    &lease.path,
+                    "an earlier checkpoint failed",
+                ));
+            }
+            if layers.recent.is_empty() && file.mark.as_ref() == Some(&layers.mark) {
+                return Ok(());
+            }
+            layers.writing = Arc::new(mem::take(&mut layers.recent));
+            (Arc::clone(&layers.writing), layers.mark.clone())
+        };
+        let written = file.write(&changes, mark).and_then(|()| file.snapshot());
+        let snapshot = written.map_err(|error| StreamsError::storage(&lease.path, error))?;
+        let mut layers = self.write();
+        layers.file = Some(snapshot);
+        layers.writing = Arc::default();
+        Ok(())
+    }
+}
+
+/// Writes a checkpoint of each store.
+pub(crate) async fn checkpoint(stores: Vec<Arc<StateStore>>) -> Result<(), StreamsError> {
+    // Whoever drops the last reference closes the file, which blocks too.
+    blocking(|| stores.into_iter().try_for_each(|it| it.write_checkpoint())).await
+}
+
+impl CommittedStore for Arc<StateStore> {
+    fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, BoxError> {
+        Ok(self.read().get(key, value)?)
+    }
+
+    fn scan(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<(), BoxError> {
+        Ok(self.read().scan(TableKind::Entries, from, to, visit)?)
+    }
+
+    fn keys_by_time(
+        &self,
+        times: Range<i64>,
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), BoxError> {
+        let [from, to] = [times.start, times.end].map(|time| time.max(0).to_be_bytes());
+        let mut visit = |key: &[u8], _: &[u8]| {
+            visit(key.get(from.len()..).unwrap_or_default());
+            ControlFlow::Continue(())
+        };
+        Ok(self
+            .read()
+            .scan(TableKind::ByTime, &from, Some(&to), &mut visit)?)
+    }
+}

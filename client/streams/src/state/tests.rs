@@ -1,0 +1,246 @@
+//! Stores against a plain map, and files that cannot be trusted.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_client::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use futures_util::FutureExt;
+use proptest::prelude::*;
+use tempfile::TempDir;
+
+use super::mark::{Mark, Targets};
+use super::{Position, StateDirectory, StateStore};
+use crate::StreamsError;
+use crate::topology::Layout;
+use crate::working_set::{CommittedStore, StoredEntries};
+
+const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
+const BUCKET_MS: i64 = 10_000;
+const WINDOWS: Layout = Layout::TimeFirst {
+    retention_ms: 4 * BUCKET_MS,
+};
+const INDEXED: Layout = Layout::TimeLast {
+    retention_ms: 4 * BUCKET_MS,
+    indexed: true,
+};
+
+fn directory() -> (TempDir, StateDirectory) {
+    let dir = tempfile::tempdir().unwrap();
+    let directory = StateDirectory::open(dir.path()).unwrap();
+    (dir, directory)
+}
+
+fn open(directory: &StateDirectory, layout: Layout) -> Arc<StateStore> {
+    let lease = directory.lease("s-0").now_or_never().unwrap();
+    Arc::new(StateStore::on_disk(layout, TOPIC, lease).unwrap())
+}
+
+fn scan(store: &Arc<StateStore>, from: &[u8], to: Option<&[u8]>) -> StoredEntries {
+    let mut entries = Vec::new();
+    let mut visit = |key: &[u8], value: &[u8]| {
+        entries.push((key.to_vec(), value.to_vec()));
+        ControlFlow::Continue(())
+    };
+    store.scan(from, to, &mut visit).unwrap();
+    entries
+}
+
+fn mark() -> Mark {
+    let position = Position {
+        offset: Offset::new(5),
+        epoch: Some(LeaderEpoch::new(3)),
+    };
+    Mark {
+        topic_id: TOPIC,
+        time: Timestamp::new(1_000),
+        positions: [(PartitionIndex::new(2), position)].into(),
+    }
+}
+
+/// Four keys in each bucket, in ascending order. They fit every layout.
+fn key(number: u8) -> Vec<u8> {
+    let time = i64::from(number) * BUCKET_MS / 4;
+    [time.to_be_bytes(), [0; 8]].concat()
+}
+
+/// Changes, then the bucket before which all expire.
+type Commit = (Vec<(u8, Option<[u8; 1]>)>, i64);
+
+fn commit() -> impl Strategy<Value = Commit> {
+    (
+        prop::collection::vec((0..16_u8, any::<Option<[u8; 1]>>()), 0..20),
+        -2..3_i64,
+    )
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    /// Two commits are in the file, one is being written, and one came after it.
+    #[test]
+    fn the_layers_read_like_one_map(
+        layout in prop::sample::select(&[Layout::KeyValue, WINDOWS, INDEXED][..]),
+        on_disk in prop::bool::weighted(0.8),
+        commits in prop::collection::vec(commit(), 4),
+        (from, to) in (0..8_u8, 4..17_u8),
+    ) {
+        let (_dir, directory) = directory();
+        let store = match on_disk {
+            true => open(&directory, layout),
+            false => Arc::new(StateStore::in_memory(layout, TOPIC)),
+        };
+        let mut model = BTreeMap::new();
+        for (index, (changes, bucket)) in commits.into_iter().enumerate() {
+            for (number, value) in changes {
+                store.write().apply(&key(number), value.as_ref().map(|it| &it[..]));
+                model.insert(number, value.map(Vec::from));
+            }
+            store.write().expire_before(bucket * BUCKET_MS);
+            model.retain(|it, _| layout == Layout::KeyValue || i64::from(it / 4) >= bucket);
+            if index < 2 {
+                store.write_checkpoint().unwrap();
+            } else if index == 2 && on_disk {
+                let mut layers = store.write();
+                layers.writing = Arc::new(std::mem::take(&mut layers.recent));
+            }
+        }
+        for number in 0..16 {
+            let mut value = Vec::new();
+            let found = store.get(&key(number), &mut value).unwrap().then_some(value);
+            prop_assert_eq!(found, model.get(&number).cloned().flatten());
+        }
+        let expected = Vec::from_iter((from..to).filter_map(|it| Some((key(it), model.remove(&it)??))));
+        prop_assert_eq!(&scan(&store, &key(from), Some(&key(to))), &expected);
+        if layout == INDEXED {
+            let [from, to] = [from, to].map(|it| layout.time_of(&key(it)).unwrap());
+            let mut keys = Vec::new();
+            store.keys_by_time(from..to, &mut |it| keys.push(it.to_vec())).unwrap();
+            prop_assert!(keys.iter().eq(expected.iter().map(|(key, _)| key)));
+        }
+    }
+}
+
+fn entries() -> StoredEntries {
+    (0..16).map(|it| (key(it), vec![it; 500])).collect()
+}
+
+fn write_file(directory: &StateDirectory) {
+    let store = open(directory, INDEXED);
+    for (key, value) in entries() {
+        store.write().apply(&key, Some(&value));
+    }
+    store.write().mark = mark();
+    store.write_checkpoint().unwrap();
+}
+
+#[test]
+fn a_file_of_the_first_format_opens() {
+    let (dir, directory) = directory();
+    let fixture = include_bytes!("../../tests/fixtures/store-format-1.redb.gz");
+    let mut file = fs::File::create(dir.path().join("s-0.redb")).unwrap();
+    std::io::copy(&mut flate2::read::GzDecoder::new(&fixture[..]), &mut file).unwrap();
+    let store = open(&directory, INDEXED);
+    assert_eq!(store.read().mark, mark());
+    assert_eq!(scan(&store, &[], None), entries());
+    let mut keys = Vec::new();
+    store
+        .keys_by_time(BUCKET_MS..BUCKET_MS + 1, &mut |it| keys.push(it.to_vec()))
+        .unwrap();
+    assert_eq!(keys, [key(4)]);
+}
+
+/// A disk or a careless copy damages a file. With its mark but without all its entries, the store
+/// would never be restored, and counts would be wrong from then on.
+#[test]
+fn a_damaged_file_is_whole_or_empty_and_without_a_mark() {
+    const PAGE: usize = 4096;
+    let (dir, directory) = directory();
+    write_file(&directory);
+    let path = dir.path().join("s-0.redb");
+    let whole = fs::read(&path).unwrap();
+    let mut damaged = vec![vec![0; whole.len()]];
+    damaged
+        .extend([0, 9, 100, PAGE, whole.len() / 2, whole.len() - 1].map(|it| whole[..it].to_vec()));
+    for (page, _) in whole
+        .chunks(PAGE)
+        .enumerate()
+        .filter(|(_, it)| *it != [0; PAGE])
+    {
+        let (mut zeroed, mut flipped) = (whole.clone(), whole.clone());
+        zeroed[page * PAGE..][..PAGE].fill(0);
+        flipped[page * PAGE + 200] ^= 1;
+        damaged.extend([zeroed, flipped]);
+    }
+    for bytes in damaged {
+        fs::write(&path, bytes).unwrap();
+        let store = open(&directory, INDEXED);
+        let expected = store.has_records().then(entries).unwrap_or_default();
+        assert_eq!(scan(&store, &[], None), expected);
+    }
+}
+
+#[test]
+fn a_file_with_other_buckets_is_discarded() {
+    let (_dir, directory) = directory();
+    write_file(&directory);
+    assert!(open(&directory, INDEXED).has_records());
+    let longer = Layout::TimeLast {
+        retention_ms: 8 * BUCKET_MS,
+        indexed: true,
+    };
+    assert!(!open(&directory, longer).has_records());
+}
+
+#[test]
+fn a_mark_must_be_recent_and_within_its_own_log() {
+    let defect = |topic, partition, start, end, oldest| {
+        let targets = Targets::from([(
+            PartitionIndex::new(partition),
+            Offset::new(start)..Offset::new(end),
+        )]);
+        mark()
+            .defect(topic, &targets, Timestamp::new(oldest))
+            .unwrap_or_default()
+    };
+    assert_eq!(defect(TOPIC, 2, 5, 5, 1_000), "");
+    assert!(defect(TopicId::ZERO, 2, 0, 9, 0).contains("topic id"));
+    assert!(defect(TOPIC, 1, 0, 9, 0).contains("of partition 2"));
+    assert!(defect(TOPIC, 2, 6, 9, 0).contains("outside 6 to 9"));
+    assert!(defect(TOPIC, 2, 0, 4, 0).contains("outside 0 to 4"));
+    assert!(defect(TOPIC, 2, 0, 9, 1_001).contains("tombstones"));
+}
+
+#[test]
+fn a_directory_serves_one_instance_and_keeps_its_process_id_unless_that_is_damaged() {
+    let (dir, first) = directory();
+    let reopen = || StateDirectory::open(dir.path()).map(|it| it.process_id);
+    assert!(matches!(
+        reopen(),
+        Err(StreamsError::StateDirectoryInUse { .. })
+    ));
+    let id = first.process_id;
+    drop(first);
+    assert_eq!(reopen().unwrap(), id);
+    fs::write(dir.path().join("process-id"), [0xff; 7]).unwrap();
+    assert_ne!(reopen().unwrap(), id);
+}
+
+#[test]
+fn a_file_is_deleted_only_after_it_was_unused_for_the_delay() {
+    let (dir, directory) = directory();
+    let survives = |seconds| {
+        directory
+            .delete_unused(Duration::from_secs(seconds))
+            .unwrap();
+        dir.path().join("s-0.redb").exists()
+    };
+    let store = open(&directory, WINDOWS);
+    assert!(survives(0));
+    drop(store);
+    assert!(survives(600));
+    assert!(!survives(0));
+}

@@ -1,0 +1,188 @@
+//! The program's handle on a running topology.
+
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use corelog_client::ClientConfig;
+
+use crate::instance::{Instance, Lifecycle, Phase, state_thread};
+use crate::settings::Settings;
+use crate::worker::WorkerHandle;
+use crate::{
+    Key, QueryError, ReadOnlyStore, ReadOnlyWindowStore, StreamsError, StreamsMetrics, Topology,
+};
+
+/// One instance of an application, like Java's `KafkaStreams`: it runs a [`Topology`] on threads of
+/// its own, exactly once. All instances with the same `application.id` share the tasks.
+///
+/// Read the output with `isolation.level=read_committed`. Closures run again for the input of an
+/// aborted transaction, so their other effects may repeat. Log messages go to `tracing`.
+///
+/// Dropping it without [`close`](Self::close) acts like a crash: nothing is lost, but an open
+/// transaction blocks readers until the restart, or for `transaction.timeout.ms`.
+///
+/// # Restarts and scaling
+///
+/// An instance is identified by its `state.dir`. One that restarts there has its tasks at once, even
+/// after a crash. It verifies its files, and replays the changelogs from the last checkpoint. A file
+/// that is damaged, too old or of another topic is rebuilt.
+///
+/// While an instance is away, its tasks wait for the broker's `group.consumer.session.timeout.ms`
+/// (45 s), unless it ended with [`close_and_leave`](Self::close_and_leave). A task that moves is
+/// restored before it runs: there are no standby replicas.
+///
+/// `corelog group describe APPLICATION_ID` shows where tasks run, and their lag. After a change to a
+/// sub-topology's topics or stores, `corelog streams reset APPLICATION_ID` lets the application start
+/// over.
+///
+/// # Settings
+///
+/// The connection settings of [`ClientConfig`], and:
+///
+/// | setting | default | meaning |
+/// |---|---|---|
+/// | `application.id` | required | names the group, and begins the names of internal topics |
+/// | `application.server` | none | what [`QueryError::NotLocal`] tells other instances of this one, such as `host:port` |
+/// | `state.dir` | `corelog-streams` in the temporary directory | holds the stores; each instance of an application needs its own |
+/// | `num.stream.threads` | one for each core | worker threads |
+/// | `processing.guarantee` | `exactly_once_v2` | the only one |
+/// | `commit.interval.ms` | 100 | how long a transaction takes records, and so how long output is invisible |
+/// | `transaction.timeout.ms` | 10000 | the broker aborts a transaction after this time |
+/// | `auto.offset.reset` | `earliest` | where a stream without a committed offset starts: also `latest` or `none`. Tables start at the beginning. After retention has deleted unread records, `none` fails and the others continue at the oldest one |
+/// | `errors.dead.letter.queue.topic.name` | none | an existing topic for the records that fail |
+/// | `replication.factor` | -1: the broker's | of new internal topics |
+/// | `max.task.idle.ms` | 0 | how long a task waits for a source that has no more records |
+/// | `max.timestamp.ahead.ms` | 3600000 | a record further ahead of the clock is an error |
+/// | `source.idle.ms` | 10000 | a task without input for this long does not hold back stream time behind its repartition topics |
+/// | `stream.time.idle.ms` | -1: off | after this long without input, stream time follows the clock at this distance |
+/// | `buffered.bytes.per.partition` | 1048576 | queued input at which a partition is paused |
+/// | `statestore.cache.max.bytes` | 268435456 | decoded entries of the instance, divided among its workers |
+/// | `statestore.uncommitted.max.bytes` | 67108864 | changes at which a worker commits early |
+/// | `statestore.checkpoint.interval.ms` | 10000 | how often committed changes are written to the files |
+/// | `state.cleanup.delay.ms` | 600000 | how long the files of a task that has moved are kept |
+/// | `repartition.purge.interval.ms` | 30000 | how often processed records are deleted from repartition topics |
+/// | `windowstore.changelog.additional.retention.ms` | 86400000 | how long a new changelog keeps windows beyond their store's retention |
+///
+/// Each worker's [`Producer`](corelog_client::Producer) gets `batch.size`, `buffer.memory`,
+/// `compression.type`, `delivery.timeout.ms`, `linger.ms`, `max.block.ms` and `max.request.size`. Its
+/// [`Consumer`](corelog_client::Consumer) gets `client.rack`, `default.api.timeout.ms`,
+/// `fetch.max.bytes` and `max.partition.fetch.bytes` (262144 here).
+///
+/// Beside the memory that these settings bound, a worker starts a checkpoint at 64 MiB of committed
+/// changes, and waits if as much again is still being written. Each file caches up to 8 MiB.
+#[must_use = "dropping it stops the instance"]
+pub struct Streams {
+    lifecycle: HaltOnDrop,
+    /// Weak, so that the state directory is free as soon as the threads have ended.
+    instance: Weak<Instance>,
+    workers: Arc<[WorkerHandle]>,
+    total_tasks: usize,
+}
+
+struct HaltOnDrop(Arc<Lifecycle>);
+
+impl Streams {
+    /// Creates the internal topics, loads the global tables, and starts the workers. They get and
+    /// restore their tasks in the background, and outlast any outage of the brokers.
+    ///
+    /// # Errors
+    /// A setting is wrong, `state.dir` is in use, no broker responds within `default.api.timeout.ms`,
+    /// or the topics or the committed offsets do not fit the topology.
+    pub async fn start(topology: Topology, config: &ClientConfig) -> Result<Self, StreamsError> {
+        let settings = Settings::read(config)?;
+        let lifecycle = HaltOnDrop(Arc::default());
+        let Ok(instance) = state_thread::spawn(topology, settings, &lifecycle.0).await else {
+            return Err(lifecycle
+                .0
+                .ended()
+                .await
+                .expect_err("only a failure ends a start"));
+        };
+        Ok(Self {
+            lifecycle,
+            instance: Arc::downgrade(&instance),
+            workers: Arc::clone(&instance.workers),
+            total_tasks: instance.leading_topics().map(|it| it.partitions).sum(),
+        })
+    }
+
+    /// Waits until the instance has failed or is closed. Cancel safe.
+    ///
+    /// # Errors
+    /// The first failure. Its worker has aborted its transaction, and the others have closed.
+    pub async fn ended(&self) -> Result<(), StreamsError> {
+        self.lifecycle.0.ended().await
+    }
+
+    /// Commits, writes checkpoints and ends the threads. The group keeps this instance's tasks for
+    /// it until the session times out, so a restart moves no state.
+    ///
+    /// # Errors
+    /// [`StreamsError::CloseTimeout`], or the failure that [`ended`](Self::ended) returns.
+    pub async fn close(&self, timeout: Duration) -> Result<(), StreamsError> {
+        self.lifecycle.0.close(timeout).await
+    }
+
+    /// Like [`close`](Self::close), but other instances take the tasks over at once. Use it to scale
+    /// in, and where `state.dir` does not survive a restart.
+    ///
+    /// # Errors
+    /// See [`close`](Self::close).
+    pub async fn close_and_leave(&self, timeout: Duration) -> Result<(), StreamsError> {
+        self.lifecycle.0.leaves_group.store(true, Ordering::Release);
+        self.close(timeout).await
+    }
+
+    /// Gives access to the store of a table, a global table or a processor.
+    ///
+    /// # Errors
+    /// There is no such store, it has other types or windows, or the instance has ended.
+    pub fn store<K: Key, V: 'static>(&self, name: &str) -> Result<ReadOnlyStore<K, V>, QueryError> {
+        ReadOnlyStore::find(&self.instance, name)
+    }
+
+    /// Gives access to the store of a windowed aggregation, sessions included.
+    ///
+    /// # Errors
+    /// There is no such store, it has other types or no windows, or the instance has ended.
+    pub fn window_store<K: Key, V: 'static>(
+        &self,
+        name: &str,
+    ) -> Result<ReadOnlyWindowStore<K, V>, QueryError> {
+        ReadOnlyWindowStore::find(&self.instance, name)
+    }
+
+    /// What the workers last published. They do so many times a second, and when they end.
+    #[must_use]
+    pub fn metrics(&self) -> StreamsMetrics {
+        let (mut workers, mut tasks) = (Vec::new(), Vec::new());
+        for worker in &*self.workers {
+            let published = worker.published();
+            workers.push(published.worker.clone());
+            tasks.extend(published.tasks.values().cloned());
+        }
+        tasks.sort_by_key(|it| it.id);
+        tasks.dedup_by_key(|it| it.id);
+        StreamsMetrics {
+            total_tasks: self.total_tasks,
+            workers,
+            tasks,
+        }
+    }
+}
+
+impl fmt::Debug for Streams {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Streams")
+            .field("workers", &self.workers.len())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Drop for HaltOnDrop {
+    fn drop(&mut self) {
+        self.0.advance(Phase::Halting);
+    }
+}

@@ -1,0 +1,179 @@
+//! The undecoded batches of one source partition, and the choice between a task's queues.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use corelog_protocol::Offset;
+use corelog_protocol::record::{DecodedBatch, RecordPlace};
+
+use super::wiring::Hook;
+use super::{Context, Flow, Halt, Source};
+use crate::time::{NO_TIME, millis};
+use crate::{BoxError, TaskErrorKind};
+
+/// The consumer's own limit.
+const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
+
+pub(super) struct Queue {
+    topic: usize,
+    operator: usize,
+    source: Box<dyn Source>,
+    /// Each with the offset at which processing continues.
+    batches: VecDeque<(Bytes, Offset)>,
+    bytes: usize,
+    /// The first batch, if it is open.
+    head: Option<Head>,
+    pub(super) caught_up: bool,
+    /// Since when another queue's record waits for this empty one.
+    awaited_since: Option<i64>,
+}
+
+/// A batch with at least one record left.
+struct Head {
+    batch: DecodedBatch,
+    place: RecordPlace,
+    time: i64,
+}
+
+/// The queue with the earliest record, and the time up to which it stays the earliest. `None` if
+/// there is no record, or if an earlier one may be on its way.
+pub(super) fn choose(queues: &mut [Queue], cx: &mut Context<'_>) -> Flow<Option<(usize, i64)>> {
+    for queue in queues.iter_mut() {
+        queue.open(cx)?;
+    }
+    let heads = queues
+        .iter()
+        .enumerate()
+        .filter_map(|(index, queue)| Some((queue.head.as_ref()?.time, index)));
+    let Some((_, first)) = heads.clone().min() else {
+        return Ok(None);
+    };
+    // Of equal times, that of the earlier queue goes first.
+    let until = heads
+        .filter(|&(_, index)| index != first)
+        .map(|(time, index)| time - i64::from(index < first))
+        .min();
+
+    let max_idle = millis(cx.environment.settings.max_task_idle);
+    let mut must_wait = false;
+    for queue in queues.iter_mut().filter(|queue| queue.head.is_none()) {
+        let waited = cx.now - *queue.awaited_since.get_or_insert(cx.now);
+        must_wait |= !queue.caught_up || (0..max_idle).contains(&waited);
+    }
+    Ok((!must_wait).then_some((first, until.unwrap_or(i64::MAX))))
+}
+
+impl Queue {
+    pub(super) fn new(topic: usize, operator: usize, source: Box<dyn Source>) -> Self {
+        Self {
+            topic,
+            operator,
+            source,
+            batches: VecDeque::new(),
+            bytes: 0,
+            head: None,
+            caught_up: false,
+            awaited_since: None,
+        }
+    }
+
+    pub(super) fn push(&mut self, bytes: Bytes, position: Offset) {
+        self.bytes += bytes.len();
+        self.batches.push_back((bytes, position));
+        self.awaited_since = None;
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn next_offset(&self) -> Option<Offset> {
+        self.batches.front().map(|&(_, position)| position)
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.caught_up && self.batches.is_empty()
+    }
+
+    /// Opens batches until one has a record to process.
+    fn open(&mut self, cx: &mut Context<'_>) -> Flow {
+        while self.head.is_none()
+            && let Some((bytes, _)) = self.batches.front()
+        {
+            let batch = DecodedBatch::decode_verified(bytes, MAX_DECOMPRESSED_BYTES)
+                .map_err(|error| self.corrupt(cx, error.into()))?;
+            if batch.is_control() {
+                self.pop();
+            } else {
+                self.head = Some(Head {
+                    place: batch.borrowed_records().place(),
+                    batch,
+                    time: NO_TIME,
+                });
+                self.process(cx, i64::MAX, &mut 0, &[])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Processes the open batch's records, until one is later than `until`, none are `left`, or
+    /// the output is full. The record at which it stops becomes the head.
+    pub(super) fn process(
+        &mut self,
+        cx: &mut Context<'_>,
+        until: i64,
+        left: &mut usize,
+        after_record: &[Hook],
+    ) -> Flow {
+        let (Some(head), Some((_, position))) = (&mut self.head, self.batches.front_mut()) else {
+            return Ok(());
+        };
+        let mut records = head.batch.borrowed_records_from(head.place);
+        let mut is_chosen = true;
+        while let Some(record) = {
+            head.place = records.place();
+            records.next()
+        } {
+            let record = match record {
+                Ok(record) if record.offset < *position => continue,
+                Ok(record) => record,
+                Err(error) => return Err(self.corrupt(cx, error.into())),
+            };
+            *position = record.offset;
+            cx.environment.position = Some((self.topic, record.offset));
+            cx.environment.enter(self.operator);
+            let must_stop = *left == 0 || cx.output.is_full();
+            if must_stop || (until < i64::MAX && !is_chosen) {
+                // A record without a valid time goes first: it would hold up those behind it.
+                head.time = self.source.time_of(cx, &record).unwrap_or(NO_TIME);
+                if must_stop || head.time > until {
+                    return Ok(());
+                }
+            }
+            is_chosen = false;
+            *left -= 1;
+            cx.environment.counters[self.operator].processed += 1;
+            self.source.process(
+                &mut Context {
+                    input: Some(&record),
+                    ..cx.reborrow()
+                },
+                &record,
+            )?;
+            Hook::run_all(after_record, cx)?;
+        }
+        self.pop();
+        Ok(())
+    }
+
+    fn pop(&mut self) {
+        self.head = None;
+        self.bytes -= self.batches.pop_front().map_or(0, |(bytes, _)| bytes.len());
+    }
+
+    fn corrupt(&self, cx: &mut Context<'_>, cause: BoxError) -> Halt {
+        cx.environment.position = self.next_offset().map(|offset| (self.topic, offset));
+        cx.environment.enter(self.operator);
+        Halt::Failed(cx.environment.error(TaskErrorKind::CorruptBatch, cause))
+    }
+}

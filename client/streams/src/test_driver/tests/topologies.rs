@@ -1,0 +1,157 @@
+use super::*;
+
+#[track_caller]
+fn assert_refused<T>(expected: &str, define: impl FnOnce(&StreamsBuilder) -> T) {
+    let message = build(|builder| drop(define(builder)))
+        .unwrap_err()
+        .to_string();
+    assert!(message.contains(expected), "{message}");
+}
+
+#[test]
+fn every_stateful_operator_misses_its_repartition() {
+    let rekeyed = |b: &StreamsBuilder| {
+        stream(b, "in")
+            .select_key(|_, value| value.clone())
+            .named("rekey")
+            .branch(|_, _| true)
+            .1
+    };
+    let expected = "but rekey may have changed the key";
+    assert_refused(expected, |b| rekeyed(b).group_by_key().count("s"));
+    assert_refused(expected, |b| {
+        stream(b, "other").merge(rekeyed(b)).to_table("s")
+    });
+    assert_refused(expected, |b| {
+        rekeyed(b)
+            .group_by_key()
+            .windowed_by(SessionWindows::with_gap(ms(1)))
+            .count("s")
+    });
+    assert_refused(expected, |b| {
+        rekeyed(b).join_table(&table(b, "t"), |_, _, _| 0)
+    });
+    assert_refused(expected, |b| {
+        stream(b, "other").join(rekeyed(b), JoinWindows::within(ms(1)), "s", |_, _, _| 0)
+    });
+    assert_refused("but script may", |b| {
+        scripted(b, |_, _, _| Ok(())).to_table("s")
+    });
+    build(|b| drop(rekeyed(b).mark_as_partitioned().to_table("s"))).unwrap();
+}
+
+#[test]
+fn build_names_other_mistakes() {
+    let windowed = |b: &StreamsBuilder, size, advance| {
+        stream(b, "in")
+            .group_by_key()
+            .windowed_by(TimeWindows::hopping(ms(size), ms(advance)))
+    };
+    let short = || Store::named("s").retention(ms(1));
+    assert_refused("no source", |_| ());
+    assert_refused("not a valid name", |b| stream(b, "in").to_table("../s"));
+    assert_refused("in is read twice", |b| (stream(b, "in"), table(b, "in")));
+    assert_refused("two stores are named t", |b| {
+        (stream(b, "in").to_table("t"), table(b, "t"))
+    });
+    assert_refused("two repartition topics", |b| {
+        stream(b, "in").repartition("r").repartition("r")
+    });
+    assert_refused("number of partitions", |b| {
+        stream(b, "in").repartition(Repartition::named("r").partitions(0))
+    });
+    assert_refused("s: the window size", |b| windowed(b, 0, 0).count("s"));
+    assert_refused("s: the advance", |b| windowed(b, 1, 2).count("s"));
+    assert_refused("s: the retention", |b| windowed(b, 2, 2).count(short()));
+    assert_refused("takes a retention", |b| stream(b, "in").to_table(short()));
+    assert_refused("has no late records", |b| {
+        stream(b, "in").late_to("late", Text).to_table("s")
+    });
+    assert_refused("no processor uses", |b| {
+        (stream(b, "in"), b.add_store::<u64, u64>("s"))
+    });
+    assert_refused("more than 96 windowed stores", |b| {
+        (0..97).fold(table(b, "in"), |table, n| {
+            table.at_most_every(ms(1), format!("s{n}"))
+        })
+    });
+}
+
+#[test]
+fn the_fingerprint_follows_sources_and_stores_only() {
+    let fingerprint =
+        |define: fn(&StreamsBuilder)| build(define).unwrap().subtopologies()[0].fingerprint;
+    fn count(input: KStream<String, String>, size: u64, store: &str) {
+        input
+            .group_by_key()
+            .windowed_by(TimeWindows::tumbling(ms(size)).grace(ms(5)))
+            .count(store);
+    }
+    let original = fingerprint(final_counts);
+    assert_eq!(
+        original,
+        fingerprint(|b| count(stream(b, "in").filter(|_, _| true), 10, "counts"))
+    );
+    assert_ne!(
+        original,
+        fingerprint(|b| count(stream(b, "other"), 10, "counts"))
+    );
+    assert_ne!(
+        original,
+        fingerprint(|b| count(stream(b, "in"), 20, "counts"))
+    );
+    assert_ne!(
+        original,
+        fingerprint(|b| count(stream(b, "in"), 10, "other"))
+    );
+}
+
+#[test]
+fn a_repartition_holds_time_unless_it_is_in_a_cycle() {
+    let topology = build(|b| {
+        let input = stream(b, "in");
+        input
+            .clone()
+            .repartition("back")
+            .merge(input)
+            .repartition("on")
+            .to("out", Text);
+    })
+    .unwrap();
+    let sources = topology.subtopologies().iter().flat_map(|it| &it.sources);
+    assert_eq!(
+        sources.map(|source| source.holds_time).collect::<Vec<_>>(),
+        [false, false, true]
+    );
+}
+
+#[test]
+fn the_description_has_kafkas_form() {
+    let topology = build(|b| {
+        drop(
+            stream(b, "in")
+                .group_by("words", |_, word| word.clone())
+                .count("counts"),
+        )
+    });
+    let expected = "\
+Topologies:
+   Sub-topology: 0
+    Source: source-in (topics: [in])
+      --> select_key-1
+    Processor: select_key-1 (stores: [])
+      --> sink-2
+      <-- source-in
+    Sink: sink-2 (topic: words-repartition)
+      <-- select_key-1
+
+  Sub-topology: 1
+    Source: source-words-repartition (topics: [words-repartition])
+      --> count-counts
+    Processor: count-counts (stores: [counts])
+      --> none
+      <-- source-words-repartition
+
+";
+    assert_eq!(topology.unwrap().describe(), expected);
+}

@@ -1,0 +1,109 @@
+//! What a program has declared: operators, topics and stores, cut into sub-topologies.
+//!
+//! A topology is immutable and shared by all workers. Operators, topics and stores are known by
+//! their indexes in it, which are never stored: they change when the program does.
+
+mod describe;
+mod error;
+mod graph;
+mod stores;
+mod subtopology;
+mod topics;
+
+use std::fmt;
+use std::sync::Arc;
+
+pub use error::TopologyError;
+pub(crate) use graph::{Graph, Node, Port, Recipe, recipe};
+pub(crate) use stores::{Layout, OpenStore, Origin, StoreSpec};
+pub(crate) use subtopology::Subtopology;
+pub(crate) use topics::TopicSpec;
+
+use crate::handlers::Handlers;
+use crate::task::TaskSettings;
+use crate::{BoxError, ErrorResponse, RecordPosition, TaskError, TaskErrorKind};
+
+/// A checked graph of operators, from [`StreamsBuilder::build`](crate::StreamsBuilder::build).
+/// Cloning it is cheap.
+#[derive(Clone)]
+pub struct Topology {
+    graph: Arc<Graph>,
+    subtopologies: Arc<[Subtopology]>,
+}
+
+impl Topology {
+    pub(crate) fn new(mut graph: Graph) -> Result<Self, TopologyError> {
+        graph.check()?;
+        let subtopologies = subtopology::split(&graph)?;
+        for (index, subtopology) in subtopologies.iter().enumerate() {
+            for &store in &subtopology.stores {
+                graph.stores[store].subtopology = Some(index);
+            }
+        }
+        Ok(Self {
+            graph: Arc::new(graph),
+            subtopologies: subtopologies.into(),
+        })
+    }
+
+    /// Lists the operators in the text form of Kafka Streams, which existing tools can draw.
+    pub fn describe(&self) -> String {
+        describe::Description(self).to_string()
+    }
+
+    pub(crate) fn subtopologies(&self) -> &[Subtopology] {
+        &self.subtopologies
+    }
+
+    /// The sub-topologies, each after those that feed it, except in cycles.
+    pub(crate) fn upstream_first(&self) -> Vec<usize> {
+        let all = &self.subtopologies;
+        let mut order: Vec<_> = (0..all.len()).collect();
+        order.sort_by_cached_key(|&index| subtopology::with_upstream(all, &[index]).len());
+        order
+    }
+
+    pub(crate) fn topics(&self) -> &[TopicSpec] {
+        &self.graph.topics
+    }
+
+    pub(crate) fn stores(&self) -> &[StoreSpec] {
+        &self.graph.stores
+    }
+
+    pub(crate) fn nodes(&self) -> &[Node] {
+        &self.graph.nodes
+    }
+
+    pub(crate) fn operator_name(&self, operator: usize) -> &str {
+        &self.graph.nodes[operator].name
+    }
+
+    pub(crate) fn handlers(&self) -> &Handlers {
+        &self.graph.handlers
+    }
+
+    /// Asks the handler whether a global table may skip a record. A dead letter is a skip here:
+    /// every process reads the record, outside any transaction.
+    pub(crate) fn reject_global(
+        &self,
+        store: usize,
+        position: RecordPosition,
+        cause: BoxError,
+        settings: &TaskSettings,
+    ) -> Result<(), TaskError> {
+        let operator = self.stores()[store].global_source_name();
+        let error = TaskError::new(TaskErrorKind::Decode, &operator, Some(position), cause);
+        match self.handlers().respond(&error) {
+            ErrorResponse::Skip => Ok(()),
+            ErrorResponse::DeadLetter if settings.dead_letter_topic.is_some() => Ok(()),
+            _ => Err(error),
+        }
+    }
+}
+
+impl fmt::Debug for Topology {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&describe::Description(self), f)
+    }
+}

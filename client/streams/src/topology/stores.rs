@@ -1,0 +1,238 @@
+//! What workers and tasks must know of a store.
+
+use std::any::{Any, TypeId, type_name};
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelog_protocol::Timestamp;
+use corelog_protocol::record::Record;
+
+use crate::codec::decode_key;
+use crate::dsl::StoreOptions;
+use crate::time::{StreamTime, check_time};
+use crate::working_set::{
+    Backing, CommittedStore, KeyValueSet, StateError, TimelineSet, TimelineSpans, WindowSet,
+    WorkingSet,
+};
+use crate::{BoxError, Codec, Key, TimeWindows};
+
+#[derive(Clone)]
+pub(crate) struct StoreSpec {
+    pub(crate) name: String,
+    pub(crate) in_memory: bool,
+    pub(crate) layout: Layout,
+    pub(crate) origin: Origin,
+    /// False for what joins and suppression keep for themselves.
+    pub(crate) queryable: bool,
+    /// `None` for a global store.
+    pub(crate) subtopology: Option<usize>,
+    /// The types of key and value, for messages.
+    pub(crate) types: String,
+    /// What its entries mean. It enters the fingerprint, so its wording is a stored format.
+    pub(crate) shape: String,
+    /// The grace period of a store that has a stream time.
+    pub(crate) grace: Option<i64>,
+    key_type: TypeId,
+    /// An `Arc<dyn Codec<V>>`.
+    codec: Arc<dyn Any + Send + Sync>,
+    open: Arc<Open>,
+    stored_key_of: fn(&Self, &Record<'_>) -> Result<Vec<u8>, BoxError>,
+}
+
+type Open = dyn Fn(usize, Rc<dyn CommittedStore>, Rc<StreamTime>) -> Result<OpenStore, StateError>
+    + Send
+    + Sync;
+
+/// A store's working set in one task.
+pub(crate) struct OpenStore {
+    pub(crate) set: Rc<RefCell<dyn WorkingSet>>,
+    /// The same, for its operators to downcast.
+    pub(crate) typed: Rc<dyn Any>,
+    /// Stands still in a store without windows.
+    pub(crate) time: Rc<StreamTime>,
+}
+
+/// The topic from which a store is restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Changelog,
+    Source { topic: usize },
+    Global { topic: usize },
+}
+
+/// Where a stored key has its time. `working_set` shows the bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Layout {
+    KeyValue,
+    TimeFirst { retention_ms: i64 },
+    TimeLast { retention_ms: i64, indexed: bool },
+}
+
+impl Layout {
+    pub(crate) fn time_of(self, key: &[u8]) -> Option<i64> {
+        let time = match self {
+            Self::KeyValue => None,
+            Self::TimeFirst { .. } => key.first_chunk(),
+            Self::TimeLast { .. } => key.last_chunk::<16>()?.first_chunk(),
+        };
+        time.copied().map(i64::from_be_bytes)
+    }
+}
+
+impl StoreSpec {
+    fn new<K: Key, V: 'static, S: WorkingSet + 'static>(
+        options: StoreOptions<V>,
+        shape: &str,
+        open: impl Fn(Backing<V>, Rc<StreamTime>) -> Result<S, StateError> + Send + Sync + 'static,
+    ) -> Self {
+        let StoreOptions {
+            name,
+            in_memory,
+            codec,
+            ..
+        } = options;
+        Self {
+            name: name.clone(),
+            in_memory,
+            layout: Layout::KeyValue,
+            origin: Origin::Changelog,
+            queryable: true,
+            subtopology: None,
+            types: format!("<{}, {}>", type_name::<K>(), type_name::<V>()),
+            shape: shape.to_owned(),
+            grace: None,
+            key_type: TypeId::of::<K>(),
+            codec: Arc::new(Arc::clone(&codec)),
+            open: Arc::new(move |store, committed, time| {
+                let backing = Backing::new(store, &name, committed, Arc::clone(&codec));
+                let set = Rc::new(RefCell::new(open(backing, Rc::clone(&time))?));
+                Ok(OpenStore {
+                    typed: set.clone(),
+                    set,
+                    time,
+                })
+            }),
+            stored_key_of: Self::stored_key_of::<K, V>,
+        }
+    }
+
+    pub(crate) fn key_value<K: Key, V: 'static>(
+        options: StoreOptions<V>,
+        shape: &str,
+        origin: Origin,
+    ) -> Self {
+        let open = |backing, _| KeyValueSet::<K, V>::open(Rc::new(backing), &[]);
+        Self {
+            origin,
+            ..Self::new::<K, V, _>(options, shape, open)
+        }
+    }
+
+    pub(crate) fn windows<K: Key, V: 'static>(
+        options: StoreOptions<V>,
+        windows: TimeWindows,
+        retention_ms: i64,
+    ) -> Self {
+        let TimeWindows {
+            size,
+            advance,
+            grace,
+        } = windows;
+        let open = move |backing, time| {
+            Ok(WindowSet::<K, V>::new(
+                backing,
+                time,
+                size,
+                retention_ms - grace,
+            ))
+        };
+        Self {
+            layout: Layout::TimeFirst { retention_ms },
+            grace: Some(grace),
+            ..Self::new::<K, V, _>(options, &format!("windows {size} {advance}"), open)
+        }
+    }
+
+    pub(crate) fn timeline<K: Key, V: 'static>(
+        options: StoreOptions<V>,
+        shape: &str,
+        spans: TimelineSpans,
+        indexed: bool,
+    ) -> Self {
+        let open = move |backing, time| TimelineSet::<K, V>::open(backing, time, spans, indexed);
+        Self {
+            layout: Layout::TimeLast {
+                retention_ms: spans.retention() + spans.ahead,
+                indexed,
+            },
+            grace: Some(spans.grace),
+            ..Self::new::<K, V, _>(options, shape, open)
+        }
+    }
+
+    pub(crate) fn private(self) -> Self {
+        Self {
+            queryable: false,
+            ..self
+        }
+    }
+
+    pub(crate) fn open(
+        &self,
+        store: usize,
+        committed: Rc<dyn CommittedStore>,
+        time: StreamTime,
+    ) -> Result<OpenStore, StateError> {
+        (self.open)(store, committed, Rc::new(time))
+    }
+
+    /// The codec of the values, if these are the store's types.
+    pub(crate) fn codec<K: 'static, V: 'static>(&self) -> Option<Arc<dyn Codec<V>>> {
+        self.codec
+            .downcast_ref()
+            .filter(|_| self.key_type == TypeId::of::<K>())
+            .cloned()
+    }
+
+    pub(crate) fn global_topic(&self) -> Option<usize> {
+        match self.origin {
+            Origin::Global { topic } => Some(topic),
+            Origin::Changelog | Origin::Source { .. } => None,
+        }
+    }
+
+    pub(super) fn global_source_name(&self) -> String {
+        format!("global-source-{}", self.name)
+    }
+
+    /// The stored key and value for a record of a table's own topic. It refuses what a source
+    /// refuses, so that a restore does not bring in a record that was skipped.
+    pub(crate) fn entry_of(
+        &self,
+        record: &Record<'_>,
+        latest: Timestamp,
+    ) -> Result<(Vec<u8>, Option<Vec<u8>>), BoxError> {
+        let time = record.timestamp.get();
+        check_time(time, latest.get())?;
+        let key = (self.stored_key_of)(self, record)?;
+        Ok((
+            key,
+            record
+                .value
+                .map(|value| [&time.to_be_bytes(), value].concat()),
+        ))
+    }
+
+    fn stored_key_of<K: Key, V: 'static>(&self, record: &Record<'_>) -> Result<Vec<u8>, BoxError> {
+        // Another producer may spell an equal key differently, as JSON allows.
+        let mut key = Vec::new();
+        decode_key::<K>(record.key)?.encode(&mut key)?;
+        if let Some(value) = record.value {
+            self.codec::<K, V>()
+                .expect("these are the store's types")
+                .decode(value)?;
+        }
+        Ok(key)
+    }
+}

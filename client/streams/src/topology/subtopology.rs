@@ -1,0 +1,148 @@
+//! Cuts a graph into the parts that are connected without a topic in between.
+
+use std::collections::BTreeSet;
+
+use siphasher::sip::SipHasher24;
+
+use super::{Graph, TopologyError};
+use crate::task::TaskMetadata;
+
+pub(crate) struct Subtopology {
+    /// Upstream first.
+    pub(crate) nodes: Vec<usize>,
+    /// External topics first, then by name. The group subscribes to the first.
+    pub(crate) sources: Vec<SourceSpec>,
+    /// All but the global ones, by name: the order of their stream times in the offsets' metadata.
+    pub(crate) stores: Vec<usize>,
+    pub(crate) sinks: Vec<usize>,
+    /// A hash of what committed offsets and state depend on: the sources and the stores.
+    pub(crate) fingerprint: u64,
+}
+
+pub(crate) struct SourceSpec {
+    pub(crate) topic: usize,
+    /// The sub-topologies that write it, if it is internal.
+    pub(crate) writers: Vec<usize>,
+    /// Whether the writers hold stream time back. In a cycle each would wait for the other.
+    pub(crate) holds_time: bool,
+}
+
+pub(super) fn split(graph: &Graph) -> Result<Vec<Subtopology>, TopologyError> {
+    let parts = connected_parts(graph);
+    let mut subtopologies = parts
+        .iter()
+        .map(|nodes| Subtopology::new(graph, nodes, &parts))
+        .collect::<Result<Vec<_>, _>>()?;
+    for index in 0..subtopologies.len() {
+        for source in 0..subtopologies[index].sources.len() {
+            let upstream = with_upstream(
+                &subtopologies,
+                &subtopologies[index].sources[source].writers,
+            );
+            subtopologies[index].sources[source].holds_time =
+                !upstream.is_empty() && !upstream.contains(&index);
+        }
+    }
+    Ok(subtopologies)
+}
+
+/// Groups the nodes that feed one another or share a store that is not global.
+fn connected_parts(graph: &Graph) -> Vec<Vec<usize>> {
+    let mut parts: Vec<Vec<usize>> = Vec::new();
+    for (index, node) in graph.nodes.iter().enumerate() {
+        let shares = |&store: &usize| {
+            graph.stores[store].global_topic().is_none() && node.stores.contains(&store)
+        };
+        let touches = |&other: &usize| {
+            node.inputs.iter().any(|port| port.node == other)
+                || graph.nodes[other].stores.iter().any(shares)
+        };
+        let mut part: Vec<_> = parts
+            .extract_if(.., |part| part.iter().any(touches))
+            .flatten()
+            .chain([index])
+            .collect();
+        part.sort_unstable();
+        parts.push(part);
+    }
+    parts.sort_unstable();
+    parts
+}
+
+/// The sub-topologies `from`, and all that feed them through internal topics.
+pub(super) fn with_upstream(subtopologies: &[Subtopology], from: &[usize]) -> BTreeSet<usize> {
+    let mut upstream = BTreeSet::new();
+    let mut pending = from.to_vec();
+    while let Some(writer) = pending.pop() {
+        if upstream.insert(writer) {
+            pending.extend(
+                subtopologies[writer]
+                    .sources
+                    .iter()
+                    .flat_map(|source| &source.writers),
+            );
+        }
+    }
+    upstream
+}
+
+impl Subtopology {
+    fn new(graph: &Graph, nodes: &[usize], parts: &[Vec<usize>]) -> Result<Self, TopologyError> {
+        let members = || nodes.iter().map(|&node| &graph.nodes[node]);
+        let mut topics: Vec<_> = members().filter_map(|node| node.reads).collect();
+        topics.sort_by_key(|&topic| {
+            (
+                graph.topics[topic].internal,
+                &graph.topics[topic].short_name,
+            )
+        });
+
+        let used: BTreeSet<_> = members().flat_map(|node| &node.stores).copied().collect();
+        let mut stores: Vec<_> = used
+            .into_iter()
+            .filter(|&store| graph.stores[store].global_topic().is_none())
+            .collect();
+        stores.sort_by_key(|&store| &graph.stores[store].name);
+        let windowed = stores
+            .iter()
+            .filter(|&&store| graph.stores[store].grace.is_some());
+        if windowed.count() > TaskMetadata::MAX_STORES {
+            return Err(TopologyError::TooManyWindowedStores {
+                operator: graph.nodes[nodes[0]].name.clone(),
+                limit: TaskMetadata::MAX_STORES,
+            });
+        }
+
+        let source = |&topic: &usize| {
+            let writes = |&part: &usize| {
+                graph
+                    .internal_writers(topic)
+                    .any(|node| parts[part].contains(&node))
+            };
+            SourceSpec {
+                topic,
+                writers: (0..parts.len()).filter(writes).collect(),
+                holds_time: false,
+            }
+        };
+        let sinks: BTreeSet<_> = members().flat_map(|node| &node.writes).copied().collect();
+        Ok(Self {
+            nodes: nodes.to_vec(),
+            sources: topics.iter().map(source).collect(),
+            fingerprint: fingerprint(graph, &topics, &stores),
+            stores,
+            sinks: sinks.into_iter().collect(),
+        })
+    }
+}
+
+fn fingerprint(graph: &Graph, sources: &[usize], stores: &[usize]) -> u64 {
+    let sources = sources
+        .iter()
+        .map(|&topic| format!("source {}\n", graph.topics[topic].short_name));
+    let stores = stores
+        .iter()
+        .map(|&store| &graph.stores[store])
+        .map(|store| format!("store {} {}\n", store.name, store.shape));
+    SipHasher24::new().hash(sources.chain(stores).collect::<String>().as_bytes())
+}

@@ -1,0 +1,25 @@
+//! The topics that sources read and sinks write.
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TopicSpec {
+    /// Without the application id of an internal topic.
+    pub(crate) short_name: String,
+    pub(crate) internal: bool,
+    /// The count that the program asked for.
+    pub(crate) partitions: Option<u32>,
+}
+
+impl TopicSpec {
+    pub(crate) fn name(&self, application_id: &str) -> String {
+        if self.internal {
+            format!("{application_id}-{}", self.short_name)
+        } else {
+            self.short_name.clone()
+        }
+    }
+}
+
+pub(super) fn is_valid_name(name: &str) -> bool {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    (1..=249).contains(&name.len()) && name.bytes().all(is_legal) && !matches!(name, "." | "..")
+}

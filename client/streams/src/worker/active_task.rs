@@ -1,0 +1,289 @@
+//! A task that processes records, with its positions and its committed stores.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_client::{
+    CommittedOffset, ConsumeError, Consumer, ConsumerBatch, Offset, Timestamp, TopicPartition,
+};
+use tokio::time::Instant;
+
+use super::SLICE;
+use super::holds::PendingHolds;
+use super::output::Outbox;
+use super::restoring_task::{Restored, Stores};
+use crate::instance::{Hold, Instance, Observation};
+use crate::state::Position;
+use crate::task::{Output, Task, TaskMetadata, TaskParams};
+use crate::working_set::CommittedStore;
+use crate::{OperatorMetrics, StoreMetrics, TaskError, TaskId, TaskMetrics, TaskState, Topology};
+
+/// The offsets of a topic that no member subscribes to expire unless they are committed again.
+const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(3_600);
+
+const MAX_STEP_RECORDS: usize = 128;
+
+pub(crate) struct ActiveTask {
+    pub(super) id: TaskId,
+    pub(crate) task: Task,
+    pub(crate) stores: Stores,
+    pub(super) sources: Vec<Source>,
+    /// `None` until a new task has committed where it starts.
+    committed_at: Option<Instant>,
+    holds: PendingHolds,
+    /// The records between two looks at the clock. Fewer for slow operators, so that commits are on time.
+    step: usize,
+    processed: u64,
+}
+
+pub(super) struct Source {
+    pub(super) partition: TopicPartition,
+    pub(super) committed: Position,
+    /// The first offset that is not processed.
+    next: Offset,
+    /// The consumer's position.
+    polled: Offset,
+    /// The end of the last batch. The consumer may be further, past markers of a later epoch.
+    last_batch: Position,
+    end: Offset,
+    holds_time: bool,
+    is_paused: bool,
+}
+
+impl Source {
+    pub(super) fn new(
+        partition: TopicPartition,
+        start: Position,
+        end: Offset,
+        holds_time: bool,
+    ) -> Self {
+        Self {
+            partition,
+            committed: start,
+            next: start.offset,
+            polled: start.offset,
+            last_batch: start,
+            end,
+            holds_time,
+            is_paused: false,
+        }
+    }
+
+    fn position(&self) -> Position {
+        let epoch = self
+            .last_batch
+            .epoch
+            .filter(|_| self.next <= self.last_batch.offset);
+        Position {
+            offset: self.next,
+            epoch,
+        }
+    }
+
+    /// The mark of a table that this source restores.
+    pub(super) fn mark(&self) -> Position {
+        Position {
+            offset: self.next.min(self.last_batch.offset),
+            ..self.last_batch
+        }
+    }
+}
+
+impl ActiveTask {
+    pub(super) fn new(
+        instance: &Instance,
+        worker: usize,
+        id: TaskId,
+        restored: Restored,
+    ) -> Result<Self, TaskError> {
+        let Restored {
+            sources,
+            stores,
+            metadata,
+        } = restored;
+        let task = Task::new(TaskParams {
+            topology: &instance.topology,
+            subtopology: id.subtopology,
+            partition: id.partition,
+            settings: &instance.settings.task,
+            metadata,
+            now: Timestamp::now(),
+            stores: &|store| -> Rc<dyn CommittedStore> {
+                Rc::new(Arc::clone(
+                    stores
+                        .get(&store)
+                        .unwrap_or_else(|| &instance.global_stores[&store]),
+                ))
+            },
+            running: Arc::clone(&instance.workers[worker].running),
+        })?;
+        Ok(Self {
+            id,
+            task,
+            stores,
+            sources,
+            committed_at: None,
+            holds: PendingHolds::default(),
+            step: 1,
+            processed: 0,
+        })
+    }
+
+    pub(super) fn source_of(&self, batch: &ConsumerBatch) -> Option<usize> {
+        let mut partitions = self.sources.iter().map(|it| &it.partition);
+        partitions.position(|it| it.partition == batch.partition && it.topic == batch.topic)
+    }
+
+    pub(super) fn push(&mut self, source: usize, batch: ConsumerBatch) {
+        let (offset, epoch) = (
+            batch.view().next_offset(),
+            batch.view().partition_leader_epoch(),
+        );
+        self.sources[source].last_batch = Position { offset, epoch };
+        self.sources[source].polled = offset;
+        self.task.push(source, batch.bytes, batch.position);
+    }
+
+    /// Pauses a source whose queue has reached `limit`, until half of that is processed.
+    pub(super) fn limit_buffers(
+        &mut self,
+        consumer: &mut Consumer,
+        limit: usize,
+    ) -> Result<(), ConsumeError> {
+        for (index, source) in self.sources.iter_mut().enumerate() {
+            let buffered = self.task.buffered_bytes(index);
+            match source.is_paused {
+                false if buffered >= limit => consumer.pause(&source.partition)?,
+                true if buffered <= limit / 2 => consumer.resume(&source.partition)?,
+                _ => continue,
+            }
+            source.is_paused = !source.is_paused;
+        }
+        Ok(())
+    }
+
+    /// Notes how far the sources are polled and processed, and which ones have no more.
+    pub(super) fn track_sources(&mut self, consumer: &Consumer) {
+        for (index, source) in self.sources.iter_mut().enumerate() {
+            if let Ok(Some(position)) = consumer.position(&source.partition) {
+                source.polled = position;
+            }
+            source.end = consumer
+                .known_end_offset(&source.partition)
+                .unwrap_or(source.end);
+            source.next = self.task.next_offset(index).unwrap_or(source.polled);
+            self.task.set_caught_up(index, source.polled >= source.end);
+        }
+    }
+
+    pub(super) fn observe(&mut self, upstream: &Observation) {
+        let sources = self.sources.iter().filter(|it| it.holds_time);
+        let ends = Vec::from_iter(sources.map(|it| upstream.ends[&it.partition]));
+        if !ends.is_empty() {
+            self.holds.push(upstream.holds[self.id.subtopology], ends);
+        }
+    }
+
+    /// Punctuates, then processes records for a slice. Returns whether it could go on.
+    pub(super) fn run_slice(
+        &mut self,
+        outbox: &mut Outbox,
+        now: Timestamp,
+    ) -> Result<bool, TaskError> {
+        self.apply_holds(outbox, now)?;
+        self.task.punctuate(outbox, now)?;
+        let began = Instant::now();
+        loop {
+            let taken = self.task.process(outbox, now, self.step)?;
+            self.processed += taken as u64;
+            let (has_more, elapsed) = (taken == self.step, began.elapsed());
+            if elapsed >= 4 * SLICE {
+                self.step = 1;
+            } else if has_more {
+                self.step = MAX_STEP_RECORDS.min(2 * self.step);
+            }
+            if !has_more || elapsed >= SLICE || outbox.is_full() {
+                return Ok(has_more || outbox.is_full());
+            }
+        }
+    }
+
+    fn apply_holds(&mut self, outbox: &mut Outbox, now: Timestamp) -> Result<(), TaskError> {
+        let positions = self
+            .sources
+            .iter()
+            .filter(|it| it.holds_time)
+            .map(|it| it.next);
+        while let Some(hold) = self.holds.pop(positions.clone()) {
+            match hold {
+                Hold::At(time) => self.task.hold_time_at(Some(time)),
+                // Time is released only for the records so far. When upstream resumes, its
+                // fastest task must not make the others late before the next observation.
+                Hold::Idle => {
+                    self.task.hold_time_at(None);
+                    self.task.punctuate(outbox, now)?;
+                    self.task.hold_time_at(Some(Timestamp::NONE));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_moved(&self) -> bool {
+        self.sources.iter().any(|it| it.next != it.committed.offset)
+    }
+
+    pub(super) fn needs_commit(&self) -> bool {
+        self.task.needs_commit()
+            || self.has_moved()
+            || self
+                .committed_at
+                .is_none_or(|it| it.elapsed() >= IDLE_COMMIT_INTERVAL)
+    }
+
+    pub(super) fn offsets(
+        &self,
+        metadata: &TaskMetadata,
+    ) -> Vec<(TopicPartition, CommittedOffset)> {
+        let offsets = self.sources.iter().map(|source| {
+            let offset = CommittedOffset {
+                metadata: metadata.to_string(),
+                ..source.position().into()
+            };
+            (source.partition.clone(), offset)
+        });
+        offsets.collect()
+    }
+
+    pub(super) fn note_commit(&mut self, at: Instant) {
+        self.committed_at = Some(at);
+        for source in &mut self.sources {
+            source.committed = source.position();
+        }
+    }
+
+    pub(super) fn metrics(&self, topology: &Topology, worker: usize) -> TaskMetrics {
+        let operators = self.task.counters().map(|(id, counters)| OperatorMetrics {
+            name: topology.operator_name(id).to_owned(),
+            processed: counters.processed,
+            dropped: counters.dropped,
+        });
+        let stores = self.stores.keys().map(|id| StoreMetrics {
+            name: topology.stores()[*id].name.clone(),
+            cache_misses: self.task.cache_misses(*id),
+        });
+        let lags = self.sources.iter().map(|it| it.end.distance_from(it.next));
+        TaskMetrics {
+            id: self.id,
+            worker,
+            state: TaskState::Running,
+            processed: self.processed,
+            lag: lags.flat_map(u64::try_from).sum(),
+            left_to_restore: 0,
+            stream_time: self.task.stream_time(),
+            operators: operators.collect(),
+            stores: stores.collect(),
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Commits the output, the changelog records and the offsets of a worker's tasks in one transaction.
+//! Their changes reach the stores only once it is known to be committed.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use corelog_client::{
+    Delivery, Header, PartitionInfo, Producer, ProducerRecord, Timestamp, TransactionError,
+};
+use tokio::time::Instant;
+
+use super::output::Pairs;
+use super::{Canary, Worker};
+use crate::TaskId;
+use crate::error::{StreamsError, retrying};
+use crate::state::{EXPIRED_BEFORE_HEADER, Position};
+use crate::topology::Origin;
+
+/// What the transaction holds of one store partition.
+struct Staged {
+    task: TaskId,
+    store: usize,
+    changes: Pairs,
+    expired_before: Option<i64>,
+    /// Of the last changelog record.
+    delivery: Option<Delivery>,
+}
+
+/// The producer's metadata of each store's changelog.
+type Leaders = BTreeMap<usize, Vec<PartitionInfo>>;
+
+impl Worker {
+    pub(super) async fn commit(&mut self) -> Result<(), StreamsError> {
+        let (began, now) = (Instant::now(), Timestamp::now());
+        self.active
+            .values_mut()
+            .for_each(|it| it.track_sources(&self.consumer));
+        let tasks = Vec::from_iter(
+            self.active
+                .values()
+                .filter(|it| it.needs_commit())
+                .map(|it| it.id),
+        );
+        if !tasks.is_empty() {
+            let has_moved = self
+                .active
+                .values()
+                .any(|it| it.has_moved() || it.task.needs_commit());
+            let mut staged = Vec::new();
+            for id in &tasks {
+                self.stage(*id, now, &mut staged).await?;
+            }
+            retrying(|| self.outbox.producer.commit()).await?;
+            self.outbox.producer.begin()?;
+            let mut leaders = Leaders::new();
+            for staged in staged {
+                self.apply(staged, now, &mut leaders).await?;
+            }
+            for id in tasks {
+                self.active.entry(id).and_modify(|it| it.note_commit(began));
+            }
+            if has_moved {
+                self.consecutive_aborts = 0;
+            }
+            self.metrics.commits += 1;
+            self.metrics.commit_time += began.elapsed();
+            self.limit_unwritten().await?;
+        }
+        self.next_commit = Instant::now() + self.instance.settings.commit_interval;
+        Ok(())
+    }
+
+    /// Flushes a task into the transaction.
+    async fn stage(
+        &mut self,
+        id: TaskId,
+        now: Timestamp,
+        all: &mut Vec<Staged>,
+    ) -> Result<(), StreamsError> {
+        let active = self
+            .active
+            .get_mut(&id)
+            .expect("no task is closed during a commit");
+        let metadata = active.task.flush(&mut self.outbox, now)?;
+        let mut changes = std::mem::take(&mut self.outbox.changes);
+        self.outbox.drain().await?;
+        let producer = &self.outbox.producer;
+        for &store in active.stores.keys() {
+            let mut staged = Staged {
+                task: id,
+                store,
+                changes: changes.remove(&store).unwrap_or_default(),
+                expired_before: active.task.expired_before(store),
+                delivery: None,
+            };
+            if matches!(
+                self.instance.topology.stores()[store].origin,
+                Origin::Changelog
+            ) {
+                staged
+                    .send(producer, &self.instance.topics.of_stores[store].name, now)
+                    .await?;
+            }
+            all.push(staged);
+        }
+        // Also if no offset has moved: it is by these that the group refuses a fenced worker.
+        if active.has_moved() || !Canary::UnchangedOffsetsNotSent.is_planted() {
+            let leading = &active.sources[0].partition;
+            producer.commit_offsets(
+                self.member
+                    .offsets_tied_to(leading, &active.offsets(&metadata)),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Makes committed changes visible in their store, and moves its mark.
+    async fn apply(
+        &self,
+        staged: Staged,
+        now: Timestamp,
+        leaders: &mut Leaders,
+    ) -> Result<(), TransactionError> {
+        let (active, partition) = (&self.active[&staged.task], staged.task.partition);
+        let topic = &self.instance.topics.of_stores[staged.store].name;
+        let position = match staged.delivery {
+            Some(delivery) => {
+                let leaders = match leaders.entry(staged.store) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => {
+                        new.insert(self.outbox.producer.partitions_for(topic).await?)
+                    }
+                };
+                // If this epoch is outdated, a restore may discard the store needlessly.
+                let epoch = leaders
+                    .iter()
+                    .find(|it| it.partition == partition)
+                    .and_then(|it| it.leader_epoch);
+                let offset = delivery.await?.offset.and_then(|it| it.checked_add(1));
+                offset.map(|offset| Position { offset, epoch })
+            }
+            None => active
+                .sources
+                .iter()
+                .find(|it| it.partition.topic == *topic)
+                .map(|it| it.mark()),
+        };
+        let mut store = active.stores[&staged.store].write();
+        for [key, value] in staged.changes.iter() {
+            store.apply(key.unwrap_or_default(), value);
+        }
+        if let Some(time) = staged.expired_before {
+            store.expire_before(time);
+        }
+        if let Some(position) = position {
+            store.advance_mark(partition, position);
+        }
+        store.renew_mark(now);
+        Ok(())
+    }
+}
+
+impl Staged {
+    /// The records have the clock's time. With event time, retention would delete open windows as
+    /// soon as they are written while old input is processed.
+    async fn send(
+        &mut self,
+        producer: &Producer,
+        changelog: &str,
+        now: Timestamp,
+    ) -> Result<(), StreamsError> {
+        let time = self.expired_before.map(i64::to_be_bytes);
+        let mut header = time.as_ref().map(|time| Header {
+            key: EXPIRED_BEFORE_HEADER,
+            value: Some(time),
+        });
+        let template = ProducerRecord::to(changelog)
+            .partition(self.task.partition)
+            .timestamp(now);
+        for [key, value] in self.changes.iter() {
+            let record = ProducerRecord {
+                key,
+                value,
+                headers: header.as_slice(),
+                ..template
+            };
+            let sent = producer.send(record).await;
+            self.delivery = Some(sent.map_err(|cause| StreamsError::not_sent(changelog, cause))?);
+            header = None;
+        }
+        Ok(())
+    }
+}

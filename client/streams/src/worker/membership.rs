@@ -1,0 +1,122 @@
+//! Starts and closes tasks as the group assigns and revokes the partitions that stand for them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tracing::info;
+
+use super::restoring_task::{RestoringTask, Stores};
+use super::{ActiveTask, Worker};
+use crate::TaskId;
+use crate::error::{StreamsError, retrying};
+
+impl Worker {
+    pub(super) async fn follow_assignment(&mut self) -> Result<(), StreamsError> {
+        let must_rebalance = match self.member.must_rebalance().await {
+            Ok(must_rebalance) => must_rebalance,
+            Err(error) => return StreamsError::from(error).back_off().await,
+        };
+        if !must_rebalance && self.member.assignment().len() == self.task_ids().count() {
+            return Ok(());
+        }
+        self.commit().await?;
+        self.rebalance(BTreeMap::new()).await
+    }
+
+    /// Brings the tasks in line with the assignment, between two transactions. `aborted` has the
+    /// stores of tasks that have to start again.
+    pub(super) async fn rebalance(
+        &mut self,
+        mut aborted: BTreeMap<TaskId, Stores>,
+    ) -> Result<(), StreamsError> {
+        self.member.rebalance().await;
+        let assigned = self.assigned_tasks()?;
+        let running = BTreeSet::from_iter(self.task_ids());
+        for id in running.difference(&assigned) {
+            self.close_task(*id);
+        }
+        self.assign_sources().await?;
+        for id in assigned.difference(&running) {
+            // Stable offsets: this waits for a transaction of the task's previous owner.
+            let sources = self.instance.sources_of(*id);
+            let committed = retrying(|| self.member.committed(&sources)).await?;
+            let committed = committed
+                .into_iter()
+                .filter_map(|(it, at)| Some((it, at?)))
+                .collect();
+            let stores = aborted.remove(id).unwrap_or_default();
+            self.restoring.insert(
+                *id,
+                RestoringTask::start(&self.instance, *id, committed, stores),
+            );
+        }
+        self.checkpoint(
+            aborted
+                .into_values()
+                .flat_map(Stores::into_values)
+                .collect(),
+        );
+        self.publish_metrics();
+        Ok(())
+    }
+
+    /// Also pauses the member's partitions, which the other consumer reads.
+    fn assigned_tasks(&mut self) -> Result<BTreeSet<TaskId>, StreamsError> {
+        let mut tasks = BTreeSet::new();
+        for assigned in self.member.assignment() {
+            self.member.pause(&assigned)?;
+            let mut topics = self.instance.leading_topics().enumerate();
+            // The group is about to revoke any other topic, which an earlier topology read.
+            if let Some((subtopology, topic)) = topics.find(|(_, it)| it.name == assigned.topic) {
+                let partition = assigned.partition;
+                if !topic.indexes().any(|it| it == partition) {
+                    return Err(StreamsError::TopicChanged {
+                        topic: topic.name.to_string(),
+                    });
+                }
+                tasks.insert(TaskId {
+                    subtopology,
+                    partition,
+                });
+            }
+        }
+        Ok(tasks)
+    }
+
+    pub(super) async fn activate_restored(&mut self) -> Result<(), StreamsError> {
+        let finished = self.restoring.iter().filter(|(_, it)| it.is_finished());
+        for id in Vec::from_iter(finished.map(|(id, _)| *id)) {
+            let Some(restoring) = self.restoring.remove(&id) else {
+                continue;
+            };
+            let active =
+                ActiveTask::new(&self.instance, self.index, id, restoring.finish().await?)?;
+            self.active.insert(id, active);
+            self.assign_sources().await?;
+            for source in &self.active[&id].sources {
+                self.consumer
+                    .seek_committed(&source.partition, &source.committed.into())
+                    .await?;
+            }
+            info!(task = %id, worker = self.index, "a task runs");
+        }
+        Ok(())
+    }
+
+    /// Drops what a task has not committed. Its files are closed after a last checkpoint.
+    pub(super) fn close_task(&mut self, id: TaskId) {
+        self.restoring.remove(&id);
+        if let Some(stores) = self.active.remove(&id).map(|it| it.stores) {
+            self.checkpoint(stores.into_values().collect());
+            info!(task = %id, worker = self.index, "a task is closed");
+        }
+    }
+
+    async fn assign_sources(&mut self) -> Result<(), StreamsError> {
+        let sources = self.active.values().flat_map(|it| &it.sources);
+        let partitions = Vec::from_iter(sources.map(|it| it.partition.clone()));
+        while let Err(error) = self.consumer.assign(&partitions).await {
+            StreamsError::from(error).back_off().await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,230 @@
+//! A worker: one thread with its own clients and tasks, and one transaction at a time for them all.
+//!
+//! Its group consumer only says which tasks it has. A plain consumer reads all their sources. Tasks
+//! are given up only between transactions.
+
+mod active_task;
+mod canary;
+mod checkpoints;
+mod commit;
+mod handle;
+mod holds;
+mod membership;
+mod output;
+mod poll;
+mod recovery;
+mod restoring_task;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_client::{Consumer, GroupConsumer, Producer, Remedy, Timestamp};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tracing::warn;
+
+pub(crate) use active_task::ActiveTask;
+pub(crate) use canary::Canary;
+pub(crate) use handle::{Query, WorkerHandle};
+
+use crate::error::StreamsError;
+use crate::instance::{Instance, Observation, Phase};
+use crate::{TaskId, WorkerMetrics};
+use output::Outbox;
+use restoring_task::RestoringTask;
+
+/// How long a task runs before the next one does, and the clients' own tasks.
+const SLICE: Duration = Duration::from_millis(1);
+
+/// How often a worker looks at its group and its restores, and at least punctuates and polls.
+const TICK: Duration = Duration::from_millis(50);
+
+pub(crate) struct Worker {
+    instance: Arc<Instance>,
+    index: usize,
+    member: GroupConsumer,
+    consumer: Consumer,
+    outbox: Outbox,
+    active: BTreeMap<TaskId, ActiveTask>,
+    restoring: BTreeMap<TaskId, RestoringTask>,
+    /// The tasks that have not had their slice in this round.
+    round: Vec<TaskId>,
+    checkpoints: JoinSet<Result<(), StreamsError>>,
+    upstream: watch::Receiver<Observation>,
+    next_tick: Instant,
+    next_commit: Instant,
+    next_checkpoint: Instant,
+    consecutive_aborts: u32,
+    metrics: WorkerMetrics,
+    /// Last, because closing it tells the state thread that this worker has ended.
+    queries: mpsc::Receiver<Query>,
+}
+
+impl Worker {
+    pub(crate) async fn connect(
+        instance: Arc<Instance>,
+        index: usize,
+        queries: mpsc::Receiver<Query>,
+    ) -> Result<Self, StreamsError> {
+        let (settings, id) = (&instance.settings, instance.member_id(index));
+        // The group cannot tell this worker from its predecessor, so that one is fenced first.
+        let producer = Producer::new(&settings.producer(&id)).await?;
+        producer.begin()?;
+        let now = Instant::now();
+        Ok(Self {
+            index,
+            member: GroupConsumer::new(&settings.member(&id)).await?,
+            consumer: Consumer::new(&settings.source_consumer()).await?,
+            outbox: Outbox::new(producer),
+            active: BTreeMap::new(),
+            restoring: BTreeMap::new(),
+            round: Vec::new(),
+            checkpoints: JoinSet::new(),
+            upstream: instance.upstream.subscribe(),
+            next_tick: now,
+            next_commit: now + settings.commit_interval,
+            next_checkpoint: now + settings.checkpoint_interval,
+            consecutive_aborts: 0,
+            metrics: WorkerMetrics::default(),
+            queries,
+            instance,
+        })
+    }
+
+    pub(crate) async fn run(mut self) -> Result<(), StreamsError> {
+        if let Err(error) = self.work().await {
+            self.instance.lifecycle.fail(error);
+        }
+        self.publish_metrics();
+        for id in Vec::from_iter(self.task_ids()) {
+            self.close_task(id);
+        }
+        // After a failure, readers should not have to wait for the transaction's timeout.
+        let aborted = self.abort().await;
+        let left = self.member.unsubscribe().await;
+        self.finish_checkpoints().await?;
+        aborted.and(left.map_err(Into::into))
+    }
+
+    async fn work(&mut self) -> Result<(), StreamsError> {
+        if self.instance.topology.subtopologies().is_empty() {
+            // There are only global tables.
+            self.instance.lifecycle.reached(Phase::Closing).await;
+            return Ok(());
+        }
+        self.member
+            .subscribe(self.instance.leading_topics().map(|it| &*it.name))?;
+        while self.instance.lifecycle.is_running() {
+            match self.run_round().await {
+                Err(StreamsError::Transaction(error)) => self.recover(error).await?,
+                result => result?,
+            }
+        }
+        match self.commit().await {
+            Err(StreamsError::Transaction(error)) if error.remedy() == Remedy::Abort => {
+                warn!(%error, "the last transaction is aborted: the next run processes its records");
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Gives each task a slice.
+    async fn run_round(&mut self) -> Result<(), StreamsError> {
+        if Instant::now() >= self.next_tick {
+            self.tick().await?;
+        }
+        let (mut has_more, mut yielded) = (false, Instant::now());
+        let mut uncommitted: usize = self
+            .active
+            .values()
+            .map(|it| it.task.uncommitted_bytes())
+            .sum();
+        self.round.clear();
+        self.round.extend(self.active.keys().rev());
+        while let Some(active) = self.round.pop().and_then(|id| self.active.get_mut(&id)) {
+            let before = active.task.uncommitted_bytes();
+            self.instance.workers[self.index].count_slice();
+            active.track_sources(&self.consumer);
+            has_more |= active.run_slice(&mut self.outbox, Timestamp::now())?;
+            uncommitted = (uncommitted + active.task.uncommitted_bytes()).saturating_sub(before);
+            self.outbox.drain().await?;
+            let now = Instant::now();
+            if now >= self.next_commit || uncommitted >= self.instance.settings.uncommitted_bytes {
+                self.commit().await?;
+                uncommitted = 0;
+            }
+            if now - yielded >= SLICE {
+                self.yield_now().await;
+                yielded = Instant::now();
+            }
+        }
+        self.evict();
+        self.yield_now().await;
+        match has_more {
+            true => Ok(()),
+            false => self.wait_for_input().await,
+        }
+    }
+
+    async fn tick(&mut self) -> Result<(), StreamsError> {
+        self.follow_assignment().await?;
+        self.activate_restored().await?;
+        self.checkpoint_if_due()?;
+        self.poll_now()?;
+        if self.upstream.has_changed().unwrap_or(false) {
+            let observation = self.upstream.borrow_and_update();
+            self.active
+                .values_mut()
+                .for_each(|it| it.observe(&observation));
+        }
+        self.publish_metrics();
+        self.next_tick = Instant::now() + TICK;
+        Ok(())
+    }
+
+    /// Answers the queries that wait, and lets the clients fetch, send and heartbeat.
+    async fn yield_now(&mut self) {
+        for _ in 0..self.queries.len() {
+            if let Ok(query) = self.queries.try_recv() {
+                self.answer(query);
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+
+    fn answer(&self, query: Query) {
+        (query.answer)(self.active.get(&query.task));
+    }
+
+    /// Keeps the working sets within this worker's share of `statestore.cache.max.bytes`.
+    fn evict(&mut self) {
+        let limit = self.instance.settings.cache_bytes / self.instance.settings.threads;
+        let cached: usize = self.active.values().map(|it| it.task.cached_bytes()).sum();
+        if cached > limit {
+            // An eviction visits every entry, so it makes room for many.
+            let share = 0.875 * limit as f64 / cached as f64;
+            for ActiveTask { task, .. } in self.active.values_mut() {
+                task.evict((task.cached_bytes() as f64 * share) as usize);
+            }
+        }
+    }
+
+    fn task_ids(&self) -> impl Iterator<Item = TaskId> {
+        self.active.keys().chain(self.restoring.keys()).copied()
+    }
+
+    fn publish_metrics(&self) {
+        let active = self
+            .active
+            .values()
+            .map(|it| it.metrics(&self.instance.topology, self.index));
+        let restoring = self
+            .restoring
+            .iter()
+            .map(|(id, it)| it.metrics(*id, self.index));
+        self.instance.workers[self.index].publish(self.metrics.clone(), active.chain(restoring));
+    }
+}

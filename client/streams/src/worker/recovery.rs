@@ -1,0 +1,66 @@
+//! The one way back from a failed transaction, which is also the way back from a crash: forget the
+//! working sets, abort, read the stable offsets, restore from the marks, seek. It does not matter
+//! whether the transaction turns out to be committed.
+
+use std::time::Duration;
+
+use corelog_client::{ErrorCode, Producer, Remedy, TransactionError};
+use tracing::warn;
+
+use super::Worker;
+use crate::error::{StreamsError, retrying};
+
+/// An outage counts once, because the abort waits for its end.
+const MAX_CONSECUTIVE_ABORTS: u32 = 20;
+const BACKOFF: Duration = Duration::from_millis(100);
+
+impl Worker {
+    pub(super) async fn recover(&mut self, error: TransactionError) -> Result<(), StreamsError> {
+        if matches!(error.remedy(), Remedy::GiveUp | Remedy::Discard) && !is_expired(&error) {
+            return Err(error.into());
+        }
+        let earlier = self.consecutive_aborts;
+        self.consecutive_aborts += 1;
+        self.metrics.aborts += 1;
+        if self.consecutive_aborts == MAX_CONSECUTIVE_ABORTS {
+            return Err(StreamsError::NoProgress {
+                aborts: self.consecutive_aborts,
+                last: error,
+            });
+        }
+        warn!(worker = self.index, %error, "a transaction is aborted: its records are processed again");
+        let aborted = std::mem::take(&mut self.active).into_iter();
+        let stores = aborted.map(|(id, it)| (id, it.stores)).collect();
+        match self.abort().await {
+            Err(StreamsError::Transaction(error)) if is_expired(&error) => {
+                let config = self
+                    .instance
+                    .settings
+                    .producer(&self.instance.member_id(self.index));
+                self.outbox.producer = retrying(|| Producer::new(&config)).await?;
+            }
+            result => result?,
+        }
+        tokio::time::sleep(BACKOFF * earlier).await;
+        self.outbox.producer.begin()?;
+        self.rebalance(stores).await
+    }
+
+    pub(super) async fn abort(&self) -> Result<(), StreamsError> {
+        match retrying(|| self.outbox.producer.abort()).await {
+            Err(StreamsError::Transaction(TransactionError::AlreadyCommitted)) => Ok(()),
+            result => result,
+        }
+    }
+}
+
+/// The coordinator forgets the `transactional.id` of a worker that had no task for days.
+fn is_expired(error: &TransactionError) -> bool {
+    matches!(
+        error,
+        TransactionError::Fenced {
+            code: ErrorCode::InvalidProducerIdMapping,
+            ..
+        }
+    )
+}

@@ -1,0 +1,225 @@
+//! A broker, and the application `app`, which usually reads `in` and writes `out`.
+
+#[path = "../../../../broker/tests/harness/broker_process.rs"]
+#[allow(dead_code, reason = "only the broker's tests use all of it")]
+mod broker_process;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use broker_process::BrokerProcess;
+use corelog_client::{
+    Admin, ClientConfig, Consumer, ConsumerRecord, NewTopic, Offset, OffsetQuery, PartitionIndex,
+    Producer, ProducerRecord, TopicPartition,
+};
+use corelog_streams::{Streams, StreamsBuilder, StreamsError, TaskState, Text, Topology};
+use tempfile::TempDir;
+
+/// Below the group's session timeout, so that a test fails if it has to wait for that.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(40);
+pub(super) const CHANGELOG: &str = "app-counts-changelog";
+
+pub(super) struct Cluster {
+    pub(super) admin: Admin,
+    pub(super) connection: ClientConfig,
+    producer: Producer,
+    broker: BrokerProcess,
+    dir: TempDir,
+}
+
+impl Cluster {
+    pub(super) async fn with_topics(topics: &[(&str, i32)]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let broker = start_broker(dir.path(), "127.0.0.1:0");
+        let connection = ClientConfig::new()
+            .set("bootstrap.servers", broker.native())
+            .set("retry.backoff.ms", 10);
+        let admin = Admin::new(&connection).await.unwrap();
+        let topics = topics.iter().map(|(name, partitions)| NewTopic {
+            name: (*name).to_owned(),
+            partitions: Some(*partitions),
+            replication_factor: None,
+            configs: Vec::new(),
+        });
+        for created in admin.create_topics(&Vec::from_iter(topics)).await.unwrap() {
+            created.unwrap();
+        }
+        Self {
+            admin,
+            producer: Producer::new(&connection).await.unwrap(),
+            connection,
+            broker,
+            dir,
+        }
+    }
+
+    pub(super) fn with_broker_killed_and_restarted(self) -> Self {
+        let address = self.broker.native().to_string();
+        self.broker.kill();
+        Self {
+            broker: start_broker(self.dir.path(), &address),
+            ..self
+        }
+    }
+
+    pub(super) fn config(&self, instance: &str) -> ClientConfig {
+        (self.connection.clone())
+            .set("application.id", "app")
+            .set("application.server", instance)
+            .set("state.dir", self.dir.path().join(instance).display())
+            .set("num.stream.threads", 1)
+            .set("commit.interval.ms", 20)
+    }
+
+    pub(super) fn file(&self, instance: &str, name: &str) -> PathBuf {
+        self.dir.path().join(instance).join("app").join(name)
+    }
+
+    pub(super) async fn send(&self, record: ProducerRecord<'_>) {
+        self.producer.send(record).await.unwrap().await.unwrap();
+    }
+
+    /// Sends records that are spelled `key=value`, or `key` for a tombstone.
+    pub(super) async fn write(&self, topic: &str, records: impl IntoIterator<Item: AsRef<str>>) {
+        for record in records {
+            let mut parts = record.as_ref().split('=').map(str::as_bytes);
+            let record = ProducerRecord {
+                key: parts.next(),
+                value: parts.next(),
+                ..ProducerRecord::to(topic)
+            };
+            drop(self.producer.send(record).await.unwrap());
+        }
+        self.producer.flush().await.unwrap();
+    }
+
+    /// Waits for at least `count` committed records of partition 0, and returns them as `key=value`.
+    pub(super) async fn read(&self, topic: &str, count: usize) -> Vec<String> {
+        let config = (self.connection.clone())
+            .set("isolation.level", "read_committed")
+            .set("auto.offset.reset", "earliest");
+        let mut consumer = Consumer::new(&config).await.unwrap();
+        consumer.assign(&[first_partition(topic)]).await.unwrap();
+        let mut records = Vec::new();
+        while records.len() < count {
+            let polled = consumer.poll(TIMEOUT).await.unwrap();
+            assert!(!polled.is_empty(), "{topic} has only {records:?}");
+            records.extend(polled.into_iter().map(spelled));
+        }
+        records
+    }
+
+    pub(super) async fn offset(&self, topic: &str, query: OffsetQuery) -> Offset {
+        let listed = self
+            .admin
+            .list_offsets(&[(first_partition(topic), query)])
+            .await;
+        listed.unwrap()[&first_partition(topic)].unwrap().offset
+    }
+}
+
+fn spelled(record: ConsumerRecord) -> String {
+    let parts = [record.key, record.value].map(Option::unwrap_or_default);
+    String::from_utf8(parts.join(&b'=')).unwrap()
+}
+
+pub(super) fn first_partition(topic: &str) -> TopicPartition {
+    TopicPartition::new(topic, PartitionIndex::ZERO)
+}
+
+/// Writes the count of its key for every record.
+pub(super) fn counting(store: &str) -> Topology {
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>("in", Text)
+        .group_by_key()
+        .count(store)
+        .emit_every_update()
+        .to("out", Text);
+    builder.build().unwrap()
+}
+
+/// Also waits until a dropped instance has freed the state directory.
+pub(super) async fn start(topology: &Topology, config: &ClientConfig) -> Streams {
+    eventually(
+        async || match Streams::start(topology.clone(), config).await {
+            Err(StreamsError::StateDirectoryInUse { .. }) => None,
+            started => Some(started.unwrap()),
+        },
+    )
+    .await
+}
+
+pub(super) async fn until_running(streams: &Streams, count: usize) {
+    until(async || {
+        let states = streams.metrics().tasks.into_iter().map(|it| it.state);
+        states.eq(vec![TaskState::Running; count])
+    })
+    .await;
+}
+
+/// The message with which an instance fails, at its start or later.
+pub(super) async fn failure(topology: &Topology, config: &ClientConfig) -> String {
+    let run = async {
+        Streams::start(topology.clone(), config)
+            .await?
+            .ended()
+            .await
+    };
+    tokio::time::timeout(TIMEOUT, run)
+        .await
+        .unwrap()
+        .unwrap_err()
+        .to_string()
+}
+
+#[track_caller]
+pub(super) fn assert_mentions(message: &str, parts: &[&str]) {
+    assert!(parts.iter().all(|it| message.contains(it)), "{message}");
+}
+
+pub(super) async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    eventually(async || holds().await.then_some(())).await;
+}
+
+pub(super) async fn eventually<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = look().await {
+            return found;
+        }
+        assert!(began.elapsed() < TIMEOUT, "the condition never held");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+fn start_broker(dir: &Path, address: &str) -> BrokerProcess {
+    let options = [
+        ["--listen", address],
+        ["--set", "offsets.topic.num.partitions=1"],
+        ["--set", "transaction.state.log.num.partitions=1"],
+    ];
+    BrokerProcess::try_start(&dir.join("broker"), 1, options.as_flattened()).unwrap()
+}
+
+/// The broker that `CORELOG_TEST_BROKER` names, or else one that cargo builds beside this test.
+fn broker_binary() -> &'static Path {
+    static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
+        if let Some(path) = std::env::var_os("CORELOG_TEST_BROKER") {
+            return path.into();
+        }
+        let test = std::env::current_exe().unwrap();
+        let dir = test.ancestors().nth(2).unwrap();
+        let mut build = Command::new(env!("CARGO"));
+        // Naming a test gives the dependencies the features that `cargo test --workspace` built.
+        build.args(["build", "--quiet", "--locked", "--workspace"]);
+        build.args(["--bin", "corelog-broker", "--test", "streams"]);
+        build.args((!cfg!(debug_assertions)).then_some("--release"));
+        build.arg("--target-dir").arg(dir.parent().unwrap());
+        assert!(build.status().unwrap().success(), "the broker is built");
+        dir.join("corelog-broker")
+    });
+    &BUILT
+}

@@ -1,0 +1,9 @@
+//! Instances against a real broker process.
+
+mod bad_input;
+mod exactly_once;
+mod harness;
+mod queries;
+mod restoring;
+mod starting;
+mod time;
