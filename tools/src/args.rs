@@ -14,6 +14,7 @@ use crate::group::arguments::GroupCommand;
 use crate::log::arguments::LogCommand;
 use crate::moment::Moment;
 use crate::produce::arguments::ProduceArguments;
+use crate::streams::StreamsCommand;
 use crate::topic::{ElectArguments, ReassignArguments};
 use crate::transaction::arguments::TransactionCommand;
 
@@ -117,6 +118,11 @@ pub(crate) enum Command {
     Group {
         #[command(subcommand)]
         command: GroupCommand,
+    },
+    /// Reset a Streams application.
+    Streams {
+        #[command(subcommand)]
+        command: StreamsCommand,
     },
     /// List and describe transactions, find those that hang, and abort one.
     Transaction {

@@ -25,6 +25,7 @@ mod notices;
 mod output;
 mod produce;
 mod replicas;
+mod streams;
 mod table;
 mod topic;
 mod transaction;
@@ -96,6 +97,7 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
             Command::Topic { command } => topic::run(command, &cli.global).await,
             Command::Config { command } => config::run(command, &cli.global).await,
             Command::Group { command } => group::run(command, &cli.global).await,
+            Command::Streams { command } => streams::run(command, &cli.global).await,
             Command::Transaction { command } => transaction::run(command, &cli.global).await,
             Command::Produce(arguments) => produce::run(arguments, &cli.global).await,
             Command::Consume(arguments) => consume::run(arguments, &cli.global).await,

@@ -17,5 +17,6 @@ mod log_repair;
 mod log_transactions;
 mod log_verify;
 mod records;
+mod streams;
 mod transactions;
 mod transactions_fixture;

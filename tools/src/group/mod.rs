@@ -192,7 +192,7 @@ async fn delete_offsets(
 }
 
 /// True for a group that the cluster does not know.
-fn is_unknown(error: &AdminError) -> bool {
+pub(crate) fn is_unknown(error: &AdminError) -> bool {
     matches!(error, AdminError::Group { code, .. }
         if *code == corelog_client::ErrorCode::GroupIdNotFound)
 }
