@@ -169,6 +169,12 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with_all = ["workloads", "against", "topic", "records", "consumers", "batch_size", "linger_ms", "acks", "compression", "knee", "keys", "html", "histograms"])]
     pub(crate) transactions: bool,
 
+    /// Verify a Corelog Streams application of two processes: its results must be exact, although
+    /// they are killed, paused and replaced. Implies --cluster 3, --churn-every 2,
+    /// --kill-every 10 and --pause-every 15, unless given
+    #[arg(long, requires = "verify", conflicts_with_all = ["transactions", "brokers", "producers", "group", "record_size", "acks", "durability"])]
+    pub(crate) streams: bool,
+
     /// Also measure a consumer group of N members (1 to 100): its throughput against standalone
     /// consumers, and the cost of a member joining and leaving. Needs more partitions than members,
     /// and adds 50% to the run time. With --verify: the initial size of each group, 4 by default
@@ -251,9 +257,16 @@ pub(crate) enum Command {
 }
 
 impl Args {
-    /// Rejects conflicts that depend on values, which clap's attributes cannot express, and turns
-    /// `--output FILE.html` into `--html`.
+    /// Rejects conflicts that depend on values, which clap's attributes cannot express, turns
+    /// `--output FILE.html` into `--html`, and adds what `--streams` implies.
     pub(crate) fn checked(mut self) -> Result<Self, clap::Error> {
+        if self.streams {
+            let duration = self.duration_s();
+            self.of_cluster.cluster.get_or_insert(3);
+            self.churn_every.get_or_insert(2);
+            self.kill_every.get_or_insert(duration.min(10));
+            self.of_cluster.pause_every.get_or_insert(duration.min(15));
+        }
         let acks = self.acks.unwrap_or(Acks::All);
         let is_cluster = self.of_cluster.cluster.is_some();
         let promises = acks == Acks::All || (acks == Acks::Leader && is_cluster);
@@ -364,7 +377,9 @@ mod tests {
 
     #[test]
     fn contradictions_and_values_out_of_range_are_rejected() {
-        let rejected: [&[&str]; 23] = [
+        let rejected: [&[&str]; 25] = [
+            &["--streams"],
+            &["--streams", "--verify", "--transactions"],
             &["--output", "run.html", "--verify"],
             &["--replication-factor", "3"],
             &["--replication-factor", "0", "-b", "a:1"],

@@ -158,6 +158,11 @@ fn run_verification(args: &Args) -> Result<bool> {
     let plan = VerifyPlan::new(args, &cores::available())?;
     interrupt::watch()?;
     if let Some(cluster) = &plan.cluster {
+        if args.streams {
+            let report = verify::streams::run(&plan, cluster)?;
+            show_report(args, &report)?;
+            return Ok(report.is_good());
+        }
         let report = verify::replicated::run(&plan, cluster)?;
         show_report(args, &report)?;
         return Ok(report.is_good());

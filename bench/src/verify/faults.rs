@@ -64,6 +64,8 @@ pub(crate) enum FaultKind {
     Cycle,
     /// The files of a partition's replicas hold different batches.
     ReplicasDiffer,
+    /// A restored state store differs from the model.
+    WrongState,
     /// A scenario that the run must cover never occurred.
     NotTested,
 }
@@ -95,6 +97,7 @@ impl fmt::Display for FaultKind {
             Self::CommitLost => "commit lost",
             Self::Cycle => "cycle",
             Self::ReplicasDiffer => "replicas differ",
+            Self::WrongState => "wrong state",
             Self::NotTested => "not tested",
         })
     }

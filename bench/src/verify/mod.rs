@@ -17,6 +17,7 @@
 //! | `transactions` | clients and checker for `--transactions` |
 //! | `cluster` | several brokers with fault injection |
 //! | `replicated` | clients for `--cluster` |
+//! | `streams` | application and checker for `--streams` |
 
 mod broker;
 mod churn;
@@ -30,6 +31,7 @@ mod processed;
 pub(crate) mod replicated;
 mod report;
 mod store;
+pub(crate) mod streams;
 pub(crate) mod transactions;
 
 use std::process::ExitCode;
@@ -133,7 +135,9 @@ impl Run {
 
 /// Runs a broker if this process is a verification's child. Otherwise returns `None`.
 pub(crate) fn serve_if_called() -> Option<ExitCode> {
-    broker::serve_if_called().or_else(cluster::serve_if_called)
+    broker::serve_if_called()
+        .or_else(cluster::serve_if_called)
+        .or_else(streams::serve_if_called)
 }
 
 /// Runs the verification. Violations go in the report; an error means that the run was

@@ -89,13 +89,16 @@ impl VerifyPlan {
             "--verify speaks Corelog's own protocol: name the brokers without kafka://"
         );
         let cluster = ClusterPlan::new(args, available_cores)?;
+        let is_plain_cluster = cluster.is_some() && !args.transactions && !args.streams;
         ensure!(
-            cluster.is_none() || args.transactions || args.churn_every.is_none(),
-            "--churn-every is for one broker, or for --transactions: leave it out with --cluster"
+            !is_plain_cluster || args.churn_every.is_none(),
+            "--churn-every is for one broker, --transactions or --streams: leave it out with --cluster"
         );
         let (producers, group, rate, most_records) = if args.transactions {
             use transactions::{APPENDERS, JOBS, MOST_RECORDS, RATE};
             (APPENDERS, JOBS, RATE, MOST_RECORDS)
+        } else if args.streams {
+            (1, cluster::GROUP, cluster::RATE, cluster::MOST_RECORDS)
         } else if cluster.is_some() {
             use cluster::{GROUP, MOST_RECORDS, PRODUCERS, RATE};
             (PRODUCERS, GROUP, RATE, MOST_RECORDS)
@@ -111,7 +114,7 @@ impl VerifyPlan {
         let partitions = args.partitions.unwrap_or(PARTITIONS);
         let places = producers * partitions.unsigned_abs() as usize;
         ensure!(
-            cluster.is_none() || args.transactions || keys >= places,
+            !is_plain_cluster || keys >= places,
             "--keys {keys}: each of {producers} producers needs a key in each of {partitions} partitions, \
              so give {places} or more"
         );

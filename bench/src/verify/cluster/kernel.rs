@@ -15,14 +15,14 @@ fn checked(result: c_int) -> io::Result<()> {
 }
 
 /// The child must not have been reaped, so that its pid cannot have been reused.
-pub(super) fn signal(child: &Child, signal: c_int) -> io::Result<()> {
+pub(crate) fn signal(child: &Child, signal: c_int) -> io::Result<()> {
     let id = libc::pid_t::try_from(child.id()).map_err(io::Error::other)?;
     // SAFETY: kill(2) touches no memory of ours.
     checked(unsafe { libc::kill(id, signal) })
 }
 
 /// Has this process killed when the thread ends that started it, even if it is paused then.
-pub(super) fn die_with_parent() -> io::Result<()> {
+pub(crate) fn die_with_parent() -> io::Result<()> {
     // SAFETY: with this option prctl(2) takes one number.
     checked(unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong) })
 }

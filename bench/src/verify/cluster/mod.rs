@@ -18,7 +18,7 @@ mod compacted;
 mod damage;
 mod disk;
 mod disturbances;
-mod kernel;
+pub(super) mod kernel;
 mod network;
 mod node;
 mod plan;
@@ -46,12 +46,11 @@ use crate::workload::payload::Epoch;
 use disk::Disk;
 use network::Network;
 use node::Node;
-use plan::Disturbance;
 use replicas::Replicas;
 
 pub(crate) use disk::MountNamespace;
 pub(crate) use node::serve_if_called;
-pub(crate) use plan::ClusterPlan;
+pub(crate) use plan::{ClusterPlan, Disturbance};
 
 /// Timeout for any wait on the cluster.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -200,6 +199,10 @@ impl Cluster {
         self.diary().kills.clone()
     }
 
+    pub(crate) fn disturbances(&self) -> BTreeMap<Disturbance, u64> {
+        self.diary().counts.clone()
+    }
+
     /// Whether the faults must have moved leaders: a rolling restart, or many kills.
     pub(crate) fn has_moved_leaders(&self) -> bool {
         const MANY: usize = 40;
@@ -253,7 +256,7 @@ impl Cluster {
         }
         let damages = self.diary().damages.clone();
         let mut report = ClusterReport {
-            disturbances: self.diary().counts.clone(),
+            disturbances: self.disturbances(),
             damages,
             replicas: 0,
             batches_compared: 0,
@@ -345,7 +348,8 @@ impl Cluster {
         idle.try_for_each(|mut node| node.ensure_alive())
     }
 
-    fn note(&self, what: &str) {
+    /// Adds a line to `disturbances.log`.
+    pub(crate) fn note(&self, what: &str) {
         let (elapsed, now) = (self.epoch.elapsed().as_secs_f64(), jiff::Timestamp::now());
         if let Err(error) = writeln!(self.diary().file, "{now:.3} {elapsed:9.3} s  {what}") {
             tracing::warn!(%error, "cannot write the list of disturbances");

@@ -23,7 +23,7 @@ pub(crate) enum Disturbance {
 }
 
 impl Disturbance {
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill",
             Self::Pause => "pause",
