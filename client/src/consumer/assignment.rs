@@ -67,7 +67,7 @@ struct State {
     topic_id: Option<TopicId>,
     /// The partition is being revoked, so `poll` returns none of its records.
     withheld: bool,
-    /// The end offset in the latest fetch response.
+    /// The end offset in the latest fetch response, while the route that it came by is valid.
     known_end: Option<Offset>,
 }
 
@@ -132,6 +132,10 @@ pub(super) struct Route {
 }
 
 impl Route {
+    fn is_same_replica(&self, other: &Self) -> bool {
+        self.node.broker == other.node.broker && self.topic_id == other.topic_id
+    }
+
     /// Follows a route hint to another shard, to a replica in the client's rack or, with an error,
     /// to the new leader. Returns `None` for an error on an already hinted route: brokers that
     /// disagree could redirect forever, so the caller must refresh the metadata.
@@ -298,7 +302,11 @@ impl Assignment {
     }
 
     pub(super) fn set_known_end(&mut self, target: &FetchTarget, end: Offset) {
-        if let Some(state) = self.current(&target.partition, target.generation) {
+        if let Some(state) = self.current(&target.partition, target.generation)
+            && state
+                .route
+                .is_some_and(|it| it.is_same_replica(&target.route))
+        {
             state.known_end = Some(end);
         }
     }
@@ -435,6 +443,7 @@ impl Assignment {
                 FetchState::Seeking(_) => None,
             };
             state.target = FetchState::Stopped { position };
+            state.known_end = None;
         }
     }
 
@@ -511,7 +520,7 @@ impl Assignment {
                     is_hinted: false,
                 })
             });
-            state.route = route;
+            state.set_route(route);
             complete &= route.is_some()
                 || !matches!(state.target, FetchState::At { .. })
                 || image.is_leaderless(partition);
@@ -524,7 +533,7 @@ impl Assignment {
         if let Some(state) = self.partitions.get_mut(partition)
             && state.route.as_ref() == Some(route)
         {
-            state.route = None;
+            state.set_route(None);
             self.stale_metadata_version = self.stale_metadata_version.max(version);
         }
     }
@@ -539,7 +548,7 @@ impl Assignment {
         if let Some(state) = self.partitions.get_mut(partition)
             && state.route.as_ref() == Some(from)
         {
-            state.route = Some(to);
+            state.set_route(Some(to));
         }
     }
 
@@ -606,6 +615,14 @@ impl Assignment {
 }
 
 impl State {
+    fn set_route(&mut self, route: Option<Route>) {
+        let routes = self.route.zip(route);
+        if !routes.is_some_and(|(old, new)| old.is_same_replica(&new)) {
+            self.known_end = None;
+        }
+        self.route = route;
+    }
+
     fn is_fetchable(&self) -> bool {
         !self.paused
             && !self.withheld

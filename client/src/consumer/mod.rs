@@ -364,7 +364,10 @@ impl Consumer {
     }
 
     /// Like [`end_offsets`](Self::end_offsets), as of the latest fetch response, without a request.
-    /// `None` if the partition is not assigned, or nothing has arrived since its last seek.
+    ///
+    /// `None` if the partition is not assigned, or no response has arrived since its last seek,
+    /// failed fetch or change of leader. With `fetch.mode=subscribe`, that can last until the
+    /// partition has another record.
     #[must_use]
     pub fn known_end_offset(&self, partition: &TopicPartition) -> Option<Offset> {
         self.shared.assignment().known_end(partition)

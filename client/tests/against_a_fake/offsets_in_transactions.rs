@@ -121,8 +121,8 @@ async fn tied_offsets_are_sent_even_if_unchanged_until_the_partition_is_released
 }
 
 #[tokio::test]
-async fn a_standalone_consumer_resumes_at_a_committed_offset_and_learns_the_end() {
-    let broker = broker().await;
+async fn a_standalone_consumer_resumes_at_a_committed_offset_and_knows_the_end_while_connected() {
+    let mut broker = broker().await;
     let mut consumer = Consumer::new(&broker.config()).await.unwrap();
     let partitions = [TopicPartition::new("orders", PartitionIndex::ZERO)];
     let (partition, committed) = (&partitions[0], Offset::new(3).into());
@@ -135,6 +135,16 @@ async fn a_standalone_consumer_resumes_at_a_committed_offset_and_learns_the_end(
     let records = consumer.poll(Duration::from_secs(30)).await.unwrap();
     assert_eq!(records[0].offset, Offset::new(3));
     assert_eq!(consumer.known_end_offset(partition), Some(Offset::new(5)));
+
+    broker.stop().await;
+    let forgotten = async {
+        while consumer.known_end_offset(partition).is_some() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), forgotten)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
