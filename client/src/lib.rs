@@ -170,9 +170,9 @@ pub use admin::{
     TopicDescription, TopicListing, TopicReplicas, TopicSelector, TransactionDescription,
     TransactionFilter,
 };
-pub use config::{
-    AutoOffsetReset, ClientConfig, ConfigReader, FetchMode, Partitioner, parse_iso_duration,
-};
+#[doc(hidden)]
+pub use config::ConfigReader;
+pub use config::{AutoOffsetReset, ClientConfig, FetchMode, Partitioner, parse_iso_duration};
 pub use consumer::{Consumer, ConsumerBatch, ConsumerRecords, SeekTo};
 pub use error::{
     AdminError, ConfigError, ConnectError, ConnectionError, ConsumeError, GroupError, ProduceError,

@@ -8,17 +8,10 @@ use std::time::Duration;
 
 use super::{ClientConfig, ConfigError, ConnectionSettings};
 
-/// Reads the settings of a library that is built on the clients, with the clients' own errors.
+/// Reads settings, and rejects the names that were not read.
 ///
-/// ```
-/// use corelog_client::{ClientConfig, ConfigReader};
-///
-/// let config = ClientConfig::new().set("thread", 4);
-/// let mut reader = ConfigReader::new(&config);
-/// assert_eq!(reader.number("threads", 1, 1..=64), Ok(1));
-/// let error = reader.finish("mirror").unwrap_err();
-/// assert!(error.to_string().ends_with("did you mean `threads`?"));
-/// ```
+/// Public only for `corelog-streams`. It is not part of the API, and may change in any release.
+#[doc(hidden)]
 #[derive(Debug)]
 pub struct ConfigReader<'a> {
     config: &'a ClientConfig,
