@@ -540,6 +540,12 @@ impl GroupConsumer {
     /// Like [`offsets_at`](Self::offsets_at), for partitions of any topic that are read by whoever
     /// is assigned `owned`. The transaction commits only while this member owns that partition.
     /// These offsets are sent even if unchanged, so they also fence a transaction without input.
+    ///
+    /// Ownership is as of this call. If `owned` was lost and assigned again since the records were
+    /// read, another member may have processed them, and nothing refuses these offsets. So abort
+    /// the transaction whenever `owned` leaves the [`assignment`](Self::assignment). To see that
+    /// every time, use [`must_rebalance`](Self::must_rebalance) and
+    /// [`rebalance`](Self::rebalance): a single `poll` can release a partition and regain it.
     #[must_use]
     pub fn offsets_tied_to(
         &self,
