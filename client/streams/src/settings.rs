@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use corelog_client::{ClientConfig, ConfigError, ConfigReader, OffsetQuery};
 
+use crate::state::default_state_dir;
 use crate::task::TaskSettings;
 
 const MAX_MS: u64 = i32::MAX as u64;
@@ -88,7 +89,7 @@ impl Settings {
             .set("isolation.level", "read_committed");
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         let state_dir = reader.text("state.dir").map(PathBuf::from);
-        let state_dir = state_dir.unwrap_or_else(|| std::env::temp_dir().join("corelog-streams"));
+        let state_dir = state_dir.unwrap_or_else(default_state_dir);
         let replication_factor = reader.number("replication.factor", -1, -1..=i16::MAX)?;
         let resets = [
             ("earliest", Some(OffsetQuery::Earliest)),

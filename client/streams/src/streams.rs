@@ -45,7 +45,7 @@ use crate::{
 /// |---|---|---|
 /// | `application.id` | required | names the group, and begins the names of internal topics |
 /// | `application.server` | none | what [`QueryError::NotLocal`] tells other instances of this one, such as `host:port` |
-/// | `state.dir` | `corelog-streams` in the temporary directory | holds the stores; each instance of an application needs its own |
+/// | `state.dir` | `corelog-streams-UID` in the temporary directory | holds the stores; each instance of an application needs its own |
 /// | `num.stream.threads` | one for each core | worker threads |
 /// | `processing.guarantee` | `exactly_once_v2` | the only one |
 /// | `commit.interval.ms` | 100 | how long a transaction takes records, and so how long output is invisible |

@@ -40,6 +40,8 @@ impl StateDirectory {
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         builder.recursive(true).create(path).map_err(failed)?;
+        #[cfg(unix)]
+        super::default_directory::check_owner_if_default(path).map_err(failed)?;
         let lock = File::options()
             .create(true)
             .append(true)

@@ -4,6 +4,7 @@
 //! nor a crash needs a rollback: the store is restored from the mark on.
 
 mod changes;
+mod default_directory;
 mod directory;
 mod disk;
 mod layers;
@@ -12,6 +13,7 @@ mod restore;
 mod store;
 mod tables;
 
+pub(crate) use default_directory::default_state_dir;
 pub(crate) use directory::StateDirectory;
 pub(crate) use mark::Position;
 pub(crate) use restore::{EXPIRED_BEFORE_HEADER, Restorer};
