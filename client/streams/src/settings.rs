@@ -50,7 +50,6 @@ pub(crate) struct Settings {
     pub(crate) uncommitted_bytes: usize,
     pub(crate) cache_bytes: usize,
     pub(crate) replication_factor: Option<i16>,
-    pub(crate) additional_retention_ms: i64,
     /// Where a stream without a committed offset starts. `None` makes that an error.
     pub(crate) offset_reset: Option<OffsetQuery>,
     pub(crate) admin: ClientConfig,
@@ -120,11 +119,6 @@ impl Settings {
             )?,
             cache_bytes: reader.number("statestore.cache.max.bytes", 256 << 20, 0..=usize::MAX)?,
             replication_factor: (replication_factor != -1).then_some(replication_factor),
-            additional_retention_ms: reader.number(
-                "windowstore.changelog.additional.retention.ms",
-                86_400_000,
-                0..=i64::MAX,
-            )?,
             offset_reset: reader.choice(OFFSET_RESET, Some(OffsetQuery::Earliest), &resets)?,
             server: reader.text("application.server").map(str::to_owned),
             admin: pass_on(reader, &[API_TIMEOUT], connections),

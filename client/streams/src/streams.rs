@@ -29,6 +29,10 @@ use crate::{
 /// after a crash. It verifies its files, and replays the changelogs from the last checkpoint. A file
 /// that is damaged, too old or of another topic is rebuilt.
 ///
+/// State expires by stream time alone, so no stop is too long for it. But the broker deletes the
+/// offsets of an application that is stopped for `offsets.retention.minutes` (7 days): raise that
+/// first, or tasks with state fail with [`StreamsError::OffsetsLost`].
+///
 /// While an instance is away, its tasks wait for the broker's `group.consumer.session.timeout.ms`
 /// (45 s), unless it ended with [`close_and_leave`](Self::close_and_leave). A task that moves is
 /// restored before it runs: there are no standby replicas.
@@ -62,8 +66,7 @@ use crate::{
 /// | `statestore.uncommitted.max.bytes` | 67108864 | changes at which a worker commits early |
 /// | `statestore.checkpoint.interval.ms` | 10000 | how often committed changes are written to the files |
 /// | `state.cleanup.delay.ms` | 600000 | how long the files of a task that has moved are kept |
-/// | `repartition.purge.interval.ms` | 30000 | how often processed records are deleted from repartition topics |
-/// | `windowstore.changelog.additional.retention.ms` | 86400000 | how long a new changelog keeps windows beyond their store's retention |
+/// | `repartition.purge.interval.ms` | 30000 | how often processed records are deleted from repartition topics, and expired windows from changelogs |
 ///
 /// Each worker's [`Producer`](corelog_client::Producer) gets `batch.size`, `buffer.memory`,
 /// `compression.type`, `delivery.timeout.ms`, `linger.ms`, `max.block.ms` and `max.request.size`. Its

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_client::DeleteUntil;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -18,7 +17,7 @@ const SECOND: Duration = Duration::from_secs(1);
 pub(super) async fn run(instance: &Arc<Instance>) -> Result<(), StreamsError> {
     tokio::select! {
         result = check_topics(instance) => result,
-        result = purge_repartition_topics(instance) => result,
+        never = purge_internal_topics(instance) => never,
         never = delete_unused_files(instance) => never,
         never = name_blocking_operators(instance) => never,
     }
@@ -48,36 +47,10 @@ async fn check_topics(instance: &Instance) -> Result<(), StreamsError> {
     }
 }
 
-/// Deletes the records whose offsets are committed, for the tasks that run here.
-async fn purge_repartition_topics(instance: &Instance) -> Result<(), StreamsError> {
-    let Instance {
-        admin,
-        settings,
-        topology,
-        ..
-    } = instance;
+async fn purge_internal_topics(instance: &Instance) -> ! {
     loop {
-        sleep(settings.purge_interval).await;
-        let committed = retrying(|| admin.group_offsets(settings.application_id())).await?;
-        let mut deletions = Vec::new();
-        for task in instance.workers.iter().flat_map(|it| it.task_ids()) {
-            let sources = &topology.subtopologies()[task.subtopology].sources;
-            for (source, partition) in sources.iter().zip(instance.sources_of(task)) {
-                if topology.topics()[source.topic].internal
-                    && let Some(at) = committed.get(&partition)
-                {
-                    deletions.push((partition, DeleteUntil::Offset(at.offset)));
-                }
-            }
-        }
-        if let Some(error) = admin
-            .delete_records(&deletions)
-            .await
-            .into_values()
-            .find_map(Result::err)
-        {
-            warn!(%error, "a repartition topic is not purged this time");
-        }
+        sleep(instance.settings.purge_interval).await;
+        instance.purge().await;
     }
 }
 

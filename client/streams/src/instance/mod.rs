@@ -4,6 +4,7 @@ mod lifecycle;
 mod maintenance;
 mod members;
 mod partition_counts;
+mod purge;
 pub(crate) mod state_thread;
 mod topics;
 mod upstream;
@@ -24,6 +25,7 @@ use crate::state::{StateDirectory, StateStore};
 use crate::worker::WorkerHandle;
 use crate::{TaskId, Topology};
 use members::MemberCache;
+use purge::ExpiredRecords;
 
 pub(crate) type CommittedOffsets = BTreeMap<TopicPartition, CommittedOffset>;
 
@@ -37,6 +39,7 @@ pub(crate) struct Instance {
     /// Only for the state thread, on which its connections live.
     pub(crate) admin: Admin,
     members: MemberCache,
+    pub(crate) expired_records: ExpiredRecords,
     /// Bounds the connections and the memory of restores.
     pub(crate) restores: Semaphore,
     pub(crate) upstream: watch::Sender<Observation>,

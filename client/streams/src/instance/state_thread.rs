@@ -4,14 +4,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use corelog_client::Admin;
 use futures_util::future::{join_all, try_join_all};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::time::timeout;
 use tracing::info;
 
-use super::{Instance, Lifecycle, MemberCache, Phase, Topics, maintenance, upstream};
+use super::{
+    ExpiredRecords, Instance, Lifecycle, MemberCache, Phase, Topics, maintenance, upstream,
+};
 use crate::Topology;
 use crate::error::StreamsError;
 use crate::settings::Settings;
@@ -19,6 +23,7 @@ use crate::state::{Restorer, StateDirectory, checkpoint};
 use crate::worker::{Query, Worker, WorkerHandle};
 
 const CONCURRENT_RESTORES: usize = 4;
+const LAST_PURGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The receiver gets the instance once all workers are connected, and nothing after a failure.
 pub(crate) fn spawn(
@@ -85,6 +90,7 @@ async fn prepare(
         state_thread: Handle::current(),
         admin,
         members: MemberCache::default(),
+        expired_records: ExpiredRecords::default(),
         restores: Semaphore::new(CONCURRENT_RESTORES),
         upstream: watch::Sender::default(),
         global_stores,
@@ -139,5 +145,7 @@ async fn close(instance: &Instance) -> Result<(), StreamsError> {
     if instance.lifecycle.leaves_group.load(Ordering::Acquire) {
         instance.remove_members_from(0).await?;
     }
+    // Every run of the application may be shorter than the purge interval.
+    timeout(LAST_PURGE_TIMEOUT, instance.purge()).await.ok();
     checkpoint(instance.global_stores.values().cloned().collect()).await
 }

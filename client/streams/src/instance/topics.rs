@@ -38,7 +38,8 @@ pub(crate) struct Topic {
     pub(crate) id: TopicId,
     pub(crate) partitions: usize,
     pub(crate) delete_retention_ms: i64,
-    is_compacted: bool,
+    /// Whether the broker deletes records by their age or size.
+    has_retention: bool,
 }
 
 type Existing = BTreeMap<String, Topic>;
@@ -83,7 +84,10 @@ impl Topic {
             delete_retention_ms: config("delete.retention.ms")
                 .and_then(|it| it.parse().ok())
                 .unwrap_or(0),
-            is_compacted: config("cleanup.policy").is_some_and(|it| it.contains("compact")),
+            has_retention: config("cleanup.policy").is_some_and(|it| it.contains("delete"))
+                && ["retention.ms", "retention.bytes"]
+                    .into_iter()
+                    .any(|name| config(name).is_some_and(|it| !it.starts_with('-'))),
         }
     }
 
@@ -237,18 +241,16 @@ impl<'a> Plan<'a> {
 
     /// The changelog of `store`, or else a repartition topic.
     fn new_topic(&self, name: &str, partitions: usize, store: Option<&StoreSpec>) -> NewTopic {
-        let (policy, retention_ms) = match store.map(|it| it.layout) {
-            None => ("delete", -1),
-            Some(Layout::KeyValue) => ("compact", -1),
-            Some(Layout::TimeFirst { retention_ms } | Layout::TimeLast { retention_ms, .. }) => (
-                "compact,delete",
-                retention_ms.saturating_add(self.settings.additional_retention_ms),
-            ),
+        // `delete` only allows purging.
+        let policy = match store.map(|it| it.layout) {
+            None => "delete",
+            Some(Layout::KeyValue) => "compact",
+            Some(Layout::TimeFirst { .. } | Layout::TimeLast { .. }) => "compact,delete",
         };
         // No default of the broker may delete these records early, restamp them or refuse their times.
         let configs = [
             ("cleanup.policy", policy.to_owned()),
-            ("retention.ms", retention_ms.to_string()),
+            ("retention.ms", "-1".to_owned()),
             ("retention.bytes", "-1".to_owned()),
             ("segment.bytes", SEGMENT_BYTES.to_string()),
             ("message.timestamp.type", "CreateTime".to_owned()),
@@ -270,11 +272,15 @@ impl<'a> Plan<'a> {
             of_stores: found(&self.of_stores),
         };
         for (store, topic) in self.topology.stores().iter().zip(&topics.of_stores) {
-            if !topic.is_compacted {
+            if topic.has_retention {
+                let remedy = match store.layout {
+                    Layout::KeyValue => "cleanup.policy=compact",
+                    _ => "retention.ms=-1 and retention.bytes=-1",
+                };
                 warn!(
                     store = store.name,
                     topic = &*topic.name,
-                    "a restore will lack what retention deletes: set cleanup.policy=compact on the topic"
+                    "a restore will lack what retention deletes: set {remedy} on the topic"
                 );
             }
         }

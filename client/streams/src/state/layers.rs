@@ -30,6 +30,9 @@ impl Layers {
     pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
         let time = self.layout.time_of(key);
         let bucket = bucket_of(self.layout, time);
+        if time.is_some() {
+            self.mark.note_bucket(bucket);
+        }
         self.set(TableKind::Entries.of(bucket), key, value);
         if let (Layout::TimeLast { indexed: true, .. }, Some(time)) = (self.layout, time) {
             let mut by_time = SmallVec::<[u8; 128]>::from_slice(&time.to_be_bytes());
@@ -47,8 +50,9 @@ impl Layers {
 
     /// Drops the buckets that lie wholly before a time.
     pub(crate) fn expire_before(&mut self, time: i64) {
-        self.recent
-            .expire_before(bucket_of(self.layout, Some(time)));
+        let bucket = bucket_of(self.layout, Some(time));
+        self.recent.expire_before(bucket);
+        self.mark.expire_before(bucket);
     }
 
     pub(crate) fn advance_mark(&mut self, partition: PartitionIndex, position: Position) {

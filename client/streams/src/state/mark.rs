@@ -6,6 +6,11 @@ use std::ops::Range;
 use bytes::Buf;
 use corelog_client::{CommittedOffset, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 
+use super::bucket_offsets::BucketOffsets;
+
+/// Stands where the next position's partition would.
+const END_OF_POSITIONS: [u8; 4] = (-1_i32).to_be_bytes();
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) topic_id: TopicId,
@@ -13,6 +18,7 @@ pub(super) struct Mark {
     pub(super) time: Timestamp,
     /// The partitions that had records: one at most, except in a global store.
     pub(super) positions: BTreeMap<PartitionIndex, Position>,
+    pub(super) buckets: BucketOffsets,
 }
 
 /// The offset after a record, and that record's leader epoch or a later one.
@@ -31,7 +37,37 @@ impl Mark {
             topic_id,
             time: Timestamp::now(),
             positions: BTreeMap::new(),
+            buckets: BucketOffsets::default(),
         }
+    }
+
+    /// Notes a record of a windowed store, before the mark moves past it.
+    #[inline]
+    pub(super) fn note_bucket(&mut self, bucket: i64) {
+        self.buckets.note(bucket, || {
+            self.positions
+                .values()
+                .next()
+                .map_or(Offset::ZERO, |it| it.offset)
+        });
+    }
+
+    pub(super) fn expire_before(&mut self, bucket: i64) {
+        self.buckets.expire_before(bucket);
+    }
+
+    /// In the changelog of a windowed store, all records before this offset have expired.
+    pub(super) fn expired_until(&self) -> Option<Offset> {
+        let position = self.positions.values().next()?;
+        Some(self.buckets.first().unwrap_or(position.offset))
+    }
+
+    /// Whether a changelog has nothing beyond the mark but the marker of its last transaction.
+    pub(super) fn is_at_last_marker(&self, targets: &Targets) -> bool {
+        targets.iter().all(|(partition, target)| {
+            let position = self.positions.get(partition);
+            position.is_some_and(|it| target.end.distance_from(it.offset) <= 1)
+        })
     }
 
     /// Why the store has to be rebuilt, if it has to.
@@ -60,7 +96,7 @@ impl Mark {
     }
 
     /// Topic id (16 bytes), time (8), then for each position: partition (4), offset (8), and leader
-    /// epoch or -1 (4). Numbers are big-endian.
+    /// epoch or -1 (4). If there are [`BucketOffsets`], -1 (4) and those. Numbers are big-endian.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = self.topic_id.as_bytes().to_vec();
         bytes.extend(self.time.get().to_be_bytes());
@@ -69,6 +105,10 @@ impl Mark {
             bytes.extend(position.offset.get().to_be_bytes());
             bytes.extend(LeaderEpoch::to_sentinel(position.epoch).to_be_bytes());
         }
+        if self.buckets.first().is_some() {
+            bytes.extend(END_OF_POSITIONS);
+            self.buckets.encode(&mut bytes);
+        }
         bytes
     }
 
@@ -76,7 +116,7 @@ impl Mark {
         let (topic_id, mut rest) = bytes.split_first_chunk()?;
         let time = Timestamp::new(rest.try_get_i64().ok()?);
         let mut positions = BTreeMap::new();
-        while !rest.is_empty() {
+        while !rest.is_empty() && !rest.starts_with(&END_OF_POSITIONS) {
             let partition = PartitionIndex::from_sentinel(rest.try_get_i32().ok()?)?;
             let offset = Offset::from_sentinel(rest.try_get_i64().ok()?)?;
             let epoch = LeaderEpoch::from_sentinel(rest.try_get_i32().ok()?);
@@ -86,6 +126,7 @@ impl Mark {
             topic_id: TopicId::from_bytes(*topic_id),
             time,
             positions,
+            buckets: BucketOffsets::decode(rest.strip_prefix(&END_OF_POSITIONS).unwrap_or(rest))?,
         })
     }
 }

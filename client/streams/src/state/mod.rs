@@ -3,6 +3,7 @@
 //! A store holds exactly the committed records of its topic before its mark. So neither an abort
 //! nor a crash needs a rollback: the store is restored from the mark on.
 
+mod bucket_offsets;
 mod changes;
 mod default_directory;
 mod directory;

@@ -60,6 +60,12 @@ impl<'a> Restorer<'a> {
         loop {
             let began = Timestamp::now();
             let targets = retrying(|| self.targets(partitions, end)).await?;
+            if self.spec.origin == Origin::Changelog
+                && self.store.read().mark.is_at_last_marker(&targets)
+            {
+                // However old the store is, it has missed no tombstone.
+                self.store.write().renew_mark(began);
+            }
             let oldest = began.saturating_add(-(self.topic.delete_retention_ms / 2));
             let defect = self
                 .store

@@ -7,7 +7,7 @@ use std::mem;
 use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use corelog_client::TopicId;
+use corelog_client::{Offset, TopicId};
 
 use super::blocking;
 use super::changes::Changes;
@@ -70,6 +70,13 @@ impl StateStore {
     /// Whether its topic had a committed record.
     pub(crate) fn has_records(&self) -> bool {
         !self.read().mark.positions.is_empty()
+    }
+
+    /// The offset before which its changelog has only expired windows, if it has any.
+    pub(crate) fn expired_until(&self) -> Option<Offset> {
+        let layers = self.read();
+        let until = layers.mark.expired_until();
+        until.filter(|it| layers.layout != Layout::KeyValue && *it > Offset::ZERO)
     }
 
     /// The memory of the changes that wait for a checkpoint.

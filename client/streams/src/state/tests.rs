@@ -55,9 +55,9 @@ fn mark() -> Mark {
         epoch: Some(LeaderEpoch::new(3)),
     };
     Mark {
-        topic_id: TOPIC,
         time: Timestamp::new(1_000),
         positions: [(PartitionIndex::new(2), position)].into(),
+        ..Mark::empty(TOPIC)
     }
 }
 
@@ -243,4 +243,34 @@ fn a_file_is_deleted_only_after_it_was_unused_for_the_delay() {
     drop(store);
     assert!(survives(600));
     assert!(!survives(0));
+}
+
+#[test]
+fn a_changelog_has_expired_up_to_the_first_commit_with_an_unexpired_bucket() {
+    let (_dir, directory) = directory();
+    let store = open(&directory, WINDOWS);
+    for (end, bucket) in (1..).zip([0, 0, 2, 1, 0, 3, 2]) {
+        let position = Position {
+            offset: Offset::new(end),
+            epoch: None,
+        };
+        store.write().apply(&key(4 * bucket), Some(&[]));
+        store.write().advance_mark(PartitionIndex::ZERO, position);
+    }
+    store.write_checkpoint().unwrap();
+    drop(store);
+    let store = open(&directory, WINDOWS);
+    for (bucket, until) in (0..).zip([None, Some(2), Some(2), Some(5), Some(7)]) {
+        store.write().expire_before(bucket * BUCKET_MS);
+        assert_eq!(store.expired_until(), until.map(Offset::new), "{bucket}");
+    }
+}
+
+#[test]
+fn bucket_offsets_follow_the_positions_of_a_mark() {
+    let (mut mark, mut bytes) = (mark(), mark().encode());
+    mark.note_bucket(9);
+    bytes.extend(b"\xff\xff\xff\xff\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x05");
+    assert_eq!(mark.encode(), bytes);
+    assert_eq!(Mark::decode(&bytes), Some(mark));
 }

@@ -156,13 +156,15 @@ impl Worker {
             store.advance_mark(partition, position);
         }
         store.renew_mark(now);
+        drop(store);
+        let expired = &self.instance.expired_records;
+        expired.report(staged.store, partition, &active.stores[&staged.store]);
         Ok(())
     }
 }
 
 impl Staged {
-    /// The records have the clock's time. With event time, retention would delete open windows as
-    /// soon as they are written while old input is processed.
+    /// The records have the clock's time. Their event time is in the value.
     async fn send(
         &mut self,
         producer: &Producer,

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use broker_process::BrokerProcess;
 use corelog_client::{
-    Admin, ClientConfig, Consumer, ConsumerRecord, NewTopic, Offset, OffsetQuery, PartitionIndex,
-    Producer, ProducerRecord, TopicPartition,
+    Admin, ClientConfig, ConfigChange, Consumer, ConsumerRecord, DeleteUntil, NewTopic, Offset,
+    OffsetQuery, PartitionIndex, Producer, ProducerRecord, TopicPartition,
 };
 use corelog_streams::{Streams, StreamsBuilder, StreamsError, TaskState, Text, Topology};
 use tempfile::TempDir;
@@ -109,6 +109,23 @@ impl Cluster {
             records.extend(polled.into_iter().map(spelled));
         }
         records
+    }
+
+    pub(super) async fn configure(&self, topic: &str, name: &str, value: &str) {
+        let change = ConfigChange {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
+        };
+        self.admin
+            .alter_topic_configs(topic, &[change])
+            .await
+            .unwrap();
+    }
+
+    pub(super) async fn delete_before(&self, topic: &str, offset: Offset) {
+        let deletion = [(first_partition(topic), DeleteUntil::Offset(offset))];
+        let results = self.admin.delete_records(&deletion).await;
+        assert!(results.values().all(Result::is_ok), "{results:?}");
     }
 
     pub(super) async fn offset(&self, topic: &str, query: OffsetQuery) -> Offset {

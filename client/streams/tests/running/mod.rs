@@ -5,5 +5,6 @@ mod exactly_once;
 mod harness;
 mod queries;
 mod restoring;
+mod retention;
 mod starting;
 mod time;

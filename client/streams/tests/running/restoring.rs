@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use corelog_client::{ConfigChange, DeleteUntil, OffsetQuery, Producer, ProducerRecord};
+use corelog_client::{OffsetQuery, Producer, ProducerRecord};
 use corelog_streams::{StreamsBuilder, Text, Timestamp};
 use redb::{Database, ReadableTable, TableDefinition};
 
-use super::harness::{CHANGELOG, Cluster, TIMEOUT, counting, first_partition, start, until};
+use super::harness::{CHANGELOG, Cluster, TIMEOUT, counting, start, until};
 
 /// Runs the instance `a` for one more record, which must get this count.
 async fn count_to(cluster: &Cluster, count: usize) {
@@ -45,29 +45,19 @@ async fn a_restart_reads_only_what_follows_the_mark_also_after_a_leader_change()
     cluster.read("out", 2).await;
     streams.close(TIMEOUT).await.unwrap();
 
-    let policy = ConfigChange {
-        name: "cleanup.policy".to_owned(),
-        value: Some("delete".to_owned()),
-    };
     cluster
-        .admin
-        .alter_topic_configs(CHANGELOG, &[policy])
-        .await
-        .unwrap();
+        .configure(CHANGELOG, "cleanup.policy", "delete")
+        .await;
+    // A file that has the last commit is never too old.
+    cluster
+        .configure(CHANGELOG, "delete.retention.ms", "0")
+        .await;
     let marker = cluster
         .offset(CHANGELOG, OffsetQuery::Latest)
         .await
         .checked_add(-1)
         .unwrap();
-    let deletion = [(first_partition(CHANGELOG), DeleteUntil::Offset(marker))];
-    assert!(
-        cluster
-            .admin
-            .delete_records(&deletion)
-            .await
-            .values()
-            .all(Result::is_ok)
-    );
+    cluster.delete_before(CHANGELOG, marker).await;
     count_to(&cluster, 3).await;
 }
 

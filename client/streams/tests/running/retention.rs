@@ -1,0 +1,70 @@
+//! Which records are deleted, and what a task does if it still needed them.
+
+use std::time::Duration;
+
+use corelog_client::{Offset, OffsetQuery, ProducerRecord};
+use corelog_streams::{JoinWindows, StreamsBuilder, Text, TimeWindows, Timestamp};
+
+use super::harness::{CHANGELOG, Cluster, TIMEOUT, start, until};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn send(cluster: &Cluster, topic: &str, minute: i64) {
+    let record = ProducerRecord::to(topic)
+        .key("k")
+        .timestamp(Timestamp::new(minute * 60_000));
+    cluster.send(record.value(&minute.to_string())).await;
+}
+
+/// An application is stopped over a weekend, and returns without its files. If the changelogs had
+/// expired by the clock, it would count its open windows from zero, and miss partners in its joins.
+#[tokio::test]
+async fn changelogs_lose_their_expired_windows_and_nothing_else() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("other", 1), ("out", 1), ("pairs", 1)]).await;
+    let builder = StreamsBuilder::new();
+    let [input, other] = ["in", "other"].map(|it| builder.stream::<String, u64>(it, Text));
+    input
+        .clone()
+        .join(other, JoinWindows::within(MINUTE), "join", |_, a, b| a + b)
+        .to("pairs", Text);
+    input
+        .group_by_key()
+        .windowed_by(TimeWindows::tumbling(MINUTE))
+        .count("counts")
+        .updates()
+        .map_values(|it| it.value)
+        .to("out", Text);
+    let topology = builder.build().unwrap();
+    let config = |instance| {
+        cluster
+            .config(instance)
+            .set("repartition.purge.interval.ms", 20)
+    };
+
+    // The second run knows from its files where the first one's windows are.
+    for (count, minute) in [(1, 0), (2, 60)] {
+        let streams = start(&topology, &config("a")).await;
+        send(&cluster, "in", minute).await;
+        cluster.read("out", count).await;
+        for changelog in [CHANGELOG, "app-join-left-changelog"] {
+            let described = cluster
+                .admin
+                .describe_topics(&[changelog])
+                .await
+                .unwrap()
+                .remove(0);
+            let mut configs = described.unwrap().configs.into_iter();
+            assert!(configs.any(|it| it.name == "retention.ms" && it.value == "-1"));
+            let log_start = || cluster.offset(changelog, OffsetQuery::Earliest);
+            until(async || (log_start().await > Offset::ZERO) == (minute > 0)).await;
+        }
+        streams.close_and_leave(TIMEOUT).await.unwrap();
+    }
+
+    let streams = start(&topology, &config("b")).await;
+    send(&cluster, "other", 61).await;
+    assert_eq!(cluster.read("pairs", 1).await, ["k=121"]);
+    send(&cluster, "in", 60).await;
+    assert_eq!(cluster.read("out", 3).await, ["k=1", "k=1", "k=2"]);
+    streams.close(TIMEOUT).await.unwrap();
+}
