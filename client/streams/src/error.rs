@@ -94,6 +94,33 @@ pub enum StreamsError {
         /// The store's name.
         store: String,
     },
+    /// Unprocessed records were deleted from a repartition topic or, with `auto.offset.reset=none`,
+    /// from any source.
+    #[error("{partition} starts at offset {log_start_offset}, but was read only up to {offset}; skip the deleted records with `corelog group reset-offsets`, or {}", reset(.application_id))]
+    #[non_exhaustive]
+    InputDeleted {
+        /// `application.id`.
+        application_id: String,
+        /// A source partition.
+        partition: TopicPartition,
+        /// The task's position.
+        offset: Offset,
+        /// The first offset that is left.
+        log_start_offset: Offset,
+    },
+    /// A source has lost records that were already read, as after an unclean leader election.
+    #[error("{partition} was read up to offset {offset}, but has those records only up to {end_offset}: it was truncated or recreated; continue there with `corelog group reset-offsets`, or {}", reset(.application_id))]
+    #[non_exhaustive]
+    InputTruncated {
+        /// `application.id`.
+        application_id: String,
+        /// A source partition.
+        partition: TopicPartition,
+        /// The task's position.
+        offset: Offset,
+        /// Where the log ends, or diverges from what was read.
+        end_offset: Offset,
+    },
     /// Another instance of the application has the same `state.dir`.
     #[error("{} is in use by another instance; give each its own state.dir", .path.display())]
     #[non_exhaustive]

@@ -152,13 +152,8 @@ impl Settings {
             .set("enable.auto.commit", false)
     }
 
-    /// A task that retention has overtaken skips no more than was deleted, even with `latest`.
-    pub(crate) fn source_consumer(&self) -> ClientConfig {
-        let reset = self.offset_reset.map_or("none", |_| "earliest");
-        self.consumer.clone().set(OFFSET_RESET, reset)
-    }
-
-    pub(crate) fn restore_consumer(&self) -> ClientConfig {
+    /// It never resets a position: what is safe depends on the topic.
+    pub(crate) fn consumer(&self) -> ClientConfig {
         self.consumer.clone().set(OFFSET_RESET, "none")
     }
 }

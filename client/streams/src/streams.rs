@@ -54,7 +54,7 @@ use crate::{
 /// | `processing.guarantee` | `exactly_once_v2` | the only one |
 /// | `commit.interval.ms` | 100 | how long a transaction takes records, and so how long output is invisible |
 /// | `transaction.timeout.ms` | 10000 | the broker aborts a transaction after this time |
-/// | `auto.offset.reset` | `earliest` | where a stream without a committed offset starts: also `latest` or `none`. Tables start at the beginning. After retention has deleted unread records, `none` fails and the others continue at the oldest one |
+/// | `auto.offset.reset` | `earliest` | where a stream without a committed offset starts: also `latest` or `none`. Tables start at the beginning. After retention has deleted unread records, `none` fails and the others continue at the oldest one. A truncated source and a gap in a repartition topic always fail |
 /// | `errors.dead.letter.queue.topic.name` | none | an existing topic for the records that fail |
 /// | `replication.factor` | -1: the broker's | of new internal topics |
 /// | `max.task.idle.ms` | 0 | how long a task waits for a source that has no more records |

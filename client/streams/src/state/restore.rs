@@ -133,7 +133,7 @@ impl<'a> Restorer<'a> {
             .list_offsets(partitions, OffsetQuery::Latest)
             .await?;
         if Canary::RestoreEndsAtLastStableOffset.is_planted() {
-            let consumer = Consumer::new(&self.instance.settings.restore_consumer()).await?;
+            let consumer = Consumer::new(&self.instance.settings.consumer()).await?;
             ends = consumer.end_offsets(partitions).await?;
         }
         let target = |it| starts[it]..ends[it].min(end.unwrap_or(Offset::MAX));
@@ -189,7 +189,7 @@ impl<'a> Restorer<'a> {
 
     /// A consumer at the mark.
     async fn consumer(&self, targets: &Targets) -> Result<Consumer, StreamsError> {
-        let mut consumer = Consumer::new(&self.instance.settings.restore_consumer()).await?;
+        let mut consumer = Consumer::new(&self.instance.settings.consumer()).await?;
         let partitions = Vec::from_iter(targets.keys().map(|it| self.topic.partition(*it)));
         consumer.assign(&partitions).await?;
         for (partition, target) in partitions.iter().zip(targets.values()) {

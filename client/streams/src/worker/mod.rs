@@ -10,6 +10,7 @@ mod commit;
 mod handle;
 mod holds;
 mod membership;
+mod out_of_range;
 mod output;
 mod poll;
 mod recovery;
@@ -76,7 +77,7 @@ impl Worker {
         Ok(Self {
             index,
             member: GroupConsumer::new(&settings.member(&id)).await?,
-            consumer: Consumer::new(&settings.source_consumer()).await?,
+            consumer: Consumer::new(&settings.consumer()).await?,
             outbox: Outbox::new(producer),
             active: BTreeMap::new(),
             restoring: BTreeMap::new(),
@@ -119,6 +120,7 @@ impl Worker {
         while self.instance.lifecycle.is_running() {
             match self.run_round().await {
                 Err(StreamsError::Transaction(error)) => self.recover(error).await?,
+                Err(StreamsError::Consume(error)) => self.reset_position(error).await?,
                 result => result?,
             }
         }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use corelog_client::{Offset, OffsetQuery, ProducerRecord};
 use corelog_streams::{JoinWindows, StreamsBuilder, Text, TimeWindows, Timestamp};
 
-use super::harness::{CHANGELOG, Cluster, TIMEOUT, start, until};
+use super::harness::{
+    CHANGELOG, Cluster, TIMEOUT, assert_mentions, counting, failure, first_partition, start, until,
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -67,4 +69,50 @@ async fn changelogs_lose_their_expired_windows_and_nothing_else() {
     send(&cluster, "in", 60).await;
     assert_eq!(cluster.read("out", 3).await, ["k=1", "k=1", "k=2"]);
     streams.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn only_what_was_deleted_from_an_external_source_is_skipped() {
+    const REPARTITION: &str = "app-again-repartition";
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>("in", Text)
+        .repartition("again")
+        .to("out", Text);
+    let topology = builder.build().unwrap();
+    let config = |reset| cluster.config("a").set("auto.offset.reset", reset);
+    let run = async |reset, expected: &[&str]| {
+        let streams = start(&topology, &config(reset)).await;
+        assert_eq!(cluster.read("out", expected.len()).await, expected);
+        streams.close_and_leave(TIMEOUT).await.unwrap();
+    };
+    cluster.write("in", ["a="]).await;
+    run("earliest", &["a="]).await;
+
+    cluster.write("in", ["b=", "c="]).await;
+    cluster.delete_before("in", Offset::new(2)).await;
+    let message = failure(&topology, &config("none")).await;
+    assert_mentions(&message, &["in-0 starts at offset 2", "only up to 1"]);
+    run("latest", &["a=", "c="]).await;
+
+    cluster.write(REPARTITION, ["d="]).await;
+    let end = cluster.offset(REPARTITION, OffsetQuery::Latest).await;
+    cluster.delete_before(REPARTITION, end).await;
+    let message = failure(&topology, &config("earliest")).await;
+    assert_mentions(&message, &[REPARTITION, "skip the deleted records"]);
+}
+
+#[tokio::test]
+async fn a_position_beyond_the_end_of_a_source_is_not_reset() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    cluster.write("in", ["k="]).await;
+    let offsets = [(first_partition("in"), Offset::new(5).into())];
+    cluster
+        .admin
+        .alter_group_offsets("app", &offsets.into())
+        .await
+        .unwrap();
+    let message = failure(&counting("counts"), &cluster.config("a")).await;
+    assert_mentions(&message, &["in-0 was read up to offset 5", "only up to 1"]);
 }
