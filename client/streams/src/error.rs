@@ -137,10 +137,8 @@ pub enum StreamsError {
         /// What failed.
         cause: Arc<dyn StdError + Send + Sync>,
     },
-    /// An output record or a store's entry is too large. The next run makes it again.
-    #[error(
-        "a record for {topic} cannot be written: {cause}; raise max.request.size and the topic's max.message.bytes"
-    )]
+    /// An output record or a store's entry exceeds `buffer.memory`. The next run makes it again.
+    #[error("a record for {topic} cannot be written: {cause}; raise that setting")]
     #[non_exhaustive]
     RecordTooLarge {
         /// A sink, an internal topic or the dead letter topic.

@@ -111,11 +111,13 @@ pub enum TaskErrorKind {
     Timestamp,
     /// A `try_` operator or a processor returned an error.
     Process,
-    /// A sink cannot encode a key or value, or the record exceeds `max.request.size`.
+    /// A sink cannot encode a key or value, or a record exceeds `max.request.size` at a sink or on
+    /// entering a join, a table or (by its key) an aggregation.
     Encode,
     /// A closure, codec or processor panicked.
     Panic,
-    /// A store cannot be read, or cannot encode or decode an entry.
+    /// A store cannot be read, cannot encode or decode an entry, or has one that has grown beyond
+    /// `max.request.size`.
     Store,
     /// A processor cannot be created.
     Init,

@@ -73,6 +73,9 @@ use crate::{
 /// [`Consumer`](corelog_client::Consumer) gets `client.rack`, `default.api.timeout.ms`,
 /// `fetch.max.bytes` and `max.partition.fetch.bytes` (262144 here).
 ///
+/// `max.request.size` also bounds each entry of a store. A start raises `max.message.bytes` of the
+/// internal topics to fit it; sinks and the dead letter topic are left as they are.
+///
 /// Beside the memory that these settings bound, a worker starts a checkpoint at 64 MiB of committed
 /// changes, and waits if as much again is still being written. Each file caches up to 8 MiB.
 #[must_use = "dropping it stops the instance"]

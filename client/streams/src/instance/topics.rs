@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_client::{
-    Admin, AdminError, CommittedOffset, ErrorCode, NewTopic, PartitionIndex, TopicDescription,
-    TopicId, TopicPartition,
+    Admin, AdminError, CommittedOffset, ConfigChange, ErrorCode, NewTopic, PartitionIndex,
+    TopicDescription, TopicId, TopicPartition,
 };
 use tracing::warn;
 
@@ -20,6 +20,8 @@ use crate::topology::{Layout, Origin, StoreSpec, Subtopology};
 
 /// Only closed segments are compacted or deleted, and a restore reads all of the open one.
 const SEGMENT_BYTES: usize = 50 << 20;
+/// Leaves room for batches of many records where `max.request.size` is small.
+const MIN_MESSAGE_BYTES: usize = 1 << 20;
 
 /// Another instance may be creating the same topics, which every broker knows a moment later.
 const CREATION_ATTEMPTS: u32 = 10;
@@ -40,6 +42,7 @@ pub(crate) struct Topic {
     pub(crate) delete_retention_ms: i64,
     /// Whether the broker deletes records by their age or size.
     has_retention: bool,
+    max_message_bytes: Option<usize>,
 }
 
 type Existing = BTreeMap<String, Topic>;
@@ -60,6 +63,7 @@ impl Topics {
             plan.check_offsets(&existing, &committed)?;
             let missing = plan.missing_internal(&existing)?;
             if missing.is_empty() {
+                plan.raise_size_limits(admin, &existing).await?;
                 return Ok(plan.finish(&existing));
             }
             if attempts == CREATION_ATTEMPTS {
@@ -84,6 +88,7 @@ impl Topic {
             delete_retention_ms: config("delete.retention.ms")
                 .and_then(|it| it.parse().ok())
                 .unwrap_or(0),
+            max_message_bytes: config("max.message.bytes").and_then(|it| it.parse().ok()),
             has_retention: config("cleanup.policy").is_some_and(|it| it.contains("delete"))
                 && ["retention.ms", "retention.bytes"]
                     .into_iter()
@@ -252,17 +257,55 @@ impl<'a> Plan<'a> {
             ("cleanup.policy", policy.to_owned()),
             ("retention.ms", "-1".to_owned()),
             ("retention.bytes", "-1".to_owned()),
-            ("segment.bytes", SEGMENT_BYTES.to_string()),
             ("message.timestamp.type", "CreateTime".to_owned()),
             ("message.timestamp.before.max.ms", i64::MAX.to_string()),
             ("message.timestamp.after.max.ms", i64::MAX.to_string()),
         ];
+        let configs = configs.into_iter().chain(self.size_limits());
         NewTopic {
             name: name.to_owned(),
             partitions: Some(i32::try_from(partitions).unwrap_or(i32::MAX)),
             replication_factor: self.settings.replication_factor,
-            configs: configs.map(|(name, value)| (name.to_owned(), value)).into(),
+            configs: configs
+                .map(|(name, value)| (name.to_owned(), value))
+                .collect(),
         }
+    }
+
+    /// The settings with which a topic takes any batch of the producers.
+    fn size_limits(&self) -> [(&'static str, String); 2] {
+        // Compression can enlarge a batch.
+        let batch_bytes = self.settings.task.max_record_bytes / 4 * 5;
+        let batch_bytes = batch_bytes.max(MIN_MESSAGE_BYTES);
+        [
+            ("max.message.bytes", batch_bytes.to_string()),
+            ("segment.bytes", batch_bytes.max(SEGMENT_BYTES).to_string()),
+        ]
+    }
+
+    /// Lets the internal topics follow a `max.request.size` that was raised since their creation.
+    async fn raise_size_limits(
+        &self,
+        admin: &Admin,
+        existing: &Existing,
+    ) -> Result<(), AdminError> {
+        let topics = self.topology.topics().iter().map(|it| it.internal);
+        let stores = self
+            .topology
+            .stores()
+            .iter()
+            .map(|it| it.origin == Origin::Changelog);
+        let changes = self.size_limits().map(|(name, value)| ConfigChange {
+            name: name.to_owned(),
+            value: Some(value),
+        });
+        for (is_internal, name) in topics.zip(&self.by_id).chain(stores.zip(&self.of_stores)) {
+            let limit = existing[name].max_message_bytes;
+            if is_internal && limit.is_some_and(|it| it < self.settings.task.max_record_bytes) {
+                admin.alter_topic_configs(name, &changes).await?;
+            }
+        }
+        Ok(())
     }
 
     fn finish(&self, existing: &Existing) -> Topics {

@@ -55,7 +55,7 @@ pub(crate) fn by_key<K: Key, V: 'static, A: 'static>(
     recipe(fold, move |fold, wiring| {
         let table = Table::new(wiring, store);
         wiring.on_record::<K, V>(0, move |cx, key, value, time| {
-            if drops_null_key(cx, &*key) {
+            if drops_null_key(cx, &*key) || cx.drops_oversized(&*key, || Ok(0))? {
                 return Ok(());
             }
             table.fold(cx, &*key, time, |aggregate| fold(&key, &value, aggregate))

@@ -108,7 +108,17 @@ impl<K: Key, V: 'static, W: 'static, R: 'static> Join<K, V, W, R> {
             return drop_late(cx, own.spec.late.as_ref(), key, &value, time);
         }
 
-        let mut awaits_partner = own.spec.is_outer;
+        let held = Held {
+            value,
+            awaits_partner: own.spec.is_outer,
+        };
+        if cx.drops_oversized(key, || own.set.borrow().backing().stored_bytes(&held))? {
+            return Ok(());
+        }
+        let Held {
+            value,
+            mut awaits_partner,
+        } = held;
         let mut partners = other.set.borrow_mut();
         if let Some(slot) = partners.find(key)? {
             let times = earliest_held.max(time - other.spec.reach)..=time + own.spec.reach;

@@ -91,7 +91,7 @@ pub(crate) fn aggregate<K: Key, V: 'static, A: 'static, W: Windowing<K, A>>(
         wiring.on_tick(advance.clone());
         wiring.on_record::<K, V>(0, move |cx, key, value, time| {
             let ((windows, fold, late), key) = (&*shared, &*key);
-            if drops_null_key(cx, key) {
+            if drops_null_key(cx, key) || cx.drops_oversized(key, || Ok(0))? {
                 return Ok(());
             }
             advance(cx, time)?;

@@ -4,6 +4,7 @@
 //! the same code. After an error or an aborted transaction it is dropped and built anew.
 
 mod context;
+mod entry_size;
 mod metadata;
 mod next;
 mod queue;
@@ -226,7 +227,7 @@ impl Task {
             )?;
             for (&store, open) in &self.stores {
                 environment.enter_owner_of(store);
-                open.set.borrow_mut().write_changes(output)?;
+                environment.write_changes(store, &mut *open.set.borrow_mut(), output)?;
             }
             Ok(())
         })?;

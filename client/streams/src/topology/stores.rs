@@ -8,7 +8,7 @@ use std::sync::Arc;
 use corelog_protocol::Timestamp;
 use corelog_protocol::record::Record;
 
-use crate::codec::decode_key;
+use crate::codec::{decode_key, take_sized};
 use crate::dsl::StoreOptions;
 use crate::time::{StreamTime, check_time};
 use crate::working_set::{
@@ -70,6 +70,15 @@ pub(crate) enum Layout {
 }
 
 impl Layout {
+    /// The program's key within a stored key.
+    pub(crate) fn key_of(self, mut key: &[u8]) -> Option<&[u8]> {
+        match self {
+            Self::KeyValue => Some(key),
+            Self::TimeFirst { .. } => key.get(size_of::<i64>()..),
+            Self::TimeLast { .. } => take_sized(&mut key).ok(),
+        }
+    }
+
     pub(crate) fn time_of(self, key: &[u8]) -> Option<i64> {
         let time = match self {
             Self::KeyValue => None,

@@ -85,6 +85,12 @@ impl<V: 'static> Backing<V> {
             .map_err(|cause| self.error(format!("a value cannot be encoded: {cause}").into()))
     }
 
+    pub(crate) fn stored_bytes(&self, value: &V) -> Result<usize, StateError> {
+        let mut buffer = self.buffer.borrow_mut();
+        self.encode(value, 0, &mut buffer)?;
+        Ok(buffer.len())
+    }
+
     pub(super) fn encode_entry(&self, entry: &Entry<V>) -> Result<Option<Vec<u8>>, StateError> {
         let Some(value) = &entry.value else {
             return Ok(None);

@@ -46,3 +46,36 @@ async fn a_failed_record_is_named_and_reached_again() {
     assert_eq!(cluster.read("dead", 1).await, ["b=two"]);
     streams.close(TIMEOUT).await.unwrap();
 }
+
+#[tokio::test]
+async fn an_oversized_aggregate_is_named_and_fits_once_the_setting_is_raised() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, usize>("in", Text)
+        .group_by_key()
+        .aggregate("texts", |_, length, text: &mut String| {
+            *text += &"x".repeat(*length)
+        })
+        .map_values(|text| text.len())
+        .to("out", Text);
+    let (topology, config) = (builder.build().unwrap(), cluster.config("a"));
+    cluster.write("in", ["hot=2000000"]).await;
+    assert_mentions(
+        &failure(&topology, &config).await,
+        &[
+            "operator",
+            "store texts",
+            "key \"hot\" in partition 0",
+            "max.request.size",
+        ],
+    );
+    let config = config.set("max.request.size", 3 << 20);
+    assert_mentions(
+        &failure(&topology, &config.clone().set("buffer.memory", 1_500_000)).await,
+        &["app-texts-changelog", "buffer.memory"],
+    );
+    let streams = start(&topology, &config).await;
+    assert_eq!(cluster.read("out", 1).await, ["hot=2000000"]);
+    streams.close(TIMEOUT).await.unwrap();
+}
