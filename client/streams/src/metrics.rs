@@ -18,6 +18,9 @@ pub struct StreamsMetrics {
     pub workers: Vec<WorkerMetrics>,
     /// This instance's tasks, sorted by id.
     pub tasks: Vec<TaskMetrics>,
+    /// By store, the records that a global table, or a table's restore from its own topic, has left
+    /// out since the start: for a null key, or by a handler's answer. They leave no dead letters.
+    pub skipped_rows: BTreeMap<String, u64>,
 }
 
 /// One worker thread, since the start.
@@ -120,6 +123,7 @@ impl StreamsMetrics {
     /// | `task` | `task_running`, `task_processed_total`, `task_lag_offsets`, `task_restore_offsets`, `task_behind_seconds` |
     /// | `task`, `operator` | `operator_processed_total`, and by `reason` `operator_dropped_total` |
     /// | `task`, `store` | `store_cache_misses_total` |
+    /// | `store` | `store_skipped_rows_total` |
     #[must_use]
     pub fn to_prometheus(&self) -> String {
         let mut text = Exposition::default();
@@ -131,6 +135,9 @@ impl StreamsMetrics {
         }
         for task in &self.tasks {
             text.add_task(task);
+        }
+        for (store, count) in &self.skipped_rows {
+            text.add(SKIPPED, &label("store", store), count);
         }
         text.families.into_values().collect()
     }
@@ -150,6 +157,7 @@ const BEHIND: Family = ("task_behind_seconds", "The clock less stream time.");
 const PROCESSED: Family = ("operator_processed_total", "Records received.");
 const DROPPED: Family = ("operator_dropped_total", "Records dropped.");
 const MISSES: Family = ("store_cache_misses_total", "Reads of uncached keys.");
+const SKIPPED: Family = ("store_skipped_rows_total", "Records not loaded.");
 
 /// Keeps the samples of a family together, as the format requires.
 #[derive(Default)]

@@ -9,6 +9,7 @@ use corelog_client::ClientConfig;
 
 use crate::instance::{Instance, Lifecycle, Phase, state_thread};
 use crate::settings::Settings;
+use crate::state::SkippedRows;
 use crate::worker::WorkerHandle;
 use crate::{
     Key, QueryError, ReadOnlyStore, ReadOnlyWindowStore, StreamsError, StreamsMetrics, Topology,
@@ -84,6 +85,7 @@ pub struct Streams {
     /// Weak, so that the state directory is free as soon as the threads have ended.
     instance: Weak<Instance>,
     workers: Arc<[WorkerHandle]>,
+    skipped_rows: Arc<SkippedRows>,
     total_tasks: usize,
 }
 
@@ -110,6 +112,7 @@ impl Streams {
             lifecycle,
             instance: Arc::downgrade(&instance),
             workers: Arc::clone(&instance.workers),
+            skipped_rows: Arc::clone(&instance.skipped_rows),
             total_tasks: instance.leading_topics().map(|it| it.partitions).sum(),
         })
     }
@@ -175,6 +178,7 @@ impl Streams {
             total_tasks: self.total_tasks,
             workers,
             tasks,
+            skipped_rows: self.skipped_rows.counts(),
         }
     }
 }

@@ -21,7 +21,7 @@ pub(crate) use topics::{Topic, Topics, checked_metadata};
 pub(crate) use upstream::{Hold, Observation};
 
 use crate::settings::Settings;
-use crate::state::{StateDirectory, StateStore};
+use crate::state::{SkippedRows, StateDirectory, StateStore};
 use crate::worker::WorkerHandle;
 use crate::{TaskId, Topology};
 use members::MemberCache;
@@ -39,6 +39,7 @@ pub(crate) struct Instance {
     /// Only for the state thread, on which its connections live.
     pub(crate) admin: Admin,
     members: MemberCache,
+    pub(crate) skipped_rows: Arc<SkippedRows>,
     pub(crate) expired_records: ExpiredRecords,
     /// Bounds the connections and the memory of restores.
     pub(crate) restores: Semaphore,

@@ -19,7 +19,7 @@ use super::{
 use crate::Topology;
 use crate::error::StreamsError;
 use crate::settings::Settings;
-use crate::state::{Restorer, StateDirectory, checkpoint};
+use crate::state::{Restorer, SkippedRows, StateDirectory, checkpoint};
 use crate::worker::{Query, Worker, WorkerHandle};
 
 const CONCURRENT_RESTORES: usize = 4;
@@ -82,6 +82,7 @@ async fn prepare(
         }
     }
     let instance = Instance {
+        skipped_rows: Arc::new(SkippedRows::new(&topology)),
         topology,
         settings,
         topics,

@@ -11,6 +11,7 @@ mod disk;
 mod layers;
 mod mark;
 mod restore;
+mod skipped_rows;
 mod store;
 mod tables;
 
@@ -18,6 +19,7 @@ pub(crate) use default_directory::default_state_dir;
 pub(crate) use directory::StateDirectory;
 pub(crate) use mark::Position;
 pub(crate) use restore::{EXPIRED_BEFORE_HEADER, Restorer};
+pub(crate) use skipped_rows::SkippedRows;
 pub(crate) use store::{StateStore, checkpoint};
 
 /// Runs file I/O beside the state thread, which goes on restoring meanwhile.

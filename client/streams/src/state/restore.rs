@@ -18,7 +18,7 @@ use super::{StateStore, checkpoint};
 use crate::RecordPosition;
 use crate::error::{StreamsError, retrying};
 use crate::instance::{Instance, Topic};
-use crate::topology::{Origin, StoreSpec};
+use crate::topology::{Origin, StoreSpec, StoredRow};
 use crate::worker::Canary;
 
 /// On the first changelog record of a commit: the time before which windows had expired (8 bytes,
@@ -211,39 +211,52 @@ impl<'a> Restorer<'a> {
 
     /// Applies the records before `end`.
     fn apply(&self, batch: &ConsumerBatch, end: Offset) -> Result<(), StreamsError> {
-        let ahead = self.instance.settings.task.max_timestamp_ahead.as_millis();
-        let latest = Timestamp::now().saturating_add(i64::try_from(ahead).unwrap_or(i64::MAX));
-        let mut layers = self.store.write();
-        let (mut next, mut failure) = (None, None);
-        let decoded = batch.for_each_record(|record| {
-            if record.offset >= end || failure.is_some() {
-                return;
-            }
-            match self.spec.origin {
-                Origin::Changelog => apply_change(&mut layers, record),
-                Origin::Source { .. } | Origin::Global { .. } => {
-                    failure = self.apply_input(&mut layers, batch, record, latest).err();
+        let mut next = None;
+        let (mut layers, decoded);
+        if self.spec.origin == Origin::Changelog {
+            layers = self.store.write();
+            decoded = batch.for_each_record(|record| {
+                if record.offset < end {
+                    apply_change(&mut layers, record);
+                    next = record.offset.checked_add(1);
                 }
+            });
+        } else {
+            // Codecs and handlers run before the lock is taken: workers are reading a global store.
+            let (mut rows, mut result, latest) = (Vec::new(), Ok(()), self.latest_time());
+            decoded = batch.for_each_record(|record| {
+                if record.offset < end && result.is_ok() {
+                    result = self.row_of(batch, record, latest).map(|it| rows.extend(it));
+                    next = record.offset.checked_add(1);
+                }
+            });
+            result?;
+            layers = self.store.write();
+            for (key, value) in rows {
+                layers.apply(&key, value.as_deref());
             }
-            if failure.is_none() {
-                next = record.offset.checked_add(1);
-            }
-        });
+        }
         if let Some(offset) = next {
             let epoch = batch.view().partition_leader_epoch();
             layers.advance_mark(batch.partition, Position { offset, epoch });
         }
         decoded?;
-        failure.map_or(Ok(()), Err)
+        Ok(())
     }
 
-    fn apply_input(
+    fn latest_time(&self) -> Timestamp {
+        let ahead = self.instance.settings.task.max_timestamp_ahead.as_millis();
+        Timestamp::now().saturating_add(i64::try_from(ahead).unwrap_or(i64::MAX))
+    }
+
+    /// `None` if the record is skipped. The handler is asked even below a task's committed offset,
+    /// since the record may have been valid for an earlier version of the program.
+    fn row_of(
         &self,
-        layers: &mut Layers,
         batch: &ConsumerBatch,
         record: &Record<'_>,
         latest: Timestamp,
-    ) -> Result<(), StreamsError> {
+    ) -> Result<Option<StoredRow>, StreamsError> {
         let entry = catch_unwind(AssertUnwindSafe(|| self.spec.entry_of(record, latest)));
         let position = || RecordPosition {
             topic: Arc::clone(&batch.topic),
@@ -254,18 +267,19 @@ impl<'a> Restorer<'a> {
             let place = format!("the codec of store {}, at {}", self.spec.name, position());
             StreamsError::panicked(place, &*panic)
         })?;
-        match (entry, &self.spec.origin) {
-            (Ok((key, value)), _) => layers.apply(&key, value.as_deref()),
-            (Err(cause), Origin::Global { .. }) => {
-                let Instance {
-                    topology, settings, ..
-                } = self.instance;
-                topology.reject_global(self.id, position(), cause, &settings.task)?;
-            }
-            // The task's handler skipped it too, or its offset would not be committed.
-            (Err(_), _) => {}
-        }
-        Ok(())
+        let Instance {
+            topology,
+            settings,
+            skipped_rows,
+            ..
+        } = self.instance;
+        let reason = match entry {
+            Ok(Some(row)) => return Ok(Some(row)),
+            Ok(None) => format!("the key is null at {}", position()),
+            Err(refusal) => topology.reject_row(self.id, position(), refusal, &settings.task)?,
+        };
+        skipped_rows.note(&self.spec.name, &reason);
+        Ok(None)
     }
 }
 

@@ -351,7 +351,7 @@ impl TestDriver {
     }
 
     fn feed_global(
-        &self,
+        &mut self,
         store: usize,
         topic: &str,
         offset: Offset,
@@ -368,7 +368,8 @@ impl TestDriver {
             .clock
             .saturating_add(millis(self.settings.max_timestamp_ahead));
         match self.topology.stores()[store].entry_of(&record, latest) {
-            Ok((key, value)) => self.stores[store].put(key, value),
+            Ok(Some((key, value))) => self.stores[store].put(key, value),
+            Ok(None) => self.count_global_drop(DropReason::NullKey),
             Err(cause) => {
                 let position = RecordPosition {
                     topic: topic.into(),
@@ -376,10 +377,16 @@ impl TestDriver {
                     offset,
                 };
                 self.topology
-                    .reject_global(store, position, cause, &self.settings)?;
+                    .reject_row(store, position, cause, &self.settings)?;
+                self.count_global_drop(DropReason::Skipped);
             }
         }
         Ok(())
+    }
+
+    fn count_global_drop(&mut self, reason: DropReason) {
+        self.dropped[reason as usize] += 1;
+        self.dropped_at_restart[reason as usize] += 1;
     }
 
     fn process_from(&mut self, first: usize) -> Result<(), TestDriverError> {

@@ -15,13 +15,13 @@ use std::sync::Arc;
 
 pub use error::TopologyError;
 pub(crate) use graph::{Graph, Node, Port, Recipe, recipe};
-pub(crate) use stores::{Layout, OpenStore, Origin, StoreSpec};
+pub(crate) use stores::{Layout, OpenStore, Origin, StoreSpec, StoredRow};
 pub(crate) use subtopology::Subtopology;
 pub(crate) use topics::TopicSpec;
 
 use crate::handlers::Handlers;
 use crate::task::TaskSettings;
-use crate::{BoxError, ErrorResponse, RecordPosition, TaskError, TaskErrorKind};
+use crate::{ErrorResponse, RecordPosition, TaskError};
 
 /// A checked graph of operators, from [`StreamsBuilder::build`](crate::StreamsBuilder::build).
 /// Cloning it is cheap.
@@ -83,20 +83,28 @@ impl Topology {
         &self.graph.handlers
     }
 
-    /// Asks the handler whether a global table may skip a record. A dead letter is a skip here:
-    /// every process reads the record, outside any transaction.
-    pub(crate) fn reject_global(
+    /// Asks the handler whether a global table, or the restore of a table, may skip a record, and
+    /// if so returns the reason to log. A dead letter is a skip here: the record is read many times,
+    /// outside any transaction.
+    pub(crate) fn reject_row(
         &self,
         store: usize,
         position: RecordPosition,
-        cause: BoxError,
+        (kind, cause): stores::Refusal,
         settings: &TaskSettings,
-    ) -> Result<(), TaskError> {
-        let operator = self.stores()[store].global_source_name();
-        let error = TaskError::new(TaskErrorKind::Decode, &operator, Some(position), cause);
+    ) -> Result<String, TaskError> {
+        let spec = &self.stores()[store];
+        let source = match spec.origin {
+            Origin::Source { topic } => self.nodes().iter().find(|it| it.reads == Some(topic)),
+            Origin::Global { .. } | Origin::Changelog => None,
+        };
+        let operator = source.map_or_else(|| spec.global_source_name(), |it| it.name.clone());
+        let error = TaskError::new(kind, &operator, Some(position), cause);
         match self.handlers().respond(&error) {
-            ErrorResponse::Skip => Ok(()),
-            ErrorResponse::DeadLetter if settings.dead_letter_topic.is_some() => Ok(()),
+            ErrorResponse::Skip => Ok(error.summary()),
+            ErrorResponse::DeadLetter if settings.dead_letter_topic.is_some() => {
+                Ok(error.summary())
+            }
             _ => Err(error),
         }
     }

@@ -15,7 +15,7 @@ use crate::working_set::{
     Backing, CommittedStore, KeyValueSet, StateError, TimelineSet, TimelineSpans, WindowSet,
     WorkingSet,
 };
-use crate::{BoxError, Codec, Key, TimeWindows};
+use crate::{BoxError, Codec, Key, TaskErrorKind, TimeWindows};
 
 #[derive(Clone)]
 pub(crate) struct StoreSpec {
@@ -37,8 +37,16 @@ pub(crate) struct StoreSpec {
     /// An `Arc<dyn Codec<V>>`.
     codec: Arc<dyn Any + Send + Sync>,
     open: Arc<Open>,
-    stored_key_of: fn(&Self, &Record<'_>) -> Result<Vec<u8>, BoxError>,
+    stored_key_of: StoredKeyOf,
 }
+
+type StoredKeyOf = fn(&StoreSpec, &Record<'_>) -> Result<Option<Vec<u8>>, BoxError>;
+
+/// A stored key, and its value unless it is deleted.
+pub(crate) type StoredRow = (Vec<u8>, Option<Vec<u8>>);
+
+/// Why a record is no row.
+pub(super) type Refusal = (TaskErrorKind, BoxError);
 
 type Open = dyn Fn(usize, Rc<dyn CommittedStore>, Rc<StreamTime>) -> Result<OpenStore, StateError>
     + Send
@@ -215,33 +223,36 @@ impl StoreSpec {
         format!("global-source-{}", self.name)
     }
 
-    /// The stored key and value for a record of a table's own topic. It refuses what a source
+    /// The row for a record of a table's own topic, unless its key is null. It refuses what a source
     /// refuses, so that a restore does not bring in a record that was skipped.
     pub(crate) fn entry_of(
         &self,
         record: &Record<'_>,
         latest: Timestamp,
-    ) -> Result<(Vec<u8>, Option<Vec<u8>>), BoxError> {
+    ) -> Result<Option<StoredRow>, Refusal> {
         let time = record.timestamp.get();
-        check_time(time, latest.get())?;
-        let key = (self.stored_key_of)(self, record)?;
-        Ok((
-            key,
-            record
-                .value
-                .map(|value| [&time.to_be_bytes(), value].concat()),
-        ))
+        let key = (self.stored_key_of)(self, record).map_err(|it| (TaskErrorKind::Decode, it))?;
+        check_time(time, latest.get()).map_err(|it| (TaskErrorKind::Timestamp, it))?;
+        let value = record.value.map(|it| [&time.to_be_bytes(), it].concat());
+        Ok(key.map(|key| (key, value)))
     }
 
-    fn stored_key_of<K: Key, V: 'static>(&self, record: &Record<'_>) -> Result<Vec<u8>, BoxError> {
-        // Another producer may spell an equal key differently, as JSON allows.
-        let mut key = Vec::new();
-        decode_key::<K>(record.key)?.encode(&mut key)?;
+    fn stored_key_of<K: Key, V: 'static>(
+        &self,
+        record: &Record<'_>,
+    ) -> Result<Option<Vec<u8>>, BoxError> {
+        let key = decode_key::<K>(record.key)?;
         if let Some(value) = record.value {
             self.codec::<K, V>()
                 .expect("these are the store's types")
                 .decode(value)?;
         }
-        Ok(key)
+        if key.is_null() {
+            return Ok(None);
+        }
+        // Another producer may spell an equal key differently, as JSON allows.
+        let mut stored = Vec::new();
+        key.encode(&mut stored)?;
+        Ok(Some(stored))
     }
 }

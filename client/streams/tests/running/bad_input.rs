@@ -1,8 +1,9 @@
 //! A record that fails ends the instance before its offset, or becomes a dead letter.
 
-use corelog_streams::{StreamsBuilder, Text, Topology};
+use corelog_client::ProducerRecord;
+use corelog_streams::{Codec, StreamsBuilder, Text, Topology};
 
-use super::harness::{Cluster, TIMEOUT, assert_mentions, failure, start};
+use super::harness::{Cluster, TIMEOUT, assert_mentions, failure, start, until_running};
 
 fn mapping(function: fn(usize) -> String) -> Topology {
     let builder = StreamsBuilder::new();
@@ -77,5 +78,45 @@ async fn an_oversized_aggregate_is_named_and_fits_once_the_setting_is_raised() {
     );
     let streams = start(&topology, &config).await;
     assert_eq!(cluster.read("out", 1).await, ["hot=2000000"]);
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+/// A new version of the program cannot decode a row that the old one took. A restore must not leave
+/// it out unasked.
+#[tokio::test]
+async fn a_row_that_cannot_be_loaded_goes_to_the_handler_and_is_counted() {
+    fn tables<V: 'static>() -> Topology
+    where
+        Text: Codec<V>,
+    {
+        let builder = StreamsBuilder::new();
+        drop(builder.global_table::<String, V>("global", Text, "global"));
+        builder
+            .table::<Option<String>, V>("in", Text, "local")
+            .to("out", Text);
+        builder.build().unwrap()
+    }
+    let cluster = Cluster::with_topics(&[("in", 1), ("global", 1), ("out", 1), ("dead", 1)]).await;
+    cluster.send(ProducerRecord::to("in").value("0")).await;
+    cluster.write("in", ["a=1", "b=1000"]).await;
+    let streams = start(&tables::<u64>(), &cluster.config("a")).await;
+    cluster.read("out", 2).await;
+    streams.close_and_leave(TIMEOUT).await.unwrap();
+
+    let (topology, config) = (tables::<u8>(), cluster.config("b"));
+    assert_mentions(
+        &failure(&topology, &config).await,
+        &["source-in", "topic in, partition 0, offset 2"],
+    );
+    cluster.write("global", ["c=1000"]).await;
+    let config = config.set("errors.dead.letter.queue.topic.name", "dead");
+    let streams = start(&topology, &config).await;
+    until_running(&streams, 1).await;
+    let metrics = streams.metrics();
+    assert_eq!(metrics.skipped_rows["local"], 2);
+    assert_mentions(
+        &metrics.to_prometheus(),
+        &["store_skipped_rows_total{store=\"global\"} 1"],
+    );
     streams.close(TIMEOUT).await.unwrap();
 }
