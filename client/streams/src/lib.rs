@@ -141,8 +141,11 @@
 //! must be Corelog's.
 #![warn(missing_docs)]
 
+#[cfg(feature = "__canaries")]
 #[doc(hidden)]
 pub mod canary;
+#[cfg(not(feature = "__canaries"))]
+mod canary;
 mod codec;
 mod dsl;
 mod error;

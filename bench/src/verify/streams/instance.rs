@@ -135,6 +135,8 @@ pub(crate) fn serve_if_called() -> Option<ExitCode> {
 #[tokio::main(flavor = "current_thread")]
 async fn serve(servers: &str, state_dir: &Path) -> Result<()> {
     kernel::die_with_parent()?;
+    #[cfg(feature = "canaries")]
+    super::canary::plant_if_named()?;
     let (stop, stopped) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || stop.send(io::copy(&mut io::stdin(), &mut io::sink())));
 

@@ -13,6 +13,8 @@
 //! | `report` | the report |
 
 mod application;
+#[cfg(feature = "canaries")]
+mod canary;
 mod churn;
 mod input;
 mod instance;

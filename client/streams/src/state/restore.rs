@@ -16,10 +16,10 @@ use super::layers::Layers;
 use super::mark::{Mark, Position, Targets};
 use super::{StateStore, checkpoint};
 use crate::RecordPosition;
+use crate::canary::{Canary, is_planted};
 use crate::error::{StreamsError, retrying};
 use crate::instance::{Instance, Topic};
 use crate::topology::{Origin, StoreSpec, StoredRow};
-use crate::worker::Canary;
 
 /// On the first changelog record of a commit: the time before which windows had expired (8 bytes,
 /// big-endian). It keeps a restore from piling up all the windows that the changelog still holds.
@@ -132,7 +132,7 @@ impl<'a> Restorer<'a> {
             .instance
             .list_offsets(partitions, OffsetQuery::Latest)
             .await?;
-        if Canary::RestoreEndsAtLastStableOffset.is_planted() {
+        if is_planted(Canary::RestoreEndsAtLastStableOffset) {
             let consumer = Consumer::new(&self.instance.settings.consumer()).await?;
             ends = consumer.end_offsets(partitions).await?;
         }

@@ -9,9 +9,10 @@ use corelog_client::{
 };
 use tokio::time::Instant;
 
+use super::Worker;
 use super::output::Pairs;
-use super::{Canary, Worker};
 use crate::TaskId;
+use crate::canary::{Canary, is_planted};
 use crate::error::{StreamsError, retrying};
 use crate::state::{EXPIRED_BEFORE_HEADER, Position};
 use crate::topology::Origin;
@@ -104,7 +105,7 @@ impl Worker {
             all.push(staged);
         }
         // Also if no offset has moved: it is by these that the group refuses a fenced worker.
-        if active.has_moved() || !Canary::UnchangedOffsetsNotSent.is_planted() {
+        if active.has_moved() || !is_planted(Canary::UnchangedOffsetsNotSent) {
             let leading = &active.sources[0].partition;
             producer.commit_offsets(
                 self.member

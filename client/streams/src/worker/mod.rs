@@ -4,7 +4,6 @@
 //! are given up only between transactions.
 
 mod active_task;
-mod canary;
 mod checkpoints;
 mod commit;
 mod handle;
@@ -27,7 +26,6 @@ use tokio::time::Instant;
 use tracing::warn;
 
 pub(crate) use active_task::ActiveTask;
-pub(crate) use canary::Canary;
 pub(crate) use handle::{Query, WorkerHandle};
 
 use crate::error::StreamsError;
