@@ -1,6 +1,7 @@
 //! Takes a query to the worker that has its partition, or finds the instance that does.
 
 use std::ops::{ControlFlow, RangeInclusive};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 
 use corelog_client::PartitionIndex;
@@ -14,7 +15,7 @@ use crate::state::StateStore;
 use crate::task::Task;
 use crate::worker::ActiveTask;
 use crate::working_set::{CommittedStore, StoredEntries};
-use crate::{BoxError, QueryError, StateError, TaskId, Window};
+use crate::{BoxError, QueryError, StateError, StreamsError, TaskId, Window};
 
 #[derive(Clone)]
 pub(super) struct Route {
@@ -71,6 +72,12 @@ impl Route {
         read: impl FnOnce(StoreView<'_>) -> Result<T, BoxError> + Send + 'static,
     ) -> Result<T, QueryError> {
         let (id, partitions) = (self.id, self.partitions);
+        // A query changes no entry, so its worker can go on after a codec's panic.
+        let read = |view: StoreView<'_>| {
+            catch_unwind(AssertUnwindSafe(|| read(view))).unwrap_or_else(|panic| {
+                Err(StreamsError::panicked("a query's codec".to_owned(), &*panic).into())
+            })
+        };
         let Some(subtopology) = self.subtopology else {
             let committed = &self.instance()?.global_stores[&id];
             return read(StoreView {

@@ -2,7 +2,7 @@
 
 use std::ops::RangeBounds;
 
-use corelog_streams::{QueryError, ReadOnlyStore, StreamsBuilder, Text};
+use corelog_streams::{BoxError, Key, QueryError, ReadOnlyStore, StreamsBuilder, Text};
 
 use super::harness::{
     Cluster, TIMEOUT, assert_mentions, counting, failure, start, until, until_running,
@@ -109,4 +109,37 @@ async fn a_global_table_is_loaded_before_the_start_and_follows_its_topic() {
         &failure(&topology, &config).await,
         &["topic prices, partition 0, offset"],
     );
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Digit(u8);
+
+impl Key for Digit {
+    fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        out.push(self.0);
+        Ok(())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
+        assert!(bytes[0].is_ascii_digit(), "no digit");
+        Ok(Self(bytes[0]))
+    }
+}
+
+#[tokio::test]
+async fn a_codec_that_panics_for_a_query_fails_only_the_query() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    builder
+        .table::<Digit, u64>("in", Text, "rows")
+        .to("out", Text);
+    let streams = start(&builder.build().unwrap(), &cluster.config("a")).await;
+    until_running(&streams, 1).await;
+    let rows = streams.store::<Digit, u64>("rows").unwrap();
+    let error = rows.get(&Digit(b'x')).await.unwrap_err();
+    assert_mentions(&error.to_string(), &["store rows", "panic", "no digit"]);
+    cluster.write("in", ["1=2"]).await;
+    cluster.read("out", 1).await;
+    assert_eq!(rows.get(&Digit(b'1')).await.unwrap(), Some(2));
+    streams.close(TIMEOUT).await.unwrap();
 }
