@@ -188,5 +188,6 @@ pub use topology::{Topology, TopologyError};
 pub use working_set::StateError;
 
 pub use corelog_client::{
-    ClientConfig, ConfigError, Header, Offset, PartitionIndex, RecordHeader, Timestamp,
+    ClientConfig, ConfigError, Header, IsolationLevel, Offset, PartitionIndex, RecordHeader,
+    Timestamp,
 };

@@ -9,7 +9,7 @@ use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Weak};
 
-use corelog_client::{PartitionIndex, Timestamp};
+use corelog_client::{IsolationLevel, PartitionIndex, Timestamp};
 
 pub use error::QueryError;
 
@@ -22,7 +22,7 @@ use route::Route;
 /// The entries that a range takes from a worker at a time.
 const PORTION: usize = 256;
 
-/// Reads a store of a running instance, from any thread. Clones are cheap.
+/// Reads a store of a running instance as of the last commit, from any thread. Clones are cheap.
 ///
 /// ```no_run
 /// # async fn example(streams: corelog_streams::Streams) -> Result<(), corelog_streams::QueryError> {
@@ -111,7 +111,16 @@ impl<K: Key, V: 'static> ReadOnlyStore<K, V> {
         self
     }
 
-    /// The latest value of a key, which an abort may still take back.
+    /// With `ReadCommitted`, the default, queries see a task as of its last commit, like a reader of
+    /// its output. With `ReadUncommitted`, as in Kafka Streams, they also see the changes since,
+    /// which an abort may take back. A global store has only committed records.
+    #[must_use]
+    pub fn with_isolation(mut self, isolation: IsolationLevel) -> Self {
+        self.route.isolation = isolation;
+        self
+    }
+
+    /// The value of a key.
     ///
     /// # Errors
     /// The key's task is not running on this instance, or its worker is busy.
@@ -124,22 +133,7 @@ impl<K: Key, V: 'static> ReadOnlyStore<K, V> {
         found.map(|it| self.decode(&it)).transpose()
     }
 
-    /// The value of a key as of its task's last commit.
-    ///
-    /// # Errors
-    /// See [`get`](Self::get).
-    pub async fn get_committed(&self, key: &K) -> Result<Option<V>, QueryError> {
-        let key = self.encode(key)?;
-        let found = self
-            .route
-            .ask(self.route.partition_of(&key), move |it| {
-                it.get_committed(&key)
-            })
-            .await?;
-        found.map(|it| self.decode(&it)).transpose()
-    }
-
-    /// The latest entries of the partitions that this instance has now, one partition after the
+    /// The entries of the partitions that this instance has now, one partition after the
     /// other. Keys are compared and ordered by their bytes. It is no snapshot: processing goes on.
     ///
     /// # Errors
@@ -218,7 +212,13 @@ impl<K: Key, V: 'static> ReadOnlyWindowStore<K, V> {
         Self(self.0.with_partition(partition))
     }
 
-    /// The latest values of a key's open or retained windows that start in a range, the earliest first.
+    /// See [`ReadOnlyStore::with_isolation`].
+    #[must_use]
+    pub fn with_isolation(self, isolation: IsolationLevel) -> Self {
+        Self(self.0.with_isolation(isolation))
+    }
+
+    /// A key's open or retained windows that start in a range, the earliest first.
     ///
     /// # Errors
     /// See [`ReadOnlyStore::get`].

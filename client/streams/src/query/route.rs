@@ -2,9 +2,10 @@
 
 use std::ops::{ControlFlow, RangeInclusive};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
-use corelog_client::PartitionIndex;
+use corelog_client::{IsolationLevel, PartitionIndex};
 use corelog_protocol::partition_for_key;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -27,6 +28,7 @@ pub(super) struct Route {
     subtopology: Option<usize>,
     partitions: usize,
     pub(super) partition: Option<PartitionIndex>,
+    pub(super) isolation: IsolationLevel,
 }
 
 /// What a query reads: one partition of a store, or without a task a global store.
@@ -34,6 +36,7 @@ pub(super) struct StoreView<'a> {
     id: usize,
     task: Option<&'a Task>,
     committed: &'a Arc<StateStore>,
+    isolation: IsolationLevel,
 }
 
 impl Route {
@@ -46,6 +49,7 @@ impl Route {
             subtopology: spec.subtopology,
             partitions: instance.topics.of_stores[id].partitions,
             partition: None,
+            isolation: IsolationLevel::ReadCommitted,
         }
     }
 
@@ -71,7 +75,7 @@ impl Route {
         partition: PartitionIndex,
         read: impl FnOnce(StoreView<'_>) -> Result<T, BoxError> + Send + 'static,
     ) -> Result<T, QueryError> {
-        let (id, partitions) = (self.id, self.partitions);
+        let (id, partitions, isolation) = (self.id, self.partitions, self.isolation);
         // A query changes no entry, so its worker can go on after a codec's panic.
         let read = |view: StoreView<'_>| {
             catch_unwind(AssertUnwindSafe(|| read(view))).unwrap_or_else(|panic| {
@@ -84,6 +88,7 @@ impl Route {
                 id,
                 task: None,
                 committed,
+                isolation,
             })
             .map_err(|cause| self.failed(cause));
         };
@@ -103,6 +108,7 @@ impl Route {
                 id,
                 task: Some(&it.task),
                 committed: &it.stores[&id],
+                isolation,
             });
             drop(sender.send(view.map(read)));
         });
@@ -173,14 +179,16 @@ async fn locate(instance: &Instance, task: TaskId) -> QueryError {
 }
 
 impl StoreView<'_> {
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, BoxError> {
-        match self.task {
-            Some(task) => task.get(self.id, key),
-            None => self.get_committed(key),
-        }
+    /// The task, if the query sees its uncommitted changes.
+    fn uncommitted(&self) -> Option<&Task> {
+        self.task
+            .filter(|_| self.isolation == IsolationLevel::ReadUncommitted)
     }
 
-    pub(super) fn get_committed(&self, key: &[u8]) -> Result<Option<Vec<u8>>, BoxError> {
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, BoxError> {
+        if let Some(task) = self.uncommitted() {
+            return task.get(self.id, key);
+        }
         let mut value = Vec::new();
         Ok(self.committed.get(key, &mut value)?.then_some(value))
     }
@@ -191,7 +199,7 @@ impl StoreView<'_> {
         to: Option<&[u8]>,
         limit: usize,
     ) -> Result<StoredEntries, BoxError> {
-        if let Some(task) = self.task {
+        if let Some(task) = self.uncommitted() {
             return task.range(self.id, from, to, limit);
         }
         let mut entries = StoredEntries::new();
@@ -210,7 +218,11 @@ impl StoreView<'_> {
         key: &[u8],
         starts: RangeInclusive<i64>,
     ) -> Result<Vec<(Window, Vec<u8>)>, BoxError> {
+        if let Some(task) = self.uncommitted() {
+            return task.windows(self.id, key, starts);
+        }
         let task = self.task.expect("no global store has windows");
-        task.windows(self.id, key, starts)
+        let open = task.open_committed(self.id, Rc::new(Arc::clone(self.committed)))?;
+        open.set.borrow_mut().query_windows(key, starts)
     }
 }

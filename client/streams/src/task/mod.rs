@@ -305,6 +305,20 @@ impl Task {
         self.working_set(store).query_windows(key, starts)
     }
 
+    /// Another working set of a windowed store, with the entries and the time of the last commit.
+    pub(crate) fn open_committed(
+        &self,
+        store: usize,
+        committed: Rc<dyn CommittedStore>,
+    ) -> Result<OpenStore, BoxError> {
+        let spec = &self.environment.topology.stores()[store];
+        let own = &self.stores[&store].time;
+        let index = self.store_times.iter().position(|it| Rc::ptr_eq(it, own));
+        let progress = self.flushed.stores[index.expect("the store has windows")];
+        let time = StreamTime::of_operator(progress, spec.grace.unwrap_or(0));
+        Ok(spec.open(store, committed, time)?)
+    }
+
     pub(crate) fn stream_time(&self) -> Option<Timestamp> {
         self.environment.time.progress().timestamp()
     }

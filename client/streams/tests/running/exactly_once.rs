@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
 use corelog_client::{Offset, OffsetQuery};
-use corelog_streams::{Streams, StreamsBuilder, StreamsError, Text};
+use corelog_streams::{IsolationLevel, Streams, StreamsBuilder, StreamsError, Text};
 
 use super::harness::{Cluster, TIMEOUT, counting, start, until, until_running};
 
@@ -127,13 +127,16 @@ async fn changes_beyond_their_limit_are_committed_early() {
         "k".to_owned(),
     );
     cluster.write("in", ["k="]).await;
-    until(async || matches!(counts.get(&key).await, Ok(Some(1)))).await;
-    assert_eq!(counts.get_committed(&key).await.unwrap(), None);
+    let latest = counts
+        .clone()
+        .with_isolation(IsolationLevel::ReadUncommitted);
+    until(async || matches!(latest.get(&key).await, Ok(Some(1)))).await;
+    assert_eq!(counts.get(&key).await.unwrap(), None);
 
     cluster
         .write("in", (0..1_000).map(|it| format!("{it}=")))
         .await;
     cluster.read("out", 1).await;
-    assert_eq!(counts.get_committed(&key).await.unwrap(), Some(1));
+    assert_eq!(counts.get(&key).await.unwrap(), Some(1));
     streams.close(TIMEOUT).await.unwrap();
 }

@@ -1,8 +1,14 @@
 //! Queries, global tables and metrics of running instances.
 
 use std::ops::RangeBounds;
+use std::time::Duration;
 
-use corelog_streams::{BoxError, Key, QueryError, ReadOnlyStore, StreamsBuilder, Text};
+use corelog_client::ProducerRecord;
+use corelog_streams::IsolationLevel::ReadUncommitted;
+use corelog_streams::{
+    BoxError, Key, PartitionIndex, QueryError, ReadOnlyStore, ReadOnlyWindowStore, SessionWindows,
+    StreamsBuilder, Text, TimeWindows, Timestamp,
+};
 
 use super::harness::{
     Cluster, TIMEOUT, assert_mentions, counting, failure, start, until, until_running,
@@ -30,6 +36,18 @@ async fn an_instance_answers_for_its_own_keys_and_names_the_owner_of_others() {
     assert_eq!(keys(&counts, ..).await, all);
     assert_eq!(keys(&counts, &all[5]..=&all[9]).await, all[5..=9]);
     assert!(keys(&counts, &all[9]..&all[5]).await.is_empty());
+    let latest = counts.clone().with_isolation(ReadUncommitted);
+    assert_eq!(keys(&latest, ..).await, all);
+
+    let [zero, one, two] =
+        [0, 1, 2].map(|it| counts.clone().with_partition(PartitionIndex::new(it)));
+    let key = &keys(&one, ..).await[0];
+    assert_eq!(one.get(key).await.unwrap(), Some(1));
+    assert_eq!(zero.get(key).await.unwrap(), None);
+    assert!(matches!(
+        two.get(key).await,
+        Err(QueryError::UnknownPartition { .. })
+    ));
     assert_mentions(
         &first.store::<String, u64>("count").unwrap_err().to_string(),
         &["counts"],
@@ -136,10 +154,61 @@ async fn a_codec_that_panics_for_a_query_fails_only_the_query() {
     let streams = start(&builder.build().unwrap(), &cluster.config("a")).await;
     until_running(&streams, 1).await;
     let rows = streams.store::<Digit, u64>("rows").unwrap();
+    let rows = rows.with_isolation(ReadUncommitted);
     let error = rows.get(&Digit(b'x')).await.unwrap_err();
     assert_mentions(&error.to_string(), &["store rows", "panic", "no digit"]);
     cluster.write("in", ["1=2"]).await;
     cluster.read("out", 1).await;
     assert_eq!(rows.get(&Digit(b'1')).await.unwrap(), Some(2));
     streams.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn no_kind_of_query_sees_the_open_transaction_unless_it_asks_to() {
+    let cluster = Cluster::with_topics(&[("in", 1)]).await;
+    let (builder, span) = (StreamsBuilder::new(), Duration::from_millis(10));
+    let input = builder.stream::<String, String>("in", Text);
+    let grouped = || input.clone().group_by_key();
+    drop(grouped().count("counts"));
+    drop(
+        grouped()
+            .windowed_by(TimeWindows::tumbling(span))
+            .count("windows"),
+    );
+    drop(
+        grouped()
+            .windowed_by(SessionWindows::with_gap(span))
+            .count("sessions"),
+    );
+    let (topology, key) = (builder.build().unwrap(), "k".to_owned());
+    let config = (cluster.config("a"))
+        .set("transaction.timeout.ms", 600_000)
+        .set("commit.interval.ms", 300_000);
+    let starts = async |store: &ReadOnlyWindowStore<String, u64>| {
+        let windows = store.fetch(&key, ..).await.unwrap();
+        Vec::from_iter(windows.iter().map(|it| it.window.start.get()))
+    };
+
+    // Each record makes the windows of the one before expire, and is committed by `close`.
+    for (count, time, committed) in [(1, 0, &[][..]), (2, 100, &[0]), (3, 200, &[100])] {
+        let streams = start(&topology, &config).await;
+        let record = ProducerRecord::to("in").key("k").value("");
+        cluster.send(record.timestamp(Timestamp::new(time))).await;
+        let counts = streams.store::<String, u64>("counts").unwrap();
+        let latest = counts.clone().with_isolation(ReadUncommitted);
+        until(async || latest.get(&key).await.is_ok_and(|it| it == Some(count))).await;
+        assert_eq!(counts.get(&key).await.unwrap().unwrap_or(0), count - 1);
+        assert_eq!(keys(&counts, ..).await.len(), committed.len());
+        assert_eq!(keys(&latest, ..).await, ["k"]);
+        for name in ["windows", "sessions"] {
+            let store = streams.window_store(name).unwrap();
+            assert_eq!(starts(&store).await, committed, "{name}");
+            assert_eq!(
+                starts(&store.with_isolation(ReadUncommitted)).await,
+                [time],
+                "{name}"
+            );
+        }
+        streams.close(TIMEOUT).await.unwrap();
+    }
 }
