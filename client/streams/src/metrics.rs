@@ -71,6 +71,10 @@ pub struct TaskMetrics {
     pub lag: u64,
     /// Offsets of its changelogs that are not restored.
     pub left_to_restore: u64,
+    /// Its queued input, which `buffered.bytes.per.partition` bounds.
+    pub buffered_bytes: usize,
+    /// An estimate of its decoded entries, which `statestore.cache.max.bytes` bounds.
+    pub cached_bytes: usize,
     /// Its stream time, once it has one.
     pub stream_time: Option<Timestamp>,
     /// Its operators. Empty while restoring.
@@ -120,7 +124,7 @@ impl StreamsMetrics {
     /// | labels | names |
     /// |---|---|
     /// | `worker` | `commits_total`, `aborts_total`, `commit_seconds_total` |
-    /// | `task` | `task_running`, `task_processed_total`, `task_lag_offsets`, `task_restore_offsets`, `task_behind_seconds` |
+    /// | `task` | `task_running`, `task_processed_total`, `task_lag_offsets`, `task_restore_offsets`, `task_buffered_bytes`, `task_cached_bytes`, `task_behind_seconds` |
     /// | `task`, `operator` | `operator_processed_total`, and by `reason` `operator_dropped_total` |
     /// | `task`, `store` | `store_cache_misses_total` |
     /// | `store` | `store_skipped_rows_total` |
@@ -152,6 +156,8 @@ const COMMIT_TIME: Family = ("commit_seconds_total", "Time spent committing.");
 const RUNNING: Family = ("task_running", "1 once the task is restored.");
 const TAKEN: Family = ("task_processed_total", "Records taken from sources.");
 const LAG: Family = ("task_lag_offsets", "Source offsets left to process.");
+const BUFFERED: Family = ("task_buffered_bytes", "Queued input.");
+const CACHED: Family = ("task_cached_bytes", "Decoded store entries.");
 const RESTORE: Family = ("task_restore_offsets", "Offsets left to restore.");
 const BEHIND: Family = ("task_behind_seconds", "The clock less stream time.");
 const PROCESSED: Family = ("operator_processed_total", "Records received.");
@@ -171,6 +177,8 @@ impl Exposition {
         self.add(RUNNING, &labels, u8::from(task.state == TaskState::Running));
         self.add(TAKEN, &labels, task.processed);
         self.add(LAG, &labels, task.lag);
+        self.add(BUFFERED, &labels, task.buffered_bytes);
+        self.add(CACHED, &labels, task.cached_bytes);
         self.add(RESTORE, &labels, task.left_to_restore);
         if let Some(time) = task.stream_time {
             let behind_ms = Timestamp::now().get().saturating_sub(time.get());

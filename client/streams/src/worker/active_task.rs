@@ -281,6 +281,10 @@ impl ActiveTask {
             processed: self.processed,
             lag: lags.flat_map(u64::try_from).sum(),
             left_to_restore: 0,
+            buffered_bytes: (0..self.sources.len())
+                .map(|it| self.task.buffered_bytes(it))
+                .sum(),
+            cached_bytes: self.task.cached_bytes(),
             stream_time: self.task.stream_time(),
             operators: operators.collect(),
             stores: stores.collect(),
