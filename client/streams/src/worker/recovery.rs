@@ -2,8 +2,6 @@
 //! working sets, abort, read the stable offsets, restore from the marks, seek. It does not matter
 //! whether the transaction turns out to be committed.
 
-use std::time::Duration;
-
 use corelog_client::{ErrorCode, Producer, Remedy, TransactionError};
 use tracing::warn;
 
@@ -12,7 +10,6 @@ use crate::error::{StreamsError, retrying};
 
 /// An outage counts once, because the abort waits for its end.
 const MAX_CONSECUTIVE_ABORTS: u32 = 20;
-const BACKOFF: Duration = Duration::from_millis(100);
 
 impl Worker {
     pub(super) async fn recover(&mut self, error: TransactionError) -> Result<(), StreamsError> {
@@ -41,7 +38,7 @@ impl Worker {
             }
             result => result?,
         }
-        tokio::time::sleep(BACKOFF * earlier).await;
+        tokio::time::sleep(self.instance.settings.retry_backoff * earlier).await;
         self.outbox.producer.begin()?;
         self.rebalance(stores).await
     }
