@@ -1,9 +1,12 @@
 //! A record that fails ends the instance before its offset, or becomes a dead letter.
 
+use std::time::Duration;
+
 use corelog_client::ProducerRecord;
-use corelog_streams::{Codec, StreamsBuilder, Text, Topology};
+use corelog_streams::{Codec, StreamsBuilder, Text, TimeWindows, Timestamp, Topology};
 
 use super::harness::{Cluster, TIMEOUT, assert_mentions, failure, start, until_running};
+use super::warnings::Warnings;
 
 fn mapping(function: fn(usize) -> String) -> Topology {
     let builder = StreamsBuilder::new();
@@ -108,10 +111,14 @@ async fn a_row_that_cannot_be_loaded_goes_to_the_handler_and_is_counted() {
         &failure(&topology, &config).await,
         &["source-in", "topic in, partition 0, offset 2"],
     );
+    let warnings = Warnings::record();
     cluster.write("global", ["c=1000"]).await;
     let config = config.set("errors.dead.letter.queue.topic.name", "dead");
     let streams = start(&topology, &config).await;
     until_running(&streams, 1).await;
+    warnings
+        .until_one_mentions(&["skips", "topic global, partition 0, offset 0"])
+        .await;
     let metrics = streams.metrics();
     assert_eq!(metrics.skipped_rows["local"], 2);
     assert_mentions(
@@ -119,4 +126,46 @@ async fn a_row_that_cannot_be_loaded_goes_to_the_handler_and_is_counted() {
         &["store_skipped_rows_total{store=\"global\"} 1"],
     );
     streams.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn late_records_and_times_in_the_far_future_are_named() {
+    let cluster = Cluster::with_topics(&[("timed", 1)]).await;
+    let builder = StreamsBuilder::new();
+    builder
+        .stream_with_time::<String, i64>("timed", Text, |_, time| Timestamp::new(*time))
+        .group_by_key()
+        .windowed_by(TimeWindows::tumbling(Duration::from_millis(10)))
+        .count("per-window")
+        .on_window_close()
+        .for_each(|_, _| {});
+    let warnings = Warnings::record();
+    cluster
+        .write("timed", ["k=10", "k=9", "k=99999999999999"])
+        .await;
+    assert_mentions(
+        &failure(&builder.build().unwrap(), &cluster.config("a")).await,
+        &[
+            "operator source-timed",
+            "topic timed, partition 0, offset 2",
+            "max.timestamp.ahead.ms",
+        ],
+    );
+    warnings
+        .until_one_mentions(&[
+            "operator",
+            "per-window",
+            "topic timed, partition 0, offset 1",
+            "grace",
+        ])
+        .await;
+}
+
+#[tokio::test]
+async fn a_sink_that_refuses_a_result_is_named() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    cluster.configure("out", "max.message.bytes", "1000").await;
+    cluster.write("in", ["k=2000"]).await;
+    let message = failure(&mapping(|it| "x".repeat(it)), &cluster.config("a")).await;
+    assert_mentions(&message, &["out-0", "max.message.bytes"]);
 }

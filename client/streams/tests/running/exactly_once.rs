@@ -7,6 +7,7 @@ use corelog_client::{Offset, OffsetQuery};
 use corelog_streams::{IsolationLevel, Streams, StreamsBuilder, StreamsError, Text};
 
 use super::harness::{Cluster, TIMEOUT, counting, start, until, until_running};
+use super::warnings::Warnings;
 
 /// While words arrive, an instance crashes and returns with fewer workers, the broker is killed,
 /// and a second instance comes and goes. A word that is lost or repeated would skip or repeat a count.
@@ -65,6 +66,7 @@ async fn blocked(cluster: &Cluster) -> (Streams, mpsc::Sender<()>) {
                 released.lock().unwrap().recv().ok();
             }
         })
+        .named("wait")
         .group_by_key()
         .count("counts")
         .emit_every_update()
@@ -107,9 +109,13 @@ async fn a_worker_that_was_put_out_commits_nothing_and_catches_up_later() {
 }
 
 #[tokio::test]
-async fn closing_gives_up_on_a_blocked_worker() {
+async fn a_blocking_operator_is_named_and_closing_gives_up_on_it() {
     let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let warnings = Warnings::record();
     let (streams, _release) = blocked(&cluster).await;
+    warnings
+        .until_one_mentions(&["blocks its worker", "operator=\"wait\""])
+        .await;
     let closed = streams.close(TIMEOUT / 1_000).await;
     assert!(matches!(closed, Err(StreamsError::CloseTimeout { .. })));
 }

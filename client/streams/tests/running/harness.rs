@@ -31,8 +31,13 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) async fn with_topics(topics: &[(&str, i32)]) -> Self {
+        Self::with_broker_options(topics, &[]).await
+    }
+
+    /// The options last until the broker restarts.
+    pub(super) async fn with_broker_options(topics: &[(&str, i32)], options: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let broker = start_broker(dir.path(), "127.0.0.1:0");
+        let broker = start_broker(dir.path(), "127.0.0.1:0", options);
         let connection = ClientConfig::new()
             .set("bootstrap.servers", broker.native())
             .set("retry.backoff.ms", 10);
@@ -59,7 +64,7 @@ impl Cluster {
         let address = self.broker.native().to_string();
         self.broker.kill();
         Self {
-            broker: start_broker(self.dir.path(), &address),
+            broker: start_broker(self.dir.path(), &address, &[]),
             ..self
         }
     }
@@ -212,13 +217,14 @@ pub(super) async fn eventually<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T
     }
 }
 
-fn start_broker(dir: &Path, address: &str) -> BrokerProcess {
+fn start_broker(dir: &Path, address: &str, more: &[&str]) -> BrokerProcess {
     let options = [
         ["--listen", address],
         ["--set", "offsets.topic.num.partitions=1"],
         ["--set", "transaction.state.log.num.partitions=1"],
     ];
-    BrokerProcess::try_start(&dir.join("broker"), 1, options.as_flattened()).unwrap()
+    let options = [options.as_flattened(), more].concat();
+    BrokerProcess::try_start(&dir.join("broker"), 1, &options).unwrap()
 }
 
 /// The broker that `CORELOG_TEST_BROKER` names, or else one that cargo builds beside this test.

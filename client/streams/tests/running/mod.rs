@@ -3,8 +3,10 @@
 mod bad_input;
 mod exactly_once;
 mod harness;
+mod limits;
 mod queries;
 mod restoring;
 mod retention;
 mod starting;
 mod time;
+mod warnings;

@@ -7,6 +7,7 @@ use corelog_streams::{StreamsBuilder, Text, Timestamp};
 use redb::{Database, ReadableTable, TableDefinition};
 
 use super::harness::{CHANGELOG, Cluster, TIMEOUT, counting, start, until};
+use super::warnings::Warnings;
 
 /// Runs the instance `a` for one more record, which must get this count.
 async fn count_to(cluster: &Cluster, count: usize) {
@@ -22,6 +23,7 @@ async fn count_to(cluster: &Cluster, count: usize) {
 #[tokio::test]
 async fn an_older_truncated_zeroed_or_missing_file_is_brought_up_to_date() {
     let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let warnings = Warnings::record();
     let path = cluster.file("a", "counts-0.redb");
     count_to(&cluster, 1).await;
     let older = fs::read(&path).unwrap();
@@ -32,6 +34,18 @@ async fn an_older_truncated_zeroed_or_missing_file_is_brought_up_to_date() {
     }
     fs::remove_file(&path).unwrap();
     count_to(&cluster, 6).await;
+    warnings
+        .until_one_mentions(&["discarded", path.to_str().unwrap(), "reason"])
+        .await;
+
+    cluster
+        .configure(CHANGELOG, "delete.retention.ms", "0")
+        .await;
+    fs::write(&path, older).unwrap();
+    count_to(&cluster, 7).await;
+    warnings
+        .until_one_mentions(&["discarded", CHANGELOG, "tombstones may be gone"])
+        .await;
 }
 
 #[tokio::test]

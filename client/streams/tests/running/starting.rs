@@ -111,3 +111,22 @@ async fn auto_offset_reset_applies_only_to_the_first_start() {
     assert_eq!(cluster.read("out", 1).await, ["between=1"]);
     streams.close(TIMEOUT).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_source_that_grows_ends_the_instance() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let streams = start(&counting("counts"), &cluster.config("a")).await;
+    until_running(&streams, 1).await;
+    let more = MorePartitions {
+        name: "in".to_owned(),
+        count: 2,
+    };
+    cluster.admin.create_partitions(&[more]).await.unwrap();
+    let ended = tokio::time::timeout(TIMEOUT, streams.ended())
+        .await
+        .unwrap();
+    assert_mentions(
+        &ended.unwrap_err().to_string(),
+        &["in was recreated or got more partitions"],
+    );
+}

@@ -56,6 +56,29 @@ fn extracted_times_order_the_sources() {
 }
 
 #[test]
+fn the_next_record_waits_while_the_output_is_full() {
+    struct FullAtTwo(usize);
+
+    impl crate::task::Output for FullAtTwo {
+        fn send(&mut self, _: &corelog_client::ProducerRecord<'_>) {
+            self.0 += 1;
+        }
+
+        fn is_full(&self) -> bool {
+            self.0 >= 2
+        }
+
+        fn change(&mut self, _: usize, _: &[u8], _: Option<&[u8]>) {}
+    }
+
+    let mut driver = driver(merged);
+    push(&mut driver, 0, &[0, 1, 2], 0);
+    let taken = driver.tasks[0].process(&mut FullAtTwo(0), driver.clock, 100);
+    assert_eq!(taken.unwrap(), 2);
+    assert_eq!(process(&mut driver, 100), "=0@2");
+}
+
+#[test]
 fn a_batch_is_entered_and_left_in_the_middle() {
     let mut driver = driver(merged);
     push(&mut driver, 0, &[0, 1, 2, 3], 1);
