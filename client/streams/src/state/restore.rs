@@ -283,7 +283,7 @@ impl<'a> Restorer<'a> {
     }
 }
 
-fn apply_change(layers: &mut Layers, record: &Record<'_>) {
+pub(super) fn apply_change(layers: &mut Layers, record: &Record<'_>) {
     for header in record.headers.filter(|it| it.key == EXPIRED_BEFORE_HEADER) {
         if let Some(time) = header.value.and_then(<[u8]>::first_chunk) {
             layers.expire_before(i64::from_be_bytes(*time));

@@ -8,11 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_client::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use corelog_protocol::Compression;
+use corelog_protocol::record::{BatchBuilder, BatchView, Header};
 use futures_util::FutureExt;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::mark::{Mark, Targets};
+use super::restore::apply_change;
 use super::{Position, StateDirectory, StateStore};
 use crate::StreamsError;
 use crate::topology::Layout;
@@ -273,4 +276,26 @@ fn bucket_offsets_follow_the_positions_of_a_mark() {
     bytes.extend(b"\xff\xff\xff\xff\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x05");
     assert_eq!(mark.encode(), bytes);
     assert_eq!(Mark::decode(&bytes), Some(mark));
+}
+
+#[test]
+fn a_restore_drops_the_windows_that_had_expired_at_each_commit() {
+    let mut builder = BatchBuilder::new(Compression::None, 0);
+    let time = BUCKET_MS.to_be_bytes();
+    let expiry = [Header {
+        key: "expired-before",
+        value: Some(&time),
+    }];
+    for (number, headers) in [(3, &[][..]), (4, &[]), (8, &expiry)] {
+        builder
+            .append(Timestamp::new(0), Some(&key(number)), Some(&[]), headers)
+            .unwrap();
+    }
+    let batch = builder.finish(None).to_vec();
+    let (view, _) = BatchView::parse(&batch).unwrap();
+    let store = Arc::new(StateStore::in_memory(WINDOWS, TOPIC));
+    for record in view.records(&mut Vec::new(), usize::MAX).unwrap() {
+        apply_change(&mut store.write(), &record.unwrap());
+    }
+    assert_eq!(scan(&store, &[], None), [4, 8].map(|it| (key(it), vec![])));
 }

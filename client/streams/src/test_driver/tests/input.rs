@@ -59,7 +59,7 @@ fn extracted_times_order_the_sources() {
 fn the_next_record_waits_while_the_output_is_full() {
     struct FullAtTwo(usize);
 
-    impl crate::task::Output for FullAtTwo {
+    impl task::Output for FullAtTwo {
         fn send(&mut self, _: &corelog_client::ProducerRecord<'_>) {
             self.0 += 1;
         }
