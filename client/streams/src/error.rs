@@ -63,7 +63,8 @@ pub enum StreamsError {
         /// How many it should have.
         needed: usize,
     },
-    /// Offsets were committed by a sub-topology with other topics or stores.
+    /// Offsets were committed by a sub-topology with other sources, or with a store that has since
+    /// been removed, renamed or given other windows.
     #[error("{partition} was processed up to offset {offset} by a topology with other topics or stores; run that topology, or {}", reset(.application_id))]
     #[non_exhaustive]
     TopologyChanged {

@@ -88,12 +88,25 @@
 //! [`JoinWindows`]. A record whose windows are all closed is late: it is counted, and dropped or
 //! [written to a topic](WindowedStream::late_to).
 //!
-//! - Stream time is committed, so a restart changes no result.
-//! - Behind a repartition, it waits for the slowest task upstream that is not idle. The exception is
-//!   a topic that leads back to the sub-topology that wrote it, as those of a foreign-key join do.
-//! - A record more than `max.timestamp.ahead.ms` ahead of the clock is an error, and closes nothing.
-//! - Without records it stands still, and the last windows stay open. With `stream.time.idle.ms` it
-//!   then follows the clock at that distance, which makes older records late.
+//! - Stream time is committed with the offsets. A large window closes in several transactions, and
+//!   each final result leaves once, whenever the program restarts.
+//! - Behind a repartition, it waits for the slowest task upstream, except one that has accepted no
+//!   record for `source.idle.ms`. A topic that leads back to the sub-topology that wrote it, as those
+//!   of a foreign-key join do, holds nothing. [`TaskMetrics::held_back`] shows the wait.
+//! - Tasks learn each other's times once a second. So behind a repartition, runs can differ in which
+//!   records beyond the grace period are dropped, in what [`at_most_every`](KTable::at_most_every)
+//!   leaves out, and in when stream-time punctuations fire.
+//! - Final results, join records without a partner and suppressed changes leave later than their
+//!   times say. A window or join downstream waits for them, and needs no grace period for that.
+//! - An operator that is waited for cannot stall the others. After `source.idle.ms` without a record
+//!   it follows the waiting one, by that one's window size and grace period behind. Before a
+//!   repartition it also follows its own other partitions. Older records are late from then on.
+//! - Otherwise stream time stands still without records, and the last windows stay open. With
+//!   `stream.time.idle.ms` it follows the clock at that distance, which makes older records late. It
+//!   does so once a second, if the brokers confirm that the task has read everything.
+//! - A record more than `max.timestamp.ahead.ms` ahead of the clock moves no stream time. It is an
+//!   error if its topic feeds a window, a join of streams or a suppression. One that is less far
+//!   ahead makes its successors late, so lower the setting if your producers' clocks allow it.
 //!
 //! # Errors
 //!
@@ -106,9 +119,13 @@
 //! You name all stores and internal topics, so stateless operators and sinks can come and go, and a
 //! grace period can change. A stored type can get fields with `#[serde(default)]`.
 //!
-//! If a sub-topology's sources, stores or window sizes have changed, the application refuses its old
-//! state: take a new `application.id`, or run `corelog streams reset`. Do that too when a key's type,
-//! or the meaning of a stored value, changes; the library cannot tell.
+//! You can add stores. Stop all instances first: the old program cannot continue after the new one.
+//! A new store starts empty, at the committed offsets.
+//!
+//! If a sub-topology's sources have changed, or a store is removed, renamed or has another window
+//! size, the application refuses its old state: take a new `application.id`, or run
+//! `corelog streams reset`. Do that too when a key's type, or the meaning of a stored value, changes;
+//! the library cannot tell.
 //!
 //! # Coming from Kafka Streams
 //!

@@ -77,6 +77,9 @@ pub struct TaskMetrics {
     pub cached_bytes: usize,
     /// Its stream time, once it has one.
     pub stream_time: Option<Timestamp>,
+    /// How far its stream time, or that of one of its operators, is behind the latest record
+    /// because it [waits](crate#time) for a task or operator upstream. State grows with it.
+    pub held_back: Duration,
     /// Its operators. Empty while restoring.
     pub operators: Vec<OperatorMetrics>,
     /// Its stores. Empty while restoring.
@@ -124,7 +127,7 @@ impl StreamsMetrics {
     /// | labels | names |
     /// |---|---|
     /// | `worker` | `commits_total`, `aborts_total`, `commit_seconds_total` |
-    /// | `task` | `task_running`, `task_processed_total`, `task_lag_offsets`, `task_restore_offsets`, `task_buffered_bytes`, `task_cached_bytes`, `task_behind_seconds` |
+    /// | `task` | `task_running`, `task_processed_total`, `task_lag_offsets`, `task_restore_offsets`, `task_buffered_bytes`, `task_cached_bytes`, `task_behind_seconds`, `task_held_seconds` |
     /// | `task`, `operator` | `operator_processed_total`, and by `reason` `operator_dropped_total` |
     /// | `task`, `store` | `store_cache_misses_total` |
     /// | `store` | `store_skipped_rows_total` |
@@ -160,6 +163,7 @@ const BUFFERED: Family = ("task_buffered_bytes", "Queued input.");
 const CACHED: Family = ("task_cached_bytes", "Decoded store entries.");
 const RESTORE: Family = ("task_restore_offsets", "Offsets left to restore.");
 const BEHIND: Family = ("task_behind_seconds", "The clock less stream time.");
+const HELD: Family = ("task_held_seconds", "Stream time held back by upstream.");
 const PROCESSED: Family = ("operator_processed_total", "Records received.");
 const DROPPED: Family = ("operator_dropped_total", "Records dropped.");
 const MISSES: Family = ("store_cache_misses_total", "Reads of uncached keys.");
@@ -180,6 +184,7 @@ impl Exposition {
         self.add(BUFFERED, &labels, task.buffered_bytes);
         self.add(CACHED, &labels, task.cached_bytes);
         self.add(RESTORE, &labels, task.left_to_restore);
+        self.add(HELD, &labels, task.held_back.as_secs_f64());
         if let Some(time) = task.stream_time {
             let behind_ms = Timestamp::now().get().saturating_sub(time.get());
             self.add(BEHIND, &labels, behind_ms as f64 / 1e3);

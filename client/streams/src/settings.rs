@@ -46,7 +46,6 @@ pub(crate) struct Settings {
     pub(crate) retry_backoff: Duration,
     pub(crate) cleanup_delay: Duration,
     pub(crate) purge_interval: Duration,
-    pub(crate) source_idle: Duration,
     pub(crate) buffered_bytes: usize,
     pub(crate) uncommitted_bytes: usize,
     pub(crate) cache_bytes: usize,
@@ -108,7 +107,6 @@ impl Settings {
             retry_backoff: reader.millis("retry.backoff.ms", 100, 0..=MAX_MS)?,
             cleanup_delay: reader.millis("state.cleanup.delay.ms", 600_000, 0..=MAX_MS)?,
             purge_interval: reader.millis("repartition.purge.interval.ms", 30_000, 1..=MAX_MS)?,
-            source_idle: reader.millis("source.idle.ms", 10_000, 0..=MAX_MS)?,
             buffered_bytes: reader.number(
                 "buffered.bytes.per.partition",
                 1 << 20,
@@ -178,6 +176,8 @@ fn read_task(reader: &mut ConfigReader<'_>) -> Result<TaskSettings, ConfigError>
             3_600_000,
             0..=MAX_EVENT_MS,
         )?,
+        source_idle: reader.millis("source.idle.ms", 10_000, 0..=MAX_MS)?,
+        closing_step: TaskSettings::CLOSING_STEP,
         stream_time_idle: u64::try_from(idle_ms).ok().map(Duration::from_millis),
     })
 }

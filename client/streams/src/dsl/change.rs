@@ -11,7 +11,7 @@ use super::{KStream, StoreOptions};
 use crate::Key;
 use crate::codec::ChangeCodec;
 use crate::operator::suppress;
-use crate::time::millis;
+use crate::time::{WindowKind, millis};
 use crate::topology::{Node, Port, Recipe, StoreSpec, recipe};
 use crate::working_set::TimelineSpans;
 
@@ -125,7 +125,8 @@ impl<K: Key, V: 'static> Changes<K, V> {
             &shape,
             spans,
             true,
-        );
+        )
+        .of_kind(WindowKind::Suppression { interval });
         let store = draft.graph().add_store(spec.private());
         let recipe = suppress::at_most_every::<K, V>(store, interval);
         Self::of(

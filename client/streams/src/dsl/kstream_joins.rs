@@ -6,6 +6,7 @@ use super::{GlobalKTable, KStream, KTable, Materialized, StoreOptions};
 use crate::operator::LateTopic;
 use crate::operator::stream_join::{self, Held, HeldCodec, SideSpec};
 use crate::operator::table_join::{self, Joiner};
+use crate::time::WindowKind;
 use crate::topology::{Node, StoreSpec};
 use crate::working_set::TimelineSpans;
 use crate::{Encode, JoinWindows, Key};
@@ -179,7 +180,12 @@ impl<K: Key, V: 'static> KStream<K, V> {
         is_outer: bool,
     ) -> SideSpec<V> {
         let shape = format!("{} join {reach}", if is_outer { "outer" } else { "inner" });
-        let spec = StoreSpec::timeline::<K, _>(options, &shape, spans, is_outer);
+        let kind = WindowKind::JoinSide {
+            reach,
+            span: spans.kept,
+            is_outer,
+        };
+        let spec = StoreSpec::timeline::<K, _>(options, &shape, spans, is_outer).of_kind(kind);
         SideSpec {
             store: self.draft.graph().add_store(spec.private()),
             reach,

@@ -9,6 +9,7 @@ use super::{Change, KStream, Materialized, StoreOptions};
 use crate::operator::aggregate::{Fold, from_default, from_first};
 use crate::operator::session::Sessions;
 use crate::operator::windowed::{self, Windowing};
+use crate::time::WindowKind;
 use crate::time::WindowedKey;
 use crate::topology::StoreSpec;
 use crate::working_set::TimelineSpans;
@@ -166,7 +167,8 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SlidingWindows> {
             ahead,
         };
         let spec =
-            StoreSpec::timeline::<K, A>(options, &format!("sliding {difference}"), spans, true);
+            StoreSpec::timeline::<K, A>(options, &format!("sliding {difference}"), spans, true)
+                .of_kind(WindowKind::Sliding { difference });
         self.into_table(kind, spec, windows, fold)
     }
 }
@@ -225,7 +227,8 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
             grace,
             self.stream.draft.retention(&options, gap + grace) - grace,
         );
-        let spec = StoreSpec::timeline::<K, A>(options, &format!("sessions {gap}"), spans, true);
+        let spec = StoreSpec::timeline::<K, A>(options, &format!("sessions {gap}"), spans, true)
+            .of_kind(WindowKind::Sessions { gap });
         self.into_table(kind, spec, Sessions { gap, merge }, fold)
     }
 }
@@ -249,8 +252,8 @@ impl<K: Key, V: 'static> WindowedTable<K, V> {
     /// One final result for each key and window, when the window closes.
     ///
     /// Only stream time closes windows: the last ones of a partition wait for a later record,
-    /// unless `stream.time.idle.ms` is set. A result keeps the time of its latest record, so a
-    /// join or window downstream must accept records that are as old as that wait.
+    /// unless `stream.time.idle.ms` is set. A result keeps the time of its latest record. A join
+    /// or window downstream [waits for it](crate#time).
     pub fn on_window_close(self) -> KStream<K, Windowed<V>> {
         self.finals
     }

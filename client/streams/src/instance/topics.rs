@@ -112,12 +112,13 @@ impl Topic {
 /// The metadata of an offset, unless an operator or a plain consumer committed it.
 pub(crate) fn checked_metadata(
     settings: &Settings,
+    topology: &Topology,
     subtopology: &Subtopology,
     partition: &TopicPartition,
     committed: &CommittedOffset,
 ) -> Result<Option<TaskMetadata>, StreamsError> {
     match TaskMetadata::parse(&committed.metadata) {
-        Some(metadata) if metadata.fingerprint != subtopology.fingerprint => {
+        Some(metadata) if !metadata.fits(topology, subtopology) => {
             Err(StreamsError::TopologyChanged {
                 application_id: settings.application_id().to_owned(),
                 partition: partition.clone(),
@@ -190,15 +191,27 @@ impl<'a> Plan<'a> {
         committed: &CommittedOffsets,
     ) -> Result<(), StreamsError> {
         for subtopology in self.topology.subtopologies() {
-            let mut changelogs = subtopology.stores.iter().map(|it| &self.of_stores[*it]);
-            let lost = changelogs.find(|it| !existing.contains_key(*it));
+            // A store that was added since the commit has no changelog yet.
+            let lost = |metadata: TaskMetadata| {
+                let stores = subtopology.stores.iter();
+                stores
+                    .filter(|it| metadata.has_store(&self.topology.stores()[**it]))
+                    .map(|it| &self.of_stores[*it])
+                    .find(|it| !existing.contains_key(*it))
+            };
             for (partition, offset) in committed {
                 if subtopology
                     .sources
                     .iter()
                     .any(|it| *self.by_id[it.topic] == *partition.topic)
-                    && checked_metadata(self.settings, subtopology, partition, offset)?.is_some()
-                    && let Some(topic) = lost
+                    && let Some(metadata) = checked_metadata(
+                        self.settings,
+                        self.topology,
+                        subtopology,
+                        partition,
+                        offset,
+                    )?
+                    && let Some(topic) = lost(metadata)
                 {
                     return Err(StreamsError::ChangelogLost {
                         application_id: self.settings.application_id().to_owned(),

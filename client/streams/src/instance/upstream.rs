@@ -1,116 +1,203 @@
-//! Finds how far stream time may go behind repartition topics: to the time of the slowest task
-//! upstream. Otherwise the records of a worker that was killed would all come late.
+//! Watches the committed offsets and the ends of all sources, to find how far stream time may go
+//! behind repartition topics, and which input is idle. Without a hold, the records of a worker that
+//! was killed would all come late.
 //!
-//! Times are read from the committed offsets, and the ends of the logs after them. So a task that
-//! has read up to those ends has all that was sent before those times.
+//! Times are read first, and the ends of the logs after them. So a task that has read up to those
+//! ends has all that was sent before those times.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_client::{Offset, OffsetQuery, Timestamp, TopicPartition};
 use tokio::time::Instant;
+use tracing::{info, warn};
 
 use super::{CommittedOffsets, Instance};
+use crate::TaskId;
 use crate::error::{StreamsError, retrying};
-use crate::task::TaskMetadata;
+use crate::task::{CommittedTask, CommittedTimes, Slowest, TaskMetadata};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A hold is logged when it has not moved in so many observations, and then ever less often.
+const LASTING: u64 = 64;
 
 #[derive(Default)]
 pub(crate) struct Observation {
     /// For each sub-topology.
     pub(crate) holds: Vec<Hold>,
+    /// See [`CommittedTimes::idle_times`].
+    pub(crate) idle_times: Arc<[i64]>,
+    /// The clock before `ends` were asked for.
+    pub(crate) asked_at: i64,
     /// The high watermark of every source partition.
     pub(crate) ends: HashMap<TopicPartition, Offset>,
 }
 
-/// The lesser one holds more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hold {
     At(Timestamp),
-    /// Every task upstream has processed its input, and got none for `source.idle.ms`.
+    /// Every task upstream is idle, and nothing waits for its windows.
     Idle,
 }
 
 pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
-    let subtopologies = instance.topology.subtopologies();
+    let Instance {
+        topology, settings, ..
+    } = instance;
+    let subtopologies = topology.subtopologies();
     let sources = || subtopologies.iter().flat_map(|it| &it.sources);
-    if !sources().any(|it| it.holds_time) {
+    let is_needed = sources().any(|it| it.holds_time)
+        || subtopologies.iter().any(|it| it.sources.len() > 1)
+        || !topology.time_dependencies().waits.is_empty()
+        || settings.task.stream_time_idle.is_some();
+    if !is_needed {
         return Ok(());
     }
     let partitions =
         Vec::from_iter(sources().flat_map(|it| instance.topics.by_id[it.topic].all_partitions()));
     let mut observer = Observer {
         instance,
-        committed: CommittedOffsets::new(),
-        ends: HashMap::new(),
-        asked_at: Instant::now(),
+        activity: HashMap::new(),
+        slowest: vec![(None, 0); subtopologies.len()],
     };
     loop {
-        let group = instance.settings.application_id();
-        observer.asked_at = Instant::now();
-        observer.committed = retrying(|| instance.admin.group_offsets(group)).await?;
+        let began = Instant::now();
+        let committed =
+            retrying(|| instance.admin.group_offsets(settings.application_id())).await?;
+        let asked_at = Timestamp::now().get();
         let ends = retrying(|| instance.list_offsets(&partitions, OffsetQuery::Latest)).await?;
-        for (partition, end) in &ends {
-            if observer
-                .ends
-                .get(partition)
-                .is_none_or(|(before, _)| before != end)
-            {
-                observer
-                    .ends
-                    .insert(partition.clone(), (*end, Instant::now()));
-            }
-        }
-        let holds = (0..subtopologies.len())
-            .map(|it| observer.hold_on(it))
-            .collect();
-        instance.upstream.send_replace(Observation { holds, ends });
+        let tasks = (0..subtopologies.len()).map(|subtopology| {
+            let tasks = instance.tasks_of(subtopology);
+            tasks
+                .map(|it| observer.task(it, &committed, &ends, began))
+                .collect()
+        });
+        let times = CommittedTimes {
+            topology,
+            tasks: tasks.collect(),
+        };
+        let holds = (0..subtopologies.len()).map(|it| observer.hold_on(it, &times));
+        instance.upstream.send_replace(Observation {
+            holds: holds.collect(),
+            idle_times: times.idle_times().into(),
+            asked_at,
+            ends,
+        });
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
 struct Observer<'a> {
     instance: &'a Instance,
-    committed: CommittedOffsets,
-    /// Each log's end, and when that was first seen.
-    ends: HashMap<TopicPartition, (Offset, Instant)>,
-    asked_at: Instant,
+    /// With the instant at which its count of accepted records was first seen.
+    activity: HashMap<TaskId, (Activity, Instant)>,
+    /// For each sub-topology, who holds it, and for how many observations already.
+    slowest: Vec<(Option<Slowest>, u64)>,
 }
 
 impl Observer<'_> {
-    fn hold_on(&self, subtopology: usize) -> Hold {
-        let sources = self.instance.topology.subtopologies()[subtopology]
-            .sources
-            .iter();
-        let writers = sources
-            .filter(|it| it.holds_time)
-            .flat_map(|it| &it.writers);
-        writers
-            .map(|it| self.hold_by(*it))
-            .fold(Hold::Idle, Hold::min)
-    }
-
-    fn hold_by(&self, writer: usize) -> Hold {
-        // A task may be idle only because one further upstream is down.
-        let inherited = self.hold_on(writer);
-        let holds = self.instance.tasks_of(writer).map(|task| {
-            let sources = self.instance.sources_of(task);
-            if sources.iter().all(|it| self.is_idle(it)) {
-                return inherited;
+    fn task(
+        &mut self,
+        task: TaskId,
+        committed: &CommittedOffsets,
+        ends: &HashMap<TopicPartition, Offset>,
+        began: Instant,
+    ) -> CommittedTask {
+        let sources = self.instance.sources_of(task);
+        let metadata = committed
+            .get(&sources[0])
+            .and_then(|it| TaskMetadata::parse(&it.metadata));
+        let metadata = metadata.unwrap_or_default();
+        let offsets = sources
+            .iter()
+            .map(|it| (committed.get(it).map(|it| it.offset), ends[it]));
+        let now = Activity {
+            accepted: metadata.accepted,
+            offsets: offsets.collect(),
+        };
+        let (is_idle, since) = match self.activity.get(&task) {
+            Some((before, since)) if before.accepted == now.accepted => {
+                let is_quiet =
+                    began.duration_since(*since) >= self.instance.settings.task.source_idle;
+                (is_quiet && now.keeps_up(before), *since)
             }
-            let committed = self.committed.get(&sources[0]);
-            let time = committed.and_then(|it| TaskMetadata::parse(&it.metadata)?.time);
-            Hold::At(time.unwrap_or(Timestamp::NONE))
-        });
-        holds.fold(Hold::Idle, Hold::min)
+            _ => (false, Instant::now()),
+        };
+        self.activity.insert(task, (now, since));
+        CommittedTask { metadata, is_idle }
     }
 
-    fn is_idle(&self, partition: &TopicPartition) -> bool {
-        let (end, since) = self.ends[partition];
-        self.committed
-            .get(partition)
-            .is_some_and(|it| it.offset >= end)
-            && self.asked_at.duration_since(since) >= self.instance.settings.source_idle
+    fn hold_on(&mut self, subtopology: usize, times: &CommittedTimes<'_>) -> Hold {
+        let slowest = times.slowest_before(subtopology);
+        let (before, count) = &mut self.slowest[subtopology];
+        *count = if slowest == *before { *count + 1 } else { 0 };
+        *before = slowest;
+        let Some(slowest) = slowest else {
+            return Hold::Idle;
+        };
+        if *count >= LASTING && count.is_power_of_two() {
+            log_lasting_hold(subtopology, slowest, times);
+        }
+        Hold::At(Timestamp::new(slowest.time))
+    }
+}
+
+fn log_lasting_hold(subtopology: usize, slowest: Slowest, times: &CommittedTimes<'_>) {
+    let (stores, time) = (
+        &times.topology.subtopologies()[subtopology].stores,
+        slowest.time,
+    );
+    if stores.iter().all(|&it| times.seen_by(it) <= time) {
+        return;
+    }
+    let task = format!("{}_{}", slowest.subtopology, slowest.partition);
+    match slowest.store.map(|it| &times.topology.stores()[it].name) {
+        Some(store) => info!(
+            subtopology,
+            time, task, store, "stream time waits for the open windows of a task upstream"
+        ),
+        None => warn!(
+            subtopology,
+            time,
+            task,
+            "no window closes, because the stream time of a task upstream stands still: check that it runs, and that the times of its records advance"
+        ),
+    }
+}
+
+/// One task at one observation.
+struct Activity {
+    accepted: u32,
+    /// The committed offset and the end of each source.
+    offsets: Vec<(Option<Offset>, Offset)>,
+}
+
+impl Activity {
+    /// Whether no input waits. A task that rejects a steady flow of records is never quite at the
+    /// end, so for one that moves, the end at the observation before is enough.
+    fn keeps_up(&self, before: &Self) -> bool {
+        let mut sources = self.offsets.iter().zip(&before.offsets);
+        sources.all(|(&(at, end), &(was_at, old_end))| {
+            at >= Some(end) || (at > was_at && at >= Some(old_end))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_keeps_up_unless_it_stands_still_before_the_end_or_has_a_backlog() {
+        let at = |offset, end| Activity {
+            accepted: 0,
+            offsets: vec![(Some(Offset::new(offset)), Offset::new(end))],
+        };
+        assert!(at(5, 5).keeps_up(&at(5, 5)));
+        assert!(at(8, 9).keeps_up(&at(5, 6)));
+        assert!(!at(5, 6).keeps_up(&at(5, 5)));
+        assert!(!at(8, 99).keeps_up(&at(5, 99)));
     }
 }

@@ -143,12 +143,13 @@ impl<K: Key, V> ProcessorContext<'_, K, V> {
         }
         let mut cx = self.cx.reborrow();
         cx.replaced_headers = self.headers.as_deref().or(cx.replaced_headers);
-        self.downstream = match check_time(timestamp.get(), cx.latest_time().max(self.time)) {
-            Ok(()) => self
-                .next
-                .send(&mut cx, Cow::Owned(key), value, timestamp.get()),
-            Err(cause) => cx.reject(TaskErrorKind::Timestamp, cause),
-        };
+        self.downstream =
+            match check_time(timestamp.get(), cx.latest_accepted_time().max(self.time)) {
+                Ok(()) => self
+                    .next
+                    .send(&mut cx, Cow::Owned(key), value, timestamp.get()),
+                Err(cause) => cx.reject(TaskErrorKind::Timestamp, cause),
+            };
     }
 
     /// The record's time; in a punctuation, the stream time or clock time that made it due.
@@ -216,7 +217,7 @@ pub(crate) fn process<K: Key, V: 'static, P: Processor<K, V>>(
             let this = Rc::clone(&operator);
             wiring.after_record(move |cx| this.punctuate(cx, PunctuationType::StreamTime));
             let this = Rc::clone(&operator);
-            wiring.on_tick(move |cx, _| {
+            wiring.on_tick(move |cx| {
                 this.punctuate(cx, PunctuationType::StreamTime)?;
                 this.punctuate(cx, PunctuationType::WallClockTime)
             });

@@ -1,14 +1,14 @@
 //! Session windows. A key's open sessions lie more than the gap apart, so they are in the same
 //! order by start as by end, and a record touches at most two.
 
-use std::ops::Range;
 use std::rc::Rc;
 
 use super::table::ListUpdates;
-use super::windowed::{Arrival, Windowing, close_timelines};
+use super::windowed::{Arrival, Windowing, close_next_item};
 use crate::task::{Context, Flow, Next};
+use crate::time::StreamTime;
 use crate::time::WindowedKey;
-use crate::working_set::{TimelineSet, Update, unshared};
+use crate::working_set::{DueItems, TimelineSet, Update, unshared};
 use crate::{Key, Window, Windowed};
 
 pub(crate) struct Sessions<M> {
@@ -21,6 +21,7 @@ impl<K: Key, A: 'static, M: Fn(&K, A, &mut A) + Send + Sync + 'static> Windowing
     for Sessions<M>
 {
     type Set = TimelineSet<K, A>;
+    type Closing = DueItems<A>;
 
     const UPDATES: ListUpdates<Self::Set, WindowedKey<K>, A> = TimelineSet::updates;
 
@@ -87,13 +88,18 @@ impl<K: Key, A: 'static, M: Fn(&K, A, &mut A) + Send + Sync + 'static> Windowing
         Ok(true)
     }
 
-    fn close(
+    fn closing(&self) -> Self::Closing {
+        DueItems::new(self.gap, |_| true)
+    }
+
+    fn close_next(
         &self,
         cx: &mut Context<'_>,
         set: &mut Self::Set,
-        horizons: &Range<i64>,
+        closing: &mut Self::Closing,
+        _: &StreamTime,
         finals: &Next<K, Windowed<A>>,
-    ) -> Flow {
-        close_timelines(cx, set, horizons, self.gap, finals)
+    ) -> Flow<bool> {
+        close_next_item(cx, set, closing, finals)
     }
 }

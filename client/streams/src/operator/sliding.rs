@@ -8,18 +8,19 @@
 //! A closed window never changes, yet windows made later must inherit a record that arrives behind
 //! the horizon. Such a record enters at a hidden item, a millisecond before the horizon.
 
-use std::ops::Range;
 use std::rc::Rc;
 
 use super::table::ListUpdates;
-use super::windowed::{Arrival, Windowing, close_timelines};
+use super::windowed::{Arrival, Windowing, close_next_item};
 use crate::task::{Context, Flow, Next};
+use crate::time::StreamTime;
 use crate::time::{NO_TIME, WindowedKey};
-use crate::working_set::{NO_WINDOW, TimelineSet, Update};
+use crate::working_set::{DueItems, NO_WINDOW, TimelineSet, Update};
 use crate::{Key, SlidingWindows, Windowed};
 
 impl<K: Key, A: 'static> Windowing<K, A> for SlidingWindows {
     type Set = TimelineSet<K, A>;
+    type Closing = DueItems<A>;
 
     const UPDATES: ListUpdates<Self::Set, WindowedKey<K>, A> = TimelineSet::updates;
 
@@ -87,14 +88,19 @@ impl<K: Key, A: 'static> Windowing<K, A> for SlidingWindows {
         Ok(true)
     }
 
-    fn close(
+    fn closing(&self) -> Self::Closing {
+        DueItems::new(0, |_| true)
+    }
+
+    fn close_next(
         &self,
         cx: &mut Context<'_>,
         set: &mut Self::Set,
-        horizons: &Range<i64>,
+        closing: &mut Self::Closing,
+        _: &StreamTime,
         finals: &Next<K, Windowed<A>>,
-    ) -> Flow {
-        close_timelines(cx, set, horizons, 0, finals)
+    ) -> Flow<bool> {
+        close_next_item(cx, set, closing, finals)
     }
 }
 

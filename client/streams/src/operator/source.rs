@@ -48,16 +48,11 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Decoder<K, V, D> {
         Ok((key, value, time.get()))
     }
 
-    /// An internal topic's records were checked upstream, perhaps by another machine's clock.
-    fn check_time(&self, cx: &Context<'_>, time: i64) -> Result<(), BoxError> {
-        check_time(
-            time,
-            if self.internal {
-                MAX_TIME
-            } else {
-                cx.latest_time()
-            },
-        )
+    /// Whether the time may move the task's. Those that reach windows through an internal topic were
+    /// checked upstream, perhaps by another machine's clock.
+    fn is_believed(&self, cx: &Context<'_>, time: i64) -> bool {
+        (0..=MAX_TIME).contains(&time)
+            && (time <= cx.latest_time() || (self.internal && cx.feeds_windows()))
     }
 }
 
@@ -67,7 +62,7 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<
             Some(_) => self.decode(record).ok()?.2,
             None => record.timestamp.get(),
         };
-        self.check_time(cx, time).is_ok().then_some(time)
+        self.is_believed(cx, time).then_some(time)
     }
 
     fn process(&self, cx: &mut Context<'_>, record: &Record<'_>) -> Flow {
@@ -75,10 +70,11 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<
             Ok(decoded) => decoded,
             Err(cause) => return cx.reject(TaskErrorKind::Decode, cause),
         };
-        if let Err(cause) = self.check_time(cx, time) {
+        if self.is_believed(cx, time) {
+            cx.advance_task_time(time);
+        } else if let Err(cause) = check_time(time, cx.latest_accepted_time()) {
             return cx.reject(TaskErrorKind::Timestamp, cause);
         }
-        cx.advance(cx.task_time(), time);
         self.next.send(cx, Cow::Owned(key), value, time)
     }
 }

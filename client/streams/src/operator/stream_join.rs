@@ -12,7 +12,7 @@ use crate::codec::take_bool;
 use crate::task::{Context, Flow, Next, Wiring};
 use crate::time::StreamTime;
 use crate::topology::{Recipe, recipe};
-use crate::working_set::{Due, TimelineSet, unshared};
+use crate::working_set::{Due, DueItems, TimelineSet, unshared};
 use crate::{BoxError, Codec, Decode, Encode, Key};
 
 pub(crate) struct SideSpec<V> {
@@ -47,7 +47,7 @@ pub(crate) fn join<K: Key, V: 'static, W: 'static, R: 'static>(
             let result = |own: &W, other: Option<&V>| (this.joiner)(&key, other, Some(own));
             this.process(cx, (&this.right, &this.left), &key, value, time, result)
         });
-        wiring.on_tick(move |cx, time| join.advance(cx, time));
+        wiring.on_results_due(move |cx| join.send_overdue(cx));
     })
 }
 
@@ -65,25 +65,25 @@ impl<K: Key, V: 'static, W: 'static, R: 'static> Join<K, V, W, R> {
         })
     }
 
-    /// Moves stream time, and sends the records that have waited in vain, in order of time.
-    fn advance(&self, cx: &mut Context<'_>, time: i64) -> Flow {
-        let (left, right) = (self.left.advance(cx, time)?, self.right.advance(cx, time)?);
-        if left.is_empty() && right.is_empty() {
-            return Ok(());
-        }
-        let left = left
-            .iter()
-            .map(|due| (due.row.time, &due.key, Some(&due.row.value.value), None));
-        let right = right
-            .iter()
-            .map(|due| (due.row.time, &due.key, None, Some(&due.row.value.value)));
-        let mut alone: Vec<_> = left.chain(right).collect();
-        alone.sort_by_key(|&(time, ..)| time);
-        cx.without_input(|cx| {
-            for (time, key, left, right) in alone {
-                self.send(cx, key, (self.joiner)(key, left, right), time)?;
+    /// Sends the records that have waited in vain, in order of time.
+    fn send_overdue(&self, cx: &mut Context<'_>) -> Flow {
+        cx.send_due(|cx| {
+            match (self.left.next_overdue()?, self.right.next_overdue()?) {
+                (None, None) => return Ok(false),
+                (Some(left), right) if right.is_none_or(|right| left <= right) => {
+                    if let Some(Due { key, row, .. }) = self.left.take_overdue()? {
+                        let result = (self.joiner)(&key, Some(&row.value.value), None);
+                        self.send(cx, &key, result, row.time)?;
+                    }
+                }
+                _ => {
+                    if let Some(Due { key, row, .. }) = self.right.take_overdue()? {
+                        let result = (self.joiner)(&key, None, Some(&row.value.value));
+                        self.send(cx, &key, result, row.time)?;
+                    }
+                }
             }
-            Ok(())
+            Ok(true)
         })
     }
 
@@ -102,7 +102,9 @@ impl<K: Key, V: 'static, W: 'static, R: 'static> Join<K, V, W, R> {
         if drops_null_key(cx, key) {
             return Ok(());
         }
-        self.advance(cx, time)?;
+        if own.time.observe(time, cx.now) | other.time.observe(time, cx.now) {
+            self.send_overdue(cx)?;
+        }
         let earliest_held = own.time.horizon() - own.spec.reach - other.spec.reach;
         if time < earliest_held {
             return drop_late(cx, own.spec.late.as_ref(), key, &value, time);
@@ -163,14 +165,20 @@ struct Side<K, V> {
     spec: Arc<SideSpec<V>>,
     set: Rc<RefCell<TimelineSet<K, Held<V>>>>,
     time: Rc<StreamTime>,
+    overdue: RefCell<DueItems<Held<V>>>,
 }
 
 impl<K: Key, V: 'static> Side<K, V> {
     fn new(wiring: &Wiring<'_>, spec: &Arc<SideSpec<V>>) -> Self {
+        let time = wiring.stream_time(spec.store);
+        if spec.is_outer {
+            time.expect_results();
+        }
         Self {
             spec: Arc::clone(spec),
             set: wiring.store(spec.store),
-            time: wiring.stream_time(spec.store),
+            time,
+            overdue: RefCell::new(DueItems::new(spec.reach, |held| held.awaits_partner)),
         }
     }
 
@@ -178,15 +186,12 @@ impl<K: Key, V: 'static> Side<K, V> {
         time + self.spec.reach < self.time.horizon()
     }
 
-    /// Returns the records that become overdue without a partner.
-    fn advance(&self, cx: &Context<'_>, time: i64) -> Flow<Vec<Due<K, Held<V>>>> {
-        match cx.advance(&self.time, time) {
-            Some(horizons) if self.spec.is_outer => {
-                let mut set = self.set.borrow_mut();
-                Ok(set.due(&horizons, self.spec.reach, |held| held.awaits_partner)?)
-            }
-            _ => Ok(Vec::new()),
-        }
+    fn next_overdue(&self) -> Flow<Option<i64>> {
+        Ok(self.overdue.borrow_mut().next_time(&self.set.borrow())?)
+    }
+
+    fn take_overdue(&self) -> Flow<Option<Due<K, Held<V>>>> {
+        Ok(self.overdue.borrow_mut().take(&mut self.set.borrow_mut())?)
     }
 
     fn hold(&self, key: &K, held: Held<V>, time: i64) -> Flow {

@@ -1,12 +1,13 @@
 //! Limits the rate of a table's changes. A key's first change waits for the interval, in stream
 //! time, and those that follow meanwhile replace its new value.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::task::Context;
 use crate::topology::Recipe;
-use crate::working_set::{TimelineSet, unshared};
+use crate::working_set::{DueItems, TimelineSet, unshared};
 use crate::{Change, Key};
 
 pub(crate) fn at_most_every<K: Key, V: Clone + 'static>(store: usize, interval: i64) -> Recipe {
@@ -18,26 +19,31 @@ pub(crate) fn at_most_every<K: Key, V: Clone + 'static>(store: usize, interval: 
             wiring.stream_time(store),
             Rc::new(wiring.next_table::<K, V>()),
         );
-        let advance = {
-            let (set, stream_time, next) = (set.clone(), stream_time.clone(), next.clone());
-            move |cx: &mut Context<'_>, time| {
-                let Some(horizons) = cx.advance(&stream_time, time) else {
-                    return Ok(());
-                };
-                let due = set.borrow_mut().due(&horizons, delay, |_| true)?;
-                cx.without_input(|cx| {
-                    due.iter().try_for_each(|due| {
-                        next.send(cx, &due.key, due.row.value.borrowed(), due.row.time)
-                    })
+        let items = Rc::new(RefCell::new(DueItems::new(delay, |_| true)));
+        let send_due = {
+            let (set, items, next) = (set.clone(), items.clone(), next.clone());
+            move |cx: &mut Context<'_>| {
+                let (set, items) = (&mut *set.borrow_mut(), &mut *items.borrow_mut());
+                cx.send_due(|cx| {
+                    if items.next_time(set)?.is_none() {
+                        return Ok(false);
+                    }
+                    if let Some(due) = items.take(set)? {
+                        next.send(cx, &due.key, due.row.value.borrowed(), due.row.time)?;
+                    }
+                    Ok(true)
                 })
             }
         };
-        wiring.on_tick(advance.clone());
+        stream_time.expect_results();
+        wiring.on_results_due(send_due.clone());
         wiring.on_change::<K, V>(0, move |cx, key, change, time| {
             let mut set = set.borrow_mut();
+            // A change that is due but has not left must not be overtaken.
+            let first_unsent = items.borrow_mut().first_unsent(&mut set, key)?;
             let slot = set.slot(key)?;
             let first_waiting = stream_time.horizon() - delay;
-            if let Some(index) = set.within(slot, first_waiting..=i64::MAX).next() {
+            if let Some(index) = set.within(slot, first_unsent..=i64::MAX).next() {
                 set.update(slot, index, |entry, _| {
                     if let Some(waiting) = &mut entry.value {
                         unshared(waiting).new = change.new.cloned();
@@ -53,7 +59,10 @@ pub(crate) fn at_most_every<K: Key, V: Clone + 'static>(store: usize, interval: 
             }
             drop(set);
             // As in Kafka, the change that ends a key's wait is still part of what leaves.
-            advance(cx, time)
+            if stream_time.observe(time, cx.now) {
+                send_due(cx)?;
+            }
+            Ok(())
         });
     })
 }

@@ -1,18 +1,19 @@
 //! Tumbling and hopping windows. One is open while its end is after the horizon.
 
 use std::borrow::Cow;
-use std::ops::Range;
 use std::rc::Rc;
 
 use super::table::ListUpdates;
 use super::windowed::{Arrival, Windowing};
 use crate::task::{Context, Flow, Next};
+use crate::time::StreamTime;
 use crate::time::WindowedKey;
-use crate::working_set::{Scan, WindowSet};
+use crate::working_set::{ClosingWindow, WindowSet};
 use crate::{Key, TimeWindows, Window, Windowed};
 
 impl<K: Key, A: 'static> Windowing<K, A> for TimeWindows {
     type Set = WindowSet<K, A>;
+    type Closing = Option<ClosingWindow>;
 
     const UPDATES: ListUpdates<Self::Set, WindowedKey<K>, A> = WindowSet::updates;
 
@@ -35,23 +36,41 @@ impl<K: Key, A: 'static> Windowing<K, A> for TimeWindows {
         Ok(start > first)
     }
 
-    fn close(
+    fn closing(&self) -> Self::Closing {
+        None
+    }
+
+    fn close_next(
         &self,
         cx: &mut Context<'_>,
         set: &mut Self::Set,
-        horizons: &Range<i64>,
+        closing: &mut Self::Closing,
+        time: &StreamTime,
         finals: &Next<K, Windowed<A>>,
-    ) -> Flow {
-        let mut starts =
-            self.first_ending_after(horizons.start)..self.first_ending_after(horizons.end);
-        while let Some(start) = set.first_start(starts.clone())? {
-            let window = Window::of_millis(start, start + self.size);
-            let (rows, mut scan) = (set.window(start)?, Scan::of_prefix(&start.to_be_bytes()));
-            while let Some((key, value, time)) = scan.next(rows)? {
-                finals.send(cx, Cow::Owned(key), Windowed::new(window, value), time)?;
-            }
-            starts.start = start + self.advance;
+    ) -> Flow<bool> {
+        let Some(rows) = closing else {
+            let starts =
+                self.first_ending_after(time.closed())..self.first_ending_after(time.horizon());
+            let Some(start) = set.first_start(starts)? else {
+                time.close_to(time.horizon());
+                return Ok(false);
+            };
+            time.close_to(start + self.size - 1);
+            *closing = Some(ClosingWindow::new(start, set.window(start)?)?);
+            return Ok(true);
+        };
+        let (window, index) = (
+            Window::of_millis(rows.start, rows.start + self.size),
+            rows.rows_read,
+        );
+        let Some((key, value, latest)) = rows.next(set.window(rows.start)?)? else {
+            time.close_to(window.end.get());
+            *closing = None;
+            return Ok(true);
+        };
+        if time.count_result(index) {
+            finals.send(cx, Cow::Owned(key), Windowed::new(window, value), latest)?;
         }
-        Ok(())
+        Ok(true)
     }
 }

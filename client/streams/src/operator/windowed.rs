@@ -2,21 +2,24 @@
 //! windows, and is then added or dropped as late.
 
 use std::borrow::Cow;
-use std::ops::Range;
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::aggregate::Fold;
 use super::table::{Emitter, ListUpdates};
 use super::{LateTopic, drop_late, drops_null_key};
 use crate::task::{Context, Flow, Next};
+use crate::time::StreamTime;
 use crate::time::WindowedKey;
 use crate::topology::{Recipe, recipe};
-use crate::working_set::{TimelineSet, Update};
+use crate::working_set::{DueItems, TimelineSet, Update};
 use crate::{Key, Window, Windowed};
 
 /// A kind of windows.
 pub(crate) trait Windowing<K: Key, A: 'static>: Send + Sync + 'static {
     type Set: 'static;
+    /// Where it is among the windows that have closed.
+    type Closing: 'static;
 
     const UPDATES: ListUpdates<Self::Set, WindowedKey<K>, A>;
 
@@ -29,14 +32,17 @@ pub(crate) trait Windowing<K: Key, A: 'static>: Send + Sync + 'static {
         fold: impl Fn(&mut Option<Rc<A>>),
     ) -> Flow<bool>;
 
-    /// Sends the results of the windows that close while the horizon moves over `horizons`.
-    fn close(
+    fn closing(&self) -> Self::Closing;
+
+    /// Sends at most one final result. Returns false once no more is due.
+    fn close_next(
         &self,
         cx: &mut Context<'_>,
         set: &mut Self::Set,
-        horizons: &Range<i64>,
+        closing: &mut Self::Closing,
+        time: &StreamTime,
         finals: &Next<K, Windowed<A>>,
-    ) -> Flow;
+    ) -> Flow<bool>;
 }
 
 /// A record that is being added.
@@ -77,24 +83,28 @@ pub(crate) fn aggregate<K: Key, V: 'static, A: 'static, W: Windowing<K, A>>(
     recipe((windows, fold, late), move |shared, wiring| {
         let (set, stream_time) = (wiring.store::<W::Set>(store), wiring.stream_time(store));
         let emitter = Emitter::new(wiring, store, W::UPDATES);
-        let finals = Rc::new(wiring.next(1));
-        let advance = {
+        let finals = wiring.next(1);
+        if !finals.is_empty() {
+            stream_time.expect_results();
+        }
+        let send_due = {
             let (shared, set, stream_time) = (shared.clone(), set.clone(), stream_time.clone());
-            move |cx: &mut Context<'_>, time| match cx.advance(&stream_time, time) {
-                Some(horizons) if !finals.is_empty() => cx.without_input(|cx| {
-                    let (windows, ..) = &*shared;
-                    windows.close(cx, &mut set.borrow_mut(), &horizons, &finals)
-                }),
-                _ => Ok(()),
+            let (closing, finals) = (Rc::new(RefCell::new(shared.0.closing())), Rc::new(finals));
+            move |cx: &mut Context<'_>| {
+                let (windows, ..) = &*shared;
+                let (set, closing) = (&mut *set.borrow_mut(), &mut *closing.borrow_mut());
+                cx.send_due(|cx| windows.close_next(cx, set, closing, &stream_time, &finals))
             }
         };
-        wiring.on_tick(advance.clone());
+        wiring.on_results_due(send_due.clone());
         wiring.on_record::<K, V>(0, move |cx, key, value, time| {
             let ((windows, fold, late), key) = (&*shared, &*key);
             if drops_null_key(cx, key) || cx.drops_oversized(key, || Ok(0))? {
                 return Ok(());
             }
-            advance(cx, time)?;
+            if stream_time.observe(time, cx.now) {
+                send_due(cx)?;
+            }
             let record = Arrival {
                 key,
                 time,
@@ -111,17 +121,19 @@ pub(crate) fn aggregate<K: Key, V: 'static, A: 'static, W: Windowing<K, A>>(
     })
 }
 
-/// Closes the windows whose end the horizon has passed by more than `delay`.
-pub(super) fn close_timelines<K: Key, A: 'static>(
+/// [`Windowing::close_next`] for sessions and sliding windows.
+pub(super) fn close_next_item<K: Key, A: 'static>(
     cx: &mut Context<'_>,
     set: &mut TimelineSet<K, A>,
-    horizons: &Range<i64>,
-    delay: i64,
+    items: &mut DueItems<A>,
     finals: &Next<K, Windowed<A>>,
-) -> Flow {
-    for due in set.due(horizons, delay, |_| true)? {
+) -> Flow<bool> {
+    if items.next_time(set)?.is_none() {
+        return Ok(false);
+    }
+    if let Some(due) = items.take(set)? {
         let result = Windowed::new(due.window, set.backing().copy(&due.row.value)?);
         finals.send(cx, Cow::Owned(due.key), result, due.row.time)?;
     }
-    Ok(())
+    Ok(true)
 }

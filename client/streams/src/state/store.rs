@@ -19,7 +19,7 @@ use super::tables::{TableKind, format_of};
 use crate::BoxError;
 use crate::error::StreamsError;
 use crate::topology::Layout;
-use crate::working_set::{CommittedStore, Visit};
+use crate::working_set::{CommittedStore, Visit, VisitByTime};
 
 pub(crate) struct StateStore {
     // Dropped in this order: the file's readers, the file, its lease.
@@ -132,12 +132,14 @@ impl CommittedStore for Arc<StateStore> {
     fn keys_by_time(
         &self,
         times: Range<i64>,
-        visit: &mut dyn FnMut(&[u8]),
+        from: &[u8],
+        visit: VisitByTime<'_>,
     ) -> Result<(), BoxError> {
-        let [from, to] = [times.start, times.end].map(|time| time.max(0).to_be_bytes());
-        let mut visit = |key: &[u8], _: &[u8]| {
-            visit(key.get(from.len()..).unwrap_or_default());
-            ControlFlow::Continue(())
+        let [start, to] = [times.start, times.end].map(|time| time.max(0).to_be_bytes());
+        let from = [&start, from].concat();
+        let mut visit = |key: &[u8], _: &[u8]| match key.split_first_chunk() {
+            Some((time, key)) => visit(i64::from_be_bytes(*time), key),
+            None => ControlFlow::Continue(()),
         };
         Ok(self
             .read()

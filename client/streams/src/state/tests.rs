@@ -120,11 +120,24 @@ proptest! {
         prop_assert_eq!(&scan(&store, &key(from), Some(&key(to))), &expected);
         if layout == INDEXED {
             let [from, to] = [from, to].map(|it| layout.time_of(&key(it)).unwrap());
-            let mut keys = Vec::new();
-            store.keys_by_time(from..to, &mut |it| keys.push(it.to_vec())).unwrap();
+            let keys = keys_by_time(&store, from..to, &[]);
             prop_assert!(keys.iter().eq(expected.iter().map(|(key, _)| key)));
         }
     }
+}
+
+fn keys_by_time(
+    store: &impl CommittedStore,
+    times: std::ops::Range<i64>,
+    from: &[u8],
+) -> Vec<Vec<u8>> {
+    let mut keys = Vec::new();
+    let mut visit = |_, key: &[u8]| {
+        keys.push(key.to_vec());
+        ControlFlow::Continue(())
+    };
+    store.keys_by_time(times, from, &mut visit).unwrap();
+    keys
 }
 
 fn entries() -> StoredEntries {
@@ -149,11 +162,11 @@ fn a_file_of_the_first_format_opens() {
     let store = open(&directory, INDEXED);
     assert_eq!(store.read().mark, mark());
     assert_eq!(scan(&store, &[], None), entries());
-    let mut keys = Vec::new();
-    store
-        .keys_by_time(BUCKET_MS..BUCKET_MS + 1, &mut |it| keys.push(it.to_vec()))
-        .unwrap();
-    assert_eq!(keys, [key(4)]);
+    assert_eq!(
+        keys_by_time(&store, BUCKET_MS..BUCKET_MS + 1, &key(4)),
+        [key(4)]
+    );
+    assert!(keys_by_time(&store, BUCKET_MS..BUCKET_MS + 1, &key(5)).is_empty());
 }
 
 /// A disk or a careless copy damages a file. With its mark but without all its entries, the store

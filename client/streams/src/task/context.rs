@@ -1,7 +1,6 @@
 //! What an operator can reach while it runs, and how its failures get their name and position.
 
 use std::any::Any;
-use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,8 +9,8 @@ use corelog_client::RecordHeader;
 use corelog_protocol::record::{Header, Record};
 use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 
-use super::{NO_OPERATOR, Output, TaskParams, TaskSettings};
-use crate::time::{MAX_TIME, NO_TIME, Progress, StreamTime, millis};
+use super::{NO_OPERATOR, Output, TaskMetadata, TaskParams, TaskSettings};
+use crate::time::{MAX_TIME, NO_TIME, StreamTime, millis};
 use crate::{
     BoxError, DropReason, ErrorResponse, RecordPosition, StateError, TaskError, TaskErrorKind,
     Topology,
@@ -129,10 +128,30 @@ impl<'a> Context<'a> {
         &self.environment.time
     }
 
-    /// [`StreamTime::advance`] within the task's hold.
+    /// Whether the running operator's records reach a windowed store.
+    pub(crate) fn feeds_windows(&self) -> bool {
+        self.environment.topology.time_dependencies().feeds_windows[self.environment.operator]
+    }
+
+    /// The latest time that the running operator passes on. A wrong one harms only windows.
+    pub(crate) fn latest_accepted_time(&self) -> i64 {
+        match self.feeds_windows() {
+            true => self.latest_time(),
+            false => MAX_TIME,
+        }
+    }
+
+    /// For a record that a source has accepted.
     #[inline]
-    pub(crate) fn advance(&self, stream_time: &StreamTime, time: i64) -> Option<Range<i64>> {
-        stream_time.advance(time, self.environment.hold)
+    pub(crate) fn advance_task_time(&mut self, time: i64) {
+        self.environment.accepted = self.environment.accepted.wrapping_add(1);
+        self.environment.time.observe(time, self.now);
+    }
+
+    /// Whether the next input record must wait.
+    #[inline]
+    pub(super) fn must_pause(&self) -> bool {
+        self.environment.needs_tick || self.output.is_full()
     }
 
     /// Counts a record that the running operator drops, and returns the count.
@@ -190,10 +209,13 @@ pub(super) struct Environment {
     pub(super) settings: TaskSettings,
     pub(super) partition: PartitionIndex,
     pub(super) topics: Vec<Arc<str>>,
+    /// No operator's stream time passes its hold either.
     pub(super) time: StreamTime,
-    /// No stream time passes this.
-    pub(super) hold: i64,
-    /// Where the clock moves stream time while the task is idle; else `NO_TIME`.
+    /// The records with a believed time, modulo 2³².
+    pub(super) accepted: u32,
+    /// The tick hooks must run before the next record: a hold has moved, or results are due.
+    pub(super) needs_tick: bool,
+    /// How far the clock has moved stream time while the task was idle.
     pub(super) idle_time: i64,
     max_ahead: i64,
     /// It took or sent a record since the last flush.
@@ -208,7 +230,7 @@ pub(super) struct Environment {
 }
 
 impl Environment {
-    pub(super) fn new(params: &TaskParams<'_>, progress: Progress) -> Self {
+    pub(super) fn new(params: &TaskParams<'_>, metadata: &TaskMetadata) -> Self {
         let TaskParams {
             topology, settings, ..
         } = *params;
@@ -220,8 +242,9 @@ impl Environment {
             topics: topics
                 .map(|topic| topic.name(&settings.application_id).into())
                 .collect(),
-            time: StreamTime::of_task(progress),
-            hold: MAX_TIME,
+            time: StreamTime::of_task(metadata.task, params.now),
+            accepted: metadata.accepted,
+            needs_tick: true,
             idle_time: NO_TIME,
             max_ahead: millis(settings.max_timestamp_ahead),
             has_worked: false,

@@ -1,63 +1,122 @@
-//! What a task commits beside its offsets, as text:
-//! `v1 FINGERPRINT SEEN,HORIZON` for the task, then ` SEEN,HORIZON` for each windowed store.
+//! What a task commits beside its offsets, as text: `v1 SOURCES ACCEPTED TIME`, then ` ID` for each
+//! store, or ` ID,TIME` if it is windowed.
+//!
+//! | field | content |
+//! |---|---|
+//! | `SOURCES` | 16 hex digits: a hash of the names of the sub-topology's sources |
+//! | `ACCEPTED` | how many input records were decoded and had a believable time, modulo 2³² |
+//! | `ID` | 16 hex digits: 8 of a hash of the store's name, 8 of one of its kind and window size |
+//! | `TIME` | `SEEN,HORIZON`, followed by `,CLOSED,SENT` while results are due: see [`Progress`] |
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use corelog_protocol::Timestamp;
-
+use crate::Topology;
 use crate::time::{MAX_TIME, NO_TIME, Progress};
+use crate::topology::{StoreSpec, Subtopology};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TaskMetadata {
-    pub(crate) fingerprint: u64,
-    /// The task's stream time, at which it holds the tasks downstream.
-    pub(crate) time: Option<Timestamp>,
+    pub(super) sources: u64,
+    pub(crate) accepted: u32,
     pub(super) task: Progress,
-    pub(super) stores: Vec<Progress>,
+    /// By fingerprint.
+    pub(super) stores: BTreeMap<u64, Option<Progress>>,
 }
 
 impl TaskMetadata {
-    /// So many fit into the default `offset.metadata.max.bytes`, with room for the worker's part.
-    pub(crate) const MAX_STORES: usize = 96;
+    /// So many fit into the default `offset.metadata.max.bytes`.
+    pub(crate) const MAX_STORES: usize = 228;
+    /// A windowed store takes the room of so many others.
+    pub(crate) const WINDOWED_STORE_WEIGHT: usize = 6;
 
-    pub(super) fn new(fingerprint: u64, task: Progress, stores: Vec<Progress>) -> Self {
-        Self {
-            fingerprint,
-            time: task.timestamp(),
-            task,
-            stores,
-        }
+    /// Whether the sub-topology can continue from here. It may have further stores, but must not
+    /// lack one: a renamed store would start empty, and nobody would notice.
+    pub(crate) fn fits(&self, topology: &Topology, subtopology: &Subtopology) -> bool {
+        let stores = subtopology.stores.iter();
+        let known = stores.filter(|&&store| self.has_store(&topology.stores()[store]));
+        self.sources == subtopology.fingerprint && known.count() == self.stores.len()
+    }
+
+    pub(crate) fn has_store(&self, store: &StoreSpec) -> bool {
+        self.stores.contains_key(&store.fingerprint)
+    }
+
+    pub(super) fn progress_of(&self, store: &StoreSpec) -> Progress {
+        self.stores
+            .get(&store.fingerprint)
+            .copied()
+            .flatten()
+            .unwrap_or_default()
+    }
+
+    /// Whether all that stream time had made the task send by then has been sent.
+    pub(crate) fn has_reached(&self, then: &Self) -> bool {
+        let place = |progress: &Option<Progress>| progress.map(|it| (it.closed, it.sent));
+        self.task.horizon >= then.task.horizon
+            && then
+                .stores
+                .iter()
+                .all(|(store, then)| self.stores.get(store).and_then(place) >= place(then))
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let time = |text: &str| {
-            text.parse()
-                .ok()
-                .filter(|time| (NO_TIME..=MAX_TIME).contains(time))
-        };
-        let progress = |text: &str| {
-            let (seen, horizon) = text.split_once(',')?;
-            Some(Progress {
-                seen: time(seen)?,
-                horizon: time(horizon)?,
-            })
-        };
+        let hash = |text| u64::from_str_radix(text, 16).ok();
         let mut fields = text.strip_prefix("v1 ")?.split(' ');
-        let fingerprint = u64::from_str_radix(fields.next()?, 16).ok()?;
-        let task = progress(fields.next()?)?;
-        Some(Self::new(
-            fingerprint,
-            task,
-            fields.map(progress).collect::<Option<_>>()?,
-        ))
+        Some(Self {
+            sources: hash(fields.next()?)?,
+            accepted: fields.next()?.parse().ok()?,
+            task: parse_progress(fields.next()?)?,
+            stores: fields
+                .map(|field| match field.split_once(',') {
+                    Some((id, time)) => Some((hash(id)?, Some(parse_progress(time)?))),
+                    None => Some((hash(field)?, None)),
+                })
+                .collect::<Option<_>>()?,
+        })
     }
+}
+
+fn parse_progress(text: &str) -> Option<Progress> {
+    let number = |text: &str| {
+        text.parse()
+            .ok()
+            .filter(|it| (NO_TIME..=MAX_TIME).contains(it))
+    };
+    let numbers: Vec<i64> = text.split(',').map(number).collect::<Option<_>>()?;
+    let (seen, horizon, closed, sent) = match numbers[..] {
+        [seen, horizon] => (seen, horizon, horizon, 0),
+        [seen, horizon, closed, sent] if closed < horizon => {
+            (seen, horizon, closed, sent.try_into().ok()?)
+        }
+        _ => return None,
+    };
+    Some(Progress {
+        seen,
+        horizon,
+        closed,
+        sent,
+    })
+}
+
+fn write_progress(f: &mut fmt::Formatter<'_>, progress: &Progress) -> fmt::Result {
+    write!(f, "{},{}", progress.seen, progress.horizon)?;
+    if progress.closed < progress.horizon {
+        write!(f, ",{},{}", progress.closed, progress.sent)?;
+    }
+    Ok(())
 }
 
 impl fmt::Display for TaskMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "v1 {:016x}", self.fingerprint)?;
-        for Progress { seen, horizon } in [&self.task].into_iter().chain(&self.stores) {
-            write!(f, " {seen},{horizon}")?;
+        write!(f, "v1 {:016x} {} ", self.sources, self.accepted)?;
+        write_progress(f, &self.task)?;
+        for (store, progress) in &self.stores {
+            write!(f, " {store:016x}")?;
+            if let Some(progress) = progress {
+                f.write_str(",")?;
+                write_progress(f, progress)?;
+            }
         }
         Ok(())
     }
@@ -67,27 +126,66 @@ impl fmt::Display for TaskMetadata {
 mod tests {
     use super::*;
 
+    fn parse(text: &str) -> TaskMetadata {
+        TaskMetadata::parse(text).expect(text)
+    }
+
     #[test]
     fn the_largest_metadata_fits_and_reads_back() {
-        let latest = Progress {
+        let task = Progress {
             seen: MAX_TIME,
             horizon: MAX_TIME,
+            closed: MAX_TIME - 1,
+            sent: 1 << 60,
         };
-        let metadata = TaskMetadata::new(u64::MAX, latest, vec![latest; TaskMetadata::MAX_STORES]);
-        let text = metadata.to_string();
-        assert!(text.len() <= 3900, "{}", text.len());
-        assert_eq!(TaskMetadata::parse(&text), Some(metadata));
+        for (store, weight) in [(None, 1), (Some(task), TaskMetadata::WINDOWED_STORE_WEIGHT)] {
+            let stores = (0..)
+                .map(|id| (id, store))
+                .take(TaskMetadata::MAX_STORES / weight);
+            let metadata = TaskMetadata {
+                sources: u64::MAX,
+                accepted: u32::MAX,
+                task,
+                stores: stores.collect(),
+            };
+            let text = metadata.to_string();
+            assert!(text.len() <= 4096, "{}", text.len());
+            assert_eq!(parse(&text), metadata);
+        }
+    }
+
+    #[test]
+    fn a_window_that_is_half_closed_keeps_its_format() {
+        let text = "v1 000000000000000a 7 30,25 000000000000000b 000000000000000c,30,20,9,1000";
+        let progress = Progress {
+            seen: 30,
+            horizon: 20,
+            closed: 9,
+            sent: 1000,
+        };
+        assert_eq!(parse(text).stores[&0xc], Some(progress));
+        assert_eq!(parse(text).to_string(), text);
+    }
+
+    #[test]
+    fn more_input_does_not_make_up_for_results_that_were_aborted() {
+        let aborted = parse("v1 a 7 30,20 b c,30,20,9,5");
+        assert!(!parse("v1 a 99 90,5 b c,90,5").has_reached(&aborted));
+        assert!(!parse("v1 a 99 90,90 b c,90,90,9,4").has_reached(&aborted));
+        assert!(parse("v1 a 7 30,20 b c,30,20").has_reached(&aborted));
     }
 
     #[test]
     fn foreign_metadata_is_not_believed() {
         for text in [
             "",
-            "v2 1 0,0",
-            "v1 1",
-            "v1 1 0,0 7",
-            "v1 1 -2,0",
-            "v1 1 0,9223372036854775807",
+            "v2 1 0 0,0",
+            "v1 1 0",
+            "v1 1 0 0,0 7,7",
+            "v1 1 0 -2,0",
+            "v1 1 0 0,9223372036854775807",
+            "v1 1 0 0,0 7,5,5,6,0",
+            "v1 1 0 0,0 7,5,5,4,-1",
         ] {
             assert_eq!(TaskMetadata::parse(text), None, "{text}");
         }

@@ -3,10 +3,12 @@
 //! A task stays on its worker's thread. It does no I/O and reads no clock, so the test driver runs
 //! the same code. After an error or an aborted transaction it is dropped and built anew.
 
+mod committed_times;
 mod context;
 mod entry_size;
 mod metadata;
 mod next;
+mod operator_time;
 mod queue;
 mod sink;
 mod wiring;
@@ -23,6 +25,7 @@ use bytes::Bytes;
 use corelog_client::ProducerRecord;
 use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 
+pub(crate) use committed_times::{CommittedTask, CommittedTimes, Slowest};
 use context::Environment;
 pub(crate) use context::{Context, Counters, Flow, Halt};
 pub(crate) use metadata::TaskMetadata;
@@ -31,7 +34,7 @@ use queue::{Queue, choose};
 use wiring::{Hook, Hooks};
 pub(crate) use wiring::{Source, Wiring};
 
-use crate::time::{MAX_TIME, NO_TIME, Progress, StreamTime, millis};
+use crate::time::{MAX_TIME, NO_TIME, StreamTime, millis};
 use crate::topology::OpenStore;
 use crate::working_set::{CommittedStore, StoredEntries, Usage, WorkingSet};
 use crate::{BoxError, TaskError, Topology, Window};
@@ -46,11 +49,9 @@ pub(crate) struct Task {
     queues: Vec<Queue>,
     hooks: Hooks,
     stores: BTreeMap<usize, OpenStore>,
-    /// The stream times of the stores that have one, in the order of the metadata.
-    store_times: Vec<Rc<StreamTime>>,
     flushed: TaskMetadata,
-    /// When the task last had something to read.
-    busy_at: i64,
+    /// The hold is lifted until nothing more is due.
+    is_released: bool,
 }
 
 pub(crate) struct TaskParams<'a> {
@@ -58,7 +59,7 @@ pub(crate) struct TaskParams<'a> {
     pub(crate) subtopology: usize,
     pub(crate) partition: PartitionIndex,
     pub(crate) settings: &'a TaskSettings,
-    /// That of the committed offsets, whose fingerprint the caller has checked.
+    /// That of the committed offsets, which must [fit](TaskMetadata::fits).
     pub(crate) metadata: Option<TaskMetadata>,
     pub(crate) now: Timestamp,
     /// The restored stores, global ones too.
@@ -75,6 +76,14 @@ pub(crate) struct TaskSettings {
     pub(crate) max_task_idle: Duration,
     pub(crate) max_timestamp_ahead: Duration,
     pub(crate) stream_time_idle: Option<Duration>,
+    pub(crate) source_idle: Duration,
+    /// The most due results that an operator sends at once.
+    pub(crate) closing_step: usize,
+}
+
+impl TaskSettings {
+    /// Few enough for a commit to be on time behind a slow operator.
+    pub(crate) const CLOSING_STEP: usize = 64;
 }
 
 /// The open transaction. What goes wrong in it shows at the commit.
@@ -91,26 +100,20 @@ pub(crate) trait Output {
 impl Task {
     pub(crate) fn new(params: TaskParams<'_>) -> Result<Self, TaskError> {
         let subtopology = &params.topology.subtopologies()[params.subtopology];
-        let flushed = params.metadata.clone().unwrap_or_else(|| {
-            TaskMetadata::new(subtopology.fingerprint, Progress::default(), Vec::new())
-        });
-        let mut environment = Environment::new(&params, flushed.task);
+        let flushed = params.metadata.clone().unwrap_or_default();
+        let mut environment = Environment::new(&params, &flushed);
         if subtopology.sources.iter().any(|source| source.holds_time) {
-            environment.hold = NO_TIME;
+            environment.time.hold_at(NO_TIME);
         }
 
-        let (mut stores, mut store_times) = (BTreeMap::new(), Vec::new());
+        let mut stores = BTreeMap::new();
         let (queues, hooks) = environment.guarded(|environment| {
             for &store in &subtopology.stores {
                 environment.enter_owner_of(store);
                 let spec = &params.topology.stores()[store];
-                let progress = spec
-                    .grace
-                    .and(flushed.stores.get(store_times.len()).copied());
-                let time =
-                    StreamTime::of_operator(progress.unwrap_or_default(), spec.grace.unwrap_or(0));
+                let (progress, grace) = (flushed.progress_of(spec), spec.grace.unwrap_or(0));
+                let time = StreamTime::of_store(progress, grace, params.now);
                 let open = spec.open(store, (params.stores)(store), time)?;
-                store_times.extend(spec.grace.map(|_| Rc::clone(&open.time)));
                 stores.insert(store, open);
             }
             Wiring::create_operators(&params, &stores, environment)
@@ -121,9 +124,8 @@ impl Task {
             queues,
             hooks,
             stores,
-            store_times,
             flushed,
-            busy_at: params.now.get(),
+            is_released: false,
         };
         task.flushed = task.metadata();
         Ok(task)
@@ -150,21 +152,76 @@ impl Task {
 
     /// Keeps stream time from passing the slowest task upstream. It never moves it back.
     pub(crate) fn hold_time_at(&mut self, time: Option<Timestamp>) {
-        self.environment.hold = time.map_or(MAX_TIME, |time| time.get().max(NO_TIME));
+        let hold = time.map_or(MAX_TIME, |time| time.get().max(NO_TIME));
+        self.environment.time.hold_at(hold);
+        // An operator's own hold rises only at its turn.
+        for OpenStore { time, .. } in self.stores.values() {
+            time.hold_at(hold.min(time.hold()));
+        }
+        self.environment.needs_tick = true;
+        self.is_released = false;
     }
 
-    /// Processes up to `limit` records, the earliest first, and returns how many.
+    /// Lifts the hold for the records so far. When idle tasks upstream resume, the fastest must not
+    /// make the others late before the next hold arrives.
+    pub(crate) fn release_time(&mut self) {
+        self.hold_time_at(None);
+        self.is_released = true;
+    }
+
+    /// Says that all records are processed that the sources had when the clock showed `clock`. Only
+    /// this shows that input is idle, not merely out of reach. For `idle_times`, see
+    /// [`CommittedTimes::idle_times`].
+    pub(crate) fn note_drained(&mut self, clock: i64, idle_times: &[i64]) {
+        let Environment {
+            settings,
+            time,
+            idle_time,
+            ..
+        } = &mut self.environment;
+        if let Some(idle) = settings.stream_time_idle.map(millis)
+            && clock - idle >= time.active_at()
+        {
+            *idle_time = clock - idle;
+        }
+        for (&store, OpenStore { time, .. }) in &self.stores {
+            if idle_times[store] != NO_TIME
+                && clock - millis(settings.source_idle) >= time.active_at()
+            {
+                // The horizon moves at the operator's turn.
+                time.hold_at(NO_TIME);
+                time.advance(idle_times[store]);
+            }
+        }
+        self.environment.needs_tick = true;
+    }
+
+    /// Whether all that was pushed is processed, and the broker has no more.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.queues.iter().all(Queue::is_exhausted)
+    }
+
+    /// Whether [`process`](Self::process) has work to do even without input.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.environment.needs_tick
+    }
+
+    /// Processes up to `limit` records, the earliest first, and returns how many. While results are
+    /// due, it sends some of those instead.
     pub(crate) fn process(
         &mut self,
         output: &mut dyn Output,
         now: Timestamp,
         limit: usize,
     ) -> Result<usize, TaskError> {
+        if self.is_closing() {
+            self.punctuate(output, now)?;
+        }
         let mut left = limit;
         self.environment.guarded(|environment| {
             let cx = &mut Context::new(environment, output, now);
             while left > 0
-                && !cx.output.is_full()
+                && !cx.must_pause()
                 && let Some((source, until)) = choose(&mut self.queues, cx)?
             {
                 self.queues[source].process(cx, until, &mut left, &self.hooks.after_record)?;
@@ -173,7 +230,6 @@ impl Task {
         })?;
         if left < limit {
             self.environment.has_worked = true;
-            self.busy_at = now.get();
         }
         Ok(limit - left)
     }
@@ -184,33 +240,24 @@ impl Task {
         output: &mut dyn Output,
         now: Timestamp,
     ) -> Result<(), TaskError> {
-        if !self.queues.iter().all(Queue::is_exhausted) {
-            self.busy_at = now.get();
-        }
         self.environment.guarded(|environment| {
-            let idle_time = environment
-                .settings
-                .stream_time_idle
-                .map(|idle| now.get() - millis(idle));
-            environment.idle_time = idle_time
-                .filter(|&time| time >= self.busy_at)
-                .unwrap_or(NO_TIME);
-            environment
-                .time
-                .advance(environment.idle_time, environment.hold);
+            environment.needs_tick = false;
+            environment.time.advance(environment.idle_time);
             Hook::run_all(
                 &self.hooks.tick,
                 &mut Context::new(environment, output, now),
             )
-        })
+        })?;
+        if self.is_released && !self.is_closing() {
+            self.hold_time_at(Some(Timestamp::NONE));
+        }
+        Ok(())
     }
 
     pub(crate) fn needs_commit(&self) -> bool {
-        let store_times = self.store_times.iter().map(|time| time.progress());
         self.environment.has_worked
-            || self.environment.time.progress() != self.flushed.task
-            || !store_times.eq(self.flushed.stores.iter().copied())
             || self.uncommitted_bytes() > 0
+            || self.metadata() != self.flushed
     }
 
     /// Sends the tables' changes downstream, then hands over the changed entries. The task must
@@ -236,13 +283,19 @@ impl Task {
         Ok(self.flushed.clone())
     }
 
-    fn metadata(&self) -> TaskMetadata {
-        let stores = self.store_times.iter().map(|time| time.progress());
-        TaskMetadata::new(
-            self.flushed.fingerprint,
-            self.environment.time.progress(),
-            stores.collect(),
-        )
+    /// Uncommitted progress included.
+    pub(crate) fn metadata(&self) -> TaskMetadata {
+        let topology = &self.environment.topology;
+        let stores = self.stores.iter().map(|(&store, open)| {
+            let spec = &topology.stores()[store];
+            (spec.fingerprint, spec.grace.map(|_| open.time.progress()))
+        });
+        TaskMetadata {
+            sources: topology.subtopologies()[self.subtopology].fingerprint,
+            accepted: self.environment.accepted,
+            task: self.environment.time.progress(),
+            stores: stores.collect(),
+        }
     }
 
     fn working_set(&self, store: usize) -> RefMut<'_, dyn WorkingSet> {
@@ -312,15 +365,20 @@ impl Task {
         committed: Rc<dyn CommittedStore>,
     ) -> Result<OpenStore, BoxError> {
         let spec = &self.environment.topology.stores()[store];
-        let own = &self.stores[&store].time;
-        let index = self.store_times.iter().position(|it| Rc::ptr_eq(it, own));
-        let progress = self.flushed.stores[index.expect("the store has windows")];
-        let time = StreamTime::of_operator(progress, spec.grace.unwrap_or(0));
+        let (progress, grace) = (self.flushed.progress_of(spec), spec.grace.unwrap_or(0));
+        let time = StreamTime::of_store(progress, grace, Timestamp::NONE);
         Ok(spec.open(store, committed, time)?)
     }
 
     pub(crate) fn stream_time(&self) -> Option<Timestamp> {
         self.environment.time.progress().timestamp()
+    }
+
+    /// The most by which a hold keeps one of its stream times back.
+    pub(crate) fn held_back(&self) -> Duration {
+        let stores = self.stores.values().map(|it| it.time.held_back());
+        let most = stores.fold(self.environment.time.held_back(), i64::max);
+        Duration::from_millis(most.unsigned_abs())
     }
 
     /// Each operator's counts since the task was built.

@@ -117,7 +117,7 @@ impl Queue {
     }
 
     /// Processes the open batch's records, until one is later than `until`, none are `left`, or
-    /// the output is full. The record at which it stops becomes the head.
+    /// the task must pause. The record at which it stops becomes the head.
     pub(super) fn process(
         &mut self,
         cx: &mut Context<'_>,
@@ -142,7 +142,7 @@ impl Queue {
             *position = record.offset;
             cx.environment.position = Some((self.topic, record.offset));
             cx.environment.enter(self.operator);
-            let must_stop = *left == 0 || cx.output.is_full();
+            let must_stop = *left == 0 || cx.must_pause();
             if must_stop || (until < i64::MAX && !is_chosen) {
                 // A record without a valid time goes first: it would hold up those behind it.
                 head.time = self.source.time_of(cx, &record).unwrap_or(NO_TIME);

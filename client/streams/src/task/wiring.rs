@@ -211,13 +211,9 @@ impl<'a> Wiring<'a> {
         self.hooks.after_record.insert(0, self.hook(run));
     }
 
-    /// Runs between slices of work, with the time to which stream time moves without a record.
-    pub(crate) fn on_tick(&mut self, run: impl Fn(&mut Context<'_>, i64) -> Flow + 'static) {
-        let hook = self.hook(move |cx| {
-            let time = cx.environment.idle_time;
-            run(cx, time)
-        });
-        self.hooks.tick.insert(0, hook);
+    /// Runs between slices of work.
+    pub(crate) fn on_tick(&mut self, run: impl Fn(&mut Context<'_>) -> Flow + 'static) {
+        self.hooks.tick.insert(0, self.hook(run));
     }
 
     /// Runs before each commit.

@@ -21,7 +21,7 @@ pub use record::TestRecord;
 use record::{RawRecord, batch_of};
 use storage::{TestStore, Transaction};
 
-use crate::task::{Task, TaskMetadata, TaskParams, TaskSettings};
+use crate::task::{CommittedTask, CommittedTimes, Task, TaskMetadata, TaskParams, TaskSettings};
 use crate::time::{MAX_TIME, millis};
 use crate::working_set::split_value;
 use crate::{
@@ -44,6 +44,7 @@ pub struct TestDriver {
     stores: Vec<Rc<TestStore>>,
     /// For each sub-topology, as it was committed.
     metadata: Vec<String>,
+    holds: Vec<Option<Timestamp>>,
     /// What a restart reads again, in the order in which it was piped.
     uncommitted_input: Vec<Input>,
     /// As of the last commit, and of the last restart.
@@ -96,6 +97,7 @@ impl TestDriver {
                 .map(|store| Rc::new(TestStore::new(store.layout)))
                 .collect(),
             metadata: vec![String::new(); topology.subtopologies().len()],
+            holds: Vec::new(),
             uncommitted_input: Vec::new(),
             dropped: Default::default(),
             dropped_at_restart: Default::default(),
@@ -105,6 +107,7 @@ impl TestDriver {
             topology,
             settings,
         };
+        driver.holds = driver.committed_holds();
         driver.restart()?;
         Ok(driver)
     }
@@ -189,8 +192,14 @@ impl TestDriver {
         self.step(|driver| {
             // Results reach the tasks downstream before the clock moves their stream time too.
             for task in driver.topology.upstream_first() {
-                driver.tasks[task].process(&mut driver.transaction, driver.clock, usize::MAX)?;
-                driver.tasks[task].punctuate(&mut driver.transaction, driver.clock)?;
+                let idle_times = driver.committed_times().idle_times();
+                let (task, transaction) = (&mut driver.tasks[task], &mut driver.transaction);
+                run(task, transaction, driver.clock)?;
+                if task.is_exhausted() {
+                    task.note_drained(driver.clock.get(), &idle_times);
+                }
+                task.punctuate(transaction, driver.clock)?;
+                run(task, transaction, driver.clock)?;
                 if driver.auto_commit {
                     driver.commit_all()?;
                 }
@@ -315,8 +324,7 @@ impl TestDriver {
             stores: &|store| self.stores[store].clone(),
             running: Arc::default(),
         })?;
-        // With one partition, no task upstream can be behind another.
-        task.hold_time_at(None);
+        task.hold_time_at(self.holds[subtopology]);
         for source in 0..self.topology.subtopologies()[subtopology].sources.len() {
             task.set_caught_up(source, true);
         }
@@ -393,56 +401,106 @@ impl TestDriver {
         for input in &self.uncommitted_input[first..] {
             let task = &mut self.tasks[input.task];
             task.push(input.source, input.batch.clone(), input.offset);
-            task.process(&mut self.transaction, self.clock, usize::MAX)?;
+            run(task, &mut self.transaction, self.clock)?;
         }
         Ok(())
     }
 
-    fn commit_all(&mut self) -> Result<(), TestDriverError> {
-        while self.tasks.iter().any(Task::needs_commit) {
-            let flush =
-                |task: &mut Task| Ok(task.flush(&mut self.transaction, self.clock)?.to_string());
-            self.metadata = self
-                .tasks
-                .iter_mut()
-                .map(flush)
-                .collect::<Result<_, TaskError>>()?;
-            let Transaction { records, changes } = std::mem::take(&mut self.transaction);
-            for (store, key, value) in changes {
-                self.stores[store].put(key, value);
-            }
-            for (store, spec) in self.topology.stores().iter().enumerate() {
-                if let Some(time) = spec
-                    .subtopology
-                    .and_then(|task| self.tasks[task].expired_before(store))
-                {
-                    self.stores[store].expire_before(time);
-                }
-            }
-            self.dropped = std::array::from_fn(|reason| {
-                let counters = self.tasks.iter().flat_map(Task::counters);
-                self.dropped_at_restart[reason]
-                    + counters
-                        .map(|(_, counters)| counters.dropped[reason])
-                        .sum::<u64>()
-            });
-            self.uncommitted_input.retain(|input| {
-                self.tasks[input.task]
-                    .next_offset(input.source)
-                    .is_some_and(|next| input.offset >= next)
-            });
-            for (topic, record) in &records {
-                if let Some(Topic {
-                    unread: Some(unread),
-                    ..
-                }) = self.topics.get_mut(topic)
-                {
-                    unread.push(record.clone());
-                }
-            }
-            self.deliver(records)?;
+    /// With one partition no task is behind another, so only open windows hold stream time.
+    fn committed_times(&self) -> CommittedTimes<'_> {
+        let tasks = self.metadata.iter().map(|text| {
+            let metadata = TaskMetadata::parse(text).unwrap_or_default();
+            vec![CommittedTask {
+                metadata,
+                is_idle: true,
+            }]
+        });
+        CommittedTimes {
+            topology: &self.topology,
+            tasks: tasks.collect(),
         }
-        Ok(())
+    }
+
+    fn committed_holds(&self) -> Vec<Option<Timestamp>> {
+        let times = self.committed_times();
+        let slowest = (0..self.metadata.len()).map(|task| times.slowest_before(task));
+        slowest.map(|it| Some(Timestamp::new(it?.time))).collect()
+    }
+
+    fn commit_all(&mut self) -> Result<(), TestDriverError> {
+        loop {
+            for task in self.tasks.iter_mut().filter(|it| it.is_closing()) {
+                run(task, &mut self.transaction, self.clock)?;
+            }
+            if self.tasks.iter().any(Task::needs_commit) {
+                let records = self.commit_once()?;
+                self.deliver(records)?;
+                continue;
+            }
+            let holds = self.committed_holds();
+            if holds == self.holds {
+                return Ok(());
+            }
+            for (task, &hold) in self.tasks.iter_mut().zip(&holds) {
+                task.hold_time_at(hold);
+            }
+            self.holds = holds;
+        }
+    }
+
+    /// Returns the transaction's records.
+    fn commit_once(&mut self) -> Result<Vec<(String, RawRecord)>, TaskError> {
+        let flush =
+            |task: &mut Task| Ok(task.flush(&mut self.transaction, self.clock)?.to_string());
+        self.metadata = self
+            .tasks
+            .iter_mut()
+            .map(flush)
+            .collect::<Result<_, TaskError>>()?;
+        let Transaction { records, changes } = std::mem::take(&mut self.transaction);
+        for (store, key, value) in changes {
+            self.stores[store].put(key, value);
+        }
+        for (store, spec) in self.topology.stores().iter().enumerate() {
+            if let Some(time) = spec
+                .subtopology
+                .and_then(|task| self.tasks[task].expired_before(store))
+            {
+                self.stores[store].expire_before(time);
+            }
+        }
+        self.dropped = std::array::from_fn(|reason| {
+            let counters = self.tasks.iter().flat_map(Task::counters);
+            self.dropped_at_restart[reason]
+                + counters
+                    .map(|(_, counters)| counters.dropped[reason])
+                    .sum::<u64>()
+        });
+        self.uncommitted_input.retain(|input| {
+            self.tasks[input.task]
+                .next_offset(input.source)
+                .is_some_and(|next| input.offset >= next)
+        });
+        for (topic, record) in &records {
+            if let Some(Topic {
+                unread: Some(unread),
+                ..
+            }) = self.topics.get_mut(topic)
+            {
+                unread.push(record.clone());
+            }
+        }
+        Ok(records)
+    }
+}
+
+/// Processes all input that can be, and sends all results that are due.
+fn run(task: &mut Task, transaction: &mut Transaction, clock: Timestamp) -> Result<(), TaskError> {
+    loop {
+        task.process(transaction, clock, usize::MAX)?;
+        if !task.is_closing() {
+            return Ok(());
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use super::record::RawRecord;
 use crate::BoxError;
 use crate::task::Output;
 use crate::topology::Layout;
-use crate::working_set::{CommittedStore, Visit};
+use crate::working_set::{CommittedStore, Visit, VisitByTime};
 
 #[derive(Default)]
 pub(super) struct Transaction {
@@ -93,17 +93,19 @@ impl CommittedStore for TestStore {
     fn keys_by_time(
         &self,
         times: Range<i64>,
-        visit: &mut dyn FnMut(&[u8]),
+        from: &[u8],
+        visit: VisitByTime<'_>,
     ) -> Result<(), BoxError> {
-        for key in self.entries.borrow().keys() {
-            if self
-                .layout
-                .time_of(key)
-                .is_some_and(|time| times.contains(&time))
-            {
-                visit(key);
-            }
-        }
+        let entries = self.entries.borrow();
+        let keys = entries
+            .keys()
+            .filter_map(|key| Some((self.layout.time_of(key)?, key.as_slice())));
+        let mut keys =
+            Vec::from_iter(keys.filter(|&it| it >= (times.start, from) && it.0 < times.end));
+        keys.sort_unstable();
+        let _ = keys
+            .into_iter()
+            .try_for_each(|(time, key)| visit(time, key));
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 
 mod punctuation;
 mod stream_time;
+mod window_kind;
 mod windows;
 
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 pub(crate) use punctuation::Timer;
 pub use punctuation::{PunctuationType, Schedule};
 pub(crate) use stream_time::{Progress, StreamTime};
+pub(crate) use window_kind::WindowKind;
 pub(crate) use windows::WindowedKey;
 pub use windows::{JoinWindows, SessionWindows, SlidingWindows, TimeWindows, Window, Windowed};
 

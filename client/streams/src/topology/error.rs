@@ -51,12 +51,12 @@ pub enum TopologyError {
         /// What is wrong, and what would be right.
         problem: String,
     },
-    /// The stream times of a sub-topology do not fit into the metadata of a committed offset.
+    /// The stores of a sub-topology do not fit into the metadata of a committed offset.
     #[error(
-        "the sub-topology of {operator} has more than {limit} windowed stores: split it with `repartition`"
+        "the sub-topology of {operator} has more than {limit} stores, where a windowed one counts as six: split it with `repartition`"
     )]
     #[non_exhaustive]
-    TooManyWindowedStores {
+    TooManyStores {
         /// The sub-topology's first source.
         operator: String,
         /// The most that fit.

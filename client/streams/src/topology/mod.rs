@@ -8,6 +8,7 @@ mod error;
 mod graph;
 mod stores;
 mod subtopology;
+mod time_dependencies;
 mod topics;
 
 use std::fmt;
@@ -17,6 +18,7 @@ pub use error::TopologyError;
 pub(crate) use graph::{Graph, Node, Port, Recipe, recipe};
 pub(crate) use stores::{Layout, OpenStore, Origin, StoreSpec, StoredRow};
 pub(crate) use subtopology::Subtopology;
+use time_dependencies::TimeDependencies;
 pub(crate) use topics::TopicSpec;
 
 use crate::handlers::Handlers;
@@ -29,6 +31,7 @@ use crate::{ErrorResponse, RecordPosition, TaskError};
 pub struct Topology {
     graph: Arc<Graph>,
     subtopologies: Arc<[Subtopology]>,
+    time_dependencies: Arc<TimeDependencies>,
 }
 
 impl Topology {
@@ -40,7 +43,15 @@ impl Topology {
                 graph.stores[store].subtopology = Some(index);
             }
         }
+        let time_dependencies = TimeDependencies::of(&graph, &subtopologies);
+        for store in &mut graph.stores {
+            if let Origin::Source { topic } = store.origin {
+                let source = graph.nodes.iter().position(|it| it.reads == Some(topic));
+                store.feeds_windows = source.is_some_and(|it| time_dependencies.feeds_windows[it]);
+            }
+        }
         Ok(Self {
+            time_dependencies: Arc::new(time_dependencies),
             graph: Arc::new(graph),
             subtopologies: subtopologies.into(),
         })
@@ -61,6 +72,10 @@ impl Topology {
         let mut order: Vec<_> = (0..all.len()).collect();
         order.sort_by_cached_key(|&index| subtopology::with_upstream(all, &[index]).len());
         order
+    }
+
+    pub(crate) fn time_dependencies(&self) -> &TimeDependencies {
+        &self.time_dependencies
     }
 
     pub(crate) fn topics(&self) -> &[TopicSpec] {

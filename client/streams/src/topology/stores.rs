@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use corelog_protocol::Timestamp;
 use corelog_protocol::record::Record;
+use siphasher::sip::SipHasher24;
 
 use crate::codec::{decode_key, take_sized};
 use crate::dsl::StoreOptions;
-use crate::time::{StreamTime, check_time};
+use crate::time::{MAX_TIME, StreamTime, WindowKind, check_time};
 use crate::working_set::{
     Backing, CommittedStore, KeyValueSet, StateError, TimelineSet, TimelineSpans, WindowSet,
     WorkingSet,
@@ -31,6 +32,12 @@ pub(crate) struct StoreSpec {
     pub(crate) types: String,
     /// What its entries mean. It enters the fingerprint, so its wording is a stored format.
     pub(crate) shape: String,
+    /// Stands for it in the offsets' metadata.
+    pub(crate) fingerprint: u64,
+    /// What the operator does with the store's stream time, if it has one.
+    pub(crate) kind: Option<WindowKind>,
+    /// It is restored from a source that refuses times far ahead of the clock.
+    pub(super) feeds_windows: bool,
     /// The grace period of a store that has a stream time.
     pub(crate) grace: Option<i64>,
     key_type: TypeId,
@@ -109,6 +116,7 @@ impl StoreSpec {
             codec,
             ..
         } = options;
+        let hash = |text: &str| SipHasher24::new().hash(text.as_bytes()) >> 32;
         Self {
             name: name.clone(),
             in_memory,
@@ -118,6 +126,9 @@ impl StoreSpec {
             subtopology: None,
             types: format!("<{}, {}>", type_name::<K>(), type_name::<V>()),
             shape: shape.to_owned(),
+            fingerprint: hash(&name) << 32 | hash(shape),
+            kind: None,
+            feeds_windows: false,
             grace: None,
             key_type: TypeId::of::<K>(),
             codec: Arc::new(Arc::clone(&codec)),
@@ -167,6 +178,7 @@ impl StoreSpec {
         Self {
             layout: Layout::TimeFirst { retention_ms },
             grace: Some(grace),
+            kind: Some(WindowKind::Time(windows)),
             ..Self::new::<K, V, _>(options, &format!("windows {size} {advance}"), open)
         }
     }
@@ -185,6 +197,13 @@ impl StoreSpec {
             },
             grace: Some(spans.grace),
             ..Self::new::<K, V, _>(options, shape, open)
+        }
+    }
+
+    pub(crate) fn of_kind(self, kind: WindowKind) -> Self {
+        Self {
+            kind: Some(kind),
+            ..self
         }
     }
 
@@ -232,7 +251,9 @@ impl StoreSpec {
     ) -> Result<Option<StoredRow>, Refusal> {
         let time = record.timestamp.get();
         let key = (self.stored_key_of)(self, record).map_err(|it| (TaskErrorKind::Decode, it))?;
-        check_time(time, latest.get()).map_err(|it| (TaskErrorKind::Timestamp, it))?;
+        let latest = self.feeds_windows.then_some(latest.get());
+        check_time(time, latest.unwrap_or(MAX_TIME))
+            .map_err(|it| (TaskErrorKind::Timestamp, it))?;
         let value = record.value.map(|it| [&time.to_be_bytes(), it].concat());
         Ok(key.map(|key| (key, value)))
     }

@@ -12,10 +12,10 @@ pub(crate) struct Subtopology {
     pub(crate) nodes: Vec<usize>,
     /// External topics first, then by name. The group subscribes to the first.
     pub(crate) sources: Vec<SourceSpec>,
-    /// All but the global ones, by name: the order of their stream times in the offsets' metadata.
+    /// All but the global ones, by name.
     pub(crate) stores: Vec<usize>,
     pub(crate) sinks: Vec<usize>,
-    /// A hash of what committed offsets and state depend on: the sources and the stores.
+    /// A hash of the sources' names.
     pub(crate) fingerprint: u64,
 }
 
@@ -87,6 +87,12 @@ pub(super) fn with_upstream(subtopologies: &[Subtopology], from: &[usize]) -> BT
 }
 
 impl Subtopology {
+    pub(super) fn is_held_through(&self, topic: usize) -> bool {
+        self.sources
+            .iter()
+            .any(|it| it.topic == topic && it.holds_time)
+    }
+
     fn new(graph: &Graph, nodes: &[usize], parts: &[Vec<usize>]) -> Result<Self, TopologyError> {
         let members = || nodes.iter().map(|&node| &graph.nodes[node]);
         let mut topics: Vec<_> = members().filter_map(|node| node.reads).collect();
@@ -103,11 +109,12 @@ impl Subtopology {
             .filter(|&store| graph.stores[store].global_topic().is_none())
             .collect();
         stores.sort_by_key(|&store| &graph.stores[store].name);
-        let windowed = stores
-            .iter()
-            .filter(|&&store| graph.stores[store].grace.is_some());
-        if windowed.count() > TaskMetadata::MAX_STORES {
-            return Err(TopologyError::TooManyWindowedStores {
+        let weights = stores.iter().map(|&store| match graph.stores[store].grace {
+            Some(_) => TaskMetadata::WINDOWED_STORE_WEIGHT,
+            None => 1,
+        });
+        if weights.sum::<usize>() > TaskMetadata::MAX_STORES {
+            return Err(TopologyError::TooManyStores {
                 operator: graph.nodes[nodes[0]].name.clone(),
                 limit: TaskMetadata::MAX_STORES,
             });
@@ -129,20 +136,16 @@ impl Subtopology {
         Ok(Self {
             nodes: nodes.to_vec(),
             sources: topics.iter().map(source).collect(),
-            fingerprint: fingerprint(graph, &topics, &stores),
+            fingerprint: fingerprint(graph, &topics),
             stores,
             sinks: sinks.into_iter().collect(),
         })
     }
 }
 
-fn fingerprint(graph: &Graph, sources: &[usize], stores: &[usize]) -> u64 {
+fn fingerprint(graph: &Graph, sources: &[usize]) -> u64 {
     let sources = sources
         .iter()
         .map(|&topic| format!("source {}\n", graph.topics[topic].short_name));
-    let stores = stores
-        .iter()
-        .map(|&store| &graph.stores[store])
-        .map(|store| format!("store {} {}\n", store.name, store.shape));
-    SipHasher24::new().hash(sources.chain(stores).collect::<String>().as_bytes())
+    SipHasher24::new().hash(sources.collect::<String>().as_bytes())
 }

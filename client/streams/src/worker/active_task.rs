@@ -10,9 +10,10 @@ use corelog_client::{
 use tokio::time::Instant;
 
 use super::SLICE;
-use super::holds::PendingHolds;
+use super::holds::{PendingDrain, PendingHolds};
 use super::output::Outbox;
 use super::restoring_task::{Restored, Stores};
+use super::source_end::SourceEnd;
 use crate::instance::{Hold, Instance, Observation};
 use crate::state::Position;
 use crate::task::{Output, Task, TaskMetadata, TaskParams};
@@ -32,6 +33,7 @@ pub(crate) struct ActiveTask {
     /// `None` until a new task has committed where it starts.
     committed_at: Option<Instant>,
     holds: PendingHolds,
+    drain: Option<PendingDrain>,
     /// The records between two looks at the clock. Fewer for slow operators, so that commits are on time.
     step: usize,
     processed: u64,
@@ -46,7 +48,7 @@ pub(super) struct Source {
     polled: Offset,
     /// The end of the last batch. The consumer may be further, past markers of a later epoch.
     last_batch: Position,
-    end: Offset,
+    pub(super) end: SourceEnd,
     holds_time: bool,
     is_paused: bool,
 }
@@ -64,7 +66,7 @@ impl Source {
             next: start.offset,
             polled: start.offset,
             last_batch: start,
-            end,
+            end: SourceEnd::listed(end),
             holds_time,
             is_paused: false,
         }
@@ -125,6 +127,7 @@ impl ActiveTask {
             sources,
             committed_at: None,
             holds: PendingHolds::default(),
+            drain: None,
             step: 1,
             processed: 0,
         })
@@ -169,15 +172,32 @@ impl ActiveTask {
             if let Ok(Some(position)) = consumer.position(&source.partition) {
                 source.polled = position;
             }
-            source.end = consumer
-                .known_end_offset(&source.partition)
-                .unwrap_or(source.end);
+            source
+                .end
+                .note_fetched(consumer.known_end_offset(&source.partition));
             source.next = self.task.next_offset(index).unwrap_or(source.polled);
-            self.task.set_caught_up(index, source.polled >= source.end);
+            self.task
+                .set_caught_up(index, source.end.is_reached(source.polled));
         }
     }
 
     pub(super) fn observe(&mut self, upstream: &Observation) {
+        for source in &mut self.sources {
+            source.end.note_listed(upstream.ends[&source.partition]);
+        }
+        // A task that lags would never reach the newest ends, so older ones stay unless a log is truncated.
+        let ends = self.sources.iter().map(|it| upstream.ends[&it.partition]);
+        if self
+            .drain
+            .as_ref()
+            .is_none_or(|it| !it.is_reached(ends.clone()))
+        {
+            self.drain = Some(PendingDrain {
+                ends: ends.collect(),
+                clock: upstream.asked_at,
+                idle_times: Arc::clone(&upstream.idle_times),
+            });
+        }
         let sources = self.sources.iter().filter(|it| it.holds_time);
         let ends = Vec::from_iter(sources.map(|it| upstream.ends[&it.partition]));
         if !ends.is_empty() {
@@ -191,16 +211,17 @@ impl ActiveTask {
         outbox: &mut Outbox,
         now: Timestamp,
     ) -> Result<bool, TaskError> {
-        self.apply_holds(outbox, now)?;
+        self.apply_observations();
         self.task.punctuate(outbox, now)?;
         let began = Instant::now();
         loop {
             let taken = self.task.process(outbox, now, self.step)?;
             self.processed += taken as u64;
-            let (has_more, elapsed) = (taken == self.step, began.elapsed());
+            let has_more = taken == self.step || self.task.is_closing();
+            let elapsed = began.elapsed();
             if elapsed >= 4 * SLICE {
                 self.step = 1;
-            } else if has_more {
+            } else if taken == self.step {
                 self.step = MAX_STEP_RECORDS.min(2 * self.step);
             }
             if !has_more || elapsed >= SLICE || outbox.is_full() {
@@ -209,7 +230,11 @@ impl ActiveTask {
         }
     }
 
-    fn apply_holds(&mut self, outbox: &mut Outbox, now: Timestamp) -> Result<(), TaskError> {
+    fn apply_observations(&mut self) {
+        let positions = self.sources.iter().map(|it| it.next);
+        if let Some(drain) = self.drain.take_if(|it| it.is_reached(positions)) {
+            self.task.note_drained(drain.clock, &drain.idle_times);
+        }
         let positions = self
             .sources
             .iter()
@@ -218,16 +243,9 @@ impl ActiveTask {
         while let Some(hold) = self.holds.pop(positions.clone()) {
             match hold {
                 Hold::At(time) => self.task.hold_time_at(Some(time)),
-                // Time is released only for the records so far. When upstream resumes, its
-                // fastest task must not make the others late before the next observation.
-                Hold::Idle => {
-                    self.task.hold_time_at(None);
-                    self.task.punctuate(outbox, now)?;
-                    self.task.hold_time_at(Some(Timestamp::NONE));
-                }
+                Hold::Idle => self.task.release_time(),
             }
         }
-        Ok(())
     }
 
     pub(super) fn has_moved(&self) -> bool {
@@ -273,7 +291,10 @@ impl ActiveTask {
             name: topology.stores()[*id].name.clone(),
             cache_misses: self.task.cache_misses(*id),
         });
-        let lags = self.sources.iter().map(|it| it.end.distance_from(it.next));
+        let lags = self
+            .sources
+            .iter()
+            .map(|it| it.end.offset.distance_from(it.next));
         TaskMetrics {
             id: self.id,
             worker,
@@ -286,6 +307,7 @@ impl ActiveTask {
                 .sum(),
             cached_bytes: self.task.cached_bytes(),
             stream_time: self.task.stream_time(),
+            held_back: self.task.held_back(),
             operators: operators.collect(),
             stores: stores.collect(),
         }

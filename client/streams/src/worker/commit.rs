@@ -61,7 +61,7 @@ impl Worker {
                 self.active.entry(id).and_modify(|it| it.note_commit(began));
             }
             if has_moved {
-                self.consecutive_aborts = 0;
+                self.note_progress();
             }
             self.metrics.commits += 1;
             self.metrics.commit_time += began.elapsed();

@@ -1,6 +1,7 @@
-//! The holds on a task's stream time that count once it has read far enough.
+//! What is observed about a task's stream time, and counts once it has read far enough.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use corelog_client::Offset;
 
@@ -33,6 +34,20 @@ impl PendingHolds {
                 return Some(hold);
             }
         }
+    }
+}
+
+/// The arguments of [`Task::note_drained`](crate::task::Task::note_drained), for when the task has
+/// reached the `ends` of all its sources.
+pub(super) struct PendingDrain {
+    pub(super) ends: Vec<Offset>,
+    pub(super) clock: i64,
+    pub(super) idle_times: Arc<[i64]>,
+}
+
+impl PendingDrain {
+    pub(super) fn is_reached(&self, positions: impl Iterator<Item = Offset>) -> bool {
+        positions.zip(&self.ends).all(|(at, end)| at >= *end)
     }
 }
 

@@ -14,6 +14,7 @@ mod output;
 mod poll;
 mod recovery;
 mod restoring_task;
+mod source_end;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ pub(crate) use handle::{Query, WorkerHandle};
 
 use crate::error::StreamsError;
 use crate::instance::{Instance, Observation, Phase};
+use crate::task::TaskMetadata;
 use crate::{TaskId, WorkerMetrics};
 use output::Outbox;
 use restoring_task::RestoringTask;
@@ -56,6 +58,8 @@ pub(crate) struct Worker {
     next_commit: Instant,
     next_checkpoint: Instant,
     consecutive_aborts: u32,
+    /// How far the tasks had come in the first of those.
+    first_aborted: BTreeMap<TaskId, TaskMetadata>,
     metrics: WorkerMetrics,
     /// Last, because closing it tells the state thread that this worker has ended.
     queries: mpsc::Receiver<Query>,
@@ -86,6 +90,7 @@ impl Worker {
             next_commit: now + settings.commit_interval,
             next_checkpoint: now + settings.checkpoint_interval,
             consecutive_aborts: 0,
+            first_aborted: BTreeMap::new(),
             metrics: WorkerMetrics::default(),
             queries,
             instance,

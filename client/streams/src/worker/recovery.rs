@@ -17,6 +17,10 @@ impl Worker {
             return Err(error.into());
         }
         let earlier = self.consecutive_aborts;
+        if earlier == 0 {
+            let tasks = self.active.iter();
+            self.first_aborted = tasks.map(|(id, it)| (*id, it.task.metadata())).collect();
+        }
         self.consecutive_aborts += 1;
         self.metrics.aborts += 1;
         if self.consecutive_aborts == MAX_CONSECUTIVE_ABORTS {
@@ -41,6 +45,19 @@ impl Worker {
         tokio::time::sleep(self.instance.settings.retry_backoff * earlier).await;
         self.outbox.producer.begin()?;
         self.rebalance(stores).await
+    }
+
+    /// After a commit. A task starts with its stream time held, so it may commit input again and
+    /// again, and yet fail each time that its windows close.
+    pub(super) fn note_progress(&mut self) {
+        self.first_aborted
+            .retain(|id, aborted| match self.active.get(id) {
+                Some(active) => !active.task.metadata().has_reached(aborted),
+                None => self.restoring.contains_key(id),
+            });
+        if self.first_aborted.is_empty() {
+            self.consecutive_aborts = 0;
+        }
     }
 
     pub(super) async fn abort(&self) -> Result<(), StreamsError> {

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use corelog_client::{ConsumeError, OffsetQuery, TopicPartition};
 use futures_util::future::try_join_all;
 use tokio::task::JoinHandle;
 
 use super::active_task::Source;
+use super::source_end::SourceEnd;
 use crate::error::{StreamsError, joined, retrying};
 use crate::instance::{CommittedOffsets, Instance, checked_metadata};
 use crate::state::{Position, Restorer, StateStore};
@@ -72,6 +74,7 @@ impl RestoringTask {
             cached_bytes: 0,
             left_to_restore: self.left.iter().map(|it| it.load(Ordering::Relaxed)).sum(),
             stream_time: None,
+            held_back: Duration::ZERO,
             operators: Vec::new(),
             stores: Vec::new(),
         }
@@ -97,12 +100,13 @@ impl Job {
         for (partition, committed) in &self.committed {
             metadata = metadata.or(checked_metadata(
                 &self.instance.settings,
+                &self.instance.topology,
                 self.subtopology(),
                 partition,
                 committed,
             )?);
         }
-        let sources = retrying(|| self.sources()).await?;
+        let mut sources = retrying(|| self.sources()).await?;
         let mut restores = Vec::new();
         for (store, left) in self.subtopology().stores.iter().zip(&*left) {
             restores.push(self.restore(*store, &sources, left));
@@ -110,6 +114,13 @@ impl Job {
         let stores = Stores::from_iter(try_join_all(restores).await?);
         for source in &sources {
             self.check_offset_exists(&source.partition, &stores).await?;
+        }
+        // A source that was at its end before a long restore must not count as caught up.
+        let partitions = self.instance.sources_of(self.id);
+        let ends =
+            retrying(|| self.instance.list_offsets(&partitions, OffsetQuery::Latest)).await?;
+        for source in &mut sources {
+            source.end = SourceEnd::listed(ends[&source.partition]);
         }
         Ok(Restored {
             sources,

@@ -6,7 +6,7 @@ use std::ops::{ControlFlow, Range};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::{CommittedStore, Entry, StateError, Update, Visit, split_value};
+use super::{CommittedStore, Entry, StateError, Update, Visit, VisitByTime, split_value};
 use crate::task::Output;
 use crate::{BoxError, Codec, Key};
 
@@ -193,12 +193,15 @@ impl<V: 'static> Backing<V> {
         Ok(first)
     }
 
-    pub(super) fn keys_by_time(&self, times: Range<i64>) -> Result<Vec<Vec<u8>>, StateError> {
-        let mut keys = Vec::new();
+    pub(super) fn keys_by_time(
+        &self,
+        times: Range<i64>,
+        from: &[u8],
+        visit: VisitByTime<'_>,
+    ) -> Result<(), StateError> {
         self.committed
-            .keys_by_time(times, &mut |key| keys.push(key.to_vec()))
-            .map_err(|cause| self.error(cause))?;
-        Ok(keys)
+            .keys_by_time(times, from, visit)
+            .map_err(|cause| self.error(cause))
     }
 
     /// Marks an entry as changed and estimates its size anew.

@@ -13,12 +13,12 @@ use crate::{BoxError, Key};
 
 pub(crate) struct KeyValueSet<K, V> {
     backing: Rc<Backing<V>>,
-    cache: Cache<K, Entry<V>>,
+    pub(super) cache: Cache<K, Entry<V>>,
     /// The prefix of all keys, then the key that was last encoded.
     stored_key: Vec<u8>,
     prefix_length: usize,
     /// The cache has every key, so a new one needs no read.
-    complete: bool,
+    pub(super) complete: bool,
     /// The first of the changed slots by stored key. Only scans pay for keeping it up to date.
     sorted_changes: BTreeMap<Vec<u8>, usize>,
 }

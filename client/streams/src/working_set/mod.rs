@@ -11,6 +11,8 @@
 
 mod backing;
 mod cache;
+mod closing_window;
+mod due_items;
 mod entry;
 mod key_value;
 mod timeline;
@@ -21,9 +23,11 @@ use std::ops::{ControlFlow, Range, RangeInclusive};
 use std::sync::Arc;
 
 pub(crate) use backing::Backing;
+pub(crate) use closing_window::ClosingWindow;
+pub(crate) use due_items::{Due, DueItems};
 pub(crate) use entry::{Entry, Row, Update, Updates, unshared};
 pub(crate) use key_value::{KeyValueSet, Scan};
-pub(crate) use timeline::{Due, NO_WINDOW, TimelineSet, TimelineSpans};
+pub(crate) use timeline::{NO_WINDOW, TimelineSet, TimelineSpans};
 pub(crate) use window::WindowSet;
 
 use crate::codec::take_array;
@@ -31,6 +35,7 @@ use crate::task::Output;
 use crate::{BoxError, Window};
 
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
+pub(crate) type VisitByTime<'a> = &'a mut dyn FnMut(i64, &[u8]) -> ControlFlow<()>;
 
 /// One partition of a store, or a whole global store, as of the last commit.
 ///
@@ -42,10 +47,14 @@ pub(crate) trait CommittedStore {
     /// Visits `from..to` in ascending order, or in any order for `Layout::TimeLast`.
     fn scan(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<(), BoxError>;
 
-    /// Visits the keys of an indexed store whose time is in `times`, in any order. Duplicates and
-    /// deleted keys do no harm.
-    fn keys_by_time(&self, times: Range<i64>, visit: &mut dyn FnMut(&[u8]))
-    -> Result<(), BoxError>;
+    /// Visits the keys of an indexed store whose time is in `times`, by time and then by key. Of
+    /// the first of `times`, it leaves out the keys before `from`.
+    fn keys_by_time(
+        &self,
+        times: Range<i64>,
+        from: &[u8],
+        visit: VisitByTime<'_>,
+    ) -> Result<(), BoxError>;
 }
 
 /// Keys and values as they are stored.

@@ -6,7 +6,7 @@ use std::ops::{ControlFlow, Range, RangeInclusive};
 use std::rc::Rc;
 
 use super::cache::{Cache, Content};
-use super::{Backing, Entry, Row, StateError, Updates, Usage, WorkingSet, prefix_end};
+use super::{Backing, Entry, StateError, Updates, Usage, WorkingSet, prefix_end};
 use crate::codec::{put_sized, take_array, take_sized};
 use crate::task::Output;
 use crate::time::{NO_TIME, StreamTime, WindowedKey};
@@ -17,7 +17,7 @@ pub(crate) struct TimelineSet<K, V> {
     cache: Cache<K, Timeline<V>>,
     /// Time, slot and tiebreak of every cached item, if the operator asks what is due.
     by_time: Option<BTreeSet<(i64, usize, i64)>>,
-    time: Rc<StreamTime>,
+    pub(super) time: Rc<StreamTime>,
     spans: TimelineSpans,
     /// Moves only at commits, so that an item is still there when it falls due.
     expired_before: i64,
@@ -25,7 +25,7 @@ pub(crate) struct TimelineSet<K, V> {
     swept_before: i64,
     /// Every item from this time on is cached. Once all earlier ones have expired, the committed
     /// store is not read at all.
-    complete_from: i64,
+    pub(super) complete_from: i64,
     stored_key: Vec<u8>,
 }
 
@@ -98,13 +98,6 @@ impl<V> Item<V> {
     }
 }
 
-/// An item that has fallen due.
-pub(crate) struct Due<K, V> {
-    pub(crate) key: K,
-    pub(crate) window: Window,
-    pub(crate) row: Row<V>,
-}
-
 impl<K: Key, V: 'static> TimelineSet<K, V> {
     pub(crate) fn open(
         backing: Backing<V>,
@@ -119,11 +112,11 @@ impl<K: Key, V: 'static> TimelineSet<K, V> {
                 latest = latest.max(split_key(key).map_or(NO_TIME, |(_, time, _)| time));
                 ControlFlow::Continue(())
             })?;
-            time.advance(latest - spans.ahead, NO_TIME);
+            time.advance(latest - spans.ahead);
         } else {
             latest += spans.ahead;
         }
-        let expired_before = (time.horizon() - spans.kept).max(0);
+        let expired_before = (time.closed() - spans.kept).max(0);
         Ok(Self {
             backing,
             cache: Cache::new(),
@@ -270,45 +263,19 @@ impl<K: Key, V: 'static> TimelineSet<K, V> {
         Ok(value.expect("an item in a timeline has a value"))
     }
 
-    /// The `wanted` items of all keys that the horizon has passed by more than `delay` on its way
-    /// over `horizons`. They are sorted by time and key bytes, whatever was cached.
-    pub(crate) fn due(
-        &mut self,
-        horizons: &Range<i64>,
-        delay: i64,
-        wanted: impl Fn(&V) -> bool,
-    ) -> Result<Vec<Due<K, V>>, StateError> {
-        let (from, to) = (horizons.start - delay, horizons.end - delay);
-        let uncached = from.max(0)..to.min(self.complete_from);
-        if !uncached.is_empty() {
-            for stored_key in self.backing.keys_by_time(uncached)? {
-                let (key, ..) =
-                    split_key(&stored_key).map_err(|cause| self.backing.error(cause))?;
-                self.slot(&self.backing.decode_key(key)?)?;
-            }
-        }
+    pub(super) fn key(&self, slot: usize) -> &K {
+        self.cache.key(slot)
+    }
+
+    /// Time, slot and tiebreak of the cached items in `times`, the earliest first.
+    pub(super) fn cached_by_time(
+        &self,
+        times: Range<i64>,
+    ) -> impl Iterator<Item = (i64, usize, i64)> {
         let by_time = self.by_time.as_ref().expect("the store is indexed");
-        let mut found = Vec::new();
-        self.stored_key.clear();
-        for &(time, slot, tiebreak) in by_time.range((from, 0, i64::MIN)..(to, 0, i64::MIN)) {
-            let items = &self.cache.content(slot).items;
-            let item = &items[items.partition_point(|item| item.order() < (time, tiebreak))];
-            if let Some(row) = item.entry.row().filter(|row| wanted(&row.value)) {
-                let key = self.cache.key(slot).clone();
-                let start = self.stored_key.len();
-                self.backing.encode_key(&key, &mut self.stored_key)?;
-                found.push((
-                    start..self.stored_key.len(),
-                    Due {
-                        key,
-                        window: item.window(),
-                        row,
-                    },
-                ));
-            }
-        }
-        found.sort_by_key(|(key, due)| (due.window.end, &self.stored_key[key.clone()]));
-        Ok(found.into_iter().map(|(_, due)| due).collect())
+        by_time
+            .range((times.start, 0, i64::MIN)..(times.end, 0, i64::MIN))
+            .copied()
     }
 
     /// The changes since the last commit of the windows, a key's deletions first.
@@ -373,7 +340,7 @@ impl<K: Key, V: 'static> WorkingSet for TimelineSet<K, V> {
             }
             Ok(())
         })?;
-        self.expired_before = (self.time.horizon() - self.spans.kept).max(0);
+        self.expired_before = (self.time.closed() - self.spans.kept).max(0);
         self.sweep();
         Ok(())
     }
@@ -431,7 +398,7 @@ fn index_entries<K: Key, V>(
         .map(move |item| (item.time, slot, item.tiebreak))
 }
 
-fn encode_key<V: 'static>(
+pub(super) fn encode_key<V: 'static>(
     backing: &Backing<V>,
     key: &impl Key,
     (time, tiebreak): (i64, i64),
@@ -444,7 +411,7 @@ fn encode_key<V: 'static>(
     Ok(())
 }
 
-fn split_key(mut stored: &[u8]) -> Result<(&[u8], i64, i64), BoxError> {
+pub(super) fn split_key(mut stored: &[u8]) -> Result<(&[u8], i64, i64), BoxError> {
     let key = take_sized(&mut stored)?;
     let time = i64::from_be_bytes(take_array(&mut stored)?);
     let tiebreak = i64::from_be_bytes(take_array(&mut stored)?);

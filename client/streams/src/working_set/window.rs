@@ -79,8 +79,8 @@ impl<K: Key, V: 'static> WindowSet<K, V> {
         Ok(updates)
     }
 
-    fn first_retained(&self) -> i64 {
-        (self.time.horizon() - self.kept + 1).max(0)
+    fn first_retained(&self, horizon: i64) -> i64 {
+        (horizon - self.kept + 1).max(0)
     }
 }
 
@@ -90,7 +90,7 @@ impl<K: Key, V: 'static> WorkingSet for WindowSet<K, V> {
             set.write_changes(output)?;
         }
         self.windows
-            .retain(|start, _| start + self.size > self.time.horizon());
+            .retain(|start, _| start + self.size > self.time.closed());
         Ok(())
     }
 
@@ -119,7 +119,7 @@ impl<K: Key, V: 'static> WorkingSet for WindowSet<K, V> {
     }
 
     fn expired_before(&self) -> Option<i64> {
-        Some(self.first_retained())
+        Some(self.first_retained(self.time.closed()))
     }
 
     fn query_windows(
@@ -128,7 +128,9 @@ impl<K: Key, V: 'static> WorkingSet for WindowSet<K, V> {
         starts: RangeInclusive<i64>,
     ) -> Result<Vec<(Window, Vec<u8>)>, BoxError> {
         let mut found = Vec::new();
-        let mut from = self.first_retained().max(*starts.start());
+        let mut from = self
+            .first_retained(self.time.horizon())
+            .max(*starts.start());
         while let Some(start) = self.first_start(from..starts.end().saturating_add(1))? {
             let value = match self.windows.get_mut(&start) {
                 Some(set) => set.query_key(key)?,

@@ -1,9 +1,9 @@
-//! Stream time behind a repartition topic.
+//! Stream time behind a repartition topic, on idle input, and through restarts.
 
 use std::time::Duration;
 
 use corelog_client::{PartitionIndex, ProducerRecord};
-use corelog_streams::{StreamsBuilder, Text, TimeWindows, Timestamp};
+use corelog_streams::{KStream, Streams, StreamsBuilder, Text, TimeWindows, Timestamp};
 
 use super::harness::{Cluster, TIMEOUT, start, until};
 
@@ -49,4 +49,128 @@ async fn a_window_stays_open_until_the_slowest_task_upstream_has_passed_it_or_is
     let streams = start(&topology, &cluster.config("b").set("source.idle.ms", 0)).await;
     assert_eq!(cluster.read("out", 2).await[1..], ["k=1 in minute 5"]);
     streams.close(TIMEOUT).await.unwrap();
+}
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+async fn send(cluster: &Cluster, partition: i32, key: &str, value: &str, minute: i64) {
+    let record = ProducerRecord::to("in")
+        .key(key)
+        .value(value)
+        .partition(PartitionIndex::new(partition));
+    cluster
+        .send(record.timestamp(Timestamp::new(minute * 60_000)))
+        .await;
+}
+
+fn counts_by_minute(input: KStream<String, u64>, store: &str) -> KStream<String, u64> {
+    let windowed = input
+        .group_by_key()
+        .windowed_by(TimeWindows::tumbling(MINUTE));
+    windowed
+        .count(store)
+        .on_window_close()
+        .map_values(|it| it.value)
+}
+
+#[tokio::test]
+async fn the_open_window_of_an_idle_task_counts_downstream() {
+    let cluster = Cluster::with_topics(&[("in", 3), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    let users = counts_by_minute(builder.stream("in", Text), "by-user");
+    let all = users
+        .select_key(|_, _| "users".to_owned())
+        .repartition("all");
+    counts_by_minute(all, "total").to("out", Text);
+    send(&cluster, 1, "idle", "1", 0).await;
+    for minute in [0, 5, 9] {
+        send(&cluster, 0, "busy", "1", minute).await;
+    }
+    let streams = start(
+        &builder.build().unwrap(),
+        &cluster.config("a").set("source.idle.ms", 0),
+    )
+    .await;
+    assert_eq!(cluster.read("out", 1).await, ["users=2"]);
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_partition_with_only_rejected_records_holds_nobody() {
+    let cluster = Cluster::with_topics(&[("in", 2), ("out", 1), ("dead", 1)]).await;
+    let builder = StreamsBuilder::new();
+    counts_by_minute(builder.stream("in", Text).repartition("all"), "counts").to("out", Text);
+    for minute in [0, 5] {
+        send(&cluster, 0, "k", "1", minute).await;
+    }
+    let config = cluster
+        .config("a")
+        .set("source.idle.ms", 500)
+        .set("errors.dead.letter.queue.topic.name", "dead");
+    let streams = start(&builder.build().unwrap(), &config).await;
+    let rejected = until(async || {
+        send(&cluster, 1, "k", "no number", 0).await;
+        false
+    });
+    tokio::select! {
+        out = cluster.read("out", 1) => assert_eq!(out, ["k=1"]),
+        () = rejected => unreachable!(),
+    }
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_window_closes_in_several_transactions_and_continues_after_a_failure() {
+    const KEYS: usize = 1000;
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let topology = |fails_at: &'static str| {
+        let builder = StreamsBuilder::new();
+        let input = builder.stream::<String, u64>("in", Text);
+        let keys =
+            input.flat_map(|_, value| (0..KEYS).map(move |key| (format!("{key:03}"), value)));
+        let slow = counts_by_minute(keys.mark_as_partitioned(), "counts").peek(move |key, _| {
+            assert_ne!(key, fails_at);
+            std::thread::sleep(Duration::from_millis(1));
+        });
+        slow.to("out", Text);
+        builder.build().unwrap()
+    };
+    let config = cluster.config("a").set("stream.time.idle.ms", 0);
+    send(&cluster, 0, "k", "1", 0).await;
+    let streams = Streams::start(topology("700"), &config).await.unwrap();
+    streams.ended().await.unwrap_err();
+    streams.close(TIMEOUT).await.unwrap_err();
+    assert_eq!(cluster.read("out", 1).await[0], "000=1");
+
+    let streams = start(&topology("none"), &config).await;
+    let expected = Vec::from_iter((0..KEYS).map(|key| format!("{key:03}=1")));
+    assert_eq!(cluster.read("out", KEYS).await, expected);
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_added_store_starts_empty_and_the_others_keep_their_times() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    for (stores, minutes, expected) in [
+        (&["old"][..], [0, 1], &["k=old 1"][..]),
+        (
+            &["old", "added"],
+            [1, 2],
+            &["k=old 1", "k=old 2", "k=added 1"],
+        ),
+    ] {
+        let builder = StreamsBuilder::new();
+        let input = builder.stream("in", Text);
+        for &store in stores {
+            counts_by_minute(input.clone(), store)
+                .map_values(move |count| format!("{store} {count}"))
+                .to("out", Text);
+        }
+        for minute in minutes {
+            send(&cluster, 0, "k", "1", minute).await;
+        }
+        let streams = start(&builder.build().unwrap(), &cluster.config("a")).await;
+        assert_eq!(cluster.read("out", expected.len()).await, expected);
+        streams.close(TIMEOUT).await.unwrap();
+    }
 }

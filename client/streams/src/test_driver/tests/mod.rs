@@ -6,7 +6,9 @@ mod entry_size;
 mod failures;
 mod formats;
 mod input;
+mod schedules;
 mod state;
+mod time;
 mod topologies;
 
 use std::time::Duration;

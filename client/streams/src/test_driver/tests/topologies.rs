@@ -70,40 +70,43 @@ fn build_names_other_mistakes() {
     assert_refused("no processor uses", |b| {
         (stream(b, "in"), b.add_store::<u64, u64>("s"))
     });
-    assert_refused("more than 96 windowed stores", |b| {
-        (0..97).fold(table(b, "in"), |table, n| {
-            table.at_most_every(ms(1), format!("s{n}"))
-        })
-    });
+    assert_refused(
+        "more than 228 stores, where a windowed one counts as six",
+        |b| {
+            (0..38).fold(table(b, "in"), |table, n| {
+                table.at_most_every(ms(1), format!("s{n}"))
+            })
+        },
+    );
 }
 
 #[test]
-fn the_fingerprint_follows_sources_and_stores_only() {
-    let fingerprint =
-        |define: fn(&StreamsBuilder)| build(define).unwrap().subtopologies()[0].fingerprint;
+fn a_program_continues_unless_a_source_or_an_existing_store_has_changed() {
+    let committed = driver(final_counts).tasks[0].metadata();
+    let fits = |define: fn(&StreamsBuilder)| {
+        let topology = build(define).unwrap();
+        committed.fits(&topology, &topology.subtopologies()[0])
+    };
     fn count(input: KStream<String, String>, size: u64, store: &str) {
         input
             .group_by_key()
             .windowed_by(TimeWindows::tumbling(ms(size)).grace(ms(5)))
             .count(store);
     }
-    let original = fingerprint(final_counts);
-    assert_eq!(
-        original,
-        fingerprint(|b| count(stream(b, "in").filter(|_, _| true), 10, "counts"))
-    );
-    assert_ne!(
-        original,
-        fingerprint(|b| count(stream(b, "other"), 10, "counts"))
-    );
-    assert_ne!(
-        original,
-        fingerprint(|b| count(stream(b, "in"), 20, "counts"))
-    );
-    assert_ne!(
-        original,
-        fingerprint(|b| count(stream(b, "in"), 10, "other"))
-    );
+    assert!(fits(|b| count(
+        stream(b, "in").filter(|_, _| true),
+        10,
+        "counts"
+    )));
+    assert!(fits(|b| {
+        let input = stream(b, "in");
+        count(input.clone(), 20, "added");
+        count(input, 10, "counts");
+    }));
+    assert!(!fits(|b| count(stream(b, "other"), 10, "counts")));
+    assert!(!fits(|b| count(stream(b, "in"), 20, "counts")));
+    assert!(!fits(|b| count(stream(b, "in"), 10, "other")));
+    assert!(!fits(|b| stream(b, "in").to("out", Text)));
 }
 
 #[test]

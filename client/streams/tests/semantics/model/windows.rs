@@ -10,6 +10,8 @@ use crate::semantics::scenario::{Input, Output, Scenario, Spans, windowed_key};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Window<'a> {
     end: i64,
+    /// Sessions and sliding windows are stored behind the length of their key; the others have 0.
+    key_length: usize,
     key: &'a str,
     start: i64,
     /// The last stream time at which it is open.
@@ -42,6 +44,7 @@ pub(crate) fn hopping(inputs: &[Input], spans: Spans) -> Windows<'_> {
                 windows
                     .entry(Window {
                         end,
+                        key_length: 0,
                         key,
                         start,
                         open_until,
@@ -78,6 +81,7 @@ pub(crate) fn sliding(inputs: &[Input], spans: Spans) -> Windows<'_> {
                 open.insert(
                     Window {
                         end,
+                        key_length: key.len(),
                         key,
                         start,
                         open_until,
@@ -112,6 +116,7 @@ pub(crate) fn sessions(inputs: &[Input], spans: Spans) -> Windows<'_> {
             windows.insert(
                 Window {
                     end,
+                    key_length: key.len(),
                     key,
                     start,
                     open_until,

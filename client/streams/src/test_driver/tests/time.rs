@@ -1,0 +1,148 @@
+//! The bounds of closing, operators without input, and wrong clocks.
+
+use corelog_client::ProducerRecord;
+
+use super::*;
+use crate::task::{Output, TaskSettings};
+
+/// Makes the results of 200 keys due at once, and returns before any has left.
+fn about_to_close(define: impl FnOnce(&StreamsBuilder)) -> TestDriver {
+    let mut driver = driver(define);
+    driver.set_auto_commit(false);
+    driver.tasks[0].hold_time_at(Some(Timestamp::NONE));
+    for key in 100..300 {
+        driver.send("in", &key.to_string(), "old", 1);
+    }
+    driver.send("in", "later", "", 50);
+    driver.commit().unwrap();
+    driver.evict();
+    driver.tasks[0].hold_time_at(None);
+    driver
+}
+
+fn suppressed(builder: &StreamsBuilder) {
+    table(builder, "in")
+        .at_most_every(ms(10), "held")
+        .to("out", Text);
+}
+
+/// Counts records, and is full at `capacity`.
+struct Limited {
+    sent: usize,
+    capacity: usize,
+}
+
+impl Output for Limited {
+    fn send(&mut self, _: &ProducerRecord<'_>) {
+        self.sent += 1;
+    }
+
+    fn is_full(&self) -> bool {
+        self.sent >= self.capacity
+    }
+
+    fn change(&mut self, _: usize, _: &[u8], _: Option<&[u8]>) {}
+}
+
+#[test]
+fn closing_pauses_at_a_full_output_and_after_a_step() {
+    for define in [final_counts, suppressed] {
+        let mut driver = about_to_close(define);
+        let task = &mut driver.tasks[0];
+        for (capacity, expected) in [(3, 3), (usize::MAX, TaskSettings::CLOSING_STEP)] {
+            let mut output = Limited { sent: 0, capacity };
+            task.process(&mut output, driver.clock, usize::MAX).unwrap();
+            assert_eq!(output.sent, expected);
+            assert!(task.is_closing());
+        }
+        assert!(task.cache_misses(driver.stores.len() - 1) < 100);
+    }
+}
+
+#[test]
+fn a_change_does_not_overtake_a_suppressed_one_that_is_due() {
+    let mut driver = about_to_close(suppressed);
+    driver.tasks[0].hold_time_at(Some(Timestamp::NONE));
+    for key in ["100", "299"] {
+        driver.send("in", key, "new", 2);
+    }
+    driver.tasks[0].hold_time_at(None);
+    driver.tasks[0]
+        .punctuate(&mut driver.transaction, driver.clock)
+        .unwrap();
+    driver.commit_once().unwrap();
+    driver.commit().unwrap();
+    let out = driver.out();
+    let of_both = out
+        .split(' ')
+        .filter(|it| it.starts_with("100") || it.starts_with("299"));
+    assert_eq!(
+        Vec::from_iter(of_both),
+        ["100=old@1", "100=new@2", "299=new@2"]
+    );
+}
+
+#[test]
+fn a_join_waits_for_an_open_window_until_that_is_idle_and_far_behind() {
+    for is_repartitioned in [false, true] {
+        let mut driver = driver(|b| {
+            let windowed = stream(b, "in")
+                .group_by_key()
+                .windowed_by(TimeWindows::tumbling(ms(10)));
+            let mut visits = windowed.count("visits").on_window_close();
+            if is_repartitioned {
+                visits = visits.repartition("moved");
+            }
+            let windows = JoinWindows::within(ms(50));
+            visits
+                .join(stream(b, "orders"), windows, "join", |_, visit, _| {
+                    visit.value
+                })
+                .to("out", Text);
+        });
+        driver.send("in", "k", "", 1);
+        driver.send("orders", "k", "", 2);
+        driver.send("orders", "other", "", 109);
+        driver.advance_clock(ms(10_000)).unwrap();
+        driver.send("in", "k", "", 3);
+        driver.send("orders", "other", "", 5000);
+        driver.advance_clock(ms(9_999)).unwrap();
+        assert_eq!(driver.out(), "");
+        assert_eq!(driver.tasks.last().unwrap().held_back(), ms(5000));
+        driver.advance_clock(ms(1)).unwrap();
+        assert_eq!(driver.out(), "k=2@3");
+        assert_eq!(driver.tasks.last().unwrap().held_back(), ms(100));
+    }
+}
+
+#[test]
+fn the_clock_closes_nothing_until_the_sources_are_known_to_be_drained() {
+    let mut driver = driver_with(("stream.time.idle.ms", "100"), final_counts);
+    driver.send("in", "k", "", 1);
+    let later = driver.clock.saturating_add(1000);
+    driver.tasks[0]
+        .punctuate(&mut driver.transaction, later)
+        .unwrap();
+    driver.commit().unwrap();
+    assert_eq!(driver.out(), "");
+}
+
+#[test]
+fn a_time_far_ahead_is_refused_only_on_the_way_to_a_window() {
+    let mut driver = driver_with(("errors.dead.letter.queue.topic.name", "dead"), |b| {
+        table(b, "rows")
+            .updates()
+            .repartition("plain")
+            .to("out", Text);
+        let grouped = stream(b, "in").repartition("windowed").group_by_key();
+        grouped
+            .windowed_by(TimeWindows::tumbling(ms(10)))
+            .count("counts");
+    });
+    let time = 1 << 50;
+    driver.send("rows", "k", "v", time);
+    driver.send("in", "k", "v", time);
+    assert_eq!(driver.out(), format!("k=v@{time}"));
+    assert_eq!(driver.dropped(DropReason::DeadLetter), 1);
+    assert!(driver.tasks.iter().all(|it| it.stream_time().is_none()));
+}
