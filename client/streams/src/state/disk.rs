@@ -3,20 +3,28 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::ops::{Bound, ControlFlow};
 use std::path::Path;
 
 use redb::{
-    Database, Error, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
+    Database, Error, Range, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    StorageError, Table, TableDefinition, TableHandle,
 };
 use tracing::warn;
 
+use super::byte_map::Change;
 use super::changes::Changes;
 use super::mark::Mark;
 use super::tables::TableId;
+use crate::topology::Layout;
 
 /// redb's default is meant for one file in a process. Hot entries are in the working sets, and the
 /// kernel caches the file too.
 const PAGE_CACHE_BYTES: usize = 8 << 20;
+
+/// Appending an entry to a table costs about this many times less than inserting it. A table of
+/// which a larger share has changed is written anew.
+const APPENDS_PER_INSERT: u64 = 8;
 
 const STORE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("store");
 const FORMAT: &str = "format";
@@ -72,7 +80,13 @@ impl StoreFile {
     }
 
     /// Drops expired tables, and writes the changes and the mark: atomically, and fsynced.
-    pub(super) fn write(&mut self, changes: &Changes, mark: Mark) -> Result<(), Error> {
+    pub(super) fn write(
+        &mut self,
+        layout: Layout,
+        changes: &Changes,
+        mark: Mark,
+    ) -> Result<(), Error> {
+        let before = self.snapshot()?;
         let transaction = self.database.begin_write()?;
         for table in Vec::from_iter(transaction.list_tables()?) {
             if TableId::parse(table.name()).is_some_and(|id| id.bucket < changes.first_bucket) {
@@ -80,11 +94,29 @@ impl StoreFile {
             }
         }
         for (id, changed) in &changes.tables {
-            let mut table = transaction.open_table(definition(&id.to_string()))?;
-            for (key, value) in &changed.entries {
+            let (name, sorted) = (id.to_string(), changed.range(&[], None));
+            let stored = before.get(id).filter(|_| id.bucket >= changes.first_bucket);
+            let length = stored.map_or(Ok(0), ReadableTableMetadata::len)?;
+            if length <= changed.len() as u64 * APPENDS_PER_INSERT {
+                transaction.delete_table(definition(&name))?;
+                let stored = stored.map(ReadableTable::iter).transpose()?;
+                fill(
+                    transaction.open_table(definition(&name))?,
+                    stored,
+                    sorted,
+                    |key| {
+                        layout
+                            .time_of(key)
+                            .is_some_and(|time| time < changes.first_time)
+                    },
+                )?;
+                continue;
+            }
+            let mut table = transaction.open_table(definition(&name))?;
+            for (key, value) in sorted {
                 match value {
-                    Some(value) => table.insert(key.as_slice(), value.as_slice())?,
-                    None => table.remove(key.as_slice())?,
+                    Some(value) => table.insert(key, value)?,
+                    None => table.remove(key)?,
                 };
             }
         }
@@ -96,6 +128,55 @@ impl StoreFile {
         transaction.commit()?;
         self.mark = Some(mark);
         Ok(())
+    }
+}
+
+/// Visits what a table holds once the sorted changes are made.
+pub(super) fn merge<'a, B>(
+    stored: Option<Range<'_, Raw, Raw>>,
+    changed: impl Iterator<Item = Change<'a>>,
+    mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<B>,
+) -> Result<ControlFlow<B>, StorageError> {
+    let mut changed = changed.peekable();
+    let mut visit_live = |(key, value): Change<'_>| match value {
+        Some(value) => visit(key, value),
+        None => ControlFlow::Continue(()),
+    };
+    for entry in stored.into_iter().flatten() {
+        let (key, value) = entry?;
+        let key = key.value();
+        let mut flow =
+            std::iter::from_fn(|| changed.next_if(|it| it.0 < key)).try_for_each(&mut visit_live);
+        if flow.is_continue() {
+            let newer = changed.next_if(|it| it.0 == key);
+            flow = visit_live(newer.unwrap_or((key, Some(value.value()))));
+        }
+        if flow.is_break() {
+            return Ok(flow);
+        }
+    }
+    Ok(changed.try_for_each(visit_live))
+}
+
+/// Fills an empty table.
+fn fill<'a>(
+    mut table: Table<'_, Raw, Raw>,
+    stored: Option<Range<'_, Raw, Raw>>,
+    changed: impl Iterator<Item = Change<'a>>,
+    is_expired: impl Fn(&[u8]) -> bool,
+) -> Result<(), Error> {
+    let mut end = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
+    let append = |key: &[u8], value: &[u8]| {
+        if !is_expired(key)
+            && let Err(error) = end.insert_before(key, value)
+        {
+            return ControlFlow::Break(error);
+        }
+        ControlFlow::Continue(())
+    };
+    match merge(stored, changed, append)? {
+        ControlFlow::Break(error) => Err(error.into()),
+        ControlFlow::Continue(()) => Ok(end.close()?),
     }
 }
 

@@ -8,14 +8,15 @@ use corelog_client::{PartitionIndex, Timestamp};
 use redb::{ReadableTable, StorageError};
 use smallvec::SmallVec;
 
+use super::byte_map::Change;
 use super::changes::Changes;
-use super::disk::Snapshot;
+use super::disk::{Snapshot, merge};
 use super::mark::{Mark, Position};
 use super::tables::{TableId, TableKind, bucket_of};
 use crate::topology::Layout;
 use crate::working_set::Visit;
 
-type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+type KeyBounds<'a> = (&'a [u8], Option<&'a [u8]>);
 
 pub(crate) struct Layers {
     pub(super) layout: Layout,
@@ -53,6 +54,7 @@ impl Layers {
         let bucket = bucket_of(self.layout, Some(time));
         self.recent.expire_before(bucket);
         self.mark.expire_before(bucket);
+        self.recent.first_time = time;
     }
 
     pub(crate) fn advance_mark(&mut self, partition: PartitionIndex, position: Position) {
@@ -97,17 +99,13 @@ impl Layers {
         if to.is_some_and(|to| to <= from) {
             return Ok(());
         }
-        let keys = (
-            Bound::Included(from),
-            to.map_or(Bound::Unbounded, Bound::Excluded),
-        );
         let mut bucket = self.leading_bucket(kind, from).unwrap_or(0);
         let last = to
             .and_then(|to| self.leading_bucket(kind, to))
             .unwrap_or(i64::MAX);
         while bucket <= last
             && let Some(table) = self.first_table(kind.of(bucket)..=kind.of(last))
-            && self.scan_table(table, keys, visit)?.is_continue()
+            && self.scan_table(table, (from, to), visit)?.is_continue()
         {
             bucket = table.bucket + 1;
         }
@@ -137,29 +135,14 @@ impl Layers {
         keys: KeyBounds<'_>,
         visit: Visit<'_>,
     ) -> Result<ControlFlow<()>, StorageError> {
-        let mut changed = self.changed(table, keys).peekable();
-        let mut visit_live = |(key, value): (&[u8], Option<&[u8]>)| match value {
-            Some(value) => visit(key, value),
-            None => ControlFlow::Continue(()),
-        };
-        if table.bucket >= self.recent.first_bucket.max(self.writing.first_bucket)
-            && let Some(stored) = self.file.as_ref().and_then(|file| file.get(&table))
-        {
-            for entry in stored.range(keys)? {
-                let (key, value) = entry?;
-                let key = key.value();
-                while let Some(earlier) = changed.next_if(|it| it.0 < key) {
-                    if visit_live(earlier).is_break() {
-                        return Ok(ControlFlow::Break(()));
-                    }
-                }
-                let newer = changed.next_if(|it| it.0 == key);
-                if visit_live(newer.unwrap_or((key, Some(value.value())))).is_break() {
-                    return Ok(ControlFlow::Break(()));
-                }
-            }
-        }
-        Ok(changed.try_for_each(visit_live))
+        let is_live = table.bucket >= self.recent.first_bucket.max(self.writing.first_bucket);
+        let stored = self.file.as_ref().and_then(|file| file.get(&table));
+        let bounds = (
+            Bound::Included(keys.0),
+            keys.1.map_or(Bound::Unbounded, Bound::Excluded),
+        );
+        let stored = stored.filter(|_| is_live).map(|it| it.range(bounds));
+        merge(stored.transpose()?, self.changed(table, keys), visit)
     }
 
     /// Merges the two layers of changes.
@@ -167,21 +150,21 @@ impl Layers {
         &'a self,
         table: TableId,
         keys: KeyBounds<'a>,
-    ) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> {
+    ) -> impl Iterator<Item = Change<'a>> {
         let is_live = table.bucket >= self.recent.first_bucket;
         let tables = [
             self.recent.tables.get(&table),
             self.writing.tables.get(&table).filter(|_| is_live),
         ];
         let [mut newer, mut older] = tables.map(|table| {
-            let entries = table.map(|it| it.entries.range::<[u8], _>(keys));
-            entries.unwrap_or_default().peekable()
+            let entries = table.map(|it| it.range(keys.0, keys.1));
+            entries.into_iter().flatten().peekable()
         });
         std::iter::from_fn(move || {
             let earlier = older.next_if(|old| newer.peek().is_none_or(|new| old.0 < new.0));
             let (key, value) = earlier.or_else(|| newer.next())?;
             older.next_if(|old| old.0 == key);
-            Some((key.as_slice(), value.as_deref()))
+            Some((key, value))
         })
     }
 }

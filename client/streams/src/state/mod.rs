@@ -4,6 +4,7 @@
 //! nor a crash needs a rollback: the store is restored from the mark on.
 
 mod bucket_offsets;
+mod byte_map;
 mod changes;
 mod default_directory;
 mod directory;

@@ -105,7 +105,10 @@ impl StateStore {
             layers.writing = Arc::new(mem::take(&mut layers.recent));
             (Arc::clone(&layers.writing), layers.mark.clone())
         };
-        let written = file.write(&changes, mark).and_then(|()| file.snapshot());
+        let layout = self.read().layout;
+        let written = file
+            .write(layout, &changes, mark)
+            .and_then(|()| file.snapshot());
         let snapshot = written.map_err(|error| StreamsError::storage(&lease.path, error))?;
         let mut layers = self.write();
         layers.file = Some(snapshot);
