@@ -9,6 +9,11 @@ use super::tables::TableId;
 pub(super) struct Changes {
     /// A tombstone hides its key in the layers below.
     pub(super) tables: BTreeMap<TableId, ByteMap>,
+    pub(super) expiry: Expiry,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Expiry {
     /// Earlier buckets of the layers below have expired.
     pub(super) first_bucket: i64,
     /// A checkpoint may leave out earlier entries, also of a bucket that stays.
@@ -30,16 +35,16 @@ impl Changes {
     /// `None` if the layers below decide.
     pub(super) fn get(&self, table: TableId, key: &[u8]) -> Option<Option<&[u8]>> {
         let found = self.tables.get(&table).and_then(|it| it.get(key));
-        found.or((table.bucket < self.first_bucket).then_some(None))
+        found.or((table.bucket < self.expiry.first_bucket).then_some(None))
     }
 
     pub(super) fn expire_before(&mut self, bucket: i64) {
-        self.first_bucket = self.first_bucket.max(bucket);
+        self.expiry.first_bucket = self.expiry.first_bucket.max(bucket);
         self.tables.retain(|table, _| table.bucket >= bucket);
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.tables.is_empty() && self.first_bucket == 0
+        self.tables.is_empty() && self.expiry.first_bucket == 0
     }
 
     /// An estimate of the memory in use.

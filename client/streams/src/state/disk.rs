@@ -1,20 +1,20 @@
 //! A store's redb file: its [tables](super::tables), and the table `store` with its format and its
 //! mark. Every call blocks.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::ops::{Bound, ControlFlow};
 use std::path::Path;
 
 use redb::{
-    Database, Error, Range, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata,
-    StorageError, Table, TableDefinition, TableHandle,
+    Database, Error, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
 };
 use tracing::warn;
 
-use super::byte_map::Change;
 use super::changes::Changes;
 use super::mark::Mark;
+use super::spill::Spill;
+use super::table_writer::TableWriter;
 use super::tables::TableId;
 use crate::topology::Layout;
 
@@ -22,15 +22,11 @@ use crate::topology::Layout;
 /// kernel caches the file too.
 const PAGE_CACHE_BYTES: usize = 8 << 20;
 
-/// Appending an entry to a table costs about this many times less than inserting it. A table of
-/// which a larger share has changed is written anew.
-const APPENDS_PER_INSERT: u64 = 8;
-
 const STORE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("store");
 const FORMAT: &str = "format";
 const MARK: &str = "mark";
 
-type Raw = &'static [u8];
+pub(super) type Raw = &'static [u8];
 
 /// The tables as one checkpoint left them. The next checkpoint does not disturb their readers.
 pub(super) type Snapshot = BTreeMap<TableId, ReadOnlyTable<Raw, Raw>>;
@@ -38,6 +34,7 @@ pub(super) type Snapshot = BTreeMap<TableId, ReadOnlyTable<Raw, Raw>>;
 pub(super) struct StoreFile {
     database: Database,
     format: String,
+    spill: Option<Spill>,
     /// The mark of the last checkpoint.
     pub(super) mark: Option<Mark>,
 }
@@ -65,6 +62,7 @@ impl StoreFile {
             mark: read_mark(&database, format)?,
             format: format.to_owned(),
             database,
+            spill: None,
         })
     }
 
@@ -79,6 +77,16 @@ impl StoreFile {
         Ok(snapshot)
     }
 
+    /// Sets changes aside for the next write, unless too many are. Returns whether it did.
+    pub(super) fn spill(&mut self, directory: &Path, changes: &Changes) -> Result<bool, Error> {
+        match &mut self.spill {
+            Some(spill) if spill.is_full() => return Ok(false),
+            Some(spill) => spill.add(changes)?,
+            None => self.spill.insert(Spill::create(directory)?).add(changes)?,
+        }
+        Ok(true)
+    }
+
     /// Drops expired tables, and writes the changes and the mark: atomically, and fsynced.
     pub(super) fn write(
         &mut self,
@@ -86,38 +94,19 @@ impl StoreFile {
         changes: &Changes,
         mark: Mark,
     ) -> Result<(), Error> {
-        let before = self.snapshot()?;
-        let transaction = self.database.begin_write()?;
-        for table in Vec::from_iter(transaction.list_tables()?) {
-            if TableId::parse(table.name()).is_some_and(|id| id.bucket < changes.first_bucket) {
-                transaction.delete_table(table)?;
+        let (before, transaction) = (self.snapshot()?, self.database.begin_write()?);
+        if let Some(spill) = &mut self.spill {
+            spill.add(changes)?;
+            let writer = TableWriter::new(&transaction, before, layout, spill.expiry)?;
+            let failure = Cell::new(None);
+            for (id, table) in &spill.tables {
+                writer.write(*id, table.entries, spill.merged(table, &failure))?;
+                failure.take().map_or(Ok(()), Err)?;
             }
-        }
-        for (id, changed) in &changes.tables {
-            let (name, sorted) = (id.to_string(), changed.range(&[], None));
-            let stored = before.get(id).filter(|_| id.bucket >= changes.first_bucket);
-            let length = stored.map_or(Ok(0), ReadableTableMetadata::len)?;
-            if length <= changed.len() as u64 * APPENDS_PER_INSERT {
-                transaction.delete_table(definition(&name))?;
-                let stored = stored.map(ReadableTable::iter).transpose()?;
-                fill(
-                    transaction.open_table(definition(&name))?,
-                    stored,
-                    sorted,
-                    |key| {
-                        layout
-                            .time_of(key)
-                            .is_some_and(|time| time < changes.first_time)
-                    },
-                )?;
-                continue;
-            }
-            let mut table = transaction.open_table(definition(&name))?;
-            for (key, value) in sorted {
-                match value {
-                    Some(value) => table.insert(key, value)?,
-                    None => table.remove(key)?,
-                };
+        } else {
+            let writer = TableWriter::new(&transaction, before, layout, changes.expiry)?;
+            for (id, changed) in &changes.tables {
+                writer.write(*id, changed.len(), changed.range(&[], None))?;
             }
         }
         {
@@ -126,61 +115,12 @@ impl StoreFile {
             store.insert(MARK, mark.encode().as_slice())?;
         }
         transaction.commit()?;
-        self.mark = Some(mark);
+        (self.mark, self.spill) = (Some(mark), None);
         Ok(())
     }
 }
 
-/// Visits what a table holds once the sorted changes are made.
-pub(super) fn merge<'a, B>(
-    stored: Option<Range<'_, Raw, Raw>>,
-    changed: impl Iterator<Item = Change<'a>>,
-    mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<B>,
-) -> Result<ControlFlow<B>, StorageError> {
-    let mut changed = changed.peekable();
-    let mut visit_live = |(key, value): Change<'_>| match value {
-        Some(value) => visit(key, value),
-        None => ControlFlow::Continue(()),
-    };
-    for entry in stored.into_iter().flatten() {
-        let (key, value) = entry?;
-        let key = key.value();
-        let mut flow =
-            std::iter::from_fn(|| changed.next_if(|it| it.0 < key)).try_for_each(&mut visit_live);
-        if flow.is_continue() {
-            let newer = changed.next_if(|it| it.0 == key);
-            flow = visit_live(newer.unwrap_or((key, Some(value.value()))));
-        }
-        if flow.is_break() {
-            return Ok(flow);
-        }
-    }
-    Ok(changed.try_for_each(visit_live))
-}
-
-/// Fills an empty table.
-fn fill<'a>(
-    mut table: Table<'_, Raw, Raw>,
-    stored: Option<Range<'_, Raw, Raw>>,
-    changed: impl Iterator<Item = Change<'a>>,
-    is_expired: impl Fn(&[u8]) -> bool,
-) -> Result<(), Error> {
-    let mut end = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
-    let append = |key: &[u8], value: &[u8]| {
-        if !is_expired(key)
-            && let Err(error) = end.insert_before(key, value)
-        {
-            return ControlFlow::Break(error);
-        }
-        ControlFlow::Continue(())
-    };
-    match merge(stored, changed, append)? {
-        ControlFlow::Break(error) => Err(error.into()),
-        ControlFlow::Continue(()) => Ok(end.close()?),
-    }
-}
-
-fn definition(name: &str) -> TableDefinition<'_, Raw, Raw> {
+pub(super) fn definition(name: &str) -> TableDefinition<'_, Raw, Raw> {
     TableDefinition::new(name)
 }
 

@@ -10,8 +10,9 @@ use smallvec::SmallVec;
 
 use super::byte_map::Change;
 use super::changes::Changes;
-use super::disk::{Snapshot, merge};
+use super::disk::Snapshot;
 use super::mark::{Mark, Position};
+use super::table_writer::merge;
 use super::tables::{TableId, TableKind, bucket_of};
 use crate::topology::Layout;
 use crate::working_set::Visit;
@@ -23,6 +24,8 @@ pub(crate) struct Layers {
     pub(super) mark: Mark,
     pub(super) recent: Changes,
     pub(super) writing: Arc<Changes>,
+    /// A restore has set changes aside that no layer shows.
+    pub(super) is_spilled: bool,
     pub(super) file: Option<Snapshot>,
 }
 
@@ -54,7 +57,7 @@ impl Layers {
         let bucket = bucket_of(self.layout, Some(time));
         self.recent.expire_before(bucket);
         self.mark.expire_before(bucket);
-        self.recent.first_time = time;
+        self.recent.expiry.first_time = time;
     }
 
     pub(crate) fn advance_mark(&mut self, partition: PartitionIndex, position: Position) {
@@ -73,6 +76,7 @@ impl Layers {
     }
 
     pub(super) fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool, StorageError> {
+        assert!(!self.is_spilled, "a store is read during its restore");
         let table = TableKind::Entries.of(bucket_of(self.layout, self.layout.time_of(key)));
         let mut copy = |found: Option<&[u8]>| {
             value.extend_from_slice(found.unwrap_or_default());
@@ -96,6 +100,7 @@ impl Layers {
         to: Option<&[u8]>,
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
+        assert!(!self.is_spilled, "a store is read during its restore");
         if to.is_some_and(|to| to <= from) {
             return Ok(());
         }
@@ -135,7 +140,12 @@ impl Layers {
         keys: KeyBounds<'_>,
         visit: Visit<'_>,
     ) -> Result<ControlFlow<()>, StorageError> {
-        let is_live = table.bucket >= self.recent.first_bucket.max(self.writing.first_bucket);
+        let is_live = table.bucket
+            >= self
+                .recent
+                .expiry
+                .first_bucket
+                .max(self.writing.expiry.first_bucket);
         let stored = self.file.as_ref().and_then(|file| file.get(&table));
         let bounds = (
             Bound::Included(keys.0),
@@ -151,7 +161,7 @@ impl Layers {
         table: TableId,
         keys: KeyBounds<'a>,
     ) -> impl Iterator<Item = Change<'a>> {
-        let is_live = table.bucket >= self.recent.first_bucket;
+        let is_live = table.bucket >= self.recent.expiry.first_bucket;
         let tables = [
             self.recent.tables.get(&table),
             self.writing.tables.get(&table).filter(|_| is_live),

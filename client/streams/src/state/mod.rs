@@ -13,7 +13,9 @@ mod layers;
 mod mark;
 mod restore;
 mod skipped_rows;
+mod spill;
 mod store;
+mod table_writer;
 mod tables;
 
 pub(crate) use default_directory::default_state_dir;

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 
 use super::layers::Layers;
 use super::mark::{Mark, Position, Targets};
-use super::{StateStore, checkpoint};
+use super::{StateStore, blocking, checkpoint};
 use crate::RecordPosition;
 use crate::canary::{Canary, is_planted};
 use crate::error::{StreamsError, retrying};
@@ -25,10 +25,12 @@ use crate::topology::{Origin, StoreSpec, StoredRow};
 /// big-endian). It keeps a restore from piling up all the windows that the changelog still holds.
 pub(crate) const EXPIRED_BEFORE_HEADER: &str = "expired-before";
 
-const CHECKPOINT_BYTES: usize = 32 << 20;
+const MAX_UNWRITTEN_BYTES: usize = 32 << 20;
 const POLL_BATCHES: usize = 16;
 /// A poll does not return for a transaction marker, with which a changelog ends.
 const POLL_TIMEOUT: Duration = Duration::from_millis(10);
+
+type FileWrite = fn(&StateStore) -> Result<(), StreamsError>;
 
 pub(crate) struct Restorer<'a> {
     instance: &'a Instance,
@@ -78,7 +80,7 @@ impl<'a> Restorer<'a> {
             match retrying(|| self.read(&targets, left)).await {
                 Ok(()) => {
                     self.store.write().renew_mark(began);
-                    return Ok(());
+                    return self.on_file(StateStore::merge_spill).await;
                 }
                 Err(StreamsError::Consume(
                     error @ (ConsumeError::LogTruncated { .. }
@@ -103,7 +105,7 @@ impl<'a> Restorer<'a> {
                 for batch in consumer.poll_batches(timeout, POLL_BATCHES).await? {
                     self.apply(&batch, Offset::MAX)?;
                 }
-                self.checkpoint_if_full().await?;
+                self.if_full(StateStore::write_checkpoint).await?;
             }
             if self.left(&targets, |it| consumer.position(it).ok()?) == 0 {
                 self.store.write().renew_mark(listed_at);
@@ -168,7 +170,7 @@ impl<'a> Restorer<'a> {
             for batch in consumer.poll_batches(POLL_TIMEOUT, POLL_BATCHES).await? {
                 self.apply(&batch, targets[&batch.partition].end)?;
             }
-            self.checkpoint_if_full().await?;
+            self.if_full(StateStore::spill).await?;
         }
         let partitions = Vec::from_iter(targets.keys().map(|it| it.get()));
         info!(store = self.spec.name, ?partitions, offsets, took = ?began.elapsed(), "a store is restored");
@@ -201,9 +203,14 @@ impl<'a> Restorer<'a> {
         Ok(consumer)
     }
 
-    async fn checkpoint_if_full(&self) -> Result<(), StreamsError> {
-        if self.store.unwritten_bytes() >= CHECKPOINT_BYTES {
-            checkpoint(vec![Arc::clone(self.store)]).await?;
+    async fn on_file(&self, write: FileWrite) -> Result<(), StreamsError> {
+        let store = Arc::clone(self.store);
+        blocking(move || write(&store)).await
+    }
+
+    async fn if_full(&self, write: FileWrite) -> Result<(), StreamsError> {
+        if self.store.unwritten_bytes() >= MAX_UNWRITTEN_BYTES {
+            self.on_file(write).await?;
         }
         tokio::task::yield_now().await;
         Ok(())

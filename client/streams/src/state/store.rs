@@ -34,6 +34,7 @@ impl StateStore {
             mark: Mark::empty(topic_id),
             recent: Changes::default(),
             writing: Arc::default(),
+            is_spilled: false,
             file: None,
         };
         Self {
@@ -86,6 +87,26 @@ impl StateStore {
 
     /// Moves the committed changes into the file. Blocks.
     pub(super) fn write_checkpoint(&self) -> Result<(), StreamsError> {
+        self.write_out(false)
+    }
+
+    /// Frees the memory of the committed changes at less cost than a checkpoint. Reads miss them
+    /// until [`merge_spill`](Self::merge_spill). Blocks.
+    pub(super) fn spill(&self) -> Result<(), StreamsError> {
+        self.write_out(true)
+    }
+
+    /// Writes a checkpoint if changes were spilled. Blocks.
+    pub(super) fn merge_spill(&self) -> Result<(), StreamsError> {
+        let is_spilled = self.read().is_spilled;
+        if is_spilled {
+            self.write_checkpoint()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn write_out(&self, may_spill: bool) -> Result<(), StreamsError> {
         let Some((file, lease)) = &self.file else {
             return Ok(());
         };
@@ -99,18 +120,30 @@ impl StateStore {
                     "an earlier checkpoint failed",
                 ));
             }
-            if layers.recent.is_empty() && file.mark.as_ref() == Some(&layers.mark) {
+            if !layers.is_spilled
+                && layers.recent.is_empty()
+                && file.mark.as_ref() == Some(&layers.mark)
+            {
                 return Ok(());
             }
+            layers.is_spilled |= may_spill;
             layers.writing = Arc::new(mem::take(&mut layers.recent));
             (Arc::clone(&layers.writing), layers.mark.clone())
         };
+        let failed = |error| StreamsError::storage(&lease.path, error);
+        if may_spill
+            && file
+                .spill(&lease.path.with_file_name(""), &changes)
+                .map_err(failed)?
+        {
+            self.write().writing = Arc::default();
+            return Ok(());
+        }
         let layout = self.read().layout;
-        let written = file
-            .write(layout, &changes, mark)
-            .and_then(|()| file.snapshot());
-        let snapshot = written.map_err(|error| StreamsError::storage(&lease.path, error))?;
+        file.write(layout, &changes, mark).map_err(failed)?;
+        let snapshot = file.snapshot().map_err(failed)?;
         let mut layers = self.write();
+        layers.is_spilled = false;
         layers.file = Some(snapshot);
         layers.writing = Arc::default();
         Ok(())

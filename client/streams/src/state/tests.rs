@@ -83,12 +83,13 @@ fn commit() -> impl Strategy<Value = Commit> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// Two commits are in the file, one is being written, and one came after it.
+    /// Five commits are in the file, some by way of a spill. One is being written, and one came after it.
     #[test]
     fn the_layers_read_like_one_map(
         layout in prop::sample::select(&[Layout::KeyValue, WINDOWS, INDEXED][..]),
         on_disk in prop::bool::weighted(0.8),
-        commits in prop::collection::vec(commit(), 4),
+        commits in prop::collection::vec(commit(), 7),
+        spills: [bool; 4],
         (from, to) in (0..8_u8, 4..17_u8),
     ) {
         let (_dir, directory) = directory();
@@ -104,9 +105,11 @@ proptest! {
             }
             store.write().expire_before(bucket * BUCKET_MS);
             model.retain(|it, _| layout == Layout::KeyValue || i64::from(it / 4) >= bucket);
-            if index < 2 {
+            if spills.get(index) == Some(&true) {
+                store.spill().unwrap();
+            } else if index < 5 {
                 store.write_checkpoint().unwrap();
-            } else if index == 2 && on_disk {
+            } else if index == 5 && on_disk {
                 let mut layers = store.write();
                 layers.writing = Arc::new(std::mem::take(&mut layers.recent));
             }
