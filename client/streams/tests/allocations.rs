@@ -1,4 +1,4 @@
-//! A worker allocates per batch, commit and new store entry, never per record. Keys and values are
+//! A worker allocates per batch, commit and new aggregate, never per record. Keys and values are
 //! numbers here, which need no memory of their own.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -24,7 +24,7 @@ const RECORDS: u64 = 20_000;
 const CALLS: usize = RECORDS as usize / 10;
 
 /// Counts the worker's allocations between two records. Each record's value and time is its index.
-async fn assert_allocations(budget: usize, operators: fn(KStream<u64, u64>) -> KStream<u64, u64>) {
+async fn assert_allocations(operators: fn(KStream<u64, u64>) -> KStream<u64, u64>) {
     let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
     let producer = Producer::new(&cluster.connection.clone().set("linger.ms", 1000))
         .await
@@ -61,12 +61,12 @@ async fn assert_allocations(budget: usize, operators: fn(KStream<u64, u64>) -> K
     let before = next().await;
     let calls = next().await - before;
     streams.close(TIMEOUT).await.unwrap();
-    assert!(calls < budget, "{calls} allocations for {RECORDS} records");
+    assert!(calls < CALLS, "{calls} allocations for {RECORDS} records");
 }
 
 #[tokio::test]
 async fn stateless_operators_and_sinks_allocate_nothing() {
-    assert_allocations(CALLS, |input| {
+    assert_allocations(|input| {
         let (even, odd) = input
             .filter(|key, _| *key > 0)
             .branch(|key, _| key % 2 == 0);
@@ -78,7 +78,7 @@ async fn stateless_operators_and_sinks_allocate_nothing() {
 
 #[tokio::test]
 async fn aggregates_and_lookups_allocate_nothing() {
-    assert_allocations(CALLS, |input| {
+    assert_allocations(|input| {
         let counts = input.clone().group_by_key().count("counts");
         let windows = TimeWindows::hopping(Duration::from_secs(20), Duration::from_secs(10));
         let grouped = input
@@ -95,9 +95,8 @@ async fn aggregates_and_lookups_allocate_nothing() {
 }
 
 #[tokio::test]
-async fn a_join_of_streams_allocates_only_the_entries_that_it_holds() {
-    // Each has its value and, from the commit on, its stored key and a share of a tree's node.
-    assert_allocations(CALLS + RECORDS as usize * 5 / 2, |input| {
+async fn a_join_of_streams_allocates_nothing() {
+    assert_allocations(|input| {
         let (left, right) = input.branch(|_, index| (index / KEYS).is_multiple_of(2));
         let windows = JoinWindows::within(Duration::from_millis(KEYS));
         left.join(right, windows, "pairs", |_, left, right| left + right)

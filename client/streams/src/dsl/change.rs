@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::marker::PhantomData;
+use std::rc::Rc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -120,7 +121,7 @@ impl<K: Key, V: 'static> Changes<K, V> {
             format!("suppression {interval}"),
             TimelineSpans::new(0, interval),
         );
-        let spec = StoreSpec::timeline::<K, Change<V>>(
+        let spec = StoreSpec::timeline::<K, Change<V>, Rc<_>>(
             options.derive("", ChangeCodec),
             &shape,
             spans,

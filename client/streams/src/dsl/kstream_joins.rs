@@ -185,7 +185,8 @@ impl<K: Key, V: 'static> KStream<K, V> {
             span: spans.kept,
             is_outer,
         };
-        let spec = StoreSpec::timeline::<K, _>(options, &shape, spans, is_outer).of_kind(kind);
+        let spec = StoreSpec::timeline::<K, Held<V>, Held<V>>(options, &shape, spans, is_outer)
+            .of_kind(kind);
         SideSpec {
             store: self.draft.graph().add_store(spec.private()),
             reach,

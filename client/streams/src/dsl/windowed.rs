@@ -1,5 +1,6 @@
 //! Aggregations in windows, and their results.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -166,9 +167,13 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SlidingWindows> {
             visible,
             ahead,
         };
-        let spec =
-            StoreSpec::timeline::<K, A>(options, &format!("sliding {difference}"), spans, true)
-                .of_kind(WindowKind::Sliding { difference });
+        let spec = StoreSpec::timeline::<K, A, Rc<A>>(
+            options,
+            &format!("sliding {difference}"),
+            spans,
+            true,
+        )
+        .of_kind(WindowKind::Sliding { difference });
         self.into_table(kind, spec, windows, fold)
     }
 }
@@ -227,8 +232,9 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
             grace,
             self.stream.draft.retention(&options, gap + grace) - grace,
         );
-        let spec = StoreSpec::timeline::<K, A>(options, &format!("sessions {gap}"), spans, true)
-            .of_kind(WindowKind::Sessions { gap });
+        let spec =
+            StoreSpec::timeline::<K, A, Rc<A>>(options, &format!("sessions {gap}"), spans, true)
+                .of_kind(WindowKind::Sessions { gap });
         self.into_table(kind, spec, Sessions { gap, merge }, fold)
     }
 }

@@ -12,7 +12,7 @@ use crate::codec::take_bool;
 use crate::task::{Context, Flow, Next, Wiring};
 use crate::time::StreamTime;
 use crate::topology::{Recipe, recipe};
-use crate::working_set::{Due, DueItems, TimelineSet, unshared};
+use crate::working_set::{DueItems, TimelineSet};
 use crate::{BoxError, Codec, Decode, Encode, Key};
 
 pub(crate) struct SideSpec<V> {
@@ -71,16 +71,14 @@ impl<K: Key, V: 'static, W: 'static, R: 'static> Join<K, V, W, R> {
             match (self.left.next_overdue()?, self.right.next_overdue()?) {
                 (None, None) => return Ok(false),
                 (Some(left), right) if right.is_none_or(|right| left <= right) => {
-                    if let Some(Due { key, row, .. }) = self.left.take_overdue()? {
-                        let result = (self.joiner)(&key, Some(&row.value.value), None);
-                        self.send(cx, &key, result, row.time)?;
-                    }
+                    self.left.take_overdue(|key, value, time| {
+                        self.send(cx, key, (self.joiner)(key, Some(value), None), time)
+                    })?;
                 }
                 _ => {
-                    if let Some(Due { key, row, .. }) = self.right.take_overdue()? {
-                        let result = (self.joiner)(&key, None, Some(&row.value.value));
-                        self.send(cx, &key, result, row.time)?;
-                    }
+                    self.right.take_overdue(|key, value, time| {
+                        self.send(cx, key, (self.joiner)(key, None, Some(value)), time)
+                    })?;
                 }
             }
             Ok(true)
@@ -141,7 +139,7 @@ impl<K: Key, V: 'static, W: 'static, R: 'static> Join<K, V, W, R> {
                 if partner.awaits_partner {
                     partners.update(slot, index, |entry, _| {
                         if let Some(partner) = &mut entry.value {
-                            unshared(partner).awaits_partner = false;
+                            partner.awaits_partner = false;
                         }
                     })?;
                 }
@@ -161,9 +159,12 @@ impl<K: Key, V: 'static, W: 'static, R: 'static> Join<K, V, W, R> {
     }
 }
 
+/// No other operator reads a join's stores, so their values need no `Rc`.
+type HeldRecords<K, V> = TimelineSet<K, Held<V>, Held<V>>;
+
 struct Side<K, V> {
     spec: Arc<SideSpec<V>>,
-    set: Rc<RefCell<TimelineSet<K, Held<V>>>>,
+    set: Rc<RefCell<HeldRecords<K, V>>>,
     time: Rc<StreamTime>,
     overdue: RefCell<DueItems<Held<V>>>,
 }
@@ -190,8 +191,12 @@ impl<K: Key, V: 'static> Side<K, V> {
         Ok(self.overdue.borrow_mut().next_time(&self.set.borrow())?)
     }
 
-    fn take_overdue(&self) -> Flow<Option<Due<K, Held<V>>>> {
-        Ok(self.overdue.borrow_mut().take(&mut self.set.borrow_mut())?)
+    fn take_overdue(&self, send: impl FnOnce(&K, &V, i64) -> Flow) -> Flow {
+        let mut set = self.set.borrow_mut();
+        let taken = self.overdue.borrow_mut().take_item(&mut set)?;
+        taken.map_or(Ok(()), |(key, item)| {
+            send(&key, &item.value().value, item.time)
+        })
     }
 
     fn hold(&self, key: &K, held: Held<V>, time: i64) -> Flow {
@@ -199,7 +204,9 @@ impl<K: Key, V: 'static> Side<K, V> {
         let slot = set.slot(key)?;
         let same_time = &set.items(slot)[set.within(slot, time..=time)];
         let number = same_time.last().map_or(0, |item| item.tiebreak + 1);
-        Ok(set.insert(slot, (time, number), |entry, _| entry.set(Some(held), time))?)
+        Ok(set.insert(slot, (time, number), |entry, _| {
+            (entry.value, entry.time) = (Some(held), time)
+        })?)
     }
 }
 

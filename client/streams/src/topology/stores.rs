@@ -13,7 +13,7 @@ use crate::codec::{decode_key, take_sized};
 use crate::dsl::StoreOptions;
 use crate::time::{MAX_TIME, StreamTime, WindowKind, check_time};
 use crate::working_set::{
-    Backing, CommittedStore, KeyValueSet, StateError, TimelineSet, TimelineSpans, WindowSet,
+    Backing, CommittedStore, KeyValueSet, Owner, StateError, TimelineSet, TimelineSpans, WindowSet,
     WorkingSet,
 };
 use crate::{BoxError, Codec, Key, TaskErrorKind, TimeWindows};
@@ -183,13 +183,13 @@ impl StoreSpec {
         }
     }
 
-    pub(crate) fn timeline<K: Key, V: 'static>(
+    pub(crate) fn timeline<K: Key, V: 'static, O: Owner<V>>(
         options: StoreOptions<V>,
         shape: &str,
         spans: TimelineSpans,
         indexed: bool,
     ) -> Self {
-        let open = move |backing, time| TimelineSet::<K, V>::open(backing, time, spans, indexed);
+        let open = move |backing, time| TimelineSet::<K, V, O>::open(backing, time, spans, indexed);
         Self {
             layout: Layout::TimeLast {
                 retention_ms: spans.retention() + spans.ahead,

@@ -6,7 +6,7 @@ use std::ops::{ControlFlow, Range};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::{CommittedStore, Entry, StateError, Update, Visit, VisitByTime, split_value};
+use super::{CommittedStore, Entry, Owner, StateError, Update, Visit, VisitByTime, split_value};
 use crate::task::Output;
 use crate::{BoxError, Codec, Key};
 
@@ -91,8 +91,11 @@ impl<V: 'static> Backing<V> {
         Ok(buffer.len())
     }
 
-    pub(super) fn encode_entry(&self, entry: &Entry<V>) -> Result<Option<Vec<u8>>, StateError> {
-        let Some(value) = &entry.value else {
+    pub(super) fn encode_entry(
+        &self,
+        entry: &Entry<V, impl Owner<V>>,
+    ) -> Result<Option<Vec<u8>>, StateError> {
+        let Some(value) = entry.get() else {
             return Ok(None);
         };
         let mut buffer = self.buffer.borrow_mut();
@@ -106,14 +109,17 @@ impl<V: 'static> Backing<V> {
             .map_err(|cause| self.undecodable::<V>(&cause))
     }
 
-    pub(super) fn decode_entry(&self, stored: &[u8]) -> Result<Entry<V>, StateError> {
+    pub(super) fn decode_entry<O: Owner<V>>(
+        &self,
+        stored: &[u8],
+    ) -> Result<Entry<V, O>, StateError> {
         let (value, time) = self.decode(stored)?;
         Ok(Entry {
-            value: Some(Rc::new(value)),
+            value: Some(value.into()),
             time,
             bytes: Self::memory_of(stored),
-            changed: false,
             stored: true,
+            ..Entry::absent()
         })
     }
 
@@ -205,10 +211,13 @@ impl<V: 'static> Backing<V> {
     }
 
     /// Marks an entry as changed and estimates its size anew.
-    pub(super) fn note_change(&self, entry: &mut Entry<V>) -> Result<Resize, StateError> {
+    pub(super) fn note_change(
+        &self,
+        entry: &mut Entry<V, impl Owner<V>>,
+    ) -> Result<Resize, StateError> {
         let before = entry.bytes;
         let changes = self.changes.replace(self.changes.get() + 1);
-        match &entry.value {
+        match entry.get() {
             None => entry.bytes = 0,
             Some(value)
                 if changes.is_multiple_of(SAMPLE_INTERVAL)
@@ -235,10 +244,10 @@ impl<V: 'static> Backing<V> {
     pub(super) fn write(
         &self,
         key: &[u8],
-        entry: &mut Entry<V>,
+        entry: &mut Entry<V, impl Owner<V>>,
         output: &mut dyn Output,
     ) -> Result<(), StateError> {
-        if let Some(value) = &entry.value {
+        if let Some(value) = entry.get() {
             let mut buffer = self.buffer.borrow_mut();
             self.encode(value, entry.time, &mut buffer)?;
             entry.bytes = Self::memory_of(&buffer);

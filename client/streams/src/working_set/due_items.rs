@@ -10,12 +10,14 @@ use std::ops::{ControlFlow, Range};
 use smallvec::SmallVec;
 
 use super::timeline::{encode_key, split_key};
-use super::{NO_WINDOW, Row, StateError, TimelineSet};
+use super::timeline_items::Item;
+use super::{NO_WINDOW, Owner, Row, StateError, TimelineSet};
 use crate::{Key, Window};
 
 /// Small in unit tests, so that they cross the ends of portions.
 const PORTION: usize = if cfg!(test) { 2 } else { 1024 };
 
+type KeyAndItem<'a, K, V, O> = (K, &'a Item<V, O>);
 type StoredKey = SmallVec<[u8; 64]>;
 
 pub(crate) struct DueItems<V> {
@@ -57,9 +59,9 @@ impl<V: 'static> DueItems<V> {
     }
 
     /// The time of what [`take`](Self::take) looks at next; `None` if nothing more is due.
-    pub(crate) fn next_time<K: Key>(
+    pub(crate) fn next_time<K: Key, O: Owner<V>>(
         &mut self,
-        set: &TimelineSet<K, V>,
+        set: &TimelineSet<K, V, O>,
     ) -> Result<Option<i64>, StateError> {
         if let Some(time) = self.time {
             if let Some(from) = self.next_portion.take_if(|_| self.portion.is_empty()) {
@@ -82,11 +84,25 @@ impl<V: 'static> DueItems<V> {
         Ok(self.time)
     }
 
-    /// Moves past one key, and returns its item if that gives a result that has not left yet.
+    /// [`take_item`](Self::take_item), with the value on loan.
     pub(crate) fn take<K: Key>(
         &mut self,
         set: &mut TimelineSet<K, V>,
     ) -> Result<Option<Due<K, V>>, StateError> {
+        Ok(self.take_item(set)?.and_then(|(key, item)| {
+            Some(Due {
+                key,
+                window: item.window(),
+                row: item.entry.row()?,
+            })
+        }))
+    }
+
+    /// Moves past one key, and returns its item if that gives a result that has not left yet.
+    pub(crate) fn take_item<'a, K: Key, O: Owner<V>>(
+        &mut self,
+        set: &'a mut TimelineSet<K, V, O>,
+    ) -> Result<Option<KeyAndItem<'a, K, V, O>>, StateError> {
         let Some(stored_key) = self.pop_key() else {
             return Ok(None);
         };
@@ -94,24 +110,23 @@ impl<V: 'static> DueItems<V> {
             split_key(&stored_key).map_err(|cause| set.backing().error(cause))?;
         let key = set.backing().decode_key(key)?;
         let slot = set.slot(&key)?;
-        let Some(row) = self.wanted_row(set, slot, (time, tiebreak)) else {
+        let Some(item) = self.wanted_item(set, slot, (time, tiebreak)) else {
             return Ok(None);
         };
         let is_new = set.time.count_result(self.taken);
         self.taken += 1;
         self.last = stored_key;
-        let window = Window::of_millis(tiebreak, time);
-        Ok(is_new.then_some(Due { key, window, row }))
+        Ok(is_new.then_some((key, item)))
     }
 
     /// The time from which a key's items have not left, in a store whose tiebreaks are all 0.
-    pub(crate) fn first_unsent<K: Key>(
+    pub(crate) fn first_unsent<K: Key, O: Owner<V>>(
         &mut self,
-        set: &mut TimelineSet<K, V>,
+        set: &mut TimelineSet<K, V, O>,
         key: &K,
     ) -> Result<i64, StateError> {
         while self.taken < set.time.progress().sent && self.next_time(set)?.is_some() {
-            self.take(set)?;
+            self.take_item(set)?;
         }
         let time = set.time.closed() - self.delay;
         if self.taken == 0 {
@@ -133,23 +148,21 @@ impl<V: 'static> DueItems<V> {
         }
     }
 
-    fn wanted_row<K: Key>(
+    fn wanted_item<'a, K: Key, O: Owner<V>>(
         &self,
-        set: &TimelineSet<K, V>,
+        set: &'a TimelineSet<K, V, O>,
         slot: usize,
         order: (i64, i64),
-    ) -> Option<Row<V>> {
+    ) -> Option<&'a Item<V, O>> {
         let items = set.items(slot);
         let item = &items[items.binary_search_by_key(&order, |it| it.order()).ok()?];
-        item.entry
-            .row()
-            .filter(|row| item.tiebreak != NO_WINDOW && (self.wanted)(&row.value))
+        (item.tiebreak != NO_WINDOW && (self.wanted)(item.entry.get()?)).then_some(item)
     }
 
     /// Lists the keys of the earliest time that is due, and returns that time.
-    fn list_earliest<K: Key>(
+    fn list_earliest<K: Key, O: Owner<V>>(
         &mut self,
-        set: &TimelineSet<K, V>,
+        set: &TimelineSet<K, V, O>,
     ) -> Result<Option<i64>, StateError> {
         let (from, to) = (
             set.time.closed() - self.delay,
@@ -160,7 +173,7 @@ impl<V: 'static> DueItems<V> {
         let uncached = from.max(0)..first_cached.map_or(to, |it| it + 1).min(set.complete_from);
         let first = self.read_portion(set, uncached, &[])?.or(first_cached);
         for (time, slot, tiebreak) in cached.take_while(|&(time, ..)| Some(time) == first) {
-            if self.wanted_row(set, slot, (time, tiebreak)).is_some() {
+            if self.wanted_item(set, slot, (time, tiebreak)).is_some() {
                 encode_key(
                     set.backing(),
                     set.key(slot),
@@ -175,9 +188,9 @@ impl<V: 'static> DueItems<V> {
     }
 
     /// Reads committed keys of the first of `times` that has any, and returns that time.
-    fn read_portion<K: Key>(
+    fn read_portion<K: Key, O: Owner<V>>(
         &mut self,
-        set: &TimelineSet<K, V>,
+        set: &TimelineSet<K, V, O>,
         times: Range<i64>,
         from: &[u8],
     ) -> Result<Option<i64>, StateError> {

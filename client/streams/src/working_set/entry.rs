@@ -4,23 +4,32 @@
 //! borrowed: an operator there may read the same store. A task's operators form no cycle, so every
 //! loan has ended when the value next changes.
 
+use std::borrow::Borrow;
+use std::marker::PhantomData;
 use std::rc::Rc;
 
 use crate::Change;
 use crate::time::NO_TIME;
 
-pub(crate) struct Entry<V> {
+/// Owns an entry's value: an `Rc`, or the value itself where none is lent, which saves an
+/// allocation for each entry.
+pub(crate) trait Owner<V>: From<V> + Borrow<V> + 'static {}
+
+impl<V, O: From<V> + Borrow<V> + 'static> Owner<V> for O {}
+
+pub(crate) struct Entry<V, O = Rc<V>> {
     /// `None` if the key is known to be absent.
-    pub(crate) value: Option<Rc<V>>,
+    pub(crate) value: Option<O>,
     pub(crate) time: i64,
     /// The estimated memory of the value.
     pub(super) bytes: u32,
     pub(super) changed: bool,
     /// The committed store may have the key, so a deletion needs a tombstone.
     pub(super) stored: bool,
+    pub(super) owned: PhantomData<V>,
 }
 
-impl<V> Entry<V> {
+impl<V, O: Borrow<V>> Entry<V, O> {
     pub(super) fn absent() -> Self {
         Self {
             value: None,
@@ -28,9 +37,16 @@ impl<V> Entry<V> {
             bytes: 0,
             changed: false,
             stored: false,
+            owned: PhantomData,
         }
     }
 
+    pub(super) fn get(&self) -> Option<&V> {
+        self.value.as_ref().map(Borrow::borrow)
+    }
+}
+
+impl<V> Entry<V> {
     pub(crate) fn row(&self) -> Option<Row<V>> {
         Some(Row {
             value: self.value.clone()?,

@@ -23,7 +23,7 @@ pub(crate) struct KeyValueSet<K, V> {
     sorted_changes: BTreeMap<Vec<u8>, usize>,
 }
 
-impl<V> Content for Entry<V> {
+impl<V, O> Content for Entry<V, O> {
     fn bytes(&self) -> usize {
         self.bytes as usize
     }

@@ -16,6 +16,7 @@ mod due_items;
 mod entry;
 mod key_value;
 mod timeline;
+mod timeline_items;
 mod window;
 
 use std::error::Error;
@@ -24,10 +25,11 @@ use std::sync::Arc;
 
 pub(crate) use backing::Backing;
 pub(crate) use closing_window::ClosingWindow;
-pub(crate) use due_items::{Due, DueItems};
-pub(crate) use entry::{Entry, Row, Update, Updates, unshared};
+pub(crate) use due_items::DueItems;
+pub(crate) use entry::{Entry, Owner, Row, Update, Updates, unshared};
 pub(crate) use key_value::{KeyValueSet, Scan};
-pub(crate) use timeline::{NO_WINDOW, TimelineSet, TimelineSpans};
+pub(crate) use timeline::{TimelineSet, TimelineSpans};
+pub(crate) use timeline_items::NO_WINDOW;
 pub(crate) use window::WindowSet;
 
 use crate::codec::take_array;

@@ -5,16 +5,17 @@ use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range, RangeInclusive};
 use std::rc::Rc;
 
-use super::cache::{Cache, Content};
-use super::{Backing, Entry, StateError, Updates, Usage, WorkingSet, prefix_end};
+use super::cache::Cache;
+use super::timeline_items::{Item, NO_WINDOW, Timeline};
+use super::{Backing, Entry, Owner, StateError, Updates, Usage, WorkingSet, prefix_end};
 use crate::codec::{put_sized, take_array, take_sized};
 use crate::task::Output;
 use crate::time::{NO_TIME, StreamTime, WindowedKey};
 use crate::{BoxError, Key, Window};
 
-pub(crate) struct TimelineSet<K, V> {
+pub(crate) struct TimelineSet<K, V, O = Rc<V>> {
     backing: Backing<V>,
-    cache: Cache<K, Timeline<V>>,
+    cache: Cache<K, Timeline<V, O>>,
     /// Time, slot and tiebreak of every cached item, if the operator asks what is due.
     by_time: Option<BTreeSet<(i64, usize, i64)>>,
     pub(super) time: Rc<StreamTime>,
@@ -57,48 +58,7 @@ impl TimelineSpans {
     }
 }
 
-struct Timeline<V> {
-    /// Sorted by time and tiebreak. All have a value.
-    items: Vec<Item<V>>,
-    /// Committed items that were removed since.
-    removed: Vec<Item<V>>,
-}
-
-impl<V> Content for Timeline<V> {
-    fn bytes(&self) -> usize {
-        self.items.iter().map(|item| item.entry.bytes()).sum()
-    }
-}
-
-/// The tiebreak of an item that neither queries nor updates show.
-pub(crate) const NO_WINDOW: i64 = i64::MAX;
-
-pub(crate) struct Item<V> {
-    /// A window's end, or a record's time.
-    pub(crate) time: i64,
-    /// A window's start, or a record's number among those of its key and time.
-    pub(crate) tiebreak: i64,
-    pub(crate) entry: Entry<V>,
-}
-
-impl<V> Item<V> {
-    pub(crate) fn value(&self) -> &V {
-        self.entry
-            .value
-            .as_ref()
-            .expect("an item in a timeline has a value")
-    }
-
-    pub(crate) fn window(&self) -> Window {
-        Window::of_millis(self.tiebreak, self.time)
-    }
-
-    pub(crate) fn order(&self) -> (i64, i64) {
-        (self.time, self.tiebreak)
-    }
-}
-
-impl<K: Key, V: 'static> TimelineSet<K, V> {
+impl<K: Key, V: 'static, O: Owner<V>> TimelineSet<K, V, O> {
     pub(crate) fn open(
         backing: Backing<V>,
         time: Rc<StreamTime>,
@@ -159,18 +119,13 @@ impl<K: Key, V: 'static> TimelineSet<K, V> {
             &mut self.stored_key,
         )?;
         let items = if self.is_complete() {
-            Vec::with_capacity(1)
+            Vec::new()
         } else {
             self.read_items()?
         };
-        let slot = self.cache.insert(
-            key.clone(),
-            self.stored_key.len(),
-            Timeline {
-                items,
-                removed: Vec::new(),
-            },
-        );
+        let slot = self
+            .cache
+            .insert(key.clone(), self.stored_key.len(), Timeline::new(items));
         if let Some(by_time) = &mut self.by_time {
             by_time.extend(index_entries(&self.cache, slot));
         }
@@ -178,7 +133,7 @@ impl<K: Key, V: 'static> TimelineSet<K, V> {
     }
 
     /// Reads one key's items, from `stored_key` on.
-    fn read_items(&self) -> Result<Vec<Item<V>>, StateError> {
+    fn read_items(&self) -> Result<Vec<Item<V, O>>, StateError> {
         self.backing.count_miss();
         let decode = |key: &[u8], stored: &[u8]| {
             let (_, time, tiebreak) = split_key(key).map_err(|cause| self.backing.error(cause))?;
@@ -201,7 +156,7 @@ impl<K: Key, V: 'static> TimelineSet<K, V> {
     }
 
     /// A key's items. Expired ones may be among them.
-    pub(crate) fn items(&self, slot: usize) -> &[Item<V>] {
+    pub(crate) fn items(&self, slot: usize) -> &[Item<V, O>] {
         &self.cache.content(slot).items
     }
 
@@ -217,7 +172,7 @@ impl<K: Key, V: 'static> TimelineSet<K, V> {
         &mut self,
         slot: usize,
         (time, tiebreak): (i64, i64),
-        fill: impl FnOnce(&mut Entry<V>, &Backing<V>) -> R,
+        fill: impl FnOnce(&mut Entry<V, O>, &Backing<V>) -> R,
     ) -> Result<R, StateError> {
         let items = &mut self.cache.content_mut(slot).items;
         let index = items.partition_point(|item| item.order() < (time, tiebreak));
@@ -240,17 +195,19 @@ impl<K: Key, V: 'static> TimelineSet<K, V> {
         &mut self,
         slot: usize,
         index: usize,
-        change: impl FnOnce(&mut Entry<V>, &Backing<V>) -> R,
+        change: impl FnOnce(&mut Entry<V, O>, &Backing<V>) -> R,
     ) -> Result<R, StateError> {
-        let entry = &mut self.cache.content_mut(slot).items[index].entry;
+        let timeline = self.cache.content_mut(slot);
+        let entry = &mut timeline.items[index].entry;
         let result = change(entry, &self.backing);
         let resize = self.backing.note_change(entry)?;
+        timeline.note_change(index, resize);
         self.cache.note_change(slot, resize);
         Ok(result)
     }
 
     /// Removes an item for good: its time and tiebreak must not be inserted again.
-    pub(crate) fn remove(&mut self, slot: usize, index: usize) -> Result<Rc<V>, StateError> {
+    pub(crate) fn remove(&mut self, slot: usize, index: usize) -> Result<O, StateError> {
         let value = self.update(slot, index, |entry, _| entry.value.take())?;
         let timeline = self.cache.content_mut(slot);
         let item = timeline.items.remove(index);
@@ -278,32 +235,6 @@ impl<K: Key, V: 'static> TimelineSet<K, V> {
             .copied()
     }
 
-    /// The changes since the last commit of the windows, a key's deletions first.
-    pub(crate) fn updates(
-        &mut self,
-        with_old: bool,
-    ) -> Result<Updates<WindowedKey<K>, V>, StateError> {
-        let mut updates = Vec::new();
-        for &slot in self.cache.changed() {
-            let (key, timeline) = (self.cache.key(slot), self.cache.content(slot));
-            let items = timeline.removed.iter().chain(&timeline.items);
-            for item in items.filter(|item| item.entry.changed && item.tiebreak != NO_WINDOW) {
-                encode_key(&self.backing, key, item.order(), &mut self.stored_key)?;
-                let update = self
-                    .backing
-                    .since_commit(&self.stored_key, &item.entry, with_old)?;
-                updates.push((
-                    WindowedKey {
-                        window: item.window(),
-                        key: key.clone(),
-                    },
-                    update,
-                ));
-            }
-        }
-        Ok(updates)
-    }
-
     fn rebuild_index(&mut self) {
         if let Some(by_time) = &mut self.by_time {
             *by_time = (0..self.cache.len())
@@ -319,26 +250,49 @@ impl<K: Key, V: 'static> TimelineSet<K, V> {
             return;
         }
         self.swept_before = self.expired_before;
-        self.cache.retain(|Timeline { items, .. }, _| {
-            items.drain(..items.partition_point(|item| item.time < self.expired_before));
-            items.shrink_to(4 * items.len());
-            !items.is_empty()
+        self.cache.retain(|timeline, _| {
+            timeline.expire_before(self.expired_before);
+            !timeline.items.is_empty()
         });
         self.rebuild_index();
     }
 }
 
-impl<K: Key, V: 'static> WorkingSet for TimelineSet<K, V> {
+impl<K: Key, V: 'static> TimelineSet<K, V> {
+    /// The changes since the last commit of the windows, a key's deletions first.
+    pub(crate) fn updates(
+        &mut self,
+        with_old: bool,
+    ) -> Result<Updates<WindowedKey<K>, V>, StateError> {
+        let mut updates = Vec::new();
+        for &slot in self.cache.changed() {
+            let (key, timeline) = (self.cache.key(slot), self.cache.content(slot));
+            for item in timeline.changed().filter(|item| item.tiebreak != NO_WINDOW) {
+                encode_key(&self.backing, key, item.order(), &mut self.stored_key)?;
+                let update = self
+                    .backing
+                    .since_commit(&self.stored_key, &item.entry, with_old)?;
+                updates.push((
+                    WindowedKey {
+                        window: item.window(),
+                        key: key.clone(),
+                    },
+                    update,
+                ));
+            }
+        }
+        Ok(updates)
+    }
+}
+
+impl<K: Key, V: 'static, O: Owner<V>> WorkingSet for TimelineSet<K, V, O> {
     fn write_changes(&mut self, output: &mut dyn Output) -> Result<(), StateError> {
         self.cache.write_changes(|key, timeline| {
-            let mut removed = std::mem::take(&mut timeline.removed);
-            let items = removed.iter_mut().chain(&mut timeline.items);
-            for item in items.filter(|item| item.entry.changed) {
+            timeline.write_changes(|item| {
                 encode_key(&self.backing, key, item.order(), &mut self.stored_key)?;
                 self.backing
-                    .write(&self.stored_key, &mut item.entry, output)?;
-            }
-            Ok(())
+                    .write(&self.stored_key, &mut item.entry, output)
+            })
         })?;
         self.expired_before = (self.time.closed() - self.spans.kept).max(0);
         self.sweep();
@@ -387,8 +341,8 @@ impl<K: Key, V: 'static> WorkingSet for TimelineSet<K, V> {
     }
 }
 
-fn index_entries<K: Key, V>(
-    cache: &Cache<K, Timeline<V>>,
+fn index_entries<K: Key, V, O>(
+    cache: &Cache<K, Timeline<V, O>>,
     slot: usize,
 ) -> impl Iterator<Item = (i64, usize, i64)> {
     cache
