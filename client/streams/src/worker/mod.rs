@@ -141,7 +141,7 @@ impl Worker {
         if Instant::now() >= self.next_tick {
             self.tick().await?;
         }
-        let (mut has_more, mut yielded) = (false, Instant::now());
+        let (mut has_more, mut awaits_input, mut yielded) = (false, false, Instant::now());
         let mut uncommitted: usize = self
             .active
             .values()
@@ -153,7 +153,10 @@ impl Worker {
             let before = active.task.uncommitted_bytes();
             self.instance.workers[self.index].count_slice();
             active.track_sources(&self.consumer);
-            has_more |= active.run_slice(&mut self.outbox, Timestamp::now())?;
+            match active.run_slice(&mut self.outbox, Timestamp::now())? {
+                true => has_more = true,
+                false => awaits_input |= !active.task.is_exhausted(),
+            }
             uncommitted = (uncommitted + active.task.uncommitted_bytes()).saturating_sub(before);
             self.outbox.drain().await?;
             let now = Instant::now();
@@ -168,10 +171,12 @@ impl Worker {
         }
         self.evict();
         self.yield_now().await;
-        match has_more {
-            true => Ok(()),
-            false => self.wait_for_input().await,
+        if !has_more {
+            self.wait_for_input().await?;
+        } else if awaits_input {
+            self.poll_now()?;
         }
+        Ok(())
     }
 
     async fn tick(&mut self) -> Result<(), StreamsError> {

@@ -1,6 +1,6 @@
 //! Moves fetched batches into the tasks' queues.
 //!
-//! A worker polls when its tasks have run out of work, and otherwise only once a tick. So the
+//! A worker polls when a task has run out of input, and otherwise only once a tick. So the
 //! consumer's own bounded buffer is the usual backpressure, and pausing a partition, which discards
 //! the responses in flight, stays rare.
 
