@@ -10,7 +10,7 @@ use corelog_client::{
 use tokio::time::Instant;
 
 use super::Worker;
-use super::output::Pairs;
+use super::output::{Pairs, send_all};
 use crate::TaskId;
 use crate::canary::{Canary, is_planted};
 use crate::error::{StreamsError, retrying};
@@ -173,24 +173,21 @@ impl Staged {
         now: Timestamp,
     ) -> Result<(), StreamsError> {
         let time = self.expired_before.map(i64::to_be_bytes);
-        let mut header = time.as_ref().map(|time| Header {
+        let header = time.as_ref().map(|time| Header {
             key: EXPIRED_BEFORE_HEADER,
             value: Some(time),
         });
         let template = ProducerRecord::to(changelog)
             .partition(self.task.partition)
             .timestamp(now);
-        for [key, value] in self.changes.iter() {
-            let record = ProducerRecord {
-                key,
-                value,
-                headers: header.as_slice(),
-                ..template
-            };
-            let sent = producer.send(record).await;
-            self.delivery = Some(sent.map_err(|cause| StreamsError::not_sent(changelog, cause))?);
-            header = None;
-        }
+        let mut headers = header.as_slice();
+        let records = self.changes.iter().map(|[key, value]| ProducerRecord {
+            key,
+            value,
+            headers: std::mem::take(&mut headers),
+            ..template
+        });
+        self.delivery = send_all(producer, records).await?;
         Ok(())
     }
 }

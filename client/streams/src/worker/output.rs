@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use corelog_client::{Header, PartitionIndex, Producer, ProducerRecord, Timestamp};
+use corelog_client::{
+    Deliveries, Delivery, Header, PartitionIndex, Producer, ProducerRecord, Timestamp,
+};
 
 use crate::error::StreamsError;
 use crate::task::Output;
@@ -20,6 +22,7 @@ pub(super) struct Outbox {
 struct Waiting {
     records: Vec<WaitingRecord>,
     topics: String,
+    headers: Vec<(String, Option<Vec<u8>>)>,
     /// The keys and values of `records`.
     pairs: Pairs,
 }
@@ -28,7 +31,7 @@ struct WaitingRecord {
     topic: Range<usize>,
     partition: Option<PartitionIndex>,
     timestamp: Option<Timestamp>,
-    headers: Vec<(String, Option<Vec<u8>>)>,
+    headers: Range<usize>,
 }
 
 /// Keys and values in one buffer.
@@ -52,26 +55,50 @@ impl Outbox {
         let Waiting {
             records,
             topics,
+            headers,
             pairs,
         } = std::mem::take(&mut self.waiting);
-        for (waiting, [key, value]) in records.into_iter().zip(pairs.iter()) {
-            let headers = waiting.headers.iter().map(|(key, value)| Header {
-                key,
-                value: value.as_deref(),
-            });
-            let record = ProducerRecord {
+        let headers = Vec::from_iter(headers.iter().map(|(key, value)| Header {
+            key,
+            value: value.as_deref(),
+        }));
+        let records = records
+            .into_iter()
+            .zip(pairs.iter())
+            .map(|(waiting, [key, value])| ProducerRecord {
                 topic: &topics[waiting.topic],
                 partition: waiting.partition,
                 key,
                 value,
-                headers: &Vec::from_iter(headers),
+                headers: &headers[waiting.headers],
                 timestamp: waiting.timestamp,
-            };
-            let sent = self.producer.send(record).await;
-            // The commit fails if the delivery does.
-            drop(sent.map_err(|cause| StreamsError::not_sent(record.topic, cause))?);
-        }
+            });
+        send_all(&self.producer, records).await?;
         Ok(())
+    }
+}
+
+/// Returns the last record's delivery. If any delivery fails, so does the commit.
+pub(super) async fn send_all<'a>(
+    producer: &Producer,
+    mut records: impl Iterator<Item = ProducerRecord<'a>>,
+) -> Result<Option<Delivery>, StreamsError> {
+    const CHUNK: usize = 256;
+    let (mut chunk, mut last) = (Vec::new(), None);
+    loop {
+        chunk.extend(records.by_ref().take(CHUNK));
+        let Some((_, all_but_last)) = chunk.split_last() else {
+            return Ok(last);
+        };
+        // `try_send_all` stops where the topic changes, or the producer must wait.
+        let mut taken = 0;
+        while taken < chunk.len() {
+            taken += producer.try_send_all(&all_but_last[taken..], &mut Deliveries::new());
+            let sent = producer.send(chunk[taken]).await;
+            last = Some(sent.map_err(|cause| StreamsError::not_sent(chunk[taken].topic, cause))?);
+            taken += 1;
+        }
+        chunk.clear();
     }
 }
 
@@ -103,12 +130,13 @@ impl Waiting {
             .headers
             .iter()
             .map(|it| (it.key.to_owned(), it.value.map(<[u8]>::to_vec)));
+        self.headers.extend(headers);
         self.pairs.push([record.key, record.value]);
         self.records.push(WaitingRecord {
             topic: self.topics.len() - record.topic.len()..self.topics.len(),
             partition: record.partition,
             timestamp: record.timestamp,
-            headers: headers.collect(),
+            headers: self.headers.len() - record.headers.len()..self.headers.len(),
         });
     }
 }
