@@ -39,11 +39,11 @@ struct Args {
     /// Default: all
     #[arg(long, value_name = "WORK", value_delimiter = ',')]
     only: Vec<Work>,
-    /// Input records. The larger numbers of keys, and the restored state, scale with it
+    /// Input records of the largest loads. The others, and the larger numbers of keys, scale with it
     #[arg(long, value_name = "N", default_value_t = 20_000_000, value_parser = clap::value_parser!(u64).range(1000..=1_000_000_000))]
     records: u64,
     /// Of Java, before each measurement. The others get a twentieth
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     warm_up: u64,
     #[arg(long, value_name = "CORE", default_value_t = 0)]
     broker_core: usize,

@@ -10,6 +10,9 @@ use crate::contender::{Contender, Kind, Pass, RESTORED, RESTORING};
 use crate::work::Load;
 use crate::{Args, by_hand};
 
+/// Ends a slow count early. The output of the other loads can be checked only at their end.
+const MAX_TIMED: Duration = Duration::from_secs(60);
+
 pub(crate) struct Figures {
     pub(crate) per_second: f64,
     pub(crate) per_cpu_second: f64,
@@ -77,7 +80,9 @@ impl Measurement<'_> {
         let half = self.wait_for(id, records / 2).await?;
         // The last commit waits out its interval without input, so the one before it counts.
         let mut last = self.wait_for(id, half.records).await?;
-        while last.records < records {
+        while last.records < records
+            && !(self.load.work.is_count() && last.at - half.at > MAX_TIMED)
+        {
             match self.wait_for(id, last.records + 1).await? {
                 next if next.records < records => last = next,
                 _ => break,

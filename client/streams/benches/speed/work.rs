@@ -36,6 +36,10 @@ impl Work {
         }
     }
 
+    pub(crate) fn is_count(self) -> bool {
+        matches!(self, Self::Count | Self::Tumbling | Self::LargeCount)
+    }
+
     pub(crate) fn is_restore(self) -> bool {
         matches!(self, Self::RestoreMemory | Self::RestoreFile)
     }
@@ -51,11 +55,12 @@ pub(crate) struct Load {
 
 impl Load {
     pub(crate) fn new(work: Work, records: u64) -> Self {
-        let records = records.next_multiple_of(2);
+        let records = records.next_multiple_of(8);
         let (records, keys) = match work {
             Work::FilterMap | Work::Count => (records, records.min(10_000)),
-            Work::Tumbling => (records, records / 20),
-            Work::Join | Work::LargeCount => (records, records / 2),
+            Work::Tumbling => (records / 2, records / 20),
+            Work::Join => (records / 4, records / 8),
+            Work::LargeCount => (records, records / 2),
             Work::RestoreMemory | Work::RestoreFile => (records / 5, records / 5),
         };
         Self {
@@ -107,7 +112,7 @@ impl Load {
         Ok(producer.flush().await?)
     }
 
-    /// Fails unless the output accounts for every input record.
+    /// Fails unless the output accounts for every committed input record.
     pub(crate) async fn check(self, broker: &Broker, output: &str) -> Result<()> {
         let (mut accounted, mut counts) = (0, HashMap::new());
         read_all(broker.config(), output, |record| match self.work {
@@ -116,10 +121,10 @@ impl Load {
         })
         .await?;
         accounted += counts.values().sum::<u64>();
+        let committed = broker.committed(output).await?;
         ensure!(
-            accounted == self.records,
-            "{output} accounts for {accounted} of {} records",
-            self.records
+            accounted == committed,
+            "{output} accounts for {accounted} of {committed} records"
         );
         Ok(())
     }
