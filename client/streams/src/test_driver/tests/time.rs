@@ -3,7 +3,7 @@
 use corelog_client::ProducerRecord;
 
 use super::*;
-use crate::task::{Output, TaskSettings};
+use crate::task::{CommittedTask, CommittedTimes, Output, TaskSettings};
 
 /// Makes the results of 200 keys due at once, and returns before any has left.
 fn about_to_close(define: impl FnOnce(&StreamsBuilder)) -> TestDriver {
@@ -145,4 +145,35 @@ fn a_time_far_ahead_is_refused_only_on_the_way_to_a_window() {
     assert_eq!(driver.out(), format!("k=v@{time}"));
     assert_eq!(driver.dropped(DropReason::DeadLetter), 1);
     assert!(driver.tasks.iter().all(|it| it.stream_time().is_none()));
+}
+
+#[test]
+fn an_idle_store_follows_the_slowest_of_its_partitions_that_has_input() {
+    let topology = build(|b| {
+        let windows = TimeWindows::tumbling(ms(10));
+        let counts = stream(b, "in")
+            .group_by_key()
+            .windowed_by(windows)
+            .count("counts");
+        let all = counts.on_window_close().repartition("all").group_by_key();
+        all.windowed_by(windows).count("totals");
+    })
+    .unwrap();
+    let task = |(time, is_idle)| {
+        let mut driver = TestDriver::new(topology.clone()).unwrap();
+        driver.send("in", "k", "", time);
+        CommittedTask {
+            metadata: driver.tasks[0].metadata(),
+            is_idle,
+        }
+    };
+    for (are_idle, expected) in [(false, 50), (true, 90)] {
+        let writers = [(15, true), (50, are_idle), (90, are_idle)].map(task);
+        let times = CommittedTimes {
+            topology: &topology,
+            tasks: vec![writers.into(), Vec::new()],
+        };
+        assert_eq!(times.slowest_before(1).unwrap().time, 10);
+        assert_eq!(times.idle_times()[0], expected);
+    }
 }
