@@ -6,6 +6,9 @@ use std::ops::Range;
 use super::{KeyValueSet, Scan, StateError, prefix_end};
 use crate::Key;
 
+/// A sort cannot pause, so a larger window is read from the store. Small in unit tests.
+const MAX_SORTED_KEYS: usize = if cfg!(test) { 4 } else { 1 << 21 };
+
 pub(crate) struct ClosingWindow {
     pub(crate) start: i64,
     /// How many rows it has returned.
@@ -34,7 +37,7 @@ impl ClosingWindow {
         start: i64,
         set: &KeyValueSet<K, V>,
     ) -> Result<Self, StateError> {
-        let rest = match set.complete {
+        let rest = match set.complete && set.cache.len() <= MAX_SORTED_KEYS {
             true => sort_cached(set)?,
             false => Rest::Stored(scan_from(start, &[])),
         };
