@@ -145,14 +145,13 @@
 //!
 //! Some results differ from those of Kafka Streams 4.4:
 //!
-//! - Sessions accept records for the grace period; Kafka, for one more gap. Add the gap to the grace
-//!   period when you port a program.
+//! - No record reopens a closed session, or moves the start of an open one to more than gap and
+//!   grace before stream time.
 //! - In a join of streams both sides expire by one stream time. A record without a partner leaves
 //!   exactly when its window closes, and finds none later.
 //! - A record that one sliding window has accepted counts in all later ones that hold its time.
-//! - Tables send no tombstones for absent keys, and a foreign-key join's result has the latest time
-//!   of its rows.
-//! - The results of one record may come in another order.
+//! - A foreign-key join's result has the latest time of its rows.
+//! - A left or outer join of tables may repeat a result when a row that was filtered out changes.
 //!
 //! There are no standby replicas, sources by pattern, versioned stores or `cogroup`, and the brokers
 //! must be Corelog's.

@@ -16,7 +16,7 @@ use crate::time::{WindowKind, millis};
 use crate::topology::{Node, Port, Recipe, StoreSpec, recipe};
 use crate::working_set::TimelineSpans;
 
-/// A row of a table before and after a change.
+/// A row of a table before and after a change. A tombstone for an absent key has neither value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Change<V> {
@@ -32,8 +32,9 @@ impl<V> Change<V> {
         Self { old, new }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.old.is_none() && self.new.is_none()
+    /// Drops the deletion of an absent key.
+    pub(crate) fn unless_empty(self) -> Option<Self> {
+        (self.old.is_some() || self.new.is_some()).then_some(self)
     }
 
     pub(crate) fn borrowed(&self) -> Change<&V> {
@@ -95,10 +96,8 @@ impl<K: Key, V: 'static> Changes<K, V> {
             let next = wiring.next(0);
             wiring.on_change::<K, V>(0, move |cx, key, change, time| {
                 match record_of(key, change) {
-                    Some((key, value)) if !change.is_empty() => {
-                        next.send(cx, Cow::Borrowed(key), value, time)
-                    }
-                    _ => Ok(()),
+                    Some((key, value)) => next.send(cx, Cow::Borrowed(key), value, time),
+                    None => Ok(()),
                 }
             });
         });

@@ -5,18 +5,11 @@ use std::sync::Arc;
 use super::{GlobalKTable, KStream, KTable, Materialized, StoreOptions};
 use crate::operator::LateTopic;
 use crate::operator::stream_join::{self, Held, HeldCodec, SideSpec};
-use crate::operator::table_join::{self, Joiner};
+use crate::operator::table_join::{self, JoinKind, Joiner};
 use crate::time::WindowKind;
 use crate::topology::{Node, StoreSpec};
 use crate::working_set::TimelineSpans;
 use crate::{Encode, JoinWindows, Key};
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum JoinKind {
-    Inner,
-    Left,
-    Outer,
-}
 
 /// # Joins
 ///

@@ -18,7 +18,8 @@ use crate::{Encode, Key};
 /// The present value of each key.
 ///
 /// A table sends one change for each key and commit, without headers, unless it is told to
-/// [`emit_every_update`](Self::emit_every_update). It never sends the deletion of an absent key.
+/// [`emit_every_update`](Self::emit_every_update). Only then does it pass on tombstones for absent
+/// keys.
 ///
 /// Operators borrow its values, so cloning a table copies none. Their closures also run on old
 /// values and for lookups, and must give equal results for equal arguments.
@@ -43,10 +44,12 @@ impl<K: Key, V: 'static> KTable<K, V> {
         let keep = Arc::new(keep);
         let recipe = recipe(Arc::clone(&keep), |keep, wiring| {
             let next = wiring.next_table();
-            wiring.on_change::<K, V>(0, move |cx, key, change, time| {
-                let [old, new] =
-                    [change.old, change.new].map(|row| row.filter(|row| keep(key, row)));
-                next.send(cx, key, Change { old, new }, time)
+            wiring.on_change_or_recheck::<K, V>(0, move |cx, key, change, time| {
+                let kept = change.and_then(|Change { old, new }| {
+                    let [old, new] = [old, new].map(|row| row.filter(|row| keep(key, row)));
+                    Change { old, new }.unless_empty()
+                });
+                next.send_or_recheck(cx, key, kept, time)
             });
         });
         let input = self.changes.with_old_values();
@@ -67,8 +70,9 @@ impl<K: Key, V: 'static> KTable<K, V> {
         let map = Arc::new(map);
         let recipe = recipe(Arc::clone(&map), |map, wiring| {
             let next = wiring.next_table();
-            wiring.on_change::<K, V>(0, move |cx, key, change, time| {
-                next.send(cx, key, change.map(&**map).borrowed(), time)
+            wiring.on_change_or_recheck::<K, V>(0, move |cx, key, change, time| {
+                let mapped = change.map(|change| change.map(&**map));
+                next.send_or_recheck(cx, key, mapped.as_ref().map(Change::borrowed), time)
             });
         });
         KTable {
@@ -129,9 +133,6 @@ impl<K: Key, V: 'static> KTable<K, V> {
         let topic = draft.graph().add_topic(topic);
         let recipe = recipe(codec, move |codec, wiring| {
             wiring.on_change::<K, V>(0, move |cx, key, change, time| {
-                if change.is_empty() {
-                    return Ok(());
-                }
                 cx.write(topic, key, change.new, &*codec, time)
             });
         });

@@ -10,7 +10,7 @@ use crate::operator::foreign_key_join::{
 };
 use crate::operator::source::source;
 use crate::operator::table::View;
-use crate::operator::table_join::{self, Joiner};
+use crate::operator::table_join::{self, JoinKind, Joiner};
 use crate::topology::{Node, Origin, StoreSpec};
 
 /// # Joins
@@ -65,9 +65,13 @@ impl<K: Key, V: 'static> KTable<K, V> {
         foreign_key: impl Fn(&K, &V) -> Option<F> + Send + Sync + 'static,
         joiner: impl Fn(&K, &V, &W) -> R + Send + Sync + 'static,
     ) -> KTable<K, R> {
-        self.by_foreign_key(other, &store, foreign_key, move |key, left, right| {
-            Some(joiner(key, left, right?))
-        })
+        self.by_foreign_key(
+            other,
+            JoinKind::Inner,
+            &store,
+            foreign_key,
+            move |key, left, right| Some(joiner(key, left, right?)),
+        )
     }
 
     /// Like [`join_on`](Self::join_on), with a row for each key of this table.
@@ -78,9 +82,13 @@ impl<K: Key, V: 'static> KTable<K, V> {
         foreign_key: impl Fn(&K, &V) -> Option<F> + Send + Sync + 'static,
         joiner: impl Fn(&K, &V, Option<&W>) -> R + Send + Sync + 'static,
     ) -> KTable<K, R> {
-        self.by_foreign_key(other, &store, foreign_key, move |key, left, right| {
-            Some(joiner(key, left, right))
-        })
+        self.by_foreign_key(
+            other,
+            JoinKind::Left,
+            &store,
+            foreign_key,
+            move |key, left, right| Some(joiner(key, left, right)),
+        )
     }
 
     fn by_key<W: 'static, R: 'static>(
@@ -109,6 +117,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
     fn by_foreign_key<F: Key, W: 'static, R: 'static>(
         self,
         right: KTable<F, W>,
+        kind: JoinKind,
         store: &(impl Materialized<R> + Materialized<W>),
         foreign_key: impl Fn(&K, &V) -> Option<F> + Send + Sync + 'static,
         joiner: impl Fn(&K, &V, Option<&W>) -> Option<R> + Send + Sync + 'static,
@@ -134,7 +143,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
         let subscribers = draft.graph().add_store(subscribers.private());
         let results = draft.add_table_store::<K, R>(store.store_options());
 
-        let recipe = foreign_key_join::subscribe(subscriptions, Arc::clone(&foreign_key));
+        let recipe = foreign_key_join::subscribe(subscriptions, kind, Arc::clone(&foreign_key));
         draft.add(Node::new(format!("subscribe-{name}"), &[left], recipe).writing([subscriptions]));
 
         let input = draft.add_source(
@@ -164,7 +173,8 @@ impl<K: Key, V: 'static> KTable<K, V> {
             None,
         );
         let input = draft.add_source(responses, recipe);
-        let recipe = foreign_key_join::resolve(results, self.view.clone(), foreign_key, joiner);
+        let recipe =
+            foreign_key_join::resolve(results, self.view.clone(), kind, foreign_key, joiner);
         let node = Node::new(format!("join-{name}"), &[input, left], recipe);
         KTable {
             changes: Changes::of(&draft, node.using(&self.view.stores).using(&[results])),

@@ -228,10 +228,11 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
         merge: impl Fn(&K, A, &mut A) + Send + Sync + 'static,
     ) -> WindowedTable<K, A> {
         let SessionWindows { gap, grace } = self.windows;
-        let spans = TimelineSpans::new(
-            grace,
-            self.stream.draft.retention(&options, gap + grace) - grace,
-        );
+        let visible = self.stream.draft.retention(&options, gap + grace) - grace;
+        let spans = TimelineSpans {
+            kept: visible.max(2 * gap),
+            ..TimelineSpans::new(grace, visible)
+        };
         let spec =
             StoreSpec::timeline::<K, A, Rc<A>>(options, &format!("sessions {gap}"), spans, true)
                 .of_kind(WindowKind::Sessions { gap });

@@ -7,9 +7,9 @@
 //!
 //! | topic or store | key | value |
 //! |---|---|---|
-//! | subscription topic | foreign key | 1 to subscribe or 0 to stop (1), left partition (4), key |
+//! | subscription topic | foreign key | [`Instruction`] (1), left partition (4), key |
 //! | subscription store | length (4), foreign key, key | left partition (4) |
-//! | response topic | key | 0, or 1, length (4) and right value; foreign key |
+//! | response topic | key | [`Instruction`] (1); 0, or 1, length (4) and right value; foreign key |
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use std::sync::Arc;
 use corelog_protocol::PartitionIndex;
 
 use super::table::{Table, View};
-use crate::codec::{put_optional, put_sized, take_array, take_bool, take_optional, take_sized};
+use super::table_join::JoinKind;
+use crate::codec::{put_optional, put_sized, take_array, take_optional, take_sized};
 use crate::task::Context;
 use crate::topology::{Recipe, recipe};
 use crate::working_set::{KeyValueSet, Scan};
@@ -26,9 +27,39 @@ use crate::{BoxError, Codec, Decode, Encode, Key};
 /// Gives a left row's foreign key, which is never null.
 pub(crate) type ForeignKey<K, V, F> = Arc<dyn Fn(&K, &V) -> Option<F> + Send + Sync>;
 
+/// What a left row asks for; the response repeats it. Beyond the first two, they give an inner
+/// join the tombstones that Kafka's has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Instruction {
+    /// The only one without a response.
+    Unsubscribe = 0,
+    Subscribe = 1,
+    /// A missing right row gives a tombstone only if there is a result to delete.
+    SubscribeWithoutTombstone = 2,
+    /// The response deletes the result, at a time not before the right row's.
+    UnsubscribeAndDelete = 3,
+}
+
+impl Instruction {
+    fn subscribes(self) -> bool {
+        matches!(self, Self::Subscribe | Self::SubscribeWithoutTombstone)
+    }
+
+    fn take(bytes: &mut &[u8]) -> Result<Self, BoxError> {
+        match take_array(bytes)? {
+            [0] => Ok(Self::Unsubscribe),
+            [1] => Ok(Self::Subscribe),
+            [2] => Ok(Self::SubscribeWithoutTombstone),
+            [3] => Ok(Self::UnsubscribeAndDelete),
+            [other] => Err(format!("expected an instruction from 0 to 3, found {other}").into()),
+        }
+    }
+}
+
 /// On the left table's changes.
 pub(crate) fn subscribe<K: Key, V: 'static, F: Key>(
     topic: usize,
+    kind: JoinKind,
     foreign_key: ForeignKey<K, V, F>,
 ) -> Recipe {
     recipe(foreign_key, move |foreign_key, wiring| {
@@ -36,11 +67,19 @@ pub(crate) fn subscribe<K: Key, V: 'static, F: Key>(
             let new = change.new.and_then(|row| foreign_key(key, row));
             let old = change.old.and_then(|row| foreign_key(key, row));
             let abandoned = old.filter(|old| Some(old) != new.as_ref());
+            let unsubscribe = match (kind, &new) {
+                (JoinKind::Inner, None) => Instruction::UnsubscribeAndDelete,
+                _ => Instruction::Unsubscribe,
+            };
+            let subscribe = match abandoned {
+                Some(_) => Instruction::Subscribe,
+                None => Instruction::SubscribeWithoutTombstone,
+            };
             let partition = cx.partition();
-            for (foreign, subscribes) in [(abandoned, false), (new, true)] {
+            for (foreign, instruction) in [(abandoned, unsubscribe), (new, subscribe)] {
                 let Some(foreign) = foreign else { continue };
                 let encode = |out: &mut Vec<u8>| {
-                    out.push(u8::from(subscribes));
+                    out.push(instruction as u8);
                     PartitionCodec.encode(&partition, out)?;
                     key.encode(out)
                 };
@@ -59,14 +98,19 @@ pub(crate) fn respond<K: Key, F: Key, W: 'static>(
     codec: Arc<dyn Codec<W>>,
 ) -> Recipe {
     recipe(codec, move |codec, wiring| {
-        let respond =
-            move |cx: &mut Context<'_>, to: &Subscriber<F, K>, partition, row: Option<&W>, time| {
-                let encode = |out: &mut Vec<u8>| {
-                    put_optional(out, &**codec, row)?;
-                    to.foreign.encode(out)
-                };
-                cx.write_with(topic, Some(partition), &to.key, Some(encode), time)
+        let respond = move |cx: &mut Context<'_>,
+                            to: &Subscriber<F, K>,
+                            partition,
+                            instruction: Instruction,
+                            row: Option<&W>,
+                            time| {
+            let encode = |out: &mut Vec<u8>| {
+                out.push(instruction as u8);
+                put_optional(out, &**codec, row)?;
+                to.foreign.encode(out)
             };
+            cx.write_with(topic, Some(partition), &to.key, Some(encode), time)
+        };
         let subscribers = wiring.store::<KeyValueSet<Subscriber<F, K>, PartitionIndex>>(store);
 
         wiring.on_record::<F, Subscription<K>>(0, {
@@ -75,35 +119,48 @@ pub(crate) fn respond<K: Key, F: Key, W: 'static>(
                 respond.clone(),
                 right.lookup(wiring),
             );
-            move |cx, foreign, Subscription { key, partition }, time| {
+            move |cx, foreign, subscription, time| {
+                let Subscription {
+                    instruction,
+                    partition,
+                    key,
+                } = subscription;
                 let subscriber = Subscriber {
                     foreign: foreign.into_owned(),
                     key,
                 };
-                subscribers.borrow_mut().put(&subscriber, partition, time)?;
-                let Some(partition) = partition else {
+                let stored = instruction.subscribes().then_some(partition);
+                subscribers.borrow_mut().put(&subscriber, stored, time)?;
+                if instruction == Instruction::Unsubscribe {
                     return Ok(());
-                };
-                match right(&subscriber.foreign)? {
-                    Some(row) => respond(
-                        cx,
-                        &subscriber,
-                        partition,
-                        Some(&row.value),
-                        time.max(row.time),
-                    ),
-                    None => respond(cx, &subscriber, partition, None, time),
                 }
+                let row = right(&subscriber.foreign)?;
+                let time = row.as_ref().map_or(time, |row| time.max(row.time));
+                let row = row
+                    .filter(|_| instruction.subscribes())
+                    .map(|row| row.value);
+                respond(
+                    cx,
+                    &subscriber,
+                    partition,
+                    instruction,
+                    row.as_deref(),
+                    time,
+                )
             }
         });
-        wiring.on_change::<F, W>(1, move |cx, foreign, change, time| {
+        wiring.on_change_or_recheck::<F, W>(1, move |cx, foreign, change, time| {
+            let (instruction, row) = match change {
+                Some(change) => (Instruction::Subscribe, change.new),
+                None => (Instruction::SubscribeWithoutTombstone, None),
+            };
             let mut subscribers = subscribers.borrow_mut();
             let mut prefix = Vec::new();
             put_sized(&mut prefix, |out| foreign.encode(out))
                 .map_err(|cause| subscribers.backing().error(cause))?;
             let mut scan = Scan::of_prefix(&prefix);
             while let Some((subscriber, partition, _)) = scan.next(&mut subscribers)? {
-                respond(cx, &subscriber, partition, change.new, time)?;
+                respond(cx, &subscriber, partition, instruction, row, time)?;
             }
             Ok(())
         });
@@ -114,6 +171,7 @@ pub(crate) fn respond<K: Key, F: Key, W: 'static>(
 pub(crate) fn resolve<K: Key, V: 'static, F: Key, W: 'static, R: 'static>(
     store: usize,
     left: View<K, V>,
+    kind: JoinKind,
     foreign_key: ForeignKey<K, V, F>,
     joiner: impl Fn(&K, &V, Option<&W>) -> Option<R> + Send + Sync + 'static,
 ) -> Recipe {
@@ -127,57 +185,69 @@ pub(crate) fn resolve<K: Key, V: 'static, F: Key, W: 'static, R: 'static>(
             );
             move |cx, key, response, time| {
                 let (foreign_key, joiner) = &*shared;
-                match left(&key)? {
-                    Some(row)
-                        if foreign_key(&key, &row.value).as_ref() == Some(&response.foreign) =>
-                    {
-                        let result = joiner(&key, &row.value, response.row.as_ref());
-                        results.put(cx, &key, result, time.max(row.time))
-                    }
-                    _ => Ok(()),
+                let row = left(&key)?;
+                let expected = response
+                    .instruction
+                    .subscribes()
+                    .then_some(response.foreign);
+                if row.as_ref().and_then(|row| foreign_key(&key, &row.value)) != expected {
+                    return Ok(());
+                }
+                if let Some(row) = row
+                    && let Some(result) = joiner(&key, &row.value, response.row.as_ref())
+                {
+                    results.put(cx, &key, Some(result), time.max(row.time))
+                } else if response.instruction == Instruction::SubscribeWithoutTombstone {
+                    results.put_without_redundant_tombstone(cx, &key, None, time)
+                } else {
+                    results.put(cx, &key, None, time)
                 }
             }
         });
-        wiring.on_change::<K, V>(1, move |cx, key, change, time| {
+        wiring.on_change_or_recheck::<K, V>(1, move |cx, key, change, time| {
             let (foreign_key, joiner) = &*shared;
-            match change.new {
-                Some(row) if foreign_key(key, row).is_some() => Ok(()),
-                row => results.put(cx, key, row.and_then(|row| joiner(key, row, None)), time),
+            let (old, new) = change.map_or((None, None), |change| (change.old, change.new));
+            let refers = |row: Option<&V>| row.is_some_and(|row| foreign_key(key, row).is_some());
+            if refers(new) || (kind == JoinKind::Inner && refers(old)) {
+                return Ok(());
             }
+            let result = new.and_then(|row| joiner(key, row, None));
+            results.put_without_redundant_tombstone(cx, key, result, time)
         });
     })
 }
 
 pub(crate) struct Subscription<K> {
+    instruction: Instruction,
+    /// Where responses go.
+    partition: PartitionIndex,
     key: K,
-    /// Where responses go; `None` ends the subscription.
-    partition: Option<PartitionIndex>,
 }
 
 impl<K: Key> Subscription<K> {
     pub(crate) fn decode(bytes: Option<&[u8]>) -> Result<Self, BoxError> {
         let mut bytes = bytes.unwrap_or_default();
-        let subscribes = take_bool(&mut bytes)?;
-        let partition = PartitionCodec.decode(&take_array::<4>(&mut bytes)?)?;
         Ok(Self {
+            instruction: Instruction::take(&mut bytes)?,
+            partition: PartitionCodec.decode(&take_array::<4>(&mut bytes)?)?,
             key: K::decode(bytes)?,
-            partition: subscribes.then_some(partition),
         })
     }
 }
 
 pub(crate) struct Response<F, W> {
-    foreign: F,
+    instruction: Instruction,
     row: Option<W>,
+    foreign: F,
 }
 
 impl<F: Key, W: 'static> Response<F, W> {
     pub(crate) fn decode(codec: &dyn Decode<W>, bytes: Option<&[u8]>) -> Result<Self, BoxError> {
         let mut bytes = bytes.unwrap_or_default();
-        let row = take_optional(&mut bytes, codec)?;
         Ok(Self {
+            instruction: Instruction::take(&mut bytes)?,
+            row: take_optional(&mut bytes, codec)?,
             foreign: F::decode(bytes)?,
-            row,
         })
     }
 }

@@ -1,5 +1,8 @@
 //! Session windows. A key's open sessions lie more than the gap apart, so they are in the same
 //! order by start as by end, and a record touches at most two.
+//!
+//! A record that touches a closed session is late. Those are kept for one more gap, which covers
+//! every record that could start a session. An older one must lie within an open session.
 
 use std::rc::Rc;
 
@@ -39,25 +42,42 @@ impl<K: Key, A: 'static, M: Fn(&K, A, &mut A) + Send + Sync + 'static> Windowing
             emitter,
         } = *record;
         let slot = set.slot(key)?;
-        let first = set
-            .within(slot, time.max(horizon) - self.gap..=i64::MAX)
-            .start;
-        let open = &set.items(slot)[first..];
-        let touched = &open
-            [..open.partition_point(|session| session.window().start.get() - self.gap <= time)];
+        let first = set.within(slot, time - self.gap..=i64::MAX).start;
+        let later = &set.items(slot)[first..];
+        let touched = &later
+            [..later.partition_point(|session| session.window().start.get() - self.gap <= time)];
         let start = touched
             .first()
             .map_or(time, |session| session.window().start.get().min(time));
         let end = touched
             .last()
             .map_or(time, |session| session.time.max(time));
-        if end < horizon {
+        let is_closed = |end| end + self.gap < horizon;
+        let is_late = match touched.first().map(|session| session.window()) {
+            Some(session) if session.start.get() <= time => is_closed(session.end.get()),
+            _ => is_closed(time),
+        };
+        if is_late {
             return Ok(false);
         }
 
         let window = Window::of_millis(start, end);
-        let update = if matches!(touched, [session] if session.window() == window) {
-            set.update(slot, first, emitter.folding(end, fold))??
+        let update = if let [session] = touched
+            && session.window() == window
+        {
+            // Kafka also replaces a session whose bounds stay, unless it is a single instant.
+            let is_replaced = emitter.every_update && start < end;
+            let deletion = || Update {
+                old: session.entry.value.clone(),
+                new: None,
+                time: end,
+            };
+            record.emit(cx, window, is_replaced.then(deletion))?;
+            let mut update = set.update(slot, first, emitter.folding(end, fold))??;
+            if is_replaced && let Some(update) = &mut update {
+                update.old = None;
+            }
+            update
         } else {
             let mut merged = None;
             for _ in 0..touched.len() {

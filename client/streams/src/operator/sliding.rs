@@ -32,10 +32,7 @@ impl<K: Key, A: 'static> Windowing<K, A> for SlidingWindows {
         fold: impl Fn(&mut Option<Rc<A>>),
     ) -> Flow<bool> {
         let Arrival {
-            key,
-            time,
-            horizon,
-            emitter,
+            key, time, horizon, ..
         } = *record;
         let (own_end, last_end) = (time.max(self.difference), time + self.difference);
         let ending_at = |end| (end, end - self.difference);
@@ -52,38 +49,57 @@ impl<K: Key, A: 'static> Windowing<K, A> for SlidingWindows {
             .map(|previous| previous + 1 + self.difference)
             .filter(|end| (time.max(horizon)..=last_end).contains(end))
             .map(ending_at);
-        if own_end < horizon
+        let is_late = own_end < horizon
             && after_previous.is_none()
-            && set.within(slot, horizon..=last_end).is_empty()
-        {
+            && set.within(slot, horizon..=last_end).is_empty();
+
+        // As in Kafka, a window starts even after a late record, if an open one could have held it.
+        let has_later = latest_record(set, slot, leaves).is_some_and(|latest| latest > time);
+        let starts_window = has_later && last_end >= horizon && self.create(set, slot, leaves)?;
+        let after = starts_window.then_some((leaves, Step::Start));
+        let indexed = |set: &Self::Set, step: Option<_>| {
+            step.map(|(order, step)| (count_up_to(set, slot, order) - 1, step))
+        };
+        if is_late {
+            apply(cx, set, slot, record, indexed(set, after), fold)?;
             return Ok(false);
         }
 
-        let has_later = latest_record(set, slot, leaves).is_some_and(|latest| latest > time);
-        let mut created = [has_later.then_some(leaves), after_previous, Some(enters)];
-        for order in &mut created {
-            if let Some(wanted) = *order
-                && !self.create(set, slot, wanted)?
-            {
-                *order = None;
-            }
-        }
+        let mut create = |order| {
+            self.create(set, slot, order)
+                .map(|is_new| is_new.then_some((order, Step::AddToNew)))
+        };
+        let previous = after_previous
+            .filter(|&order| order != enters)
+            .map_or(Ok(None), &mut create)?;
+        let own = create(enters)?;
+        let [previous, own, after] = [previous, own, after].map(|step| indexed(set, step));
+        let first = count_up_to(set, slot, enters) - 1;
+        let existing = (first..count_up_to(set, slot, (last_end, NO_WINDOW)))
+            .filter(|&index| ![previous, own].contains(&Some((index, Step::AddToNew))))
+            .map(|index| (index, Step::Add));
 
-        for index in count_up_to(set, slot, enters) - 1..count_up_to(set, slot, leaves) {
-            let item = &set.items(slot)[index];
-            let (order, window) = (item.order(), item.window());
-            let is_new = created.contains(&Some(order));
-            let mut update = if order == leaves {
-                (is_new && emitter.every_update).then(|| Update::new(None, &item.entry))
-            } else {
-                set.update(slot, index, emitter.folding(time, &fold))??
-            };
-            if is_new && let Some(update) = &mut update {
-                update.old = None;
-            }
-            if window.end.get() >= horizon {
-                record.emit(cx, window, update)?;
-            }
+        // The updates leave in Kafka's order, which is another within the first window of all.
+        if time < self.difference {
+            let last = [after, previous, own.or(Some((first, Step::Add)))];
+            let steps = existing
+                .filter(|&(index, _)| index != first)
+                .chain(last.into_iter().flatten());
+            apply(cx, set, slot, record, steps, fold)?;
+        } else {
+            // Kafka sends a new window twice if an overlapping one shows it the previous record.
+            let overlapping = &set.items(slot)[set.within(slot, time - self.difference..=time - 1)];
+            let repeats = own.is_some()
+                && after_previous == Some(enters)
+                && overlapping.iter().any(|item| item.tiebreak != NO_WINDOW);
+            let last = [
+                previous,
+                own,
+                repeats.then_some((first, Step::Repeat)),
+                after,
+            ];
+            let steps = existing.rev().chain(last.into_iter().flatten());
+            apply(cx, set, slot, record, steps, fold)?;
         }
         Ok(true)
     }
@@ -122,6 +138,47 @@ impl SlidingWindows {
         set.insert(slot, order, |entry, _| entry.set(aggregate, time))?;
         Ok(true)
     }
+}
+
+/// What a record does to a window.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Add,
+    AddToNew,
+    /// Sends the new window that starts after the record.
+    Start,
+    /// Sends the window again, unchanged.
+    Repeat,
+}
+
+fn apply<K: Key, A: 'static>(
+    cx: &mut Context<'_>,
+    set: &mut TimelineSet<K, A>,
+    slot: usize,
+    record: &Arrival<'_, K, A>,
+    steps: impl IntoIterator<Item = (usize, Step)>,
+    fold: impl Fn(&mut Option<Rc<A>>),
+) -> Flow {
+    let emitter = record.emitter;
+    for (index, step) in steps {
+        let item = &set.items(slot)[index];
+        let window = item.window();
+        let mut update = match step {
+            Step::Add | Step::AddToNew => {
+                set.update(slot, index, emitter.folding(record.time, &fold))??
+            }
+            Step::Start | Step::Repeat => emitter
+                .every_update
+                .then(|| Update::new(item.entry.value.clone(), &item.entry)),
+        };
+        if let (Step::AddToNew | Step::Start, Some(update)) = (step, &mut update) {
+            update.old = None;
+        }
+        if window.end.get() >= record.horizon {
+            record.emit(cx, window, update)?;
+        }
+    }
+    Ok(())
 }
 
 fn count_up_to<K: Key, A: 'static>(

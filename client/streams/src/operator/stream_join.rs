@@ -65,12 +65,12 @@ impl<K: Key, V: 'static, W: 'static, R: 'static> Join<K, V, W, R> {
         })
     }
 
-    /// Sends the records that have waited in vain, in order of time.
+    /// Sends the records that have waited in vain, by time and, as in Kafka, right before left.
     fn send_overdue(&self, cx: &mut Context<'_>) -> Flow {
         cx.send_due(|cx| {
             match (self.left.next_overdue()?, self.right.next_overdue()?) {
                 (None, None) => return Ok(false),
-                (Some(left), right) if right.is_none_or(|right| left <= right) => {
+                (Some(left), right) if right.is_none_or(|right| left < right) => {
                     self.left.take_overdue(|key, value, time| {
                         self.send(cx, key, (self.joiner)(key, Some(value), None), time)
                     })?;

@@ -37,7 +37,10 @@ pub(crate) fn at_most_every<K: Key, V: Clone + 'static>(store: usize, interval: 
         };
         stream_time.expect_results();
         wiring.on_results_due(send_due.clone());
-        wiring.on_change::<K, V>(0, move |cx, key, change, time| {
+        wiring.on_change_or_recheck::<K, V>(0, move |cx, key, change, time| {
+            let Some(change) = change else {
+                return next.send_or_recheck(cx, key, None, time);
+            };
             let mut set = set.borrow_mut();
             // A change that is due but has not left must not be overtaken.
             let first_unsent = items.borrow_mut().first_unsent(&mut set, key)?;
@@ -50,7 +53,7 @@ pub(crate) fn at_most_every<K: Key, V: Clone + 'static>(store: usize, interval: 
                     }
                     entry.time = time;
                 })?;
-            } else if time < first_waiting || change.is_empty() {
+            } else if time < first_waiting {
                 return next.send(cx, key, change, time);
             } else {
                 set.insert(slot, (time, 0), |entry, _| {

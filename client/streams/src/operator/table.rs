@@ -37,6 +37,21 @@ impl<K: Key, V: 'static> Table<K, V> {
         self.emitter.send(cx, key, &update)
     }
 
+    /// Like [`put`](Self::put), but sends no tombstone for an absent key.
+    pub(super) fn put_without_redundant_tombstone(
+        &self,
+        cx: &mut Context<'_>,
+        key: &K,
+        value: Option<V>,
+        time: i64,
+    ) -> Flow {
+        if value.is_none() && self.emitter.every_update && self.set.borrow_mut().get(key)?.is_none()
+        {
+            return self.emitter.next.send_or_recheck(cx, key, None, time);
+        }
+        self.put(cx, key, value, time)
+    }
+
     /// Changes an aggregate in place.
     pub(super) fn fold(
         &self,
@@ -104,9 +119,10 @@ impl<K: Key, V: 'static> Emitter<K, V> {
                 let mut updates = list(&mut set.borrow_mut(), emitter.with_old)?;
                 // One commit can span hours of old input, and a window may follow.
                 updates.sort_by_key(|(_, update)| update.time);
-                updates
-                    .iter()
-                    .try_for_each(|(key, update)| emitter.send(cx, key, update))
+                updates.iter().try_for_each(|(key, update)| {
+                    let change = update.change().unless_empty();
+                    emitter.next.send_or_recheck(cx, key, change, update.time)
+                })
             });
         }
         emitter

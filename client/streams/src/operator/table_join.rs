@@ -5,12 +5,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::drops_null_key;
-use super::table::{Table, View};
+use super::table::{Lookup, Table, View};
 use crate::Key;
-use crate::task::Context;
+use crate::task::Wiring;
 use crate::time::NO_TIME;
 use crate::topology::{Recipe, recipe};
 use crate::working_set::Row;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JoinKind {
+    Inner,
+    Left,
+    Outer,
+}
 
 /// Any kind of join: it gives `None` where a side that it needs is missing.
 pub(crate) trait Joiner<K, V, W, R>:
@@ -105,23 +112,37 @@ pub(crate) fn table_with_table<K: Key, V: 'static, W: 'static, R: 'static>(
     Arc::new(move |wiring| {
         let (table, joined) = (Table::new(wiring, store), joined.lookup(wiring));
         let (left, right) = (left.lookup(wiring), right.lookup(wiring));
-        let refresh = Rc::new(move |cx: &mut Context<'_>, key: &K, time: i64| {
-            let (result, latest) = match joined(key)? {
-                Some(row) => (
-                    Some(Rc::into_inner(row.value).expect("a joined row is new")),
-                    Some(row.time),
-                ),
-                None => (
-                    None,
-                    left(key)?
-                        .map(|row| row.time)
-                        .max(right(key)?.map(|row| row.time)),
-                ),
-            };
-            table.put(cx, key, result, time.max(latest.unwrap_or(NO_TIME)))
-        });
-        let refresh_too = Rc::clone(&refresh);
-        wiring.on_change::<K, V>(0, move |cx, key, _, time| refresh(cx, key, time));
-        wiring.on_change::<K, W>(1, move |cx, key, _, time| refresh_too(cx, key, time));
+        let join = Rc::new(TableJoin { table, joined });
+        join.follow::<V, W>(wiring, 0, right);
+        join.follow::<W, V>(wiring, 1, left);
     })
+}
+
+struct TableJoin<K, R> {
+    table: Table<K, R>,
+    joined: Lookup<K, R>,
+}
+
+impl<K: Key, R: 'static> TableJoin<K, R> {
+    /// Updates the result at each change of one side.
+    fn follow<V: 'static, W: 'static>(
+        self: &Rc<Self>,
+        wiring: &mut Wiring<'_>,
+        input: usize,
+        other: Lookup<K, W>,
+    ) {
+        let this = Rc::clone(self);
+        wiring.on_change_or_recheck::<K, V>(input, move |cx, key, change, time| {
+            let Self { table, joined } = &*this;
+            if let Some(row) = joined(key)? {
+                let result = Rc::into_inner(row.value).expect("a joined row is new");
+                return table.put(cx, key, Some(result), time.max(row.time));
+            }
+            match other(key)? {
+                // As in Kafka, a tombstone that meets a row goes on, even if it deletes nothing.
+                Some(row) if change.is_some() => table.put(cx, key, None, time.max(row.time)),
+                _ => table.put_without_redundant_tombstone(cx, key, None, time),
+            }
+        });
+    }
 }

@@ -9,9 +9,11 @@ use crate::Change;
 pub(super) type OnRecord<K, V> = Box<dyn Fn(&mut Context<'_>, Cow<'_, K>, V, i64) -> Flow>;
 
 /// Takes a table's change. A deletion has the old value, any other change only if it was asked
-/// for. With neither value, the row may have come and gone since the last change: a join that has
-/// read it meanwhile must look again.
-pub(super) type OnChange<K, V> = Box<dyn Fn(&mut Context<'_>, &K, Change<&V>, i64) -> Flow>;
+/// for. With neither value, it is a tombstone for an absent key.
+///
+/// `None` is a *recheck*, which only joins heed. The key is as absent as the last change left it,
+/// but a row may have come and gone: a join that has read it meanwhile must look again.
+pub(super) type OnChange<K, V> = Box<dyn Fn(&mut Context<'_>, &K, Option<Change<&V>>, i64) -> Flow>;
 
 /// The consumers of a stream.
 pub(crate) struct Next<K: Clone, V> {
@@ -56,6 +58,16 @@ impl<K, V> NextTable<K, V> {
         cx: &mut Context<'_>,
         key: &K,
         change: Change<&V>,
+        time: i64,
+    ) -> Flow {
+        self.send_or_recheck(cx, key, Some(change), time)
+    }
+
+    pub(crate) fn send_or_recheck(
+        &self,
+        cx: &mut Context<'_>,
+        key: &K,
+        change: Option<Change<&V>>,
         time: i64,
     ) -> Flow {
         for (operator, consume) in &self.consumers {

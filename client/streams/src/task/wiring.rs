@@ -192,6 +192,16 @@ impl<'a> Wiring<'a> {
         input: usize,
         consume: impl Fn(&mut Context<'_>, &K, Change<&V>, i64) -> Flow + 'static,
     ) {
+        self.on_change_or_recheck(input, move |cx, key, change, time| {
+            change.map_or(Ok(()), |change| consume(cx, key, change, time))
+        });
+    }
+
+    pub(crate) fn on_change_or_recheck<K: Key, V: 'static>(
+        &mut self,
+        input: usize,
+        consume: impl Fn(&mut Context<'_>, &K, Option<Change<&V>>, i64) -> Flow + 'static,
+    ) {
         self.consume(input, Box::<OnChange<K, V>>::new(Box::new(consume)));
     }
 

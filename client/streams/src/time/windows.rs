@@ -165,10 +165,10 @@ impl SlidingWindows {
 
 /// Periods of a key's activity, from the first record to the last.
 ///
-/// A record is late if its session would end more than the grace period before stream time. A
-/// session closes when stream time passes its end plus gap and grace. Kafka accepts records for
-/// one more gap; here none reopens a session whose final result has left. So without a grace
-/// period, a record that is at all behind stream time cannot start a session.
+/// A session closes when stream time passes its end plus gap and grace. A record is late if the
+/// session that it would form is closed. Unlike in Kafka, a final result is never contradicted: a
+/// record within the gap of a closed session is late too. So is one that is more than gap and grace
+/// behind stream time, unless it lies between the start and the end of an open session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct SessionWindows {
@@ -185,7 +185,7 @@ impl SessionWindows {
         }
     }
 
-    /// How far behind stream time a record may start or extend a session. Zero by default.
+    /// How long a session accepts records after its end plus the gap. Zero by default.
     pub fn grace(self, grace: Duration) -> Self {
         Self {
             grace: millis(grace),

@@ -100,9 +100,9 @@ cases! {
     tumbling_final: |w| w.sink_finals(tumbling(w)), |s| windows::finals(s, windows::tumbling);
     hopping: |w| w.sink_changes(hopping(w)), |s| windows::updates(s, windows::hopping);
     hopping_final: |w| w.sink_finals(hopping(w)), |s| windows::finals(s, windows::hopping);
-    sliding: |w| w.sink_changes(sliding(w)), |s| windows::updates(s, windows::sliding);
+    sliding: |w| w.sink_changes(sliding(w)), windows::sliding_updates;
     sliding_final: |w| w.sink_finals(sliding(w)), |s| windows::finals(s, windows::sliding);
-    session: |w| w.sink_changes(session(w)), |s| windows::updates(s, windows::sessions);
+    session: |w| w.sink_changes(session(w)), windows::session_updates;
     session_final: |w| w.sink_finals(session(w)), |s| windows::finals(s, windows::sessions);
 
     stream_join:
@@ -132,13 +132,13 @@ cases! {
 
     to_table:
         |w| w.sink_table(w.stream_with_tombstones().to_table_with_deletions(STORE)),
-        |s| tables::filter_map(s, |value| Some(value.to_owned())).materialized();
+        |s| tables::map(s, |it| it.value.clone()).materialized();
     table_filter:
         |w| w.sink_table(w.table().filter(|_, value| is_kept(value))),
-        |s| tables::filter_map(s, |value| is_kept(value).then(|| value.to_owned()));
+        tables::filter;
     table_map_values:
         |w| w.sink_table(w.table().map_values(|value| value.repeat(2))),
-        |s| tables::filter_map(s, |value| Some(value.repeat(2)));
+        |s| tables::map(s, |it| it.value.repeat(2));
     table_count:
         |w| w.sink_table(regrouped(w).count(STORE)),
         |s| tables::aggregate(s).counted();

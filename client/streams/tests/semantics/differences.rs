@@ -1,51 +1,45 @@
 //! Every way in which results differ from those of Kafka Streams 4.4. T is the stream time.
+//!
+//! Each follows from a rule of decision record 31, which its first words name.
 
 use super::model::joins::reach;
 use super::model::max_time;
-use super::scenario::{Input, Output, Scenario, Steps, materialize};
+use super::model::windows::{Lateness, lateness, sessions};
+use super::scenario::{Input, Output, Scenario, Steps};
 use Difference::*;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Difference {
-    /// One record's results come in another order: here by time, then left before right.
-    Order,
-    /// Kafka also emits changes that change nothing: a tombstone for an absent key or for a session
-    /// that the next update puts back, or the same update of a sliding window twice.
-    RedundantChange,
-    /// A foreign-key join's result has the latest time of the change and the rows in it. Kafka
-    /// ignores the left row's when the right row changes, and gives a deletion the right row's.
+    /// *Result time.* When the right row changes, Kafka ignores the time of the left one.
     ForeignKeyTime,
-    /// Kafka may leave a record before T − grace out of sliding windows that are created later, and
-    /// lets a dropped record start one.
-    SlidingBeyondGrace,
-    /// A record is late if its session would end before T − grace, and never joins a closed one.
-    /// Kafka takes it for one more gap, and may then emit the same records in two final results.
-    SessionBeyondGrace,
-    /// Both sides of a join expire by T, and a record that arrives expired is late. Kafka expires
-    /// each side by its own records' times, and looks for the partners of any record.
+    /// *Sliding windows.* Kafka may leave a record before T − grace out of open windows that hold
+    /// its time.
+    SlidingHoldsEveryRecord,
+    /// *Closed sessions.* Kafka lets a record reopen one, and emits its records a second time.
+    SessionStaysClosed,
+    /// *Start of a session.* Kafka lets a record move it to before T − grace − gap.
+    SessionStartIsBounded,
+    /// *Join retention.* Kafka expires each side by its own records' times, and looks for the
+    /// partners of a record that arrives expired.
     JoinExpiry,
-    /// A record is held while t + before + after + grace ≥ T; in Kafka, a millisecond less.
+    /// *Join retention.* Kafka's is a millisecond shorter.
     JoinLastMillisecond,
-    /// A record that was emitted without a partner finds none later. In Kafka it can.
+    /// *Unmatched records.* In Kafka, one that was emitted can still find a partner.
     UnmatchedIsFinal,
-    /// Kafka emits an unmatched record on arrival if its window has ended, despite the grace period.
+    /// *Unmatched records.* Kafka emits one on arrival if its window has ended, despite the grace.
     UnmatchedAwaitsGrace,
-    /// An unmatched record is emitted as soon as its window closes. Kafka may be some records later.
+    /// *Unmatched records.* Kafka may emit one some records after its window has closed.
     UnmatchedIsPrompt,
 }
 
 /// The differences that a case may have, each with the number of scenarios that show it.
 pub(super) fn of_case(name: &str) -> &'static [(Difference, usize)] {
     match name {
-        "to_table" | "table_map_values" => &[(RedundantChange, 134)],
-        "table_join" => &[(RedundantChange, 102)],
-        "table_left_join" => &[(RedundantChange, 57)],
-        "foreign_key_join" => &[(RedundantChange, 153), (ForeignKeyTime, 38)],
+        "foreign_key_join" => &[(ForeignKeyTime, 25)],
         "foreign_key_left_join" => &[(ForeignKeyTime, 34)],
-        "sliding" => &[(Order, 191), (RedundantChange, 53), (SlidingBeyondGrace, 4)],
-        "sliding_final" => &[(SlidingBeyondGrace, 4)],
-        "session" => &[(RedundantChange, 125), (SessionBeyondGrace, 60)],
-        "session_final" => &[(SessionBeyondGrace, 48)],
+        "sliding" | "sliding_final" => &[(SlidingHoldsEveryRecord, 3)],
+        "session" => &[(SessionStaysClosed, 24), (SessionStartIsBounded, 23)],
+        "session_final" => &[(SessionStaysClosed, 14), (SessionStartIsBounded, 14)],
         "stream_join" => &[(JoinExpiry, 25), (JoinLastMillisecond, 4)],
         "stream_left_join" => &[
             (JoinExpiry, 51),
@@ -55,7 +49,6 @@ pub(super) fn of_case(name: &str) -> &'static [(Difference, usize)] {
             (UnmatchedIsPrompt, 37),
         ],
         "stream_outer_join" => &[
-            (Order, 20),
             (JoinExpiry, 66),
             (JoinLastMillisecond, 2),
             (UnmatchedIsFinal, 11),
@@ -106,30 +99,33 @@ impl Comparison {
     }
 
     pub(super) fn explains(&self, difference: Difference, mismatch: Mismatch<'_>) -> bool {
-        let Mismatch {
-            step,
-            output,
-            is_kafkas,
-        } = mismatch;
-        let gap = self.scenario.spans.size;
+        let Mismatch { step, output, .. } = mismatch;
+        let Scenario { spans, inputs } = &self.scenario;
+        let is_near_late = |reason| {
+            self.is_near(mismatch, spans.size, |step| {
+                let (sessions, time) = (
+                    sessions(&inputs[..step], *spans),
+                    max_time(&inputs[..=step]),
+                );
+                lateness(&sessions, &inputs[step], time, *spans) == Some(reason)
+            })
+        };
         match difference {
-            Order => false,
-            RedundantChange => {
-                let is_put_back = |it: &Output| it.key == output.key && it.value.is_some();
-                let is_undone = output.value.is_none() && self.kafka[step].iter().any(is_put_back);
-                let is_repeated = self.ours[step].contains(output);
-                is_kafkas
-                    && (is_undone
-                        || is_repeated
-                        || !output.apply_to(&mut materialize(&self.kafka[..step])))
+            ForeignKeyTime => {
+                let at = |time| Output {
+                    time,
+                    ..output.clone()
+                };
+                let latest = || max_time(self.records_in(output).into_iter().map(|it| &inputs[it]));
+                output.value.is_some()
+                    && self.ours[step].contains(&at(latest()))
+                    && self.kafka[step].contains(&at(inputs[step].time))
             }
-            ForeignKeyTime => [&self.ours[step], &self.kafka[step]].iter().all(|outputs| {
-                outputs
-                    .iter()
-                    .any(|it| (&it.key, &it.value) == (&output.key, &output.value))
-            }),
-            SlidingBeyondGrace => self.is_near_a_record_beyond_grace(mismatch, 1, 0),
-            SessionBeyondGrace => self.is_near_a_record_beyond_grace(mismatch, gap, gap),
+            SlidingHoldsEveryRecord => {
+                self.is_near(mismatch, 0, |step| inputs[step].time < self.horizon(step))
+            }
+            SessionStaysClosed => is_near_late(Lateness::TouchesClosed),
+            SessionStartIsBounded => is_near_late(Lateness::ExtendsTooFarBack),
             _ => match self.records_in(output)[..] {
                 [record] => self.explains_unmatched(difference, output, record),
                 _ => self.explains_pair(difference, mismatch),
@@ -137,18 +133,14 @@ impl Comparison {
         }
     }
 
-    fn is_near_a_record_beyond_grace(
-        &self,
-        mismatch: Mismatch<'_>,
-        before: i64,
-        after: i64,
-    ) -> bool {
+    /// Whether the output's window is within `gap` of a record of its key that `is_cause`.
+    fn is_near(&self, mismatch: Mismatch<'_>, gap: i64, is_cause: impl Fn(usize) -> bool) -> bool {
         let (key, window) = mismatch.output.key.split_once(':').unwrap();
         let (start, end) = window.split_once('-').unwrap();
-        let near = start.parse::<i64>().unwrap() - before..=end.parse::<i64>().unwrap() + after;
+        let near = start.parse::<i64>().unwrap() - gap..=end.parse::<i64>().unwrap() + gap;
         (0..=mismatch.step).any(|step| {
             let input = self.input(step);
-            input.key == key && near.contains(&input.time) && input.time < self.horizon(step)
+            input.key == key && near.contains(&input.time) && is_cause(step)
         })
     }
 

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use flate2::read::GzDecoder;
 
 use super::cases::Case;
-use super::differences::{self, Comparison, Difference};
+use super::differences::{self, Comparison};
 use super::run::Run;
 use super::scenario::{Output, Scenario, Steps};
 
@@ -37,8 +37,12 @@ pub(super) fn check(case: &Case) {
         } = &comparison;
         assert_eq!(ours.len(), kafka.len());
 
-        let mut found =
-            BTreeSet::from_iter(comparison.differs_in_order().then_some(Difference::Order));
+        assert!(
+            !comparison.differs_in_order(),
+            "{scenario:?}\nours:  {ours:?}\nKafka: {kafka:?}"
+        );
+
+        let mut found = BTreeSet::new();
         for mismatch in comparison.mismatches() {
             let Some((difference, _)) = listed
                 .iter()

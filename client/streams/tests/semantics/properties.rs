@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, TestCaseResult, TestRunner};
 
 use super::cases::Case;
-use super::model::{Expected, ExpectedStore};
+use super::model::{Expected, ExpectedStore, one_per_key};
 use super::run::{Emission, LATE, Run, STORE, key_in};
 use super::scenario::{Entries, Input, Scenario, Side, Spans, materialize};
 
@@ -123,10 +123,14 @@ fn play(case: &Case, trial: &Trial) -> TestCaseResult {
         if commits || end == inputs.len() {
             run.driver.commit().unwrap();
             let (mut outputs, mut updates) = (run.read(), expected.steps[committed..end].concat());
+            let every_update = trial.every_update || run.emission == Emission::EveryUpdate;
+            if !every_update {
+                updates = one_per_key(updates, &table);
+            }
             for output in &outputs {
                 let changed = output.apply_to(&mut table);
                 prop_assert!(
-                    changed || output.value.is_some(),
+                    changed || output.value.is_some() || every_update,
                     "{output:?} deletes nothing"
                 );
             }

@@ -52,7 +52,7 @@ pub(crate) fn streams(scenario: &Scenario, join: Join) -> Expected {
         }
         let mut records = Vec::from_iter(so_far.iter().filter(|it| !late.contains(&it.value)));
         records.retain(|it| !left_alone.contains(&it.value));
-        records.sort_by_key(|it| (it.time, it.side, it.key.len(), &it.key));
+        records.sort_by_key(|it| (it.time, it.side == Side::Left, it.key.len(), &it.key));
 
         let (mut alone, mut pairs) = (Vec::new(), Vec::new());
         for &other in &records {
@@ -92,7 +92,7 @@ pub(crate) fn stream_table(
     })
 }
 
-/// A row that exists is emitted with every input of its key.
+/// An input has an output if its key had or has a result, or has a row on the other side.
 pub(crate) fn tables(scenario: &Scenario, join: Join) -> Expected {
     Expected::for_each(&scenario.inputs, |input, so_far| {
         let rows = |inputs| {
@@ -103,13 +103,14 @@ pub(crate) fn tables(scenario: &Scenario, join: Join) -> Expected {
         };
         let (old, value) = (join.of(rows(without_last(so_far))), join.of(rows(so_far)));
         let (key, time) = (input.key.clone(), max_time(rows(so_far)).max(input.time));
-        (old.is_some() || value.is_some()).then_some(Output { key, value, time })
+        let meets_row = rows(so_far).any(|it| it.side != input.side);
+        (old.is_some() || value.is_some() || meets_row).then_some(Output { key, value, time })
     })
     .materialized()
 }
 
-/// Joins the whole tables before and after each input, and emits the rows that differ or that
-/// refer to its key.
+/// Joins the whole tables before and after each input, and emits the rows that differ, that
+/// refer to its key, or that have given up a reference.
 pub(crate) fn tables_on_foreign_key(scenario: &Scenario, join: Join) -> Expected {
     Expected::for_each(&scenario.inputs, |input, so_far| {
         let keys: BTreeSet<_> = so_far.iter().map(|it| &it.key).collect();
@@ -120,14 +121,19 @@ pub(crate) fn tables_on_foreign_key(scenario: &Scenario, join: Join) -> Expected
                 left.into_iter().chain(right)
             };
             let (old, value) = (join.of(rows(without_last(so_far))), join.of(rows(so_far)));
-            let reference = row(so_far, Side::Left, key).and_then(|it| foreign_key(&it.value));
-            let is_referenced = input.side == Side::Right && reference.as_ref() == Some(&input.key);
-            let (key, time) = (key.clone(), max_time(rows(so_far)).max(input.time));
-            (old != value || (is_referenced && value.is_some())).then_some(Output {
-                key,
-                value,
-                time,
-            })
+            let [before, now] = [without_last(so_far), so_far]
+                .map(|inputs| foreign_key(&row(inputs, Side::Left, key)?.value));
+            let is_referenced = input.side == Side::Right && now.as_ref() == Some(&input.key);
+            let is_emitted = old != value || is_referenced || (before.is_some() && before != now);
+            let time = match (&value, before, now) {
+                (Some(_), ..) => max_time(rows(so_far)),
+                (None, Some(last), None) if join == Join::Inner => {
+                    max_time(row(so_far, Side::Right, &last))
+                }
+                _ => input.time,
+            };
+            let (key, time) = (key.clone(), time.max(input.time));
+            is_emitted.then_some(Output { key, value, time })
         }))
     })
     .materialized()

@@ -6,6 +6,8 @@ pub(super) mod streams;
 pub(super) mod tables;
 pub(super) mod windows;
 
+use std::collections::BTreeMap;
+
 use super::scenario::{Entries, Input, Output, Steps};
 
 #[derive(Debug, Default)]
@@ -57,6 +59,14 @@ impl Expected {
         self.store = ExpectedStore::Hidden;
         self
     }
+}
+
+/// What a commit makes of a table's updates: each key's last, unless that deletes nothing.
+pub(super) fn one_per_key(updates: Vec<Output>, table: &Entries) -> Vec<Output> {
+    let last = BTreeMap::from_iter(updates.into_iter().map(|it| (it.key.clone(), it)));
+    last.into_values()
+        .filter(|it| it.value.is_some() || table.contains_key(&it.key))
+        .collect()
 }
 
 fn prefixes(inputs: &[Input]) -> impl Iterator<Item = (&Input, &[Input])> {

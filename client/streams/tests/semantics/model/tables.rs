@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Expected, concatenate, max_time, prefixes, without_last};
-use crate::semantics::functions::other_key;
+use crate::semantics::functions::{is_kept, other_key};
 use crate::semantics::scenario::{Input, Output, Scenario};
 
 /// The last input of each key, unless it is a tombstone.
@@ -15,9 +15,20 @@ pub(super) fn rows<'a>(
     rows
 }
 
-pub(crate) fn filter_map(scenario: &Scenario, map: fn(&str) -> Option<String>) -> Expected {
+pub(crate) fn map(scenario: &Scenario, map: fn(&Input) -> String) -> Expected {
+    Expected::for_each(&scenario.inputs, |input, _| {
+        [Output {
+            key: input.key.clone(),
+            value: (!input.deletes).then(|| map(input)),
+            time: input.time,
+        }]
+    })
+}
+
+pub(crate) fn filter(scenario: &Scenario) -> Expected {
     Expected::for_each(&scenario.inputs, |input, so_far| {
-        let value_after = |inputs| map(&rows(inputs).get(&input.key)?.value);
+        let value_after =
+            |inputs| Some(rows(inputs).get(&input.key)?.value.clone()).filter(|it| is_kept(it));
         let value = value_after(so_far);
         (value != value_after(without_last(so_far))).then(|| Output {
             key: input.key.clone(),

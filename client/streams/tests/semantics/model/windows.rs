@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Expected, ExpectedStore, concatenate, max_time, prefixes};
+use super::{Expected, ExpectedStore, concatenate, max_time, prefixes, without_last};
 use crate::semantics::scenario::{Input, Output, Scenario, Spans, windowed_key};
 
 /// Ordered as results are emitted.
@@ -60,97 +60,148 @@ pub(crate) fn hopping(inputs: &[Input], spans: Spans) -> Windows<'_> {
 pub(crate) fn sliding(inputs: &[Input], spans: Spans) -> Windows<'_> {
     let (mut windows, mut accepted) = (Windows::new(), Vec::new());
     for (input, so_far) in prefixes(inputs) {
-        let key = &input.key;
-        let records = accepted
-            .iter()
-            .copied()
-            .chain([input])
-            .filter(|it| it.key == *key);
+        let (key, size) = (&input.key, spans.size);
+        if input.time + size + spans.grace < max_time(so_far) {
+            continue;
+        }
+        let records = accepted.iter().copied().chain([input]);
+        let records = records.filter(|it| it.key == *key);
         let ends = records
             .clone()
-            .flat_map(|it| [it.time.max(spans.size), it.time + 1 + spans.size]);
-        let mut open = Windows::new();
-        for end in BTreeSet::from_iter(ends) {
-            let (start, open_until) = (end - spans.size, end + spans.grace);
-            let within = Vec::from_iter(
-                records
-                    .clone()
-                    .filter(|it| (start..=end).contains(&it.time)),
-            );
+            .flat_map(|it| [it.time.max(size), it.time + 1 + size]);
+        let known = windows.keys().filter(|it| it.key == key).map(|it| it.end);
+        for end in BTreeSet::from_iter(ends.chain(known)) {
+            let (start, open_until) = (end - size, end + spans.grace);
+            let mut within = Vec::from_iter(records.clone());
+            within.retain(|it| (start..=end).contains(&it.time));
             if max_time(so_far) <= open_until && !within.is_empty() {
-                open.insert(
-                    Window {
-                        end,
-                        key_length: key.len(),
-                        key,
-                        start,
-                        open_until,
-                    },
-                    within,
-                );
+                let window = Window {
+                    end,
+                    key_length: input.key.len(),
+                    key,
+                    start,
+                    open_until,
+                };
+                windows.insert(window, within);
             }
         }
-        if holds(&open, input) {
+        if holds(&windows, input) {
             accepted.push(input);
-            windows.extend(open);
         }
     }
     windows
 }
 
 pub(crate) fn sessions(inputs: &[Input], spans: Spans) -> Windows<'_> {
-    let (mut windows, gap) = (Windows::new(), spans.size);
+    let mut windows = Windows::new();
     for (input, so_far) in prefixes(inputs) {
-        let (key, stream_time) = (&input.key, max_time(so_far));
-        let merges = |it: &Window<'_>| {
-            let is_near = (it.start - gap..=it.end + gap).contains(&input.time);
-            it.key == key && is_near && stream_time <= it.open_until
-        };
-        let merged = windows.iter().filter(|(window, _)| merges(window));
-        let records = Vec::from_iter(merged.flat_map(|(_, it)| it.clone()).chain([input]));
-        let start = records.iter().map(|it| it.time).min().unwrap();
-        let end = max_time(records.clone());
-        if end >= stream_time - spans.grace {
-            windows.retain(|window, _| !merges(window));
-            let open_until = end + gap + spans.grace;
-            windows.insert(
-                Window {
-                    end,
-                    key_length: key.len(),
-                    key,
-                    start,
-                    open_until,
-                },
-                records,
-            );
+        if lateness(&windows, input, max_time(so_far), spans).is_none() {
+            let merged = windows.iter().filter(|(it, _)| touches(input, it, spans));
+            let records = Vec::from_iter(merged.flat_map(|(_, it)| it.clone()).chain([input]));
+            let end = max_time(records.clone());
+            let window = Window {
+                end,
+                key_length: input.key.len(),
+                key: &input.key,
+                start: records.iter().map(|it| it.time).min().unwrap(),
+                open_until: end + spans.size + spans.grace,
+            };
+            windows.retain(|it, _| !touches(input, it, spans));
+            windows.insert(window, records);
         }
     }
     windows
 }
 
-/// Deletions of the windows that are gone, then the windows that are new or have grown.
+fn touches(input: &Input, session: &Window<'_>, spans: Spans) -> bool {
+    let near = session.start - spans.size..=session.end + spans.size;
+    session.key == input.key && near.contains(&input.time)
+}
+
+/// Why no session takes a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lateness {
+    /// The merged session would be closed. Kafka has only this reason.
+    Expired,
+    TouchesClosed,
+    /// It would move an open session's start to before T − grace − gap.
+    ExtendsTooFarBack,
+}
+
+pub(crate) fn lateness(
+    sessions: &Windows<'_>,
+    input: &Input,
+    stream_time: i64,
+    spans: Spans,
+) -> Option<Lateness> {
+    let touched = Vec::from_iter(sessions.keys().filter(|it| touches(input, it, spans)));
+    let is_closed = |end| end + spans.size < stream_time - spans.grace;
+    if is_closed(input.time) && touched.iter().all(|it| is_closed(it.end)) {
+        Some(Lateness::Expired)
+    } else if touched.iter().any(|it| is_closed(it.end)) {
+        Some(Lateness::TouchesClosed)
+    } else {
+        (is_closed(input.time) && input.time < touched[0].start)
+            .then_some(Lateness::ExtendsTooFarBack)
+    }
+}
+
+/// The windows that are new or have grown.
+fn changed<'a>(before: &Windows<'a>, now: &Windows<'a>) -> Vec<(Window<'a>, Output)> {
+    let changed = now
+        .iter()
+        .filter(|(window, records)| before.get(window).map(Vec::len) != Some(records.len()));
+    changed.map(|it| (*it.0, result(it))).collect()
+}
+
 pub(crate) fn updates(scenario: &Scenario, kind: Kind) -> Expected {
-    let mut before = Vec::new();
-    emitting(scenario, kind, |windows, _| {
-        let now: Vec<_> = windows.iter().map(result).collect();
-        let before = std::mem::replace(&mut before, now.clone());
-        let gone = before
+    emitting(scenario, kind, |before, now, _| {
+        changed(before, now).into_iter().map(|it| it.1).collect()
+    })
+}
+
+/// In Kafka's order, and with the update that it repeats.
+pub(crate) fn sliding_updates(scenario: &Scenario) -> Expected {
+    emitting(scenario, sliding, |before, now, so_far| {
+        let (Input { key, time, .. }, size) = (so_far.last().unwrap(), scenario.spans.size);
+        let mut updates = changed(before, now);
+        let previous = before
             .iter()
-            .filter(|old| now.iter().all(|it| it.key != old.key));
-        let deletions = gone.map(|old| Output {
-            value: None,
-            ..old.clone()
+            .rfind(|(it, _)| it.key == key && (time - size..=*time).contains(&it.end));
+        if previous.is_some_and(|(_, records)| max_time(records.clone()) + 1 == time - size) {
+            updates.extend(updates.iter().find(|(it, _)| it.end == *time).cloned());
+        }
+        updates.sort_by_key(|(it, _)| match (*time < size, before.contains_key(it)) {
+            (true, _) if it.start == 0 => (2, 0),
+            (true, true) => (0, it.end),
+            (false, true) => (0, -it.end),
+            (false, false) if it.start > *time => (2, 0),
+            (_, false) => (1, -it.end),
         });
-        deletions
-            .chain(now.iter().filter(|it| !before.contains(it)).cloned())
-            .collect()
+        updates.into_iter().map(|it| it.1).collect()
+    })
+}
+
+/// Deletions of the sessions that a record touches, unless all is one instant; then its session.
+pub(crate) fn session_updates(scenario: &Scenario) -> Expected {
+    emitting(scenario, sessions, |before, now, so_far| {
+        let Some((session, update)) = changed(before, now).pop() else {
+            return Vec::new();
+        };
+        let replaced = before.iter().filter(|(it, _)| {
+            session.start < session.end && touches(so_far.last().unwrap(), it, scenario.spans)
+        });
+        let deletions = replaced.map(|it| Output {
+            value: None,
+            ..result(it)
+        });
+        deletions.chain([update]).collect()
     })
 }
 
 pub(crate) fn finals(scenario: &Scenario, kind: Kind) -> Expected {
-    let mut before = 0;
-    emitting(scenario, kind, |windows, stream_time| {
-        let passed = std::mem::replace(&mut before, stream_time)..stream_time;
+    emitting(scenario, kind, |_, windows, so_far| {
+        let passed = max_time(without_last(so_far))..max_time(so_far);
         let closed = windows
             .iter()
             .filter(|(it, _)| passed.contains(&it.open_until));
@@ -158,10 +209,11 @@ pub(crate) fn finals(scenario: &Scenario, kind: Kind) -> Expected {
     })
 }
 
+/// `emit` gets the windows before and after each input, and the inputs up to it.
 fn emitting(
     scenario: &Scenario,
     kind: Kind,
-    mut emit: impl FnMut(&Windows<'_>, i64) -> Vec<Output>,
+    emit: impl for<'a> Fn(&Windows<'a>, &Windows<'a>, &[Input]) -> Vec<Output>,
 ) -> Expected {
     let Scenario { spans, inputs } = scenario;
     let windows = kind(inputs, *spans);
@@ -179,7 +231,8 @@ fn emitting(
             all: open_at(0),
         },
         ..Expected::for_each(inputs, |_, so_far| {
-            emit(&kind(so_far, *spans), max_time(so_far))
+            let [before, now] = [without_last(so_far), so_far].map(|it| kind(it, *spans));
+            emit(&before, &now, so_far)
         })
     }
 }
