@@ -11,7 +11,10 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 
 /// An operator failed. The message names it, the input record and the cause.
 #[derive(Clone)]
-pub struct TaskError(Arc<Details>);
+pub struct TaskError {
+    details: Arc<Details>,
+    default_response: ErrorResponse,
+}
 
 struct Details {
     kind: TaskErrorKind,
@@ -27,32 +30,57 @@ impl TaskError {
         position: Option<RecordPosition>,
         cause: BoxError,
     ) -> Self {
-        Self(Arc::new(Details {
-            kind,
-            operator: operator.to_owned(),
-            position,
-            cause,
-        }))
+        use TaskErrorKind::{Decode, Encode, Process, Timestamp};
+        Self {
+            default_response: match (kind, &position) {
+                (Decode | Timestamp | Process | Encode, Some(_)) => ErrorResponse::DeadLetter,
+                _ => ErrorResponse::Fail,
+            },
+            details: Arc::new(Details {
+                kind,
+                operator: operator.to_owned(),
+                position,
+                cause,
+            }),
+        }
+    }
+
+    pub(crate) fn failing_by_default(self) -> Self {
+        Self {
+            default_response: ErrorResponse::Fail,
+            ..self
+        }
+    }
+
+    /// What happens without a handler. It is `DeadLetter`, except where no dead letter could make up
+    /// for the loss. Then it is `Fail`, and a handler that answers otherwise leaves wrong results:
+    ///
+    /// - a record of an internal topic cannot be decoded;
+    /// - a table's change cannot be encoded for [`group_by`](crate::KTable::group_by) or a
+    ///   foreign-key join;
+    /// - the error has no [position](Self::position).
+    pub fn default_response(&self) -> ErrorResponse {
+        self.default_response
     }
 
     /// What failed.
     pub fn kind(&self) -> TaskErrorKind {
-        self.0.kind
+        self.details.kind
     }
 
     /// The operator's name, as in [`Topology::describe`](crate::Topology::describe).
     pub fn operator(&self) -> &str {
-        &self.0.operator
+        &self.details.operator
     }
 
     /// The input record. Results of a commit, a punctuation or a closing window have none.
     pub fn position(&self) -> Option<&RecordPosition> {
-        self.0.position.as_ref()
+        self.details.position.as_ref()
     }
 
     /// The underlying error, for `downcast_ref`.
     pub fn cause(&self) -> &(dyn Error + Send + Sync + 'static) {
-        &*self.0.cause
+        &*self.details.cause
     }
 
     /// The message without the remedy, for an error that was handled.
@@ -84,6 +112,13 @@ impl fmt::Display for TaskError {
             TaskErrorKind::Encode => "on_encode_error",
             _ => return Ok(()),
         };
+        if self.default_response == ErrorResponse::Fail {
+            return write!(
+                f,
+                "; no dead letter could make up for this record, so change the program or its \
+                 settings to accept it, or give up its results in StreamsBuilder::{handler}"
+            );
+        }
         write!(
             f,
             "; to continue past such records, set errors.dead.letter.queue.topic.name, \
@@ -147,7 +182,7 @@ impl fmt::Display for RecordPosition {
     }
 }
 
-/// A handler's answer to a [`TaskError`]. Without a handler it is `DeadLetter`.
+/// A handler's answer to a [`TaskError`]. Without a handler it is [`TaskError::default_response`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorResponse {
@@ -157,6 +192,7 @@ pub enum ErrorResponse {
     Skip,
     /// Like `Skip`, and writes the input record to `errors.dead.letter.queue.topic.name`, in the
     /// same transaction and with the headers of KIP-1034. Without that setting, like `Fail`.
+    /// An input that fails several times is written once, with the first error.
     ///
     /// A dead letter has nothing but those headers if it would exceed `max.request.size`, or if
     /// the error has no [position](TaskError::position).
@@ -209,6 +245,6 @@ impl Handlers {
         };
         handler
             .as_ref()
-            .map_or(ErrorResponse::DeadLetter, |handler| handler(error))
+            .map_or(error.default_response, |handler| handler(error))
     }
 }

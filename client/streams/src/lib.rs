@@ -111,8 +111,9 @@
 //! # Errors
 //!
 //! By default, a record that cannot be decoded, processed or encoded ends the application with a
-//! [`TaskError`]. With `errors.dead.letter.queue.topic.name` it goes to that topic instead. Handlers
-//! such as [`StreamsBuilder::on_decode_error`] decide case by case. A panic always ends it.
+//! [`TaskError`]. With `errors.dead.letter.queue.topic.name` it goes to that topic instead,
+//! [unless that would leave results wrong](TaskError::default_response). Handlers such as
+//! [`StreamsBuilder::on_decode_error`] decide case by case. A panic always ends it.
 //!
 //! # Changing a program
 //!

@@ -16,7 +16,7 @@ use crate::operator::source::source;
 use crate::operator::{LateTopic, process, table};
 use crate::task::{Context, Flow, Next};
 use crate::topology::{Node, Port, Recipe, recipe};
-use crate::{BoxError, Encode, InitContext, Key, Processor, TaskErrorKind, TopologyError};
+use crate::{BoxError, Codec, Encode, InitContext, Key, Processor, TaskErrorKind, TopologyError};
 
 /// A stream of records, each with a key, a value and a time.
 ///
@@ -224,22 +224,16 @@ impl<K: Key, V: 'static> KStream<K, V> {
 
     /// Passes the stream through an internal topic, so that equal keys meet in one task.
     pub fn repartition(self, topic: impl Repartitioned<V>) -> Self {
-        self.through(topic.topic_options())
-    }
-
-    pub(super) fn through(self, topic: TopicOptions<V>) -> Self {
         let TopicOptions {
             name,
             partitions,
             codec,
-        } = topic;
-        let is_valid = partitions.is_none_or(|count| count > 0 && i32::try_from(count).is_ok());
-        self.draft.require(
-            is_valid,
-            &name,
-            "the number of partitions must be from 1 to 2147483647",
-        );
+        } = topic.topic_options();
         let topic = self.draft.graph().add_internal_topic(&name, partitions);
+        self.through(topic, codec)
+    }
+
+    pub(super) fn through(self, topic: usize, codec: Arc<dyn Codec<V>>) -> Self {
         self.sink(topic, Arc::clone(&codec));
         let recipe = source::<K, V>(topic, move |bytes| decode_value(&*codec, bytes), None);
         Self::at(&self.draft, self.draft.add_source(topic, recipe))

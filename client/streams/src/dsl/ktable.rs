@@ -169,12 +169,9 @@ impl<K: Key, V: 'static> KTable<K, V> {
             partitions,
             codec,
         } = topic.topic_options();
-        let topic = TopicOptions {
-            name,
-            partitions,
-            codec: Arc::new(ChangeCodec(codec)),
-        };
-        KGroupedTable(KStream::of(&input.draft, input.consumer("group_by", recipe)).through(topic))
+        let topic = input.draft.graph().add_topic_of_changes(&name, partitions);
+        let changes = KStream::of(&input.draft, input.consumer("group_by", recipe));
+        KGroupedTable(changes.through(topic, Arc::new(ChangeCodec(codec))))
     }
 }
 

@@ -131,10 +131,10 @@ impl<K: Key, V: 'static> KTable<K, V> {
         let options: StoreOptions<W> = store.store_options();
         let subscribers = options.derive("-subscriptions", |_| PartitionCodec);
         let StoreOptions { name, codec, .. } = options;
-        let subscriptions = draft.graph().add_internal_topic(&subscribers.name, None);
+        let subscriptions = draft.graph().add_topic_of_changes(&subscribers.name, None);
         let responses = draft
             .graph()
-            .add_internal_topic(&format!("{name}-responses"), None);
+            .add_topic_of_changes(&format!("{name}-responses"), None);
         let subscribers = StoreSpec::key_value::<Subscriber<F, K>, _>(
             subscribers,
             "subscriptions",

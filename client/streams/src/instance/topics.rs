@@ -53,6 +53,7 @@ impl Topics {
         topology: &Topology,
         settings: &Settings,
     ) -> Result<Self, StreamsError> {
+        topology.check_dead_letter_topic(&settings.task)?;
         let plan = Plan::new(topology, settings);
         // Before the topics: whoever committed these offsets had created the changelogs by then.
         let committed = admin.group_offsets(settings.application_id()).await?;

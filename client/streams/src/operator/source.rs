@@ -68,6 +68,7 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<
     fn process(&self, cx: &mut Context<'_>, record: &Record<'_>) -> Flow {
         let (key, value, time) = match self.decode(record) {
             Ok(decoded) => decoded,
+            Err(cause) if self.internal => return cx.reject_internal(TaskErrorKind::Decode, cause),
             Err(cause) => return cx.reject(TaskErrorKind::Decode, cause),
         };
         if self.is_believed(cx, time) {

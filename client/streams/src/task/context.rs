@@ -185,7 +185,16 @@ impl<'a> Context<'a> {
     /// Asks the program's handler about an error of the running operator. `Ok` means: go on.
     #[cold]
     pub(crate) fn reject(&mut self, kind: TaskErrorKind, cause: BoxError) -> Flow {
-        let error = self.environment.error(kind, cause);
+        self.handle(self.environment.error(kind, cause))
+    }
+
+    /// Like [`reject`](Self::reject), for a record whose loss would leave state wrong.
+    #[cold]
+    pub(crate) fn reject_internal(&mut self, kind: TaskErrorKind, cause: BoxError) -> Flow {
+        self.handle(self.environment.error(kind, cause).failing_by_default())
+    }
+
+    fn handle(&mut self, error: TaskError) -> Flow {
         let response = self.environment.topology.handlers().respond(&error);
         let reason = match (
             response,
@@ -223,6 +232,8 @@ pub(super) struct Environment {
     pub(super) counters: Vec<Counters>,
     /// The topic and offset of the input record.
     pub(super) position: Option<(usize, Offset)>,
+    /// The position of the last input record that became a dead letter.
+    pub(super) last_dead_letter: Option<(usize, Offset)>,
     /// Where sinks encode.
     pub(super) buffer: Vec<u8>,
     operator: usize,
@@ -250,6 +261,7 @@ impl Environment {
             has_worked: false,
             counters: vec![Counters::default(); topology.nodes().len()],
             position: None,
+            last_dead_letter: None,
             buffer: Vec::new(),
             operator: topology.subtopologies()[params.subtopology].nodes[0],
             running: Arc::clone(&params.running),

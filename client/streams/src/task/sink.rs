@@ -39,11 +39,11 @@ impl Context<'_> {
         let buffer = &mut self.environment.buffer;
         buffer.clear();
         if has_key && let Err(cause) = key.encode(buffer) {
-            return self.reject(TaskErrorKind::Encode, cause);
+            return self.reject_result(topic, cause);
         }
         let key_length = buffer.len();
         if let Some(Err(cause)) = encode_value.map(|encode| encode(buffer)) {
-            return self.reject(TaskErrorKind::Encode, cause);
+            return self.reject_result(topic, cause);
         }
         let (key, value) = buffer.split_at(key_length);
         let record = ProducerRecord {
@@ -60,15 +60,29 @@ impl Context<'_> {
         );
         if bytes > limit {
             let cause = format!("it needs {bytes} bytes, and max.request.size is {limit}");
-            return self.reject(TaskErrorKind::Encode, cause.into());
+            return self.reject_result(topic, cause.into());
         }
         self.output.send(&record);
         self.environment.has_worked = true;
         Ok(())
     }
 
-    /// Writes the input record with the headers of KIP-1034, except the stack trace.
+    #[cold]
+    fn reject_result(&mut self, topic: usize, cause: BoxError) -> Flow {
+        if self.environment.topology.topics()[topic].carries_changes {
+            self.reject_internal(TaskErrorKind::Encode, cause)
+        } else {
+            self.reject(TaskErrorKind::Encode, cause)
+        }
+    }
+
+    /// Writes the input record once, with the headers of KIP-1034, except the stack trace.
     pub(super) fn write_dead_letter(&mut self, topic: &str, error: &TaskError) {
+        if let Some(input) = self.environment.position
+            && self.environment.last_dead_letter.replace(input) == Some(input)
+        {
+            return;
+        }
         let message = error.summary().chars().take(MAX_MESSAGE_CHARS).collect();
         let mut added = vec![
             ("__streams.errors.exception", format!("{:?}", error.kind())),

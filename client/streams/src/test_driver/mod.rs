@@ -87,6 +87,7 @@ impl TestDriver {
     /// dead letters take effect.
     pub fn with_config(topology: Topology, config: &ClientConfig) -> Result<Self, TestDriverError> {
         let settings = crate::settings::task_settings(config)?;
+        topology.check_dead_letter_topic(&settings)?;
         let mut driver = Self {
             clock: CLOCK_START,
             auto_commit: true,

@@ -124,12 +124,11 @@ impl Graph {
         self.check_name(name);
         let topic = TopicSpec {
             short_name: name.to_owned(),
-            internal: false,
-            partitions: None,
+            ..TopicSpec::default()
         };
         self.topics
             .iter()
-            .position(|known| *known == topic)
+            .position(|known| !known.internal && known.short_name == name)
             .unwrap_or_else(|| {
                 self.topics.push(topic);
                 self.topics.len() - 1
@@ -138,12 +137,25 @@ impl Graph {
 
     pub(crate) fn add_internal_topic(&mut self, name: &str, partitions: Option<u32>) -> usize {
         self.check_name(name);
+        if partitions.is_some_and(|count| count == 0 || i32::try_from(count).is_err()) {
+            self.refuse(TopologyError::InvalidArgument {
+                name: name.to_owned(),
+                problem: "the number of partitions must be from 1 to 2147483647".to_owned(),
+            });
+        }
         self.topics.push(TopicSpec {
             short_name: format!("{name}-repartition"),
             internal: true,
             partitions,
+            ..TopicSpec::default()
         });
         self.topics.len() - 1
+    }
+
+    pub(crate) fn add_topic_of_changes(&mut self, name: &str, partitions: Option<u32>) -> usize {
+        let topic = self.add_internal_topic(name, partitions);
+        self.topics[topic].carries_changes = true;
+        topic
     }
 
     pub(crate) fn add_store(&mut self, store: StoreSpec) -> usize {
@@ -182,6 +194,15 @@ impl Graph {
         })
     }
 
+    /// The topic of each source and global table.
+    pub(super) fn source_topics(&self) -> impl Iterator<Item = usize> {
+        let global = self.stores.iter().filter_map(StoreSpec::global_topic);
+        self.nodes
+            .iter()
+            .filter_map(|node| node.reads)
+            .chain(global)
+    }
+
     pub(super) fn check(&mut self) -> Result<(), TopologyError> {
         if let Some(mistake) = self.mistake.take() {
             return Err(mistake);
@@ -189,13 +210,8 @@ impl Graph {
         if self.nodes.is_empty() {
             return Err(TopologyError::NoSource);
         }
-        let global_topics = self.stores.iter().filter_map(StoreSpec::global_topic);
-        let sources = self
-            .nodes
-            .iter()
-            .filter_map(|node| node.reads)
-            .chain(global_topics);
-        let external = sources
+        let external = self
+            .source_topics()
             .map(|topic| &self.topics[topic])
             .filter(|topic| !topic.internal);
         if let Some(topic) = first_duplicate(external.map(|topic| &topic.short_name)) {

@@ -23,7 +23,7 @@ pub(crate) use topics::TopicSpec;
 
 use crate::handlers::Handlers;
 use crate::task::TaskSettings;
-use crate::{ErrorResponse, RecordPosition, TaskError};
+use crate::{ConfigError, ErrorResponse, RecordPosition, TaskError};
 
 /// A checked graph of operators, from [`StreamsBuilder::build`](crate::StreamsBuilder::build).
 /// Cloning it is cheap.
@@ -92,6 +92,25 @@ impl Topology {
 
     pub(crate) fn operator_name(&self, operator: usize) -> &str {
         &self.graph.nodes[operator].name
+    }
+
+    /// Refuses one from which a dead letter would come back, and fail again.
+    pub(crate) fn check_dead_letter_topic(
+        &self,
+        settings: &TaskSettings,
+    ) -> Result<(), ConfigError> {
+        let mut sources = self
+            .graph
+            .source_topics()
+            .map(|topic| self.topics()[topic].name(&settings.application_id));
+        match sources.find(|name| Some(name) == settings.dead_letter_topic.as_ref()) {
+            None => Ok(()),
+            Some(value) => Err(ConfigError::InvalidValue {
+                name: "errors.dead.letter.queue.topic.name",
+                value,
+                expected: "a topic that the application does not read".to_owned(),
+            }),
+        }
     }
 
     pub(crate) fn handlers(&self) -> &Handlers {

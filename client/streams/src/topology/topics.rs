@@ -1,12 +1,14 @@
 //! The topics that sources read and sinks write.
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TopicSpec {
     /// Without the application id of an internal topic.
     pub(crate) short_name: String,
     pub(crate) internal: bool,
     /// The count that the program asked for.
     pub(crate) partitions: Option<u32>,
+    /// It is internal, and has a table's changes, each of which builds on those before.
+    pub(crate) carries_changes: bool,
 }
 
 impl TopicSpec {

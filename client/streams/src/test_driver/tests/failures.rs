@@ -1,8 +1,8 @@
 use super::*;
 
-const DEAD_LETTERS: (&str, &str) = ("errors.dead.letter.queue.topic.name", "dead");
+pub(super) const DEAD_LETTERS: (&str, &str) = ("errors.dead.letter.queue.topic.name", "dead");
 
-fn failure(driver: &mut TestDriver, value: &str, time: i64) -> TaskError {
+pub(super) fn failure(driver: &mut TestDriver, value: &str, time: i64) -> TaskError {
     match driver.pipe("in", Text, "k".to_owned(), value, time) {
         Err(TestDriverError::Task(error)) => error,
         other => panic!("expected a task's error, got {other:?}"),
