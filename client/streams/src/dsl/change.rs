@@ -83,7 +83,7 @@ impl<K: Key, V: 'static> Changes<K, V> {
     }
 
     pub(super) fn send_every_update(&self) {
-        self.draft.graph().send_every_update(self.port.node);
+        self.draft.graph().send_every_update(self.port);
     }
 
     /// Makes records of the changes, under a key with the same partition.

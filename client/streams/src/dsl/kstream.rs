@@ -367,6 +367,11 @@ impl<K: Key, V: 'static> KStream<K, V> {
         self.input_of(operator)
     }
 
+    /// For a consumer that drops late records, as a table's change would be if it awaited a commit.
+    pub(super) fn require_every_update(&self) {
+        self.draft.graph().send_every_update(self.port);
+    }
+
     /// A node that consumes this stream, however it is partitioned.
     pub(super) fn consumer(&self, kind: &str, recipe: Recipe) -> Node {
         let name = self.draft.numbered(kind);

@@ -148,6 +148,8 @@ impl<K: Key, V: 'static> KStream<K, V> {
             windows.before,
             kind == JoinKind::Outer,
         );
+        self.require_every_update();
+        other.require_every_update();
         let inputs = [
             self.partitioned_input_of(&name),
             other.partitioned_input_of(&name),

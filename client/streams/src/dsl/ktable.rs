@@ -87,7 +87,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
     /// Sends each update at once, like Kafka Streams without its cache. That holds for all
     /// consumers of this table, and of the tables upstream of it.
     ///
-    /// Use it if the updates go on into windows or a join of streams, whose results would
+    /// It is implied if the updates go on into windows or a join of streams, whose results would
     /// otherwise depend on when the commits fall.
     #[must_use]
     pub fn emit_every_update(self) -> Self {

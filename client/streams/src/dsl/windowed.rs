@@ -54,6 +54,7 @@ impl<K: Key, V: 'static, W: Windows> WindowedStream<K, V, W> {
         fold: impl Fold<K, V, A>,
     ) -> WindowedTable<K, A> {
         let mut stream = self.stream;
+        stream.require_every_update();
         let (store, late_topic) = (stream.draft.graph().add_store(spec), stream.late_topic());
         let recipe = windowed::aggregate(store, windowing, fold, stream.late.take());
         let changes = Changes::of(

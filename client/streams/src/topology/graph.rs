@@ -171,18 +171,20 @@ impl Graph {
         self.nodes[table].sends_old = true;
     }
 
-    /// Marks the table and all upstream of it, also across internal topics.
-    pub(crate) fn send_every_update(&mut self, table: usize) {
-        let mut pending = vec![table];
-        while let Some(node) = pending.pop() {
-            if !std::mem::replace(&mut self.nodes[node].every_update, true) {
-                let node = &self.nodes[node];
-                pending.extend(node.inputs.iter().map(|port| port.node));
-                pending.extend(
-                    node.reads
-                        .into_iter()
-                        .flat_map(|topic| self.internal_writers(topic)),
-                );
+    /// Marks the tables whose changes lead to this output, also across internal topics.
+    pub(crate) fn send_every_update(&mut self, output: Port) {
+        let (mut pending, mut visited) = (vec![output], HashSet::new());
+        while let Some(port) = pending.pop() {
+            if visited.insert(port) {
+                // Final results, at the second output, are the same either way.
+                self.nodes[port.node].every_update |= port.output == 0;
+                let node = &self.nodes[port.node];
+                let writers = node
+                    .reads
+                    .into_iter()
+                    .flat_map(|topic| self.internal_writers(topic));
+                pending.extend(&node.inputs);
+                pending.extend(writers.flat_map(|writer| &self.nodes[writer].inputs));
             }
         }
     }

@@ -1,0 +1,60 @@
+//! What the DSL's calls imply, beyond the results of one operator.
+
+use super::*;
+
+#[test]
+fn a_table_sends_every_update_to_windows_and_stream_joins() {
+    let windows = driver(|builder| {
+        let updates = table(builder, "in").updates().repartition("again");
+        let counts = updates
+            .group_by_key()
+            .windowed_by(TimeWindows::tumbling(ms(10)))
+            .count("counts");
+        counts
+            .on_window_close()
+            .map_values(|it| it.value)
+            .to("out", Text);
+    });
+    let join = driver(|builder| {
+        let updates = table(builder, "in").updates();
+        updates
+            .left_join(
+                stream(builder, "other"),
+                JoinWindows::within(ms(1)),
+                "join",
+                |_, _, _| 0,
+            )
+            .to("out", Text);
+    });
+    for (mut driver, expected) in [(windows, "k=2@2"), (join, "k=0@1 k=0@2")] {
+        driver.set_auto_commit(false);
+        for time in [1, 2, 50] {
+            driver.send("in", "k", "", time);
+        }
+        driver.commit().unwrap();
+        assert_eq!(driver.out(), expected);
+    }
+}
+
+#[test]
+fn final_results_that_enter_a_window_leave_the_updates_at_one_per_commit() {
+    let mut driver = driver(|builder| {
+        let windows = TimeWindows::tumbling(ms(10));
+        let counts = stream(builder, "in")
+            .group_by_key()
+            .windowed_by(windows)
+            .count("a");
+        counts
+            .clone()
+            .on_window_close()
+            .group_by_key()
+            .windowed_by(windows)
+            .count("b");
+        counts.updates().map_values(|it| it.value).to("out", Text);
+    });
+    driver.set_auto_commit(false);
+    driver.send("in", "k", "", 1);
+    driver.send("in", "k", "", 2);
+    driver.commit().unwrap();
+    assert_eq!(driver.out(), "k=2@2");
+}
