@@ -4,9 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use crate::working_set::{KeyValueSet, Scan, unshared};
-use crate::{Key, StateError};
+use crate::{BoxError, Key, StateError};
+
+const IN_USE: &str = "it is used while the closure of an `update` of it runs; forward records and use \
+                      the store after `update` has returned";
 
 /// One task's part of a store, from [`InitContext::store`](crate::InitContext::store).
 ///
@@ -14,6 +18,7 @@ use crate::{Key, StateError};
 /// then returns an error that a handler skips. After a [`StateError`] the task fails, whatever the
 /// processor makes of it. A null key is never present, and writing one is such an error.
 pub struct KeyValueStore<K, V> {
+    pub(super) name: Arc<str>,
     pub(super) set: Rc<RefCell<KeyValueSet<K, V>>>,
     pub(super) call: Rc<Call>,
 }
@@ -30,7 +35,13 @@ impl<K: Key, V: 'static> KeyValueStore<K, V> {
         &self,
         access: impl FnOnce(&mut KeyValueSet<K, V>) -> Result<T, StateError>,
     ) -> Result<T, StateError> {
-        access(&mut self.set.borrow_mut())
+        self.set
+            .try_borrow_mut()
+            .map_err(|_| StateError {
+                store: Arc::clone(&self.name),
+                cause: BoxError::from(IN_USE).into(),
+            })
+            .and_then(|mut set| access(&mut set))
             .inspect_err(|error| self.call.failure.set(Some(error.clone())))
     }
 
@@ -58,6 +69,8 @@ impl<K: Key, V: 'static> KeyValueStore<K, V> {
     }
 
     /// Changes the key's value in place, starting from the default if there is none.
+    ///
+    /// While `change` runs, any other use of the store fails, also by a processor downstream.
     pub fn update<R>(&mut self, key: &K, change: impl FnOnce(&mut V) -> R) -> Result<R, StateError>
     where
         V: Default,
@@ -79,6 +92,7 @@ impl<K: Key, V: 'static> KeyValueStore<K, V> {
         keys: B,
     ) -> impl Iterator<Item = Result<(K, V), StateError>> + use<K, V, B> {
         let store = Self {
+            name: Arc::clone(&self.name),
             set: Rc::clone(&self.set),
             call: Rc::clone(&self.call),
         };

@@ -101,6 +101,7 @@ impl InitContext<'_> {
             .try_store(store)
             .ok_or_else(|| format!("store {name} has the types {}", specs[store].types))?;
         Ok(KeyValueStore {
+            name: name.into(),
             set,
             call: Rc::clone(&self.call),
         })

@@ -256,3 +256,25 @@ fn headers_follow_their_record_but_not_the_window_that_it_closes() {
     });
     assert_eq!(header_counts(replacing), [1, 0, 1, 0]);
 }
+
+#[test]
+fn using_a_store_within_its_update_is_an_error_that_explains() {
+    let mut driver = driver(|builder| {
+        let forwarded = scripted(builder, |store, key, context| {
+            Ok(store.update(&key, |value| context.forward(key.clone(), value.clone()))?)
+        });
+        let _ = forwarded
+            .mark_as_partitioned()
+            .process("second", &["state"], |init| {
+                Ok(Scripted(init.store("state")?, |store, key, _| {
+                    Ok(store.delete(&key)?)
+                }))
+            });
+    });
+    let error = failure(&mut driver, "", 0);
+    assert_eq!(
+        (error.kind(), error.operator()),
+        (TaskErrorKind::Store, "second")
+    );
+    assert!(error.to_string().contains("after `update` has returned"));
+}
