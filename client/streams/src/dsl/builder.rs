@@ -39,7 +39,7 @@ impl StreamsBuilder {
     }
 
     /// Like [`stream`](Self::stream), but takes each record's time from its content, like Kafka's
-    /// `TimestampExtractor`. `time_of` may be called more than once for a record.
+    /// `TimestampExtractor`.
     pub fn stream_with_time<K: Key, V: 'static>(
         &self,
         topic: &str,

@@ -1,10 +1,11 @@
 //! Decodes a topic's records, checks their times, and moves the task's stream time.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::sync::Arc;
 
-use corelog_protocol::Timestamp;
 use corelog_protocol::record::Record;
+use corelog_protocol::{Offset, Timestamp};
 
 use crate::codec::decode_key;
 use crate::task::{Context, Flow, Next, Source};
@@ -25,6 +26,7 @@ pub(crate) fn source<K: Key, V: 'static>(
             decode,
             extractor: extractor.clone(),
             internal,
+            head: Cell::new(None),
             next: wiring.next(0),
         };
         wiring.on_input(topic, source);
@@ -35,11 +37,19 @@ struct Decoder<K: Key, V, D> {
     decode: Arc<D>,
     extractor: Option<TimeExtractor<K, V>>,
     internal: bool,
+    /// The record that was last decoded for its time, until it is processed.
+    head: Cell<Option<(Offset, K, V, i64)>>,
     next: Next<K, V>,
 }
 
 impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Decoder<K, V, D> {
     fn decode(&self, record: &Record<'_>) -> Result<(K, V, i64), BoxError> {
+        if self.extractor.is_some()
+            && let Some((offset, key, value, time)) = self.head.take()
+            && offset == record.offset
+        {
+            return Ok((key, value, time));
+        }
         let (key, value) = (decode_key(record.key)?, (self.decode)(record.value)?);
         let time = self
             .extractor
@@ -59,7 +69,11 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Decoder<K, V, D> {
 impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<K, V, D> {
     fn time_of(&self, cx: &Context<'_>, record: &Record<'_>) -> Option<i64> {
         let time = match self.extractor {
-            Some(_) => self.decode(record).ok()?.2,
+            Some(_) => {
+                let (key, value, time) = self.decode(record).ok()?;
+                self.head.set(Some((record.offset, key, value, time)));
+                time
+            }
             None => record.timestamp.get(),
         };
         self.is_believed(cx, time).then_some(time)

@@ -1,5 +1,7 @@
 //! What the DSL's calls imply, beyond the results of one operator.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use super::*;
 
 #[test]
@@ -57,4 +59,20 @@ fn final_results_that_enter_a_window_leave_the_updates_at_one_per_commit() {
     driver.send("in", "k", "", 2);
     driver.commit().unwrap();
     assert_eq!(driver.out(), "k=2@2");
+}
+
+#[test]
+fn a_record_is_decoded_once_for_its_time_and_its_value() {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let mut driver = driver(|builder| {
+        let timed = builder.stream_with_time::<String, i64>("in", Text, |_, &time| {
+            CALLS.fetch_add(1, Ordering::Relaxed);
+            Timestamp::new(time)
+        });
+        timed.to("out", Text);
+    });
+    driver.send("in", "k", "7", 0);
+    driver.send("in", "k", "5", 0);
+    assert_eq!(driver.out(), "k=7@7 k=5@5");
+    assert_eq!(CALLS.load(Ordering::Relaxed), 2);
 }
