@@ -135,7 +135,7 @@
 //! | `processing.guarantee` | always exactly once |
 //! | automatic repartitioning | [`repartition`](KStream::repartition); `build` tells where one is missing |
 //! | `Materialized`, `Repartitioned` | a name, or a [`Store`] or [`Repartition`] |
-//! | `Initializer`, `Aggregator` | `Default`, and a closure that changes the aggregate in place |
+//! | `Initializer`, `Aggregator` | `Default` or [`aggregate_with`](KGroupedStream::aggregate_with), and a closure that changes the aggregate in place |
 //! | `Windowed<K>` as the key | [`Windowed<V>`] as the value |
 //! | `toStream()` | [`updates`](KTable::updates), [`changes`](KTable::changes) or [`to`](KTable::to) |
 //! | `suppress` | [`on_window_close`](WindowedTable::on_window_close), [`at_most_every`](KTable::at_most_every) |

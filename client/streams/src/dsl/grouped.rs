@@ -2,7 +2,9 @@
 
 use super::{Change, KStream, KTable, Materialized, StoreOptions, WindowedStream, Windows};
 use crate::Key;
-use crate::operator::aggregate::{Fold, by_key, from_default, from_first, of_changes};
+use crate::operator::aggregate::{
+    Fold, by_key, from_default, from_first, from_initial, of_changes,
+};
 
 /// A stream that is grouped by key. An aggregate has the time of its latest record.
 #[must_use = "a grouping does nothing until it is aggregated"]
@@ -38,11 +40,21 @@ impl<K: Key, V: 'static> KGroupedStream<K, V> {
         store: impl Materialized<A>,
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
     ) -> KTable<K, A> {
+        self.aggregate_with(store, A::default, add)
+    }
+
+    /// Like [`aggregate`](Self::aggregate), starting with what `init` gives.
+    pub fn aggregate_with<A: 'static>(
+        self,
+        store: impl Materialized<A>,
+        init: impl Fn() -> A + Send + Sync + 'static,
+        add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
+    ) -> KTable<K, A> {
         fold(
             self.0,
             "aggregate",
             store.store_options(),
-            from_default(add),
+            from_initial(init, add),
         )
     }
 
@@ -96,11 +108,22 @@ impl<K: Key, V: 'static> KGroupedTable<K, V> {
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
         subtract: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
     ) -> KTable<K, A> {
+        self.aggregate_with(store, A::default, add, subtract)
+    }
+
+    /// Like [`aggregate`](Self::aggregate), starting with what `init` gives.
+    pub fn aggregate_with<A: 'static>(
+        self,
+        store: impl Materialized<A>,
+        init: impl Fn() -> A + Send + Sync + 'static,
+        add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
+        subtract: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
+    ) -> KTable<K, A> {
         fold(
             self.0,
             "aggregate",
             store.store_options(),
-            of_changes(from_default(add), subtract),
+            of_changes(from_initial(init, add), subtract),
         )
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::change::Changes;
 use super::grouped::count;
 use super::{Change, KStream, Materialized, StoreOptions};
-use crate::operator::aggregate::{Fold, from_default, from_first};
+use crate::operator::aggregate::{Fold, from_default, from_first, from_initial};
 use crate::operator::session::Sessions;
 use crate::operator::windowed::{self, Windowing};
 use crate::time::WindowKind;
@@ -94,7 +94,17 @@ impl<K: Key, V: 'static> WindowedStream<K, V, TimeWindows> {
         store: impl Materialized<A>,
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
     ) -> WindowedTable<K, A> {
-        self.fold("aggregate", store.store_options(), from_default(add))
+        self.aggregate_with(store, A::default, add)
+    }
+
+    /// Like [`aggregate`](Self::aggregate), starting with what `init` gives.
+    pub fn aggregate_with<A: 'static>(
+        self,
+        store: impl Materialized<A>,
+        init: impl Fn() -> A + Send + Sync + 'static,
+        add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
+    ) -> WindowedTable<K, A> {
+        self.fold("aggregate", store.store_options(), from_initial(init, add))
     }
 
     fn fold<A: 'static>(
@@ -148,7 +158,17 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SlidingWindows> {
         store: impl Materialized<A>,
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
     ) -> WindowedTable<K, A> {
-        self.fold("aggregate", store.store_options(), from_default(add))
+        self.aggregate_with(store, A::default, add)
+    }
+
+    /// Like [`aggregate`](Self::aggregate), starting with what `init` gives.
+    pub fn aggregate_with<A: 'static>(
+        self,
+        store: impl Materialized<A>,
+        init: impl Fn() -> A + Send + Sync + 'static,
+        add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
+    ) -> WindowedTable<K, A> {
+        self.fold("aggregate", store.store_options(), from_initial(init, add))
     }
 
     fn fold<A: 'static>(
@@ -218,7 +238,24 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
         merge: impl Fn(&K, A, &mut A) + Send + Sync + 'static,
     ) -> WindowedTable<K, A> {
-        self.fold("aggregate", store.store_options(), from_default(add), merge)
+        self.aggregate_with(store, A::default, add, merge)
+    }
+
+    /// Like [`aggregate`](Self::aggregate), starting with what `init` gives.
+    /// Each of two sessions that are merged has started with it.
+    pub fn aggregate_with<A: 'static>(
+        self,
+        store: impl Materialized<A>,
+        init: impl Fn() -> A + Send + Sync + 'static,
+        add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
+        merge: impl Fn(&K, A, &mut A) + Send + Sync + 'static,
+    ) -> WindowedTable<K, A> {
+        self.fold(
+            "aggregate",
+            store.store_options(),
+            from_initial(init, add),
+            merge,
+        )
     }
 
     fn fold<A: 'static>(

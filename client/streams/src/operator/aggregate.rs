@@ -16,11 +16,22 @@ pub(crate) trait Fold<K, V, A>:
 
 impl<K, V, A, F: Fn(&K, &V, &mut Option<Rc<A>>) + Send + Sync + 'static> Fold<K, V, A> for F {}
 
-pub(crate) fn from_default<K, V, A: Default>(
+pub(crate) fn from_default<K, V, A: Default + 'static>(
+    add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
+) -> impl Fold<K, V, A> {
+    from_initial(A::default, add)
+}
+
+pub(crate) fn from_initial<K, V, A>(
+    init: impl Fn() -> A + Send + Sync + 'static,
     add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
 ) -> impl Fold<K, V, A> {
     move |key: &K, value: &V, aggregate: &mut Option<Rc<A>>| {
-        add(key, value, unshared(aggregate.get_or_insert_default()));
+        add(
+            key,
+            value,
+            unshared(aggregate.get_or_insert_with(|| Rc::new(init()))),
+        );
     }
 }
 

@@ -76,3 +76,21 @@ fn a_record_is_decoded_once_for_its_time_and_its_value() {
     assert_eq!(driver.out(), "k=7@7 k=5@5");
     assert_eq!(CALLS.load(Ordering::Relaxed), 2);
 }
+
+#[test]
+fn a_minimum_starts_from_its_initializer() {
+    let mut driver = driver(|builder| {
+        let grouped = builder.stream::<String, u64>("in", Text).group_by_key();
+        grouped
+            .aggregate_with(
+                "least",
+                || u64::MAX,
+                |_, &it, least| *least = it.min(*least),
+            )
+            .to("out", Text);
+    });
+    for value in ["7", "9", "3"] {
+        driver.send("in", "k", value, 0);
+    }
+    assert_eq!(driver.out(), "k=7@0 k=7@0 k=3@0");
+}
