@@ -137,6 +137,7 @@
 //! | `Materialized`, `Repartitioned` | a name, or a [`Store`] or [`Repartition`] |
 //! | `Initializer`, `Aggregator` | `Default` or [`aggregate_with`](KGroupedStream::aggregate_with), and a closure that changes the aggregate in place |
 //! | `Windowed<K>` as the key | [`Windowed<V>`] as the value |
+//! | `ValueMapperWithKey` | [`map_values_with_key`](KStream::map_values_with_key) and its like |
 //! | `toStream()` | [`updates`](KTable::updates), [`changes`](KTable::changes) or [`to`](KTable::to) |
 //! | `suppress` | [`on_window_close`](WindowedTable::on_window_close), [`at_most_every`](KTable::at_most_every) |
 //! | a cache size of 0 | [`emit_every_update`](KTable::emit_every_update) |
@@ -193,7 +194,10 @@ pub use handlers::{BoxError, DropReason, ErrorResponse, RecordPosition, TaskErro
 pub use metrics::{
     OperatorMetrics, StoreMetrics, StreamsMetrics, TaskId, TaskMetrics, TaskState, WorkerMetrics,
 };
-pub use operator::{InitContext, KeyValueStore, Processor, ProcessorContext};
+pub use operator::{
+    FixedKeyProcessor, FixedKeyProcessorContext, InitContext, KeyValueStore, Processor,
+    ProcessorContext,
+};
 pub use query::{QueryError, ReadOnlyStore, ReadOnlyWindowStore, StoreRange};
 pub use streams::Streams;
 pub use test_driver::{TestDriver, TestDriverError, TestRecord};

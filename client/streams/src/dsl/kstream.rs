@@ -1,4 +1,4 @@
-//! Streams, and their operators except for joins.
+//! Streams, and their operators except for joins and mappings of values.
 
 use std::borrow::Cow;
 use std::convert::Infallible;
@@ -13,10 +13,13 @@ use super::repartition::TopicOptions;
 use super::{KGroupedStream, KTable, Materialized, Repartitioned};
 use crate::codec::decode_value;
 use crate::operator::source::source;
-use crate::operator::{LateTopic, process, table};
+use crate::operator::{FixedKey, LateTopic, process, table};
 use crate::task::{Context, Flow, Next};
 use crate::topology::{Node, Port, Recipe, recipe};
-use crate::{BoxError, Codec, Encode, InitContext, Key, Processor, TaskErrorKind, TopologyError};
+use crate::{
+    BoxError, Codec, Encode, FixedKeyProcessor, InitContext, Key, Processor, TaskErrorKind,
+    TopologyError,
+};
 
 /// A stream of records, each with a key, a value and a time.
 ///
@@ -67,51 +70,6 @@ impl<K: Key, V: 'static> KStream<K, V> {
                 Err(cause) => cx.reject(TaskErrorKind::Process, cause.into()),
             }
         })
-    }
-
-    /// Replaces each value.
-    pub fn map_values<W: 'static>(
-        self,
-        map: impl Fn(V) -> W + Send + Sync + 'static,
-    ) -> KStream<K, W> {
-        self.try_map_values(move |value| Ok::<_, Infallible>(map(value)))
-    }
-
-    /// A [`map_values`](Self::map_values) that can fail.
-    pub fn try_map_values<W: 'static, E: Into<BoxError>>(
-        self,
-        map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static,
-    ) -> KStream<K, W> {
-        self.stateless("map_values", move |cx, next, key, value, time| {
-            match map(value) {
-                Ok(value) => next.send(cx, key, value, time),
-                Err(cause) => cx.reject(TaskErrorKind::Process, cause.into()),
-            }
-        })
-    }
-
-    /// Replaces each value with any number of them. An `Option` filters and maps at once.
-    pub fn flat_map_values<I: IntoIterator<Item: 'static>>(
-        self,
-        map: impl Fn(V) -> I + Send + Sync + 'static,
-    ) -> KStream<K, I::Item> {
-        self.try_flat_map_values(move |value| Ok::<_, Infallible>(map(value)))
-    }
-
-    /// A [`flat_map_values`](Self::flat_map_values) that can fail.
-    pub fn try_flat_map_values<I: IntoIterator<Item: 'static>, E: Into<BoxError>>(
-        self,
-        map: impl Fn(V) -> Result<I, E> + Send + Sync + 'static,
-    ) -> KStream<K, I::Item> {
-        self.stateless(
-            "flat_map_values",
-            move |cx, next, key, value, time| match map(value) {
-                Ok(values) => values
-                    .into_iter()
-                    .try_for_each(|value| next.send(cx, Cow::Borrowed(&*key), value, time)),
-                Err(cause) => cx.reject(TaskErrorKind::Process, cause.into()),
-            },
-        )
     }
 
     /// Replaces each record. May change the key.
@@ -258,6 +216,23 @@ impl<K: Key, V: 'static> KStream<K, V> {
         stores: &[&str],
         create: impl Fn(&mut InitContext<'_>) -> Result<P, BoxError> + Send + Sync + 'static,
     ) -> KStream<P::Key, P::Value> {
+        let node = self.processor(name, stores, process::process(create));
+        KStream::of(&self.draft, node).with_changed_key()
+    }
+
+    /// Like [`process`](Self::process), for a [`FixedKeyProcessor`], which needs no repartition
+    /// after it.
+    pub fn process_values<P: FixedKeyProcessor<K, V>>(
+        self,
+        name: &str,
+        stores: &[&str],
+        create: impl Fn(&mut InitContext<'_>) -> Result<P, BoxError> + Send + Sync + 'static,
+    ) -> KStream<K, P::Value> {
+        let recipe = process::process::<K, V, _>(move |init| create(init).map(FixedKey));
+        self.followed_by(self.processor(name, stores, recipe))
+    }
+
+    fn processor(&self, name: &str, stores: &[&str], recipe: Recipe) -> Node {
         self.draft.graph().check_name(name);
         let find = |&store: &&str| {
             let found = self
@@ -279,8 +254,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
         } else {
             self.partitioned_input_of(name)
         };
-        let node = Node::new(name.to_owned(), &[input], process::process(create));
-        KStream::of(&self.draft, node.using(&stores)).with_changed_key()
+        Node::new(name.to_owned(), &[input], recipe).using(&stores)
     }
 
     /// Writes the stream to a topic, partitioned by key.
@@ -398,7 +372,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
         }
     }
 
-    fn stateless<L: Key, W: 'static>(
+    pub(super) fn stateless<L: Key, W: 'static>(
         self,
         kind: &str,
         step: impl Fn(&mut Context<'_>, &Next<L, W>, Cow<'_, K>, V, i64) -> Flow + Send + Sync + 'static,

@@ -67,11 +67,20 @@ impl<K: Key, V: 'static> KTable<K, V> {
         self,
         map: impl Fn(&V) -> W + Send + Sync + 'static,
     ) -> KTable<K, W> {
+        self.map_values_with_key(move |_, row| map(row))
+    }
+
+    /// A [`map_values`](Self::map_values) that sees the key.
+    #[must_use]
+    pub fn map_values_with_key<W: 'static>(
+        self,
+        map: impl Fn(&K, &V) -> W + Send + Sync + 'static,
+    ) -> KTable<K, W> {
         let map = Arc::new(map);
         let recipe = recipe(Arc::clone(&map), |map, wiring| {
             let next = wiring.next_table();
             wiring.on_change_or_recheck::<K, V>(0, move |cx, key, change, time| {
-                let mapped = change.map(|change| change.map(&**map));
+                let mapped = change.map(|change| change.map(|row| map(key, row)));
                 next.send_or_recheck(cx, key, mapped.as_ref().map(Change::borrowed), time)
             });
         });
@@ -80,7 +89,9 @@ impl<K: Key, V: 'static> KTable<K, V> {
                 &self.changes.draft,
                 self.changes.consumer("map_values", recipe).passing_old(),
             ),
-            view: self.view.filter_map(move |_, row| Some(Rc::new(map(&row)))),
+            view: self
+                .view
+                .filter_map(move |key, row| Some(Rc::new(map(key, &row)))),
         }
     }
 

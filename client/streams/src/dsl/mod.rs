@@ -6,6 +6,7 @@ mod draft;
 mod grouped;
 mod kstream;
 mod kstream_joins;
+mod kstream_values;
 mod ktable;
 mod ktable_joins;
 mod repartition;

@@ -2,6 +2,7 @@
 //! operators of its own. Those without state are short enough to stand in the DSL itself.
 
 pub(crate) mod aggregate;
+mod fixed_key;
 pub(crate) mod foreign_key_join;
 mod key_value_store;
 pub(crate) mod process;
@@ -17,6 +18,8 @@ pub(crate) mod windowed;
 
 use std::sync::Arc;
 
+pub(crate) use fixed_key::FixedKey;
+pub use fixed_key::{FixedKeyProcessor, FixedKeyProcessorContext};
 pub use key_value_store::KeyValueStore;
 pub use process::{InitContext, Processor, ProcessorContext};
 

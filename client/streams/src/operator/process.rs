@@ -8,6 +8,7 @@ use std::time::Duration;
 use corelog_client::{Header, RecordHeader};
 use corelog_protocol::{PartitionIndex, Timestamp};
 
+use super::FixedKeyProcessorContext;
 use super::key_value_store::{Call, KeyValueStore};
 use crate::task::{Context, Flow, Next, Wiring};
 use crate::time::{Timer, check_time, millis};
@@ -139,6 +140,10 @@ impl<K: Key, V> ProcessorContext<'_, K, V> {
 
     /// Like [`forward`](Self::forward), with another time. It is checked like an input record's.
     pub fn forward_at(&mut self, key: K, value: V, timestamp: Timestamp) {
+        self.send(Cow::Owned(key), value, timestamp);
+    }
+
+    pub(super) fn send(&mut self, key: Cow<'_, K>, value: V, timestamp: Timestamp) {
         if self.downstream.is_err() {
             return;
         }
@@ -146,9 +151,7 @@ impl<K: Key, V> ProcessorContext<'_, K, V> {
         cx.replaced_headers = self.headers.as_deref().or(cx.replaced_headers);
         self.downstream =
             match check_time(timestamp.get(), cx.latest_accepted_time().max(self.time)) {
-                Ok(()) => self
-                    .next
-                    .send(&mut cx, Cow::Owned(key), value, timestamp.get()),
+                Ok(()) => self.next.send(&mut cx, key, value, timestamp.get()),
                 Err(cause) => cx.reject(TaskErrorKind::Timestamp, cause),
             };
     }
@@ -184,6 +187,25 @@ impl<K: Key, V> ProcessorContext<'_, K, V> {
     /// Replaces the headers of what is forwarded during the rest of this call.
     pub fn set_headers(&mut self, headers: impl IntoIterator<Item = RecordHeader>) {
         self.headers = Some(headers.into_iter().collect());
+    }
+
+    /// Runs a whole call with a context that can forward only under `key`.
+    pub(super) fn with_fixed_key<T>(
+        &mut self,
+        key: &K,
+        call: impl FnOnce(&mut FixedKeyProcessorContext<'_, K, V>) -> T,
+    ) -> T {
+        let context = ProcessorContext {
+            cx: self.cx.reborrow(),
+            next: self.next,
+            time: self.time,
+            headers: None,
+            downstream: Ok(()),
+        };
+        let mut fixed = FixedKeyProcessorContext { context, key };
+        let outcome = call(&mut fixed);
+        self.downstream = fixed.context.downstream;
+        outcome
     }
 }
 

@@ -94,3 +94,45 @@ fn a_minimum_starts_from_its_initializer() {
     }
     assert_eq!(driver.out(), "k=7@0 k=7@0 k=3@0");
 }
+
+struct Forward;
+
+impl FixedKeyProcessor<String, String> for Forward {
+    type Value = String;
+
+    fn process(
+        &mut self,
+        _: &String,
+        value: String,
+        context: &mut FixedKeyProcessorContext<'_, String, String>,
+    ) -> Result<(), BoxError> {
+        context.forward(value);
+        Ok(())
+    }
+}
+
+#[test]
+fn a_fixed_key_processor_neither_needs_nor_replaces_a_repartition() {
+    let count = |input: KStream<String, String>| {
+        input
+            .process_values("forward", &[], |_| Ok(Forward))
+            .group_by_key()
+            .count("counts");
+    };
+    build(|builder| count(stream(builder, "in"))).unwrap();
+    let rekeyed = build(|builder| count(stream(builder, "in").map(|key, value| (value, key))));
+    assert!(matches!(
+        rekeyed,
+        Err(TopologyError::MissingRepartition { .. })
+    ));
+}
+
+#[test]
+fn a_failure_behind_a_fixed_key_processor_ends_the_task() {
+    let mut driver = driver(|builder| {
+        let _ = stream(builder, "in")
+            .process_values("forward", &[], |_| Ok(Forward))
+            .try_filter(|_, _| Err("no"));
+    });
+    assert_eq!(failures::failure(&mut driver, "", 0).operator(), "filter-2");
+}
