@@ -135,6 +135,7 @@
 //! | `processing.guarantee` | always exactly once |
 //! | automatic repartitioning | [`repartition`](KStream::repartition); `build` tells where one is missing |
 //! | `Materialized`, `Repartitioned` | a name, or a [`Store`] or [`Repartition`] |
+//! | `StreamJoined` | a name, a [`Store`] or a [`JoinStore`] |
 //! | `Initializer`, `Aggregator` | `Default` or [`aggregate_with`](KGroupedStream::aggregate_with), and a closure that changes the aggregate in place |
 //! | `Windowed<K>` as the key | [`Windowed<V>`] as the value |
 //! | `ValueMapperWithKey` | [`map_values_with_key`](KStream::map_values_with_key) and its like |
@@ -186,8 +187,9 @@ pub use codec::{
     Codec, Decode, Encode, Json, JsonKey, Key, MessagePack, Nullable, Number, Raw, Text,
 };
 pub use dsl::{
-    Change, GlobalKTable, KGroupedStream, KGroupedTable, KStream, KTable, Materialized,
-    Repartition, Repartitioned, Store, StreamsBuilder, WindowedStream, WindowedTable, Windows,
+    Change, GlobalKTable, JoinStore, Joined, KGroupedStream, KGroupedTable, KStream, KTable,
+    Materialized, Repartition, Repartitioned, Store, StreamsBuilder, WindowedStream, WindowedTable,
+    Windows,
 };
 pub use error::StreamsError;
 pub use handlers::{BoxError, DropReason, ErrorResponse, RecordPosition, TaskError, TaskErrorKind};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{GlobalKTable, KStream, KTable, Materialized, StoreOptions};
+use super::{GlobalKTable, Joined, KStream, KTable, StoreOptions};
 use crate::operator::LateTopic;
 use crate::operator::stream_join::{self, Held, HeldCodec, SideSpec};
 use crate::operator::table_join::{self, JoinKind, Joiner};
@@ -21,7 +21,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
         self,
         other: KStream<K, W>,
         windows: JoinWindows,
-        store: impl Materialized<V> + Materialized<W>,
+        store: impl Joined<V, W>,
         joiner: impl Fn(&K, &V, &W) -> R + Send + Sync + 'static,
     ) -> KStream<K, R> {
         self.with_stream(
@@ -39,7 +39,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
         self,
         other: KStream<K, W>,
         windows: JoinWindows,
-        store: impl Materialized<V> + Materialized<W>,
+        store: impl Joined<V, W>,
         joiner: impl Fn(&K, &V, Option<&W>) -> R + Send + Sync + 'static,
     ) -> KStream<K, R> {
         self.with_stream(
@@ -56,7 +56,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
         self,
         other: KStream<K, W>,
         windows: JoinWindows,
-        store: impl Materialized<V> + Materialized<W>,
+        store: impl Joined<V, W>,
         joiner: impl Fn(&K, Option<&V>, Option<&W>) -> R + Send + Sync + 'static,
     ) -> KStream<K, R> {
         self.with_stream(
@@ -126,12 +126,11 @@ impl<K: Key, V: 'static> KStream<K, V> {
         mut other: KStream<K, W>,
         kind: JoinKind,
         windows: JoinWindows,
-        store: &(impl Materialized<V> + Materialized<W>),
+        store: &impl Joined<V, W>,
         joiner: impl Joiner<K, V, W, R>,
     ) -> KStream<K, R> {
         self.draft.assert_same(&other.draft);
-        let (left, right): (StoreOptions<V>, StoreOptions<W>) =
-            (store.store_options(), store.store_options());
+        let (left, right) = store.join_options();
         self.draft.forbid_retention(&left);
         let name = format!("join-{}", left.name);
         let spans = TimelineSpans::new(windows.grace, windows.before + windows.after);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::change::Changes;
-use super::{KTable, Materialized, StoreOptions};
+use super::{Joined, KTable, Materialized, StoreOptions};
 use crate::Key;
 use crate::operator::foreign_key_join::{
     self, ForeignKey, PartitionCodec, Response, Subscriber, Subscription,
@@ -57,11 +57,12 @@ impl<K: Key, V: 'static> KTable<K, V> {
     /// numbers of partitions may differ.
     ///
     /// A change passes the repartition topics `<store>-subscriptions` and `<store>-responses`, so
-    /// its result follows two commits later. The codec of `store` also carries the rows of `other`.
+    /// its result follows two commits later. The codec of `store`, or the
+    /// [second](crate::Store::with_codecs) one, carries the rows of `other`.
     pub fn join_on<F: Key, W: 'static, R: 'static>(
         self,
         other: KTable<F, W>,
-        store: impl Materialized<R> + Materialized<W>,
+        store: impl Joined<R, W>,
         foreign_key: impl Fn(&K, &V) -> Option<F> + Send + Sync + 'static,
         joiner: impl Fn(&K, &V, &W) -> R + Send + Sync + 'static,
     ) -> KTable<K, R> {
@@ -78,7 +79,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
     pub fn left_join_on<F: Key, W: 'static, R: 'static>(
         self,
         other: KTable<F, W>,
-        store: impl Materialized<R> + Materialized<W>,
+        store: impl Joined<R, W>,
         foreign_key: impl Fn(&K, &V) -> Option<F> + Send + Sync + 'static,
         joiner: impl Fn(&K, &V, Option<&W>) -> R + Send + Sync + 'static,
     ) -> KTable<K, R> {
@@ -118,7 +119,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
         self,
         right: KTable<F, W>,
         kind: JoinKind,
-        store: &(impl Materialized<R> + Materialized<W>),
+        store: &impl Joined<R, W>,
         foreign_key: impl Fn(&K, &V) -> Option<F> + Send + Sync + 'static,
         joiner: impl Fn(&K, &V, Option<&W>) -> Option<R> + Send + Sync + 'static,
     ) -> KTable<K, R> {
@@ -128,7 +129,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
         draft.assert_same(&right.changes.draft);
         let foreign_key: ForeignKey<K, V, F> =
             Arc::new(move |key, row| foreign_key(key, row).filter(|foreign| !foreign.is_null()));
-        let options: StoreOptions<W> = store.store_options();
+        let (results, options) = store.join_options();
         let subscribers = options.derive("-subscriptions", |_| PartitionCodec);
         let StoreOptions { name, codec, .. } = options;
         let subscriptions = draft.graph().add_topic_of_changes(&subscribers.name, None);
@@ -141,7 +142,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
             Origin::Changelog,
         );
         let subscribers = draft.graph().add_store(subscribers.private());
-        let results = draft.add_table_store::<K, R>(store.store_options());
+        let results = draft.add_table_store::<K, R>(results);
 
         let recipe = foreign_key_join::subscribe(subscriptions, kind, Arc::clone(&foreign_key));
         draft.add(Node::new(format!("subscribe-{name}"), &[left], recipe).writing([subscriptions]));

@@ -136,3 +136,26 @@ fn a_failure_behind_a_fixed_key_processor_ends_the_task() {
     });
     assert_eq!(failures::failure(&mut driver, "", 0).operator(), "filter-2");
 }
+
+#[test]
+fn a_join_takes_a_codec_for_each_type() {
+    let store = || Store::named("join").with_codecs(Number, Raw);
+    let sum = |_: &String, number: &u64, bytes: &Vec<u8>| number + bytes.len() as u64;
+    let streams = driver(|builder| {
+        let (left, right) = (builder.stream("a", Text), builder.stream("b", Raw));
+        left.join(right, JoinWindows::within(ms(1)), store(), sum)
+            .to("out", Text);
+    });
+    let tables = driver(|builder| {
+        let (left, right) = (builder.table("a", Text, "a"), builder.table("b", Raw, "b"));
+        left.join_on(right, store(), |key: &String, _| Some(key.clone()), sum)
+            .to("out", Text);
+    });
+    for mut driver in [streams, tables] {
+        for (topic, value) in [("a", "10"), ("b", "xy"), ("a", "20")] {
+            driver.send(topic, "k", value, 0);
+            driver.restart().unwrap();
+        }
+        assert_eq!(driver.out(), "k=12@0 k=22@0");
+    }
+}
