@@ -137,7 +137,7 @@
 //! | `Materialized`, `Repartitioned` | a name, or a [`Store`] or [`Repartition`] |
 //! | `StreamJoined` | a name, a [`Store`] or a [`JoinStore`] |
 //! | `Initializer`, `Aggregator` | `Default` or [`aggregate_with`](KGroupedStream::aggregate_with), and a closure that changes the aggregate in place |
-//! | `Windowed<K>` as the key | [`Windowed<V>`] as the value |
+//! | `Windowed<K>` as the key | [`Windowed<V>`] as the value; [`to`](WindowedTable::to) writes a [`WindowedKey`] |
 //! | `ValueMapperWithKey` | [`map_values_with_key`](KStream::map_values_with_key) and its like |
 //! | `toStream()` | [`updates`](KTable::updates), [`changes`](KTable::changes) or [`to`](KTable::to) |
 //! | `suppress` | [`on_window_close`](WindowedTable::on_window_close), [`at_most_every`](KTable::at_most_every) |
@@ -187,9 +187,9 @@ pub use codec::{
     Codec, Decode, Encode, Json, JsonKey, Key, MessagePack, Nullable, Number, Raw, Text,
 };
 pub use dsl::{
-    Change, GlobalKTable, JoinStore, Joined, KGroupedStream, KGroupedTable, KStream, KTable,
-    Materialized, Repartition, Repartitioned, Store, StreamsBuilder, WindowedStream, WindowedTable,
-    Windows,
+    Change, FixedWindows, GlobalKTable, JoinStore, Joined, KGroupedStream, KGroupedTable, KStream,
+    KTable, Materialized, Repartition, Repartitioned, Store, StreamsBuilder, WindowedStream,
+    WindowedTable, Windows,
 };
 pub use error::StreamsError;
 pub use handlers::{BoxError, DropReason, ErrorResponse, RecordPosition, TaskError, TaskErrorKind};
@@ -205,7 +205,7 @@ pub use streams::Streams;
 pub use test_driver::{TestDriver, TestDriverError, TestRecord};
 pub use time::{
     JoinWindows, PunctuationType, Schedule, SessionWindows, SlidingWindows, TimeWindows, Window,
-    Windowed,
+    Windowed, WindowedKey,
 };
 pub use topology::{Topology, TopologyError};
 pub use working_set::StateError;

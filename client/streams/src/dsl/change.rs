@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::draft::Draft;
 use super::{KStream, StoreOptions};
-use crate::Key;
 use crate::codec::ChangeCodec;
 use crate::operator::suppress;
 use crate::time::{WindowKind, millis};
 use crate::topology::{Node, Port, Recipe, StoreSpec, recipe};
 use crate::working_set::TimelineSpans;
+use crate::{Encode, Key};
 
 /// A row of a table before and after a change. A tombstone for an absent key has neither value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -102,6 +102,17 @@ impl<K: Key, V: 'static> Changes<K, V> {
             });
         });
         KStream::of(&self.draft, self.consumer(kind, recipe))
+    }
+
+    pub(super) fn into_topic(self, topic: &str, codec: impl Encode<V>) {
+        let draft = &self.draft;
+        let topic = draft.graph().add_topic(topic);
+        let recipe = recipe(codec, move |codec, wiring| {
+            wiring.on_change::<K, V>(0, move |cx, key, change, time| {
+                cx.write(topic, key, change.new, &*codec, time)
+            });
+        });
+        draft.add(self.consumer("sink", recipe).writing([topic]));
     }
 
     pub(super) fn at_most_every(self, interval: Duration, options: &StoreOptions<V>) -> Self

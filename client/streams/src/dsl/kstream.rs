@@ -35,6 +35,8 @@ pub struct KStream<K, V> {
     port: Port,
     /// The last operator since the last topic that may have changed the key.
     key_changed_by: Option<usize>,
+    /// The records are results of windows, which their keys do not tell apart.
+    has_window_in_value: bool,
     pub(super) late: Option<LateTopic<V>>,
     key: PhantomData<fn() -> K>,
 }
@@ -168,6 +170,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
         node.inputs.push(other.input_of(&node.name));
         Self {
             key_changed_by: self.key_changed_by.or(other.key_changed_by),
+            has_window_in_value: self.has_window_in_value || other.has_window_in_value,
             ..Self::of(&self.draft, node)
         }
     }
@@ -260,6 +263,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
     /// Writes the stream to a topic, partitioned by key.
     pub fn to(self, topic: &str, codec: impl Encode<V>) {
         let topic = self.draft.graph().add_topic(topic);
+        self.draft.graph().topics[topic].has_window_in_value |= self.has_window_in_value;
         self.sink(topic, Arc::new(codec));
     }
 
@@ -298,6 +302,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
             draft: draft.clone(),
             port,
             key_changed_by: None,
+            has_window_in_value: false,
             late: None,
             key: PhantomData,
         }
@@ -312,13 +317,22 @@ impl<K: Key, V: 'static> KStream<K, V> {
     pub(super) fn followed_by<L: Key, W: 'static>(&self, node: Node) -> KStream<L, W> {
         KStream {
             key_changed_by: self.key_changed_by,
+            has_window_in_value: self.has_window_in_value,
             ..KStream::of(&self.draft, node)
+        }
+    }
+
+    pub(super) fn with_window_in_value(self) -> Self {
+        Self {
+            has_window_in_value: true,
+            ..self
         }
     }
 
     fn with_changed_key(self) -> Self {
         Self {
             key_changed_by: Some(self.port.node),
+            has_window_in_value: false,
             ..self
         }
     }

@@ -140,14 +140,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
 
     /// Writes new values to a topic, and tombstones for deletions.
     pub fn to(self, topic: &str, codec: impl Encode<V>) {
-        let draft = &self.changes.draft;
-        let topic = draft.graph().add_topic(topic);
-        let recipe = recipe(codec, move |codec, wiring| {
-            wiring.on_change::<K, V>(0, move |cx, key, change, time| {
-                cx.write(topic, key, change.new, &*codec, time)
-            });
-        });
-        draft.add(self.changes.consumer("sink", recipe).writing([topic]));
+        self.changes.into_topic(topic, codec);
     }
 
     /// Gives each row a group and the value that it contributes there, for an aggregation.

@@ -23,4 +23,4 @@ pub use ktable::{GlobalKTable, KTable};
 pub use repartition::{Repartition, Repartitioned};
 pub(crate) use store::StoreOptions;
 pub use store::{Materialized, Store};
-pub use windowed::{WindowedStream, WindowedTable, Windows};
+pub use windowed::{FixedWindows, WindowedStream, WindowedTable, Windows};

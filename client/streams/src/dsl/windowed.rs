@@ -1,5 +1,6 @@
 //! Aggregations in windows, and their results.
 
+use std::marker::PhantomData;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,12 @@ use crate::{Encode, Key, SessionWindows, SlidingWindows, TimeWindows, Windowed};
 /// The kinds of windows that [`windowed_by`](crate::KGroupedStream::windowed_by) takes. Sealed.
 pub trait Windows: Sealed {}
 
+/// The kinds of windows whose bounds never change: all but sessions. Sealed.
+#[diagnostic::on_unimplemented(
+    note = "a longer session replaces shorter ones: use `changes`, `to` or `on_window_close`"
+)]
+pub trait FixedWindows: Windows {}
+
 pub trait Sealed {}
 
 impl Sealed for TimeWindows {}
@@ -27,6 +34,8 @@ impl Sealed for SessionWindows {}
 impl Windows for TimeWindows {}
 impl Windows for SlidingWindows {}
 impl Windows for SessionWindows {}
+impl FixedWindows for TimeWindows {}
+impl FixedWindows for SlidingWindows {}
 
 /// A stream that is grouped by key and window.
 ///
@@ -52,7 +61,7 @@ impl<K: Key, V: 'static, W: Windows> WindowedStream<K, V, W> {
         spec: StoreSpec,
         windowing: impl Windowing<K, A>,
         fold: impl Fold<K, V, A>,
-    ) -> WindowedTable<K, A> {
+    ) -> WindowedTable<K, A, W> {
         let mut stream = self.stream;
         stream.require_every_update();
         let (store, late_topic) = (stream.draft.graph().add_store(spec), stream.late_topic());
@@ -64,8 +73,9 @@ impl<K: Key, V: 'static, W: Windows> WindowedStream<K, V, W> {
                 .writing(late_topic),
         );
         WindowedTable {
-            finals: KStream::at(&stream.draft, changes.port.second()),
+            finals: KStream::at(&stream.draft, changes.port.second()).with_window_in_value(),
             changes,
+            windows: PhantomData,
         }
     }
 }
@@ -136,7 +146,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, TimeWindows> {
 
 impl<K: Key, V: 'static> WindowedStream<K, V, SlidingWindows> {
     /// Counts the records of each key and window.
-    pub fn count(self, store: impl Materialized<u64>) -> WindowedTable<K, u64> {
+    pub fn count(self, store: impl Materialized<u64>) -> WindowedTable<K, u64, SlidingWindows> {
         self.fold("count", store.store_options(), from_default(count))
     }
 
@@ -145,7 +155,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SlidingWindows> {
         self,
         store: impl Materialized<V>,
         reduce: impl Fn(&mut V, &V) + Send + Sync + 'static,
-    ) -> WindowedTable<K, V>
+    ) -> WindowedTable<K, V, SlidingWindows>
     where
         V: Clone,
     {
@@ -157,7 +167,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SlidingWindows> {
         self,
         store: impl Materialized<A>,
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
-    ) -> WindowedTable<K, A> {
+    ) -> WindowedTable<K, A, SlidingWindows> {
         self.aggregate_with(store, A::default, add)
     }
 
@@ -167,7 +177,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SlidingWindows> {
         store: impl Materialized<A>,
         init: impl Fn() -> A + Send + Sync + 'static,
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
-    ) -> WindowedTable<K, A> {
+    ) -> WindowedTable<K, A, SlidingWindows> {
         self.fold("aggregate", store.store_options(), from_initial(init, add))
     }
 
@@ -176,7 +186,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SlidingWindows> {
         kind: &str,
         options: StoreOptions<A>,
         fold: impl Fold<K, V, A>,
-    ) -> WindowedTable<K, A> {
+    ) -> WindowedTable<K, A, SlidingWindows> {
         let windows @ SlidingWindows { difference, grace } = self.windows;
         let visible =
             self.stream.draft.retention(&options, difference + grace) - difference - grace;
@@ -201,7 +211,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SlidingWindows> {
 
 impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
     /// Counts the records of each session.
-    pub fn count(self, store: impl Materialized<u64>) -> WindowedTable<K, u64> {
+    pub fn count(self, store: impl Materialized<u64>) -> WindowedTable<K, u64, SessionWindows> {
         self.fold(
             "count",
             store.store_options(),
@@ -215,7 +225,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
         self,
         store: impl Materialized<V>,
         reduce: impl Fn(&mut V, &V) + Send + Sync + 'static,
-    ) -> WindowedTable<K, V>
+    ) -> WindowedTable<K, V, SessionWindows>
     where
         V: Clone,
     {
@@ -237,7 +247,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
         store: impl Materialized<A>,
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
         merge: impl Fn(&K, A, &mut A) + Send + Sync + 'static,
-    ) -> WindowedTable<K, A> {
+    ) -> WindowedTable<K, A, SessionWindows> {
         self.aggregate_with(store, A::default, add, merge)
     }
 
@@ -249,7 +259,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
         init: impl Fn() -> A + Send + Sync + 'static,
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
         merge: impl Fn(&K, A, &mut A) + Send + Sync + 'static,
-    ) -> WindowedTable<K, A> {
+    ) -> WindowedTable<K, A, SessionWindows> {
         self.fold(
             "aggregate",
             store.store_options(),
@@ -264,7 +274,7 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
         options: StoreOptions<A>,
         fold: impl Fold<K, V, A>,
         merge: impl Fn(&K, A, &mut A) + Send + Sync + 'static,
-    ) -> WindowedTable<K, A> {
+    ) -> WindowedTable<K, A, SessionWindows> {
         let SessionWindows { gap, grace } = self.windows;
         let visible = self.stream.draft.retention(&options, gap + grace) - grace;
         let spans = TimelineSpans {
@@ -279,21 +289,23 @@ impl<K: Key, V: 'static> WindowedStream<K, V, SessionWindows> {
 }
 
 /// An aggregate for each key and window. A result has the time of the latest record in it.
-pub struct WindowedTable<K, V> {
+pub struct WindowedTable<K, V, W = TimeWindows> {
     changes: Changes<WindowedKey<K>, V>,
     finals: KStream<K, Windowed<V>>,
+    windows: PhantomData<W>,
 }
 
-impl<K, V: Clone + 'static> Clone for WindowedTable<K, V> {
+impl<K, V: Clone + 'static, W> Clone for WindowedTable<K, V, W> {
     fn clone(&self) -> Self {
         Self {
             changes: self.changes.clone(),
             finals: self.finals.clone(),
+            windows: PhantomData,
         }
     }
 }
 
-impl<K: Key, V: 'static> WindowedTable<K, V> {
+impl<K: Key, V: 'static, W: Windows> WindowedTable<K, V, W> {
     /// One final result for each key and window, when the window closes.
     ///
     /// Only stream time closes windows: the last ones of a partition wait for a later record,
@@ -304,13 +316,26 @@ impl<K: Key, V: 'static> WindowedTable<K, V> {
     }
 
     /// The running results: one for each changed window and commit.
+    ///
+    /// Sessions have only [`changes`](Self::changes): without the deletions, a consumer would count
+    /// a session again in each that replaces it.
+    ///
+    /// ```compile_fail,E0277
+    /// # use corelog_streams::*;
+    /// fn updates(sessions: WindowedTable<String, u64, SessionWindows>) {
+    ///     sessions.updates();
+    /// }
+    /// ```
     pub fn updates(self) -> KStream<K, Windowed<V>>
     where
         V: Clone,
+        W: FixedWindows,
     {
-        self.changes.into_stream("updates", |row, change| {
-            Some((&row.key, Windowed::new(row.window, change.new?.clone())))
-        })
+        self.changes
+            .into_stream("updates", |row, change| {
+                Some((&row.key, Windowed::new(row.window, change.new?.clone())))
+            })
+            .with_window_in_value()
     }
 
     /// Like [`updates`](Self::updates), with the old values, and with the deletion of each session
@@ -324,6 +349,13 @@ impl<K: Key, V: 'static> WindowedTable<K, V> {
             .into_stream("changes", |row, change| {
                 Some((&row.key, Windowed::new(row.window, change.map(V::clone))))
             })
+            .with_window_in_value()
+    }
+
+    /// Writes the running results under their [`WindowedKey`], and tombstones for replaced
+    /// sessions. A compacted topic then keeps every window; of the streams above, one for each key.
+    pub fn to(self, topic: &str, codec: impl Encode<V>) {
+        self.changes.into_topic(topic, codec);
     }
 
     /// See [`KTable::emit_every_update`](crate::KTable::emit_every_update).
@@ -342,7 +374,7 @@ impl<K: Key, V: 'static> WindowedTable<K, V> {
     {
         Self {
             changes: self.changes.at_most_every(interval, &store.store_options()),
-            finals: self.finals,
+            ..self
         }
     }
 }

@@ -39,6 +39,7 @@ pub(crate) struct Topic {
     pub(crate) name: Arc<str>,
     pub(crate) id: TopicId,
     pub(crate) partitions: usize,
+    is_compacted: bool,
     pub(crate) delete_retention_ms: i64,
     /// Whether the broker deletes records by their age or size.
     has_retention: bool,
@@ -86,6 +87,7 @@ impl Topic {
             name: described.name.as_str().into(),
             id: described.id,
             partitions: described.partitions.len(),
+            is_compacted: config("cleanup.policy").is_some_and(|it| it.contains("compact")),
             delete_retention_ms: config("delete.retention.ms")
                 .and_then(|it| it.parse().ok())
                 .unwrap_or(0),
@@ -328,6 +330,14 @@ impl<'a> Plan<'a> {
             by_id: found(&self.by_id),
             of_stores: found(&self.of_stores),
         };
+        for (spec, topic) in self.topology.topics().iter().zip(&topics.by_id) {
+            if spec.has_window_in_value && topic.is_compacted {
+                warn!(
+                    topic = &*topic.name,
+                    "compaction will keep one window of each key: write a `WindowedKey`, or set cleanup.policy=delete"
+                );
+            }
+        }
         for (store, topic) in self.topology.stores().iter().zip(&topics.of_stores) {
             if topic.has_retention {
                 let remedy = match store.layout {

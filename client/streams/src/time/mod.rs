@@ -4,6 +4,7 @@
 mod punctuation;
 mod stream_time;
 mod window_kind;
+mod windowed_key;
 mod windows;
 
 use std::time::Duration;
@@ -12,7 +13,7 @@ pub(crate) use punctuation::Timer;
 pub use punctuation::{PunctuationType, Schedule};
 pub(crate) use stream_time::{Progress, StreamTime};
 pub(crate) use window_kind::WindowKind;
-pub(crate) use windows::WindowedKey;
+pub use windowed_key::WindowedKey;
 pub use windows::{JoinWindows, SessionWindows, SlidingWindows, TimeWindows, Window, Windowed};
 
 use crate::BoxError;

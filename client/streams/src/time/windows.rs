@@ -6,8 +6,6 @@ use corelog_protocol::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::millis;
-use crate::codec::take_array;
-use crate::{BoxError, Key};
 
 /// The bounds of a window. It serializes them as milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -66,30 +64,6 @@ impl<V> Windowed<V> {
     /// Pairs a window with its result.
     pub const fn new(window: Window, value: V) -> Self {
         Self { window, value }
-    }
-}
-
-/// The key of a row of a windowed table, on its way between operators.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub(crate) struct WindowedKey<K> {
-    pub(crate) window: Window,
-    pub(crate) key: K,
-}
-
-impl<K: Key> Key for WindowedKey<K> {
-    fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError> {
-        self.window.start.get().encode(out)?;
-        self.window.end.get().encode(out)?;
-        self.key.encode(out)
-    }
-
-    fn decode(mut bytes: &[u8]) -> Result<Self, BoxError> {
-        let start = i64::from_be_bytes(take_array(&mut bytes)?);
-        let end = i64::from_be_bytes(take_array(&mut bytes)?);
-        Ok(Self {
-            window: Window::of_millis(start, end),
-            key: K::decode(bytes)?,
-        })
     }
 }
 

@@ -9,6 +9,8 @@ pub(crate) struct TopicSpec {
     pub(crate) partitions: Option<u32>,
     /// It is internal, and has a table's changes, each of which builds on those before.
     pub(crate) carries_changes: bool,
+    /// It gets results of windows under plain keys, so compaction would keep one window of each.
+    pub(crate) has_window_in_value: bool,
 }
 
 impl TopicSpec {

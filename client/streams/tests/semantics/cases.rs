@@ -227,13 +227,13 @@ fn hopping(wiring: &Wiring) -> WindowedTable<String, String> {
     windowed.late_to(LATE, Text).aggregate(STORE, append)
 }
 
-fn sliding(wiring: &Wiring) -> WindowedTable<String, String> {
+fn sliding(wiring: &Wiring) -> WindowedTable<String, String, SlidingWindows> {
     let windows = SlidingWindows::with_difference(wiring.size).grace(wiring.grace);
     let windowed = wiring.stream().group_by_key().windowed_by(windows);
     windowed.late_to(LATE, Text).aggregate(STORE, append)
 }
 
-fn session(wiring: &Wiring) -> WindowedTable<String, String> {
+fn session(wiring: &Wiring) -> WindowedTable<String, String, SessionWindows> {
     let windows = SessionWindows::with_gap(wiring.size).grace(wiring.grace);
     let windowed = wiring.stream().group_by_key().windowed_by(windows);
     windowed

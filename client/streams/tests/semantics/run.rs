@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use corelog_streams::{
     GlobalKTable, KStream, KTable, Nullable, StreamsBuilder, TestDriver, Text, Window,
-    WindowedTable,
+    WindowedTable, Windows,
 };
 
 use super::cases::Case;
@@ -141,7 +141,7 @@ impl Wiring {
 
     pub(super) fn sink_changes<V: Clone + Display + 'static>(
         &self,
-        mut table: WindowedTable<String, V>,
+        mut table: WindowedTable<String, V, impl Windows>,
     ) {
         match self.every_update {
             true => table = table.emit_every_update(),
@@ -153,7 +153,7 @@ impl Wiring {
         changes.to(OUTPUT, Nullable(Text));
     }
 
-    pub(super) fn sink_finals(&self, table: WindowedTable<String, String>) {
+    pub(super) fn sink_finals(&self, table: WindowedTable<String, String, impl Windows>) {
         self.sink(
             table
                 .on_window_close()

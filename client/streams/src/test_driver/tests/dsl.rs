@@ -159,3 +159,26 @@ fn a_join_takes_a_codec_for_each_type() {
         assert_eq!(driver.out(), "k=12@0 k=22@0");
     }
 }
+
+#[test]
+fn only_sinks_that_lack_the_window_in_the_key_are_unfit_for_compaction() {
+    let topology = build(|builder| {
+        let counts = stream(builder, "in")
+            .group_by_key()
+            .windowed_by(TimeWindows::tumbling(ms(10)))
+            .count("counts");
+        let finals = counts.clone().on_window_close();
+        finals.clone().map_values(|it| it.value).to("finals", Text);
+        finals
+            .map(|key, it| (WindowedKey::new(key, it.window), it.value))
+            .to("keyed", Text);
+        counts.clone().updates().to("updates", Json);
+        counts.to("table", Text);
+    })
+    .unwrap();
+    let unfit = topology.topics().iter().filter(|it| it.has_window_in_value);
+    assert_eq!(
+        Vec::from_iter(unfit.map(|it| &it.short_name)),
+        ["finals", "updates"]
+    );
+}

@@ -87,17 +87,20 @@ fn the_longest_spans_overflow_nothing() {
         let results = [
             grouped()
                 .windowed_by(TimeWindows::tumbling(MAX).grace(MAX))
-                .count("a"),
+                .count("a")
+                .on_window_close(),
             grouped()
                 .windowed_by(SlidingWindows::with_difference(MAX).grace(MAX))
-                .count("b"),
+                .count("b")
+                .on_window_close(),
             grouped()
                 .windowed_by(SessionWindows::with_gap(MAX).grace(MAX))
                 .count("c")
-                .at_most_every(MAX, "d"),
+                .at_most_every(MAX, "d")
+                .on_window_close(),
         ];
         for result in results {
-            result.on_window_close().to("out", Json);
+            result.to("out", Json);
         }
         input
             .clone()

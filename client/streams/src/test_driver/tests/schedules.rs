@@ -41,16 +41,20 @@ impl Operator {
         let counts = match self.kind {
             Kind::Tumbling => both()
                 .windowed_by(TimeWindows::tumbling(size).grace(grace))
-                .count(store),
+                .count(store)
+                .on_window_close(),
             Kind::Hopping => both()
                 .windowed_by(TimeWindows::hopping(2 * size, size).grace(grace))
-                .count(store),
+                .count(store)
+                .on_window_close(),
             Kind::Sliding => both()
                 .windowed_by(SlidingWindows::with_difference(size).grace(grace))
-                .count(store),
+                .count(store)
+                .on_window_close(),
             Kind::Sessions => both()
                 .windowed_by(SessionWindows::with_gap(size).grace(grace))
-                .count(store),
+                .count(store)
+                .on_window_close(),
             Kind::OuterJoin => {
                 let windows = JoinWindows::within(size).grace(grace);
                 return left.outer_join(right, windows, store, |_, l, r| format!("{l:?} {r:?}"));
@@ -63,9 +67,7 @@ impl Operator {
                     .updates();
             }
         };
-        counts
-            .on_window_close()
-            .map_values(|it| format!("{} from {}", it.value, it.window.start.get()))
+        counts.map_values(|it| format!("{} from {}", it.value, it.window.start.get()))
     }
 }
 
