@@ -16,18 +16,21 @@ use super::scenario::{Input, Scenario};
 
 pub(super) struct Case {
     pub(super) name: &'static str,
+    /// The topology of `Fixtures.java` that must give the same results.
+    pub(super) fixture: &'static str,
     pub(super) topology: fn(&Wiring),
     pub(super) model: fn(&Scenario) -> Expected,
 }
 
-/// Declares a module with the two tests of each case.
+/// Declares a module with the two tests of each case. `as` names a twin of another name.
 macro_rules! cases {
-    ($($name:ident: $topology:expr, $model:expr;)*) => {$(
+    ($($name:ident $(as $fixture:ident)?: $topology:expr, $model:expr;)*) => {$(
         pub(super) mod $name {
             use super::*;
 
             pub(in crate::semantics) const CASE: Case = Case {
                 name: stringify!($name),
+                fixture: [$(stringify!($fixture),)? stringify!($name)][0],
                 topology: $topology,
                 model: $model,
             };
@@ -44,6 +47,8 @@ macro_rules! cases {
         }
     )*};
 }
+
+pub(super) use cases;
 
 cases! {
     filter:
@@ -179,7 +184,7 @@ cases! {
         |s| joins::tables_on_foreign_key(s, Left);
 }
 
-fn own_key(input: &Input) -> String {
+pub(super) fn own_key(input: &Input) -> String {
     input.key.clone()
 }
 
@@ -194,21 +199,21 @@ fn append<T: AsRef<str>>(_key: &T, value: &T, all: &mut String) {
     all.push_str(value.as_ref());
 }
 
-fn cut(all: &mut String, value: &str) {
+pub(super) fn cut(all: &mut String, value: &str) {
     all.remove(all.find(value).expect("only what was added is subtracted"));
 }
 
 /// Without every update, the order within a group would depend on the commits.
-fn regrouped(wiring: &Wiring) -> KGroupedTable<String, String> {
+pub(super) fn regrouped(wiring: &Wiring) -> KGroupedTable<String, String> {
     let table = wiring.table().emit_every_update();
     table.group_by("grouped", |_, value| (other_key(value), value.clone()))
 }
 
-fn tumbling_windows(wiring: &Wiring) -> TimeWindows {
+pub(super) fn tumbling_windows(wiring: &Wiring) -> TimeWindows {
     TimeWindows::tumbling(wiring.size).grace(wiring.grace)
 }
 
-fn tumbling(wiring: &Wiring) -> WindowedTable<String, String> {
+pub(super) fn tumbling(wiring: &Wiring) -> WindowedTable<String, String> {
     let windowed = wiring
         .stream()
         .group_by_key()
@@ -233,7 +238,7 @@ fn sliding(wiring: &Wiring) -> WindowedTable<String, String, SlidingWindows> {
     windowed.late_to(LATE, Text).aggregate(STORE, append)
 }
 
-fn session(wiring: &Wiring) -> WindowedTable<String, String, SessionWindows> {
+pub(super) fn session(wiring: &Wiring) -> WindowedTable<String, String, SessionWindows> {
     let windows = SessionWindows::with_gap(wiring.size).grace(wiring.grace);
     let windowed = wiring.stream().group_by_key().windowed_by(windows);
     windowed

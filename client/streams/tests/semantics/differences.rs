@@ -37,8 +37,8 @@ pub(super) fn of_case(name: &str) -> &'static [(Difference, usize)] {
     match name {
         "foreign_key_join" => &[(ForeignKeyTime, 25)],
         "foreign_key_left_join" => &[(ForeignKeyTime, 34)],
-        "sliding" | "sliding_final" => &[(SlidingHoldsEveryRecord, 3)],
-        "session" => &[(SessionStaysClosed, 24), (SessionStartIsBounded, 23)],
+        "sliding" | "sliding_count" | "sliding_final" => &[(SlidingHoldsEveryRecord, 3)],
+        "session" | "session_count" => &[(SessionStaysClosed, 24), (SessionStartIsBounded, 23)],
         "session_final" => &[(SessionStaysClosed, 14), (SessionStartIsBounded, 14)],
         "stream_join" => &[(JoinExpiry, 25), (JoinLastMillisecond, 4)],
         "stream_left_join" => &[

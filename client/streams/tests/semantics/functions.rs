@@ -1,6 +1,6 @@
 //! The user functions of the topologies and the models. `Fixtures.java` has the same.
 
-fn letter(value: &str) -> u8 {
+pub(super) fn letter(value: &str) -> u8 {
     value.as_bytes()[0]
 }
 

@@ -21,9 +21,9 @@ static FIXTURE: LazyLock<String> = LazyLock::new(|| {
 /// Each input must be followed by Kafka's outputs, with their times and in their order, unless a
 /// listed difference explains why not.
 pub(super) fn check(case: &Case) {
-    let listed = differences::of_case(case.name);
+    let listed = differences::of_case(case.fixture);
     let mut counts = BTreeMap::new();
-    for (input, results) in lines("input").into_iter().zip(lines(case.name)) {
+    for (input, results) in lines("input").into_iter().zip(lines(case.fixture)) {
         let scenario = Scenario::parse(input);
         let comparison = Comparison {
             ours: play(case, &scenario),

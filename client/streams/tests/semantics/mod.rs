@@ -6,6 +6,7 @@
 //! | `functions` | the user functions that topologies and models share |
 //! | `model` | what each operator must produce, computed without the library |
 //! | `cases` | a topology for each operator, with its model |
+//! | `variants` | the same for the operators' other forms |
 //! | `run` | plays a scenario on the test driver |
 //! | `properties` | random scenarios against the models |
 //! | `kafka` | recorded scenarios against Kafka's results |
@@ -19,3 +20,4 @@ mod model;
 mod properties;
 mod run;
 mod scenario;
+mod variants;

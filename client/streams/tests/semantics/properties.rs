@@ -117,7 +117,8 @@ fn play(case: &Case, trial: &Trial) -> TestCaseResult {
         let commits = match event {
             Event::Nothing | Event::Evict => false,
             // A global table is in no transaction, so a second try would see its later rows.
-            Event::Crash => case.name.starts_with("global"),
+            // Nor are side effects, which it would repeat.
+            Event::Crash => case.name.starts_with("global") || case.name == "for_each",
             Event::Commit | Event::CommitAndEvict | Event::CommitAndRestart => true,
         };
         if commits || end == inputs.len() {

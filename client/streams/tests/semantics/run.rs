@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use corelog_streams::{
@@ -15,7 +16,7 @@ use super::scenario::{Input, Output, Side, Spans, windowed_key};
 pub(super) const STORE: &str = "store";
 pub(super) const LATE: &str = "late";
 const SOURCES: [&str; 2] = ["left", "right"];
-const OUTPUT: &str = "output";
+pub(super) const OUTPUT: &str = "output";
 
 pub(super) type Stream = KStream<String, String>;
 
@@ -24,6 +25,7 @@ pub(super) struct Run {
     /// For each source, whether it takes tombstones.
     sources: Vec<bool>,
     pub(super) emission: Emission,
+    side_effects: Receiver<Output>,
 }
 
 /// What a commit of several records emits.
@@ -38,18 +40,21 @@ pub(super) enum Emission {
 impl Run {
     pub(super) fn new(case: &Case, spans: Spans, every_update: bool) -> Self {
         let duration = |millis: i64| Duration::from_millis(millis.unsigned_abs());
+        let (sender, side_effects) = channel();
         let wiring = Wiring {
             builder: StreamsBuilder::new(),
             size: duration(spans.size),
             advance: duration(spans.advance),
             grace: duration(spans.grace),
             every_update,
+            side_effects: sender,
             sources: RefCell::default(),
             emission: Cell::new(Emission::EveryUpdate),
         };
         (case.topology)(&wiring);
         Self {
             driver: TestDriver::new(wiring.builder.build().unwrap()).unwrap(),
+            side_effects,
             sources: wiring.sources.take(),
             emission: wiring.emission.get(),
         }
@@ -82,6 +87,7 @@ impl Run {
                 value: it.value,
                 time: it.time,
             })
+            .chain(self.side_effects.try_iter())
             .collect()
     }
 }
@@ -92,13 +98,15 @@ pub(super) struct Wiring {
     pub(super) size: Duration,
     pub(super) advance: Duration,
     pub(super) grace: Duration,
+    /// Takes outputs that go to no topic.
+    pub(super) side_effects: Sender<Output>,
     every_update: bool,
     sources: RefCell<Vec<bool>>,
     emission: Cell<Emission>,
 }
 
 impl Wiring {
-    fn add_source(&self, takes_tombstones: bool) -> &'static str {
+    pub(super) fn add_source(&self, takes_tombstones: bool) -> &'static str {
         let mut sources = self.sources.borrow_mut();
         sources.push(takes_tombstones);
         SOURCES[sources.len() - 1]

@@ -56,6 +56,11 @@ impl Expected {
         for output in self.steps.iter_mut().flatten() {
             output.value = output.value.as_ref().map(|it| it.len().to_string());
         }
+        self.of_another_type()
+    }
+
+    /// For a store whose values are no strings, and so are not compared.
+    pub(super) fn of_another_type(mut self) -> Self {
         self.store = ExpectedStore::Hidden;
         self
     }

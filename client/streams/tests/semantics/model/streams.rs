@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Expected, ExpectedStore, concatenate, max_time, without_last};
-use crate::semantics::functions::{is_kept, pair};
+use crate::semantics::functions::{is_kept, letter, pair};
 use crate::semantics::scenario::{Entries, Input, Output, Scenario};
 
 pub(crate) fn stateless<I: IntoIterator<Item = (String, String)>>(
@@ -74,4 +74,22 @@ pub(crate) fn process(scenario: &Scenario) -> Expected {
     });
     expected.store = ExpectedStore::Values(store(&scenario.inputs));
     expected
+}
+
+/// Each value with its key's previous one.
+pub(crate) fn process_values(scenario: &Scenario) -> Expected {
+    Expected::for_each(&scenario.inputs, |input, so_far| {
+        let previous = without_last(so_far).iter().rfind(|it| it.key == input.key);
+        [Output::new(
+            &input.key,
+            &pair(previous.map(|it| &it.value), &input.value),
+            input.time,
+        )]
+    })
+}
+
+pub(crate) fn timed_by_letter(scenario: &Scenario) -> Expected {
+    Expected::for_each(&scenario.inputs, |it, _| {
+        [Output::new(&it.key, &it.value, letter(&it.value).into())]
+    })
 }
