@@ -1,11 +1,14 @@
 //! Topics, offsets and directories that do not fit the topology.
 
+use std::time::Duration;
+
 use corelog_client::MorePartitions;
-use corelog_streams::{StreamsBuilder, Text};
+use corelog_streams::{Json, StreamsBuilder, Text, TimeWindows};
 
 use super::harness::{
     CHANGELOG, Cluster, TIMEOUT, assert_mentions, counting, failure, start, until_running,
 };
+use super::warnings::Warnings;
 
 #[tokio::test]
 async fn missing_topics_and_unequal_partitions_are_named() {
@@ -129,4 +132,32 @@ async fn a_source_that_grows_ends_the_instance() {
         &ended.unwrap_err().to_string(),
         &["in was recreated or got more partitions"],
     );
+}
+
+#[tokio::test]
+async fn topics_that_would_loop_dead_letters_or_compact_windows_are_named() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("per-second", 1)]).await;
+    cluster
+        .configure("per-second", "cleanup.policy", "compact")
+        .await;
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>("in", Text)
+        .group_by_key()
+        .windowed_by(TimeWindows::tumbling(Duration::from_secs(1)))
+        .count("counts")
+        .on_window_close()
+        .to("per-second", Json);
+    let (topology, config) = (builder.build().unwrap(), cluster.config("a"));
+    let looping = config
+        .clone()
+        .set("errors.dead.letter.queue.topic.name", "in");
+    assert_mentions(&failure(&topology, &looping).await, &["does not read"]);
+
+    let warnings = Warnings::record();
+    let streams = start(&topology, &config).await;
+    warnings
+        .until_one_mentions(&["per-second", "WindowedKey"])
+        .await;
+    streams.close(TIMEOUT).await.unwrap();
 }
