@@ -5,6 +5,7 @@ mod json;
 mod key;
 mod message_pack;
 mod plain;
+mod terminated;
 
 pub(crate) use change::ChangeCodec;
 pub use json::{Json, JsonKey};
@@ -12,6 +13,7 @@ pub use key::Key;
 pub(crate) use key::decode_key;
 pub use message_pack::MessagePack;
 pub use plain::{Nullable, Number, Raw, Text};
+pub(crate) use terminated::{escaped_length, put_terminated, take_terminated};
 
 use crate::BoxError;
 

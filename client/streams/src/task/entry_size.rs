@@ -8,6 +8,7 @@ use corelog_client::ProducerRecord;
 
 use super::context::Environment;
 use super::{Context, Flow, Output};
+use crate::codec::escaped_length;
 use crate::topology::{Layout, Origin};
 use crate::working_set::WorkingSet;
 use crate::{BoxError, Key, StateError, TaskErrorKind};
@@ -37,7 +38,7 @@ impl Context<'_> {
         let buffer = &mut self.environment.buffer;
         buffer.clear();
         // The store reports a key that cannot be encoded.
-        let key_bytes = key.encode(buffer).map_or(0, |()| buffer.len());
+        let key_bytes = key.encode(buffer).map_or(0, |()| escaped_length(buffer));
         let bytes = BATCH_OVERHEAD + ENTRY_OVERHEAD + key_bytes + value_bytes()?;
         if bytes > limit {
             let cause = format!(
@@ -109,7 +110,7 @@ impl Output for MeasuredOutput<'_> {
 }
 
 fn shown_key(layout: Layout, stored: &[u8]) -> String {
-    let key = layout.key_of(stored).unwrap_or(stored);
+    let key = layout.key_of(stored).unwrap_or(stored.into());
     let (shown, rest) = key.split_at(key.len().min(SHOWN_KEY_BYTES));
     let ellipsis = if rest.is_empty() { "" } else { "..." };
     format!("\"{}{ellipsis}\"", shown.escape_ascii())

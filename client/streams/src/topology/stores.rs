@@ -1,6 +1,7 @@
 //! What workers and tasks must know of a store.
 
 use std::any::{Any, TypeId, type_name};
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use corelog_protocol::Timestamp;
 use corelog_protocol::record::Record;
 use siphasher::sip::SipHasher24;
 
-use crate::codec::{decode_key, take_sized};
+use crate::codec::{decode_key, take_terminated};
 use crate::dsl::StoreOptions;
 use crate::time::{MAX_TIME, StreamTime, WindowKind, check_time};
 use crate::working_set::{
@@ -86,11 +87,11 @@ pub(crate) enum Layout {
 
 impl Layout {
     /// The program's key within a stored key.
-    pub(crate) fn key_of(self, mut key: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn key_of(self, mut key: &[u8]) -> Option<Cow<'_, [u8]>> {
         match self {
-            Self::KeyValue => Some(key),
-            Self::TimeFirst { .. } => key.get(size_of::<i64>()..),
-            Self::TimeLast { .. } => take_sized(&mut key).ok(),
+            Self::KeyValue => Some(key.into()),
+            Self::TimeFirst { .. } => key.get(size_of::<i64>()..).map(Cow::from),
+            Self::TimeLast { .. } => take_terminated(&mut key).ok(),
         }
     }
 

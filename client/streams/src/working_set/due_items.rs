@@ -108,7 +108,7 @@ impl<V: 'static> DueItems<V> {
         };
         let (key, time, tiebreak) =
             split_key(&stored_key).map_err(|cause| set.backing().error(cause))?;
-        let key = set.backing().decode_key(key)?;
+        let key = set.backing().decode_key(&key)?;
         let slot = set.slot(&key)?;
         let Some(item) = self.wanted_item(set, slot, (time, tiebreak)) else {
             return Ok(None);

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | [`KeyValueSet`] | key | time (8), the codec's bytes |
 //! | [`WindowSet`] | window start (8), key | the same |
-//! | [`TimelineSet`] | key length (4), key, time (8), tiebreak (8) | the same |
+//! | [`TimelineSet`] | key with 255 after each 0, then 0, 0, time (8), tiebreak (8) | the same |
 
 mod backing;
 mod cache;

@@ -1,6 +1,7 @@
 //! The working set of sessions, sliding windows, joins of streams and suppression: for each key,
 //! its entries in order of time. A key is cached with all its entries, or not at all.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range, RangeInclusive};
 use std::rc::Rc;
@@ -8,7 +9,7 @@ use std::rc::Rc;
 use super::cache::Cache;
 use super::timeline_items::{Item, NO_WINDOW, Timeline};
 use super::{Backing, Entry, Owner, StateError, Updates, Usage, WorkingSet, prefix_end};
-use crate::codec::{put_sized, take_array, take_sized};
+use crate::codec::{put_terminated, take_array, take_terminated};
 use crate::task::Output;
 use crate::time::{NO_TIME, StreamTime, WindowedKey};
 use crate::{BoxError, Key, Window};
@@ -359,14 +360,14 @@ pub(super) fn encode_key<V: 'static>(
     out: &mut Vec<u8>,
 ) -> Result<(), StateError> {
     out.clear();
-    put_sized(out, |out| key.encode(out)).map_err(|cause| backing.error(cause))?;
+    put_terminated(out, |out| key.encode(out)).map_err(|cause| backing.error(cause))?;
     out.extend_from_slice(&time.to_be_bytes());
     out.extend_from_slice(&tiebreak.to_be_bytes());
     Ok(())
 }
 
-pub(super) fn split_key(mut stored: &[u8]) -> Result<(&[u8], i64, i64), BoxError> {
-    let key = take_sized(&mut stored)?;
+pub(super) fn split_key(mut stored: &[u8]) -> Result<(Cow<'_, [u8]>, i64, i64), BoxError> {
+    let key = take_terminated(&mut stored)?;
     let time = i64::from_be_bytes(take_array(&mut stored)?);
     let tiebreak = i64::from_be_bytes(take_array(&mut stored)?);
     Ok((key, time, tiebreak))

@@ -35,8 +35,8 @@ pub(super) enum Difference {
 /// The differences that a case may have, each with the number of scenarios that show it.
 pub(super) fn of_case(name: &str) -> &'static [(Difference, usize)] {
     match name {
-        "foreign_key_join" => &[(ForeignKeyTime, 25)],
-        "foreign_key_left_join" => &[(ForeignKeyTime, 34)],
+        "foreign_key_join" => &[(ForeignKeyTime, 21)],
+        "foreign_key_left_join" => &[(ForeignKeyTime, 30)],
         "sliding" | "sliding_count" | "sliding_final" => &[(SlidingHoldsEveryRecord, 3)],
         "session" | "session_count" => &[(SessionStaysClosed, 24), (SessionStartIsBounded, 23)],
         "session_final" => &[(SessionStaysClosed, 14), (SessionStartIsBounded, 14)],

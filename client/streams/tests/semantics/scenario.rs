@@ -58,9 +58,12 @@ impl Scenario {
             } else {
                 Side::Right
             },
-            key: word[1..2].to_owned(),
+            key: word.matches(char::is_alphabetic).collect(),
             value: value.into(),
-            time: word[2..].trim_end_matches('!').parse().unwrap(),
+            time: word
+                .trim_matches(|it: char| !it.is_ascii_digit())
+                .parse()
+                .unwrap(),
             deletes: word.ends_with('!'),
         });
         Self {

@@ -38,6 +38,7 @@ fn input_of_any_size_is_stored_or_goes_to_the_handler() {
     for length in 800..900 {
         driver.send("in", "k", &large[..length], 0);
         driver.send("in", &large[..length], "", 0);
+        driver.send("in", &"\0".repeat(length), "", 0);
     }
 }
 

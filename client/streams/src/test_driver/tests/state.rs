@@ -73,7 +73,7 @@ fn windowed_state_does_not_grow_with_time() {
             .sum();
         (entries, driver.tasks[0].cached_bytes())
     };
-    assert_eq!(size_after(100..200), size_after(200..500));
+    assert_eq!(size_after(300..400), size_after(400..700));
 }
 
 #[test]

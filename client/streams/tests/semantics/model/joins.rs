@@ -52,7 +52,7 @@ pub(crate) fn streams(scenario: &Scenario, join: Join) -> Expected {
         }
         let mut records = Vec::from_iter(so_far.iter().filter(|it| !late.contains(&it.value)));
         records.retain(|it| !left_alone.contains(&it.value));
-        records.sort_by_key(|it| (it.time, it.side == Side::Left, it.key.len(), &it.key));
+        records.sort_by_key(|it| (it.time, it.side == Side::Left, &it.key));
 
         let (mut alone, mut pairs) = (Vec::new(), Vec::new());
         for &other in &records {

@@ -45,7 +45,7 @@ pub(crate) fn at_most_every(scenario: &Scenario, mut updates: Expected) -> Expec
         let is_due = |(since, _): &(i64, Output)| since + scenario.spans.size <= stream_time;
         let mut due: Vec<_> = held.values().filter(|it| is_due(it)).cloned().collect();
         held.retain(|_, it| !is_due(it));
-        due.sort_by_key(|(since, it)| (*since, it.key.len(), it.key.clone()));
+        due.sort();
         step.extend(due.into_iter().map(|(_, update)| update));
     }
     updates

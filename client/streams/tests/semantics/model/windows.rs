@@ -10,8 +10,6 @@ use crate::semantics::scenario::{Input, Output, Scenario, Spans, windowed_key};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Window<'a> {
     end: i64,
-    /// Sessions and sliding windows are stored behind the length of their key; the others have 0.
-    key_length: usize,
     key: &'a str,
     start: i64,
     /// The last stream time at which it is open.
@@ -44,7 +42,6 @@ pub(crate) fn hopping(inputs: &[Input], spans: Spans) -> Windows<'_> {
                 windows
                     .entry(Window {
                         end,
-                        key_length: 0,
                         key,
                         start,
                         open_until,
@@ -77,7 +74,6 @@ pub(crate) fn sliding(inputs: &[Input], spans: Spans) -> Windows<'_> {
             if max_time(so_far) <= open_until && !within.is_empty() {
                 let window = Window {
                     end,
-                    key_length: input.key.len(),
                     key,
                     start,
                     open_until,
@@ -101,7 +97,6 @@ pub(crate) fn sessions(inputs: &[Input], spans: Spans) -> Windows<'_> {
             let end = max_time(records.clone());
             let window = Window {
                 end,
-                key_length: input.key.len(),
                 key: &input.key,
                 start: records.iter().map(|it| it.time).min().unwrap(),
                 open_until: end + spans.size + spans.grace,
