@@ -23,7 +23,7 @@ def main() -> int:
     recorded = {path.stem: read_list(path) for path in RECORDED.glob("*.txt")}
     found = {
         name: Crate(arguments.doc / name, plain_only=name == "corelog_broker").interface
-        for name in ("corelog_protocol", "corelog_client", "corelog_broker")
+        for name in ("corelog_protocol", "corelog_client", "corelog_streams", "corelog_broker")
     }
     with tempfile.TemporaryDirectory(prefix="corelog-compatibility-") as folder:
         programs = Programs(arguments.binaries.resolve(), Path(folder), recorded)

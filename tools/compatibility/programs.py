@@ -139,6 +139,8 @@ class Programs:
         self._json("corelog group reset-offsets", "old --topic events --to-earliest --execute")
         self._json("corelog group delete-offsets", "old --topic events:0")
         self._json("corelog group delete", "old")
+        self._run("corelog group reset-offsets app --topic events --to-earliest --execute")
+        self._json("corelog streams reset", "app --yes")
 
     def _read_cluster(self) -> None:
         del self._environment["CORELOG_BROKERS"]
