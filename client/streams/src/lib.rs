@@ -148,8 +148,7 @@
 //!
 //! Some results differ from those of Kafka Streams 4.4:
 //!
-//! - No record reopens a closed session, or moves the start of an open one to more than gap and
-//!   grace before stream time.
+//! - No record reopens a closed session.
 //! - In a join of streams both sides expire by one stream time. A record without a partner leaves
 //!   exactly when its window closes, and finds none later.
 //! - A record that one sliding window has accepted counts in all later ones that hold its time.

@@ -2,7 +2,7 @@
 //! order by start as by end, and a record touches at most two.
 //!
 //! A record that touches a closed session is late. Those are kept for one more gap, which covers
-//! every record that could start a session. An older one must lie within an open session.
+//! every record that could start a session. An older one can only add to an open session.
 
 use std::rc::Rc;
 
@@ -42,7 +42,8 @@ impl<K: Key, A: 'static, M: Fn(&K, A, &mut A) + Send + Sync + 'static> Windowing
             emitter,
         } = *record;
         let slot = set.slot(key)?;
-        let first = set.within(slot, time - self.gap..=i64::MAX).start;
+        let earliest_end = time.max(horizon - self.gap) - self.gap;
+        let first = set.within(slot, earliest_end..=i64::MAX).start;
         let later = &set.items(slot)[first..];
         let touched = &later
             [..later.partition_point(|session| session.window().start.get() - self.gap <= time)];
@@ -52,12 +53,7 @@ impl<K: Key, A: 'static, M: Fn(&K, A, &mut A) + Send + Sync + 'static> Windowing
         let end = touched
             .last()
             .map_or(time, |session| session.time.max(time));
-        let is_closed = |end| end + self.gap < horizon;
-        let is_late = match touched.first().map(|session| session.window()) {
-            Some(session) if session.start.get() <= time => is_closed(session.end.get()),
-            _ => is_closed(time),
-        };
-        if is_late {
+        if touched.first().map_or(time, |session| session.time) + self.gap < horizon {
             return Ok(false);
         }
 

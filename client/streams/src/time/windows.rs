@@ -140,9 +140,8 @@ impl SlidingWindows {
 /// Periods of a key's activity, from the first record to the last.
 ///
 /// A session closes when stream time passes its end plus gap and grace. A record is late if the
-/// session that it would form is closed. Unlike in Kafka, a final result is never contradicted: a
-/// record within the gap of a closed session is late too. So is one that is more than gap and grace
-/// behind stream time, unless it lies between the start and the end of an open session.
+/// session that it would form is closed. Unlike in Kafka, no record reopens a closed session, so
+/// no record is in two final results. One within its gap is late, until one more gap has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct SessionWindows {

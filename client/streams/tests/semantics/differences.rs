@@ -4,7 +4,7 @@
 
 use super::model::joins::reach;
 use super::model::max_time;
-use super::model::windows::{Lateness, lateness, sessions};
+use super::model::windows::touches_a_closed_session;
 use super::scenario::{Input, Output, Scenario, Steps};
 use Difference::*;
 
@@ -17,8 +17,6 @@ pub(super) enum Difference {
     SlidingHoldsEveryRecord,
     /// *Closed sessions.* Kafka lets a record reopen one, and emits its records a second time.
     SessionStaysClosed,
-    /// *Start of a session.* Kafka lets a record move it to before T − grace − gap.
-    SessionStartIsBounded,
     /// *Join retention.* Kafka expires each side by its own records' times, and looks for the
     /// partners of a record that arrives expired.
     JoinExpiry,
@@ -38,8 +36,8 @@ pub(super) fn of_case(name: &str) -> &'static [(Difference, usize)] {
         "foreign_key_join" => &[(ForeignKeyTime, 21)],
         "foreign_key_left_join" => &[(ForeignKeyTime, 30)],
         "sliding" | "sliding_count" | "sliding_final" => &[(SlidingHoldsEveryRecord, 3)],
-        "session" | "session_count" => &[(SessionStaysClosed, 24), (SessionStartIsBounded, 23)],
-        "session_final" => &[(SessionStaysClosed, 14), (SessionStartIsBounded, 14)],
+        "session" | "session_count" => &[(SessionStaysClosed, 24)],
+        "session_final" => &[(SessionStaysClosed, 14)],
         "stream_join" => &[(JoinExpiry, 25), (JoinLastMillisecond, 4)],
         "stream_left_join" => &[
             (JoinExpiry, 51),
@@ -101,15 +99,6 @@ impl Comparison {
     pub(super) fn explains(&self, difference: Difference, mismatch: Mismatch<'_>) -> bool {
         let Mismatch { step, output, .. } = mismatch;
         let Scenario { spans, inputs } = &self.scenario;
-        let is_near_late = |reason| {
-            self.is_near(mismatch, spans.size, |step| {
-                let (sessions, time) = (
-                    sessions(&inputs[..step], *spans),
-                    max_time(&inputs[..=step]),
-                );
-                lateness(&sessions, &inputs[step], time, *spans) == Some(reason)
-            })
-        };
         match difference {
             ForeignKeyTime => {
                 let at = |time| Output {
@@ -124,8 +113,9 @@ impl Comparison {
             SlidingHoldsEveryRecord => {
                 self.is_near(mismatch, 0, |step| inputs[step].time < self.horizon(step))
             }
-            SessionStaysClosed => is_near_late(Lateness::TouchesClosed),
-            SessionStartIsBounded => is_near_late(Lateness::ExtendsTooFarBack),
+            SessionStaysClosed => self.is_near(mismatch, spans.size, |step| {
+                touches_a_closed_session(&inputs[..=step], *spans)
+            }),
             _ => match self.records_in(output)[..] {
                 [record] => self.explains_unmatched(difference, output, record),
                 _ => self.explains_pair(difference, mismatch),

@@ -91,8 +91,14 @@ pub(crate) fn sliding(inputs: &[Input], spans: Spans) -> Windows<'_> {
 pub(crate) fn sessions(inputs: &[Input], spans: Spans) -> Windows<'_> {
     let mut windows = Windows::new();
     for (input, so_far) in prefixes(inputs) {
-        if lateness(&windows, input, max_time(so_far), spans).is_none() {
-            let merged = windows.iter().filter(|(it, _)| touches(input, it, spans));
+        let now = max_time(so_far);
+        // A session is forgotten one gap after it has closed.
+        let meets =
+            |it: &Window<'_>| touches(input, it, spans) && it.open_until + spans.size >= now;
+        let met = Vec::from_iter(windows.keys().filter(|it| meets(it)));
+        let can_start = input.time + spans.size + spans.grace >= now;
+        if met.iter().all(|it| it.open_until >= now) && (can_start || !met.is_empty()) {
+            let merged = windows.iter().filter(|(it, _)| meets(it));
             let records = Vec::from_iter(merged.flat_map(|(_, it)| it.clone()).chain([input]));
             let end = max_time(records.clone());
             let window = Window {
@@ -101,7 +107,7 @@ pub(crate) fn sessions(inputs: &[Input], spans: Spans) -> Windows<'_> {
                 start: records.iter().map(|it| it.time).min().unwrap(),
                 open_until: end + spans.size + spans.grace,
             };
-            windows.retain(|it, _| !touches(input, it, spans));
+            windows.retain(|it, _| !meets(it));
             windows.insert(window, records);
         }
     }
@@ -113,32 +119,12 @@ fn touches(input: &Input, session: &Window<'_>, spans: Spans) -> bool {
     session.key == input.key && near.contains(&input.time)
 }
 
-/// Why no session takes a record.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Lateness {
-    /// The merged session would be closed. Kafka has only this reason.
-    Expired,
-    TouchesClosed,
-    /// It would move an open session's start to before T − grace − gap.
-    ExtendsTooFarBack,
-}
-
-pub(crate) fn lateness(
-    sessions: &Windows<'_>,
-    input: &Input,
-    stream_time: i64,
-    spans: Spans,
-) -> Option<Lateness> {
-    let touched = Vec::from_iter(sessions.keys().filter(|it| touches(input, it, spans)));
-    let is_closed = |end| end + spans.size < stream_time - spans.grace;
-    if is_closed(input.time) && touched.iter().all(|it| is_closed(it.end)) {
-        Some(Lateness::Expired)
-    } else if touched.iter().any(|it| is_closed(it.end)) {
-        Some(Lateness::TouchesClosed)
-    } else {
-        (is_closed(input.time) && input.time < touched[0].start)
-            .then_some(Lateness::ExtendsTooFarBack)
-    }
+/// Whether the last input is within the gap of a closed session.
+pub(crate) fn touches_a_closed_session(inputs: &[Input], spans: Spans) -> bool {
+    let (input, before) = inputs.split_last().unwrap();
+    sessions(before, spans)
+        .keys()
+        .any(|it| touches(input, it, spans) && it.open_until < max_time(inputs))
 }
 
 /// The windows that are new or have grown.
@@ -184,7 +170,9 @@ pub(crate) fn session_updates(scenario: &Scenario) -> Expected {
             return Vec::new();
         };
         let replaced = before.iter().filter(|(it, _)| {
-            session.start < session.end && touches(so_far.last().unwrap(), it, scenario.spans)
+            session.start < session.end
+                && it.open_until >= max_time(so_far)
+                && touches(so_far.last().unwrap(), it, scenario.spans)
         });
         let deletions = replaced.map(|it| Output {
             value: None,
