@@ -89,7 +89,8 @@
 //! [written to a topic](WindowedStream::late_to).
 //!
 //! - Stream time is committed with the offsets. A large window closes in several transactions, and
-//!   each final result leaves once, whenever the program restarts.
+//!   each final result leaves once, whenever the program restarts. Closed windows stay closed even
+//!   if the offsets are reset; only stream-time punctuations start anew then.
 //! - Behind a repartition, it waits for the slowest task upstream, except one that has accepted no
 //!   record for `source.idle.ms`. A topic that leads back to the sub-topology that wrote it, as those
 //!   of a foreign-key join do, holds nothing. [`TaskMetrics::held_back`] shows the wait.

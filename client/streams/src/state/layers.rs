@@ -14,6 +14,7 @@ use super::disk::Snapshot;
 use super::mark::{Mark, Position};
 use super::table_writer::merge;
 use super::tables::{TableId, TableKind, bucket_of};
+use crate::time::Progress;
 use crate::topology::Layout;
 use crate::working_set::Visit;
 
@@ -58,6 +59,10 @@ impl Layers {
         self.recent.expire_before(bucket);
         self.mark.expire_before(bucket);
         self.recent.expiry.first_time = time;
+    }
+
+    pub(crate) fn note_progress(&mut self, progress: Progress) {
+        self.mark.progress = Some(progress);
     }
 
     pub(crate) fn advance_mark(&mut self, partition: PartitionIndex, position: Position) {

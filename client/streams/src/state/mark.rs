@@ -7,9 +7,13 @@ use bytes::Buf;
 use corelog_client::{CommittedOffset, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 
 use super::bucket_offsets::BucketOffsets;
+use super::progress_record;
+use crate::time::Progress;
 
 /// Stands where the next position's partition would.
 const END_OF_POSITIONS: [u8; 4] = (-1_i32).to_be_bytes();
+/// Stands where the first position's partition would.
+const PROGRESS_FOLLOWS: [u8; 4] = (-2_i32).to_be_bytes();
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
@@ -19,6 +23,8 @@ pub(super) struct Mark {
     /// The partitions that had records: one at most, except in a global store.
     pub(super) positions: BTreeMap<PartitionIndex, Position>,
     pub(super) buckets: BucketOffsets,
+    /// Of the last [`progress_record`].
+    pub(super) progress: Option<Progress>,
 }
 
 /// The offset after a record, and that record's leader epoch or a later one.
@@ -38,6 +44,7 @@ impl Mark {
             time: Timestamp::now(),
             positions: BTreeMap::new(),
             buckets: BucketOffsets::default(),
+            progress: None,
         }
     }
 
@@ -59,7 +66,9 @@ impl Mark {
     /// In the changelog of a windowed store, all records before this offset have expired.
     pub(super) fn expired_until(&self) -> Option<Offset> {
         let position = self.positions.values().next()?;
-        Some(self.buckets.first().unwrap_or(position.offset))
+        // The last record stays, since it has the stream time.
+        let last = Offset::new(position.offset.get() - i64::from(self.progress.is_some()));
+        Some(self.buckets.first().unwrap_or(last))
     }
 
     /// Whether a changelog has nothing beyond the mark but the marker of its last transaction.
@@ -95,11 +104,16 @@ impl Mark {
         })
     }
 
-    /// Topic id (16 bytes), time (8), then for each position: partition (4), offset (8), and leader
-    /// epoch or -1 (4). If there are [`BucketOffsets`], -1 (4) and those. Numbers are big-endian.
+    /// Topic id (16 bytes), time (8). If there is a [`progress_record`], -2 (4) and its value. Then
+    /// for each position: partition (4), offset (8), and leader epoch or -1 (4).
+    /// If there are [`BucketOffsets`], -1 (4) and those. Numbers are big-endian.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = self.topic_id.as_bytes().to_vec();
         bytes.extend(self.time.get().to_be_bytes());
+        if let Some(progress) = self.progress {
+            bytes.extend(PROGRESS_FOLLOWS);
+            bytes.extend(progress_record::encode(progress));
+        }
         for (partition, position) in &self.positions {
             bytes.extend(partition.get().to_be_bytes());
             bytes.extend(position.offset.get().to_be_bytes());
@@ -115,6 +129,11 @@ impl Mark {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (topic_id, mut rest) = bytes.split_first_chunk()?;
         let time = Timestamp::new(rest.try_get_i64().ok()?);
+        let mut progress = None;
+        if let Some(value) = rest.strip_prefix(&PROGRESS_FOLLOWS) {
+            rest = value;
+            progress = Some(progress_record::decode(&mut rest)?);
+        }
         let mut positions = BTreeMap::new();
         while !rest.is_empty() && !rest.starts_with(&END_OF_POSITIONS) {
             let partition = PartitionIndex::from_sentinel(rest.try_get_i32().ok()?)?;
@@ -126,6 +145,7 @@ impl Mark {
             topic_id: TopicId::from_bytes(*topic_id),
             time,
             positions,
+            progress,
             buckets: BucketOffsets::decode(rest.strip_prefix(&END_OF_POSITIONS).unwrap_or(rest))?,
         })
     }

@@ -11,6 +11,7 @@ mod directory;
 mod disk;
 mod layers;
 mod mark;
+pub(crate) mod progress_record;
 mod restore;
 mod skipped_rows;
 mod spill;

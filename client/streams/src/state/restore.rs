@@ -14,12 +14,12 @@ use tracing::{info, warn};
 
 use super::layers::Layers;
 use super::mark::{Mark, Position, Targets};
-use super::{StateStore, blocking, checkpoint};
+use super::{StateStore, blocking, checkpoint, progress_record};
 use crate::RecordPosition;
 use crate::canary::{Canary, is_planted};
 use crate::error::{StreamsError, retrying};
 use crate::instance::{Instance, Topic};
-use crate::topology::{Origin, StoreSpec, StoredRow};
+use crate::topology::{Layout, Origin, StoreSpec, StoredRow};
 
 /// On the first changelog record of a commit: the time before which windows had expired (8 bytes,
 /// big-endian). It keeps a restore from piling up all the windows that the changelog still holds.
@@ -296,7 +296,11 @@ pub(super) fn apply_change(layers: &mut Layers, record: &Record<'_>) {
             layers.expire_before(i64::from_be_bytes(*time));
         }
     }
-    if let Some(key) = record.key {
+    if layers.layout != Layout::KeyValue && record.key == Some(progress_record::KEY) {
+        layers.mark.progress = record
+            .value
+            .and_then(|mut it| progress_record::decode(&mut it));
+    } else if let Some(key) = record.key {
         layers.apply(key, record.value);
     }
 }

@@ -18,6 +18,7 @@ use super::mark::Mark;
 use super::tables::{TableKind, format_of};
 use crate::BoxError;
 use crate::error::StreamsError;
+use crate::time::Progress;
 use crate::topology::Layout;
 use crate::working_set::{CommittedStore, Visit, VisitByTime};
 
@@ -71,6 +72,11 @@ impl StateStore {
     /// Whether its topic had a committed record.
     pub(crate) fn has_records(&self) -> bool {
         !self.read().mark.positions.is_empty()
+    }
+
+    /// The stream time that its changelog has.
+    pub(crate) fn progress(&self) -> Progress {
+        self.read().mark.progress.unwrap_or_default()
     }
 
     /// The offset before which its changelog has only expired windows, if it has any.

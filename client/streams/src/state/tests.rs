@@ -315,3 +315,16 @@ fn a_restore_drops_the_windows_that_had_expired_at_each_commit() {
     }
     assert_eq!(scan(&store, &[], None), [4, 8].map(|it| (key(it), vec![])));
 }
+
+#[test]
+fn a_mark_keeps_the_stream_time_and_its_record_from_the_purge() {
+    let (mut mark, mut bytes) = (mark(), mark().encode());
+    mark.progress = Some(crate::time::Progress::default());
+    bytes.splice(
+        24..24,
+        [&[255, 255, 255, 254][..], &[255; 24], &[0; 8]].concat(),
+    );
+    assert_eq!(mark.encode(), bytes);
+    assert_eq!(mark.expired_until(), Some(Offset::new(4)));
+    assert_eq!(Mark::decode(&bytes), Some(mark));
+}

@@ -30,6 +30,16 @@ impl TaskMetadata {
     /// A windowed store takes the room of so many others.
     pub(crate) const WINDOWED_STORE_WEIGHT: usize = 6;
 
+    /// For a task whose offsets have no metadata: it is new, or they were reset.
+    pub(crate) fn of_stores<'a>(stores: impl Iterator<Item = (&'a StoreSpec, Progress)>) -> Self {
+        let stores =
+            stores.map(|(spec, progress)| (spec.fingerprint, spec.grace.map(|_| progress)));
+        Self {
+            stores: stores.collect(),
+            ..Self::default()
+        }
+    }
+
     /// Whether the sub-topology can continue from here. It may have further stores, but must not
     /// lack one: a renamed store would start empty, and nobody would notice.
     pub(crate) fn fits(&self, topology: &Topology, subtopology: &Subtopology) -> bool {
@@ -42,7 +52,7 @@ impl TaskMetadata {
         self.stores.contains_key(&store.fingerprint)
     }
 
-    pub(super) fn progress_of(&self, store: &StoreSpec) -> Progress {
+    pub(crate) fn progress_of(&self, store: &StoreSpec) -> Progress {
         self.stores
             .get(&store.fingerprint)
             .copied()

@@ -109,7 +109,7 @@ impl ActiveTask {
             subtopology: id.subtopology,
             partition: id.partition,
             settings: &instance.settings.task,
-            metadata,
+            metadata: Some(metadata),
             now: Timestamp::now(),
             stores: &|store| -> Rc<dyn CommittedStore> {
                 Rc::new(Arc::clone(

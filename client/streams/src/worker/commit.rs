@@ -14,7 +14,8 @@ use super::output::{Pairs, send_all};
 use crate::TaskId;
 use crate::canary::{Canary, is_planted};
 use crate::error::{StreamsError, retrying};
-use crate::state::{EXPIRED_BEFORE_HEADER, Position};
+use crate::state::{EXPIRED_BEFORE_HEADER, Position, progress_record};
+use crate::time::Progress;
 use crate::topology::Origin;
 
 /// What the transaction holds of one store partition.
@@ -23,6 +24,8 @@ struct Staged {
     store: usize,
     changes: Pairs,
     expired_before: Option<i64>,
+    /// Of a windowed store, unless neither that nor an entry has changed.
+    progress: Option<Progress>,
     /// Of the last changelog record.
     delivery: Option<Delivery>,
 }
@@ -86,18 +89,19 @@ impl Worker {
         let mut changes = std::mem::take(&mut self.outbox.changes);
         self.outbox.drain().await?;
         let producer = &self.outbox.producer;
-        for &store in active.stores.keys() {
+        for (&store, committed) in &active.stores {
+            let spec = &self.instance.topology.stores()[store];
+            let progress = metadata.progress_of(spec);
+            let has_changed = changes.contains_key(&store) || progress != committed.progress();
             let mut staged = Staged {
                 task: id,
                 store,
                 changes: changes.remove(&store).unwrap_or_default(),
                 expired_before: active.task.expired_before(store),
+                progress: (spec.grace.is_some() && has_changed).then_some(progress),
                 delivery: None,
             };
-            if matches!(
-                self.instance.topology.stores()[store].origin,
-                Origin::Changelog
-            ) {
+            if spec.origin == Origin::Changelog {
                 staged
                     .send(producer, &self.instance.topics.of_stores[store].name, now)
                     .await?;
@@ -153,6 +157,9 @@ impl Worker {
         if let Some(time) = staged.expired_before {
             store.expire_before(time);
         }
+        if let Some(progress) = staged.progress {
+            store.note_progress(progress);
+        }
         if let Some(position) = position {
             store.advance_mark(partition, position);
         }
@@ -181,12 +188,20 @@ impl Staged {
             .partition(self.task.partition)
             .timestamp(now);
         let mut headers = header.as_slice();
-        let records = self.changes.iter().map(|[key, value]| ProducerRecord {
-            key,
-            value,
-            headers: std::mem::take(&mut headers),
-            ..template
-        });
+        let progress = self.progress.map(progress_record::encode);
+        let last = progress
+            .as_deref()
+            .map(|it| [Some(progress_record::KEY), Some(it)]);
+        let records = self
+            .changes
+            .iter()
+            .chain(last)
+            .map(|[key, value]| ProducerRecord {
+                key,
+                value,
+                headers: std::mem::take(&mut headers),
+                ..template
+            });
         self.delivery = send_all(producer, records).await?;
         Ok(())
     }

@@ -31,7 +31,7 @@ pub(super) struct RestoringTask {
 pub(super) struct Restored {
     pub(super) sources: Vec<Source>,
     pub(super) stores: Stores,
-    pub(super) metadata: Option<TaskMetadata>,
+    pub(super) metadata: TaskMetadata,
 }
 
 impl RestoringTask {
@@ -122,6 +122,9 @@ impl Job {
         for source in &mut sources {
             source.end = SourceEnd::listed(ends[&source.partition]);
         }
+        let specs = self.instance.topology.stores();
+        let times = stores.iter().map(|(id, it)| (&specs[*id], it.progress()));
+        let metadata = metadata.unwrap_or_else(|| TaskMetadata::of_stores(times));
         Ok(Restored {
             sources,
             stores,

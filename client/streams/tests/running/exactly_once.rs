@@ -85,17 +85,7 @@ async fn blocked(cluster: &Cluster) -> (Streams, mpsc::Sender<()>) {
 async fn a_worker_that_was_put_out_commits_nothing_and_catches_up_later() {
     let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
     let (stalled, release) = blocked(&cluster).await;
-    let group = cluster
-        .admin
-        .describe_groups(&["app"])
-        .await
-        .remove(0)
-        .unwrap();
-    cluster
-        .admin
-        .remove_group_member("app", &group.members[0].member_id)
-        .await
-        .unwrap();
+    cluster.remove_members().await;
     let other = start(&counting("counts"), &cluster.config("b")).await;
     cluster.write("in", ["k="]).await;
     cluster.read("out", 3).await;

@@ -127,6 +127,16 @@ impl Cluster {
             .unwrap();
     }
 
+    pub(super) async fn remove_members(&self) {
+        let group = self.admin.describe_groups(&["app"]).await.remove(0);
+        for member in group.unwrap().members {
+            self.admin
+                .remove_group_member("app", &member.member_id)
+                .await
+                .unwrap();
+        }
+    }
+
     pub(super) async fn delete_before(&self, topic: &str, offset: Offset) {
         let deletion = [(first_partition(topic), DeleteUntil::Offset(offset))];
         let results = self.admin.delete_records(&deletion).await;

@@ -116,3 +116,68 @@ async fn a_position_beyond_the_end_of_a_source_is_not_reset() {
     let message = failure(&counting("counts"), &cluster.config("a")).await;
     assert_mentions(&message, &["in-0 was read up to offset 5", "only up to 1"]);
 }
+
+/// The tool that the error recommends commits offsets without metadata.
+#[tokio::test]
+async fn final_results_stand_after_offsets_are_reset() {
+    let topics = ["in", "other", "out", "unmatched", "latest"].map(|it| (it, 1));
+    let cluster = Cluster::with_topics(&topics).await;
+    let builder = StreamsBuilder::new();
+    let [input, other] = ["in", "other"].map(|it| builder.stream::<String, u64>(it, Text));
+    input
+        .clone()
+        .left_join(other, JoinWindows::within(MINUTE), "join", |_, a, _| *a)
+        .to("unmatched", Text);
+    input
+        .clone()
+        .filter(|_, minute| *minute > 0)
+        .map(|_, minute| (minute.to_string(), minute))
+        .mark_as_partitioned()
+        .group_by_key()
+        .count("rows")
+        .at_most_every(MINUTE, "held")
+        .to("latest", Text);
+    input
+        .group_by_key()
+        .windowed_by(TimeWindows::tumbling(MINUTE))
+        .count("counts")
+        .on_window_close()
+        .map_values(|it| it.window.start.get() / 60_000)
+        .to("out", Text);
+    let topology = builder.build().unwrap();
+    send(&cluster, "in", 2).await;
+
+    // The second run has its files, and the third only the changelogs.
+    for (count, instance) in [(1, "a"), (2, "a"), (3, "b")] {
+        let config = cluster.config(instance);
+        let streams = start(&topology, &config).await;
+        send(&cluster, "in", 2 * count + 2).await;
+        let minutes = || (1..=count).map(|it| 2 * it);
+        let expected = Vec::from_iter(minutes().map(|it| format!("k={it}")));
+        assert_eq!(cluster.read("out", expected.len()).await, expected);
+        assert_eq!(cluster.read("unmatched", expected.len()).await, expected);
+        let expected = Vec::from_iter(minutes().map(|it| format!("{it}=1")));
+        assert_eq!(cluster.read("latest", expected.len()).await, expected);
+        streams.close_and_leave(TIMEOUT).await.unwrap();
+
+        send(&cluster, "in", 0).await;
+        let end = cluster.offset("in", OffsetQuery::Latest).await;
+        cluster.delete_before("in", end).await;
+        let config = config.set("auto.offset.reset", "none");
+        let streams = start(&topology, &config).await;
+        assert_mentions(
+            &streams.ended().await.unwrap_err().to_string(),
+            &["group reset-offsets"],
+        );
+        streams.close(TIMEOUT).await.unwrap_err();
+        cluster.remove_members().await;
+        let offsets = [("in", end), ("other", Offset::ZERO)]
+            .map(|(topic, at)| (first_partition(topic), at.into()));
+        cluster
+            .admin
+            .alter_group_offsets("app", &offsets.into())
+            .await
+            .unwrap();
+        send(&cluster, "in", 0).await;
+    }
+}
