@@ -1,6 +1,7 @@
 //! What the threads of one running [`Streams`](crate::Streams) share.
 
 mod lifecycle;
+mod listed_ends;
 mod maintenance;
 mod members;
 mod partition_counts;

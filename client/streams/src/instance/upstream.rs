@@ -9,10 +9,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_client::{Offset, OffsetQuery, Timestamp, TopicPartition};
+use corelog_client::{Offset, Timestamp};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::listed_ends::{EndLister, Ends};
 use super::{CommittedOffsets, Instance};
 use crate::TaskId;
 use crate::error::{StreamsError, retrying};
@@ -31,8 +32,8 @@ pub(crate) struct Observation {
     pub(crate) idle_times: Arc<[i64]>,
     /// The clock before `ends` were asked for.
     pub(crate) asked_at: i64,
-    /// The high watermark of every source partition.
-    pub(crate) ends: HashMap<TopicPartition, Offset>,
+    /// Lacks the partitions that are out of reach.
+    pub(crate) ends: Ends,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +58,7 @@ pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
     }
     let partitions =
         Vec::from_iter(sources().flat_map(|it| instance.topics.by_id[it.topic].all_partitions()));
+    let mut lister = EndLister::new(&settings.admin, partitions).await?;
     let mut observer = Observer {
         instance,
         activity: HashMap::new(),
@@ -67,7 +69,7 @@ pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
         let committed =
             retrying(|| instance.admin.group_offsets(settings.application_id())).await?;
         let asked_at = Timestamp::now().get();
-        let ends = retrying(|| instance.list_offsets(&partitions, OffsetQuery::Latest)).await?;
+        let ends = lister.list().await?;
         let tasks = (0..subtopologies.len()).map(|subtopology| {
             let tasks = instance.tasks_of(subtopology);
             tasks
@@ -91,7 +93,7 @@ pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
 
 struct Observer<'a> {
     instance: &'a Instance,
-    /// With the instant at which its count of accepted records was first seen.
+    /// With the instant at which its idle clock started.
     activity: HashMap<TaskId, (Activity, Instant)>,
     /// For each sub-topology, who holds it, and for how many observations already.
     slowest: Vec<(Option<Slowest>, u64)>,
@@ -102,7 +104,7 @@ impl Observer<'_> {
         &mut self,
         task: TaskId,
         committed: &CommittedOffsets,
-        ends: &HashMap<TopicPartition, Offset>,
+        ends: &Ends,
         began: Instant,
     ) -> CommittedTask {
         let sources = self.instance.sources_of(task);
@@ -110,15 +112,25 @@ impl Observer<'_> {
             .get(&sources[0])
             .and_then(|it| TaskMetadata::parse(&it.metadata));
         let metadata = metadata.unwrap_or_default();
+        if !sources.iter().all(|it| ends.contains_key(it)) {
+            return CommittedTask {
+                metadata,
+                is_idle: false,
+            };
+        }
         let offsets = sources
             .iter()
-            .map(|it| (committed.get(it).map(|it| it.offset), ends[it]));
+            .map(|it| (committed.get(it).map(|it| it.offset), ends[it].offset));
         let now = Activity {
             accepted: metadata.accepted,
+            reachable_since: sources
+                .iter()
+                .map(|it| ends[it].reachable_since)
+                .fold(0, i64::max),
             offsets: offsets.collect(),
         };
         let (is_idle, since) = match self.activity.get(&task) {
-            Some((before, since)) if before.accepted == now.accepted => {
+            Some((before, since)) if now.is_quiet_since(before) => {
                 let is_quiet =
                     began.duration_since(*since) >= self.instance.settings.task.source_idle;
                 (is_quiet && now.keeps_up(before), *since)
@@ -170,11 +182,17 @@ fn log_lasting_hold(subtopology: usize, slowest: Slowest, times: &CommittedTimes
 /// One task at one observation.
 struct Activity {
     accepted: u32,
+    reachable_since: i64,
     /// The committed offset and the end of each source.
     offsets: Vec<(Option<Offset>, Offset)>,
 }
 
 impl Activity {
+    /// Whether no record has come, although one could have.
+    fn is_quiet_since(&self, before: &Self) -> bool {
+        self.accepted == before.accepted && self.reachable_since == before.reachable_since
+    }
+
     /// Whether no input waits. A task that rejects a steady flow of records is never quite at the
     /// end, so for one that moves, the end at the observation before is enough.
     fn keeps_up(&self, before: &Self) -> bool {
@@ -190,9 +208,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_record_or_an_outage_restarts_the_idle_clock() {
+        let at = |accepted, reachable_since| Activity {
+            accepted,
+            reachable_since,
+            offsets: Vec::new(),
+        };
+        assert!(at(1, 5).is_quiet_since(&at(1, 5)));
+        assert!(!at(2, 5).is_quiet_since(&at(1, 5)));
+        assert!(!at(1, 9).is_quiet_since(&at(1, 5)));
+    }
+
+    #[test]
     fn a_task_keeps_up_unless_it_stands_still_before_the_end_or_has_a_backlog() {
         let at = |offset, end| Activity {
             accepted: 0,
+            reachable_since: 0,
             offsets: vec![(Some(Offset::new(offset)), Offset::new(end))],
         };
         assert!(at(5, 5).keeps_up(&at(5, 5)));

@@ -6,6 +6,7 @@
 mod committed_times;
 mod context;
 mod entry_size;
+mod idleness;
 mod metadata;
 mod next;
 mod operator_time;
@@ -34,7 +35,7 @@ use queue::{Queue, choose};
 use wiring::{Hook, Hooks};
 pub(crate) use wiring::{Source, Wiring};
 
-use crate::time::{MAX_TIME, NO_TIME, StreamTime, millis};
+use crate::time::{MAX_TIME, NO_TIME, StreamTime};
 use crate::topology::OpenStore;
 use crate::working_set::{CommittedStore, StoredEntries, Usage, WorkingSet};
 use crate::{BoxError, TaskError, Topology, Window};
@@ -167,33 +168,6 @@ impl Task {
     pub(crate) fn release_time(&mut self) {
         self.hold_time_at(None);
         self.is_released = true;
-    }
-
-    /// Says that all records are processed that the sources had when the clock showed `clock`. Only
-    /// this shows that input is idle, not merely out of reach. For `idle_times`, see
-    /// [`CommittedTimes::idle_times`].
-    pub(crate) fn note_drained(&mut self, clock: i64, idle_times: &[i64]) {
-        let Environment {
-            settings,
-            time,
-            idle_time,
-            ..
-        } = &mut self.environment;
-        if let Some(idle) = settings.stream_time_idle.map(millis)
-            && clock - idle >= time.active_at()
-        {
-            *idle_time = clock - idle;
-        }
-        for (&store, OpenStore { time, .. }) in &self.stores {
-            if idle_times[store] != NO_TIME
-                && clock - millis(settings.source_idle) >= time.active_at()
-            {
-                // The horizon moves at the operator's turn.
-                time.hold_at(NO_TIME);
-                time.advance(idle_times[store]);
-            }
-        }
-        self.environment.needs_tick = true;
     }
 
     /// Whether all that was pushed is processed, and the broker has no more.

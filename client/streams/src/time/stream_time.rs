@@ -17,7 +17,7 @@ pub(crate) struct StreamTime {
     progress: Cell<Progress>,
     /// Stream time does not pass this.
     hold: Cell<i64>,
-    /// The clock at the last record, or at the task's start.
+    /// The clock at the last record, the task's start or the end of an outage.
     active_at: Cell<i64>,
     has_results: Cell<bool>,
 }
@@ -109,6 +109,10 @@ impl StreamTime {
 
     pub(crate) fn active_at(&self) -> i64 {
         self.active_at.get()
+    }
+
+    pub(crate) fn restart_idle_clock(&self, clock: i64) {
+        self.active_at.set(self.active_at().max(clock));
     }
 
     /// Like [`advance`](Self::advance), for a record that is processed `now`.

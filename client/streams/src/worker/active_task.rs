@@ -183,25 +183,32 @@ impl ActiveTask {
 
     pub(super) fn observe(&mut self, upstream: &Observation) {
         for source in &mut self.sources {
-            source.end.note_listed(upstream.ends[&source.partition]);
+            if let Some(end) = upstream.ends.get(&source.partition) {
+                source.end.note_listed(end.offset);
+                self.task.restart_idle_clocks(end.reachable_since);
+            }
+        }
+        let end_of = |source: &Source| Some(upstream.ends.get(&source.partition)?.offset);
+        let Some(ends) = self.sources.iter().map(end_of).collect::<Option<Vec<_>>>() else {
+            return;
+        };
+        let holding = self.sources.iter().filter(|it| it.holds_time);
+        let holding = Vec::from_iter(holding.filter_map(end_of));
+        if !holding.is_empty() {
+            self.holds
+                .push(upstream.holds[self.id.subtopology], holding);
         }
         // A task that lags would never reach the newest ends, so older ones stay unless a log is truncated.
-        let ends = self.sources.iter().map(|it| upstream.ends[&it.partition]);
         if self
             .drain
             .as_ref()
-            .is_none_or(|it| !it.is_reached(ends.clone()))
+            .is_none_or(|it| !it.is_reached(ends.iter().copied()))
         {
             self.drain = Some(PendingDrain {
-                ends: ends.collect(),
+                ends,
                 clock: upstream.asked_at,
                 idle_times: Arc::clone(&upstream.idle_times),
             });
-        }
-        let sources = self.sources.iter().filter(|it| it.holds_time);
-        let ends = Vec::from_iter(sources.map(|it| upstream.ends[&it.partition]));
-        if !ends.is_empty() {
-            self.holds.push(upstream.holds[self.id.subtopology], ends);
         }
     }
 

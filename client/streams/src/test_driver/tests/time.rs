@@ -177,3 +177,14 @@ fn an_idle_store_follows_the_slowest_of_its_partitions_that_has_input() {
         assert_eq!(times.idle_times()[0], expected);
     }
 }
+
+#[test]
+fn idleness_counts_from_the_end_of_an_outage() {
+    let mut driver = driver_with(("stream.time.idle.ms", "100"), final_counts);
+    driver.send("in", "k", "", 1);
+    driver.tasks[0].restart_idle_clocks(driver.clock.get() + 1000);
+    driver.advance_clock(ms(1099)).unwrap();
+    assert_eq!(driver.out(), "");
+    driver.advance_clock(ms(1)).unwrap();
+    assert_ne!(driver.out(), "");
+}
