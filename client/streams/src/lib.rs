@@ -102,6 +102,7 @@
 //! - An operator that is waited for cannot stall the others. After `source.idle.ms` without a record
 //!   it follows the waiting one, by that one's window size and grace period behind. Before a
 //!   repartition it also follows its own other partitions. Older records are late from then on.
+//!   During a backlog it stays as far behind its own task's input.
 //! - Otherwise stream time stands still without records, and the last windows stay open. With
 //!   `stream.time.idle.ms` it follows the clock at that distance, which makes older records late. It
 //!   does so once a second, if the brokers confirm that the task has read everything.

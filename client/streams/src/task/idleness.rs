@@ -2,7 +2,7 @@
 
 use super::Task;
 use super::context::Environment;
-use crate::time::{NO_TIME, millis};
+use crate::time::{NO_TIME, StreamTime, millis};
 use crate::topology::OpenStore;
 
 impl Task {
@@ -11,6 +11,32 @@ impl Task {
         self.environment.time.restart_idle_clock(clock);
         for store in self.stores.values() {
             store.time.restart_idle_clock(clock);
+        }
+    }
+
+    /// Moves the awaited stores that got none of the task's records for `source.idle.ms`. A task with
+    /// a backlog is not drained for long, and those that wait would keep the whole backlog.
+    ///
+    /// Such a store stays behind the task's own time, since its next record may be in the backlog.
+    pub(crate) fn advance_quiet_stores(&mut self, idle_times: &[i64]) {
+        let Environment {
+            topology,
+            settings,
+            time: input,
+            needs_tick,
+            ..
+        } = &mut self.environment;
+        for wait in &topology.time_dependencies().waits {
+            if let Some(OpenStore { time, .. }) = self.stores.get(&wait.upstream)
+                && input.active_at() - time.active_at() > millis(settings.source_idle)
+            {
+                let wanted = match wait.is_within_task {
+                    true => self.stores[&wait.downstream].time.progress().seen - wait.late_after,
+                    false => idle_times[wait.upstream],
+                };
+                follow(time, wanted.min(input.horizon() - wait.late_after));
+                *needs_tick = true;
+            }
         }
     }
 
@@ -33,11 +59,15 @@ impl Task {
             if idle_times[store] != NO_TIME
                 && clock - millis(settings.source_idle) >= time.active_at()
             {
-                // The horizon moves at the operator's turn.
-                time.hold_at(NO_TIME);
-                time.advance(idle_times[store]);
+                follow(time, idle_times[store]);
             }
         }
         self.environment.needs_tick = true;
     }
+}
+
+/// The horizon moves only at the operator's turn.
+fn follow(store: &StreamTime, time: i64) {
+    store.hold_at(NO_TIME);
+    store.advance(time);
 }

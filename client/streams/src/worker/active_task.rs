@@ -192,6 +192,7 @@ impl ActiveTask {
         let Some(ends) = self.sources.iter().map(end_of).collect::<Option<Vec<_>>>() else {
             return;
         };
+        self.task.advance_quiet_stores(&upstream.idle_times);
         let holding = self.sources.iter().filter(|it| it.holds_time);
         let holding = Vec::from_iter(holding.filter_map(end_of));
         if !holding.is_empty() {

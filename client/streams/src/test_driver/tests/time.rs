@@ -188,3 +188,43 @@ fn idleness_counts_from_the_end_of_an_outage() {
     driver.advance_clock(ms(1)).unwrap();
     assert_ne!(driver.out(), "");
 }
+
+#[test]
+fn a_quiet_store_follows_a_task_that_is_never_drained() {
+    for is_repartitioned in [false, true] {
+        let mut driver = driver(|b| {
+            let input = stream(b, "in");
+            let events = input
+                .clone()
+                .filter(|_, value| value == "event")
+                .group_by_key();
+            let mut visits = events
+                .windowed_by(TimeWindows::tumbling(ms(10)))
+                .count("visits")
+                .on_window_close();
+            let mut orders = input.filter(|_, value| value == "order");
+            if is_repartitioned {
+                (visits, orders) = (visits.repartition("moved"), orders.repartition("orders"));
+            }
+            visits
+                .join(
+                    orders,
+                    JoinWindows::within(ms(50)),
+                    "join",
+                    |_, visit, _| visit.value,
+                )
+                .to("out", Text);
+        });
+        driver.send("in", "k", "event", 1);
+        driver.send("in", "k", "order", 2);
+        for (elapsed, out, held_back) in [(10_000, "", 5000), (1, "k=1@2", 100)] {
+            driver.clock = driver.clock.saturating_add(elapsed);
+            driver.send("in", "other", "order", 5000);
+            let idle_times = driver.committed_times().idle_times();
+            driver.tasks[0].advance_quiet_stores(&idle_times);
+            driver.send("in", "other", "order", 5000);
+            assert_eq!(driver.out(), out);
+            assert_eq!(driver.tasks.last().unwrap().held_back(), ms(held_back));
+        }
+    }
+}
