@@ -64,6 +64,10 @@ impl StreamsBuilder {
     ///
     /// The topic is the store's changelog, and `codec` its codec. For a topic that is not
     /// compacted, use [`KStream::to_table`], which has a changelog of its own.
+    ///
+    /// Use that too if records may be rejected, because a restore judges them anew and tells no
+    /// operator downstream: it leaves out a row that no longer decodes, with a warning in place of a
+    /// dead letter, and loads one that is no longer too far ahead of the clock.
     pub fn table<K: Key, V: 'static>(
         &self,
         topic: &str,
