@@ -73,14 +73,15 @@ impl Source {
     }
 
     fn position(&self) -> Position {
+        self.position_at(self.next)
+    }
+
+    pub(super) fn position_at(&self, offset: Offset) -> Position {
         let epoch = self
             .last_batch
             .epoch
-            .filter(|_| self.next <= self.last_batch.offset);
-        Position {
-            offset: self.next,
-            epoch,
-        }
+            .filter(|_| offset <= self.last_batch.offset);
+        Position { offset, epoch }
     }
 
     /// The mark of a table that this source restores.

@@ -3,11 +3,13 @@
 //! Only the retention of an external topic is expected. Skipping part of a repartition topic would
 //! lose processed input, and going back would apply input to the state twice.
 
-use corelog_client::{ConsumeError, Offset, SeekTo, TopicPartition};
+use std::sync::Arc;
+
+use corelog_client::{ConsumeError, Offset, OffsetQuery, SeekTo, TopicPartition};
 use tracing::warn;
 
 use super::Worker;
-use crate::error::{StreamsError, retrying};
+use crate::error::{StreamsError, joined, retrying};
 
 impl Worker {
     /// Continues after an error of the consumer, if that is safe.
@@ -34,8 +36,7 @@ impl Worker {
         let log_start_offset =
             retrying(|| self.consumer.beginning_offsets(partitions)).await?[&partition];
         if offset >= log_start_offset {
-            let end = retrying(|| self.consumer.end_offsets(partitions)).await?[&partition];
-            return Err(self.truncated(partition, offset, end.min(offset)));
+            return self.seek_again(partition, offset).await;
         }
         let committed = retrying(|| self.member.committed(partitions)).await?;
         if committed
@@ -63,6 +64,30 @@ impl Worker {
             .consumer
             .seek(&partition, SeekTo::Offset(log_start_offset))
             .await?)
+    }
+
+    /// A new leader may refuse a position that its log holds a moment later.
+    async fn seek_again(
+        &mut self,
+        partition: TopicPartition,
+        offset: Offset,
+    ) -> Result<(), StreamsError> {
+        warn!(%partition, %offset, "a position is out of range: trying again if the log holds it by now");
+        tokio::time::sleep(self.instance.settings.retry_backoff).await;
+        // The consumer would list the last stable offset, which an open transaction keeps back.
+        let (instance, partitions) = (Arc::clone(&self.instance), [partition.clone()]);
+        let listing = self.instance.state_thread.spawn(async move {
+            retrying(|| instance.list_offsets(&partitions, OffsetQuery::Latest)).await
+        });
+        let end = joined(listing.await)?[&partition];
+        if offset > end {
+            return Err(self.truncated(partition, offset, end));
+        }
+        // With the leader epoch, the consumer notices a log that was truncated and has grown again.
+        let mut sources = self.active.values().flat_map(|it| &it.sources);
+        let source = sources.find(|it| it.partition == partition);
+        let position = source.map_or(offset.into(), |it| it.position_at(offset).into());
+        Ok(self.consumer.seek_committed(&partition, &position).await?)
     }
 
     fn is_internal(&self, partition: &TopicPartition) -> bool {

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
 
-use corelog_client::{Offset, OffsetQuery};
-use corelog_streams::{IsolationLevel, Streams, StreamsBuilder, StreamsError, Text};
+use corelog_client::{Offset, OffsetQuery, ProducerRecord};
+use corelog_streams::{
+    Encode, IsolationLevel, MessagePack, Streams, StreamsBuilder, StreamsError, Text,
+};
 
 use super::harness::{Cluster, TIMEOUT, counting, start, until, until_running};
 use super::warnings::Warnings;
@@ -135,4 +137,63 @@ async fn changes_beyond_their_limit_are_committed_early() {
     cluster.read("out", 1).await;
     assert_eq!(counts.get(&key).await.unwrap(), Some(1));
     streams.close(TIMEOUT).await.unwrap();
+}
+
+/// The records at its position are gone, but only because its successor has processed them.
+#[tokio::test]
+async fn a_worker_that_was_put_out_survives_the_purge_of_its_input() {
+    const REPARTITION: &str = "app-again-repartition";
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let (release, released) = mpsc::channel::<()>();
+    let (released, blocks) = (Mutex::new(released), Arc::new(OnceLock::new()));
+    let (has_blocked, (seen, sees)) = (Arc::clone(&blocks), mpsc::channel());
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>("in", Text)
+        .repartition("again")
+        .peek(move |key, _| {
+            if blocks.set(()).is_ok() {
+                released.lock().unwrap().recv().ok();
+            }
+            seen.send(key.clone()).ok();
+        })
+        .filter(|_, value| value.is_empty())
+        .to("out", Text);
+    let topology = builder.build().unwrap();
+    // It fetches little ahead, and no refused commit tells it that it is out.
+    let config = cluster
+        .config("a")
+        .set("max.partition.fetch.bytes", 1024)
+        .set("fetch.max.bytes", 1024)
+        .set("transaction.timeout.ms", 600_000)
+        .set("commit.interval.ms", 300_000);
+    let stalled = start(&topology, &config).await;
+    let write = async |key: &str, length: usize| {
+        let mut value = Vec::new();
+        MessagePack.encode(&"x".repeat(length), &mut value).unwrap();
+        cluster
+            .send(ProducerRecord::to(REPARTITION).key(key).value(&value))
+            .await;
+    };
+    write("block", 1).await;
+    until(async || has_blocked.get().is_some()).await;
+    cluster.remove_members().await;
+    let other = start(
+        &topology,
+        &cluster.config("b").set("repartition.purge.interval.ms", 20),
+    )
+    .await;
+    for _ in 0..20 {
+        write("large", 500_000).await;
+    }
+    write("first", 0).await;
+    until(async || cluster.offset(REPARTITION, OffsetQuery::Earliest).await == Offset::new(22))
+        .await;
+    other.close_and_leave(TIMEOUT).await.unwrap();
+
+    drop(release);
+    write("second", 0).await;
+    until(async || sees.try_iter().any(|it| it == "second")).await;
+    stalled.close(TIMEOUT).await.unwrap();
+    assert_eq!(cluster.read("out", 2).await, ["first=", "second="]);
 }
