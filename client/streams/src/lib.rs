@@ -108,9 +108,9 @@
 //!   does so once a second, if the brokers confirm that the task has read everything.
 //! - An outage is not idleness: once a source was out of reach for a few seconds, both idle periods
 //!   start anew at its return.
-//! - A record more than `max.timestamp.ahead.ms` ahead of the clock moves no stream time. It is an
-//!   error if its topic feeds a window, a join of streams or a suppression. One that is less far
-//!   ahead makes its successors late, so lower the setting if your producers' clocks allow it.
+//! - A record without a time, or more than `max.timestamp.ahead.ms` ahead of the clock, is an
+//!   [error](#errors) and moves no stream time. One that is less far ahead makes its successors
+//!   late, so lower the setting if your producers' clocks allow it.
 //!
 //! # Errors
 //!

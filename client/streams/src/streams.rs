@@ -59,7 +59,7 @@ use crate::{
 /// | `errors.dead.letter.queue.topic.name` | none | an existing topic for the records that fail |
 /// | `replication.factor` | -1: the broker's | of new internal topics |
 /// | `max.task.idle.ms` | 0 | how long a task waits for a source that has no more records |
-/// | `max.timestamp.ahead.ms` | 3600000 | a record further ahead of the clock moves no stream time, and is an error if its topic feeds windows |
+/// | `max.timestamp.ahead.ms` | 3600000 | a record further ahead of the clock is an error, and moves no stream time |
 /// | `source.idle.ms` | 10000 | a task or operator without a record for this long no longer [holds back](crate#time) stream time downstream |
 /// | `stream.time.idle.ms` | -1: off | after this long without input, stream time follows the clock at this distance |
 /// | `buffered.bytes.per.partition` | 1048576 | queued input at which a partition is paused |

@@ -149,11 +149,10 @@ impl<K: Key, V> ProcessorContext<'_, K, V> {
         }
         let mut cx = self.cx.reborrow();
         cx.replaced_headers = self.headers.as_deref().or(cx.replaced_headers);
-        self.downstream =
-            match check_time(timestamp.get(), cx.latest_accepted_time().max(self.time)) {
-                Ok(()) => self.next.send(&mut cx, key, value, timestamp.get()),
-                Err(cause) => cx.reject(TaskErrorKind::Timestamp, cause),
-            };
+        self.downstream = match check_time(timestamp.get(), cx.latest_time().max(self.time)) {
+            Ok(()) => self.next.send(&mut cx, key, value, timestamp.get()),
+            Err(cause) => cx.reject(TaskErrorKind::Timestamp, cause),
+        };
     }
 
     /// The record's time; in a punctuation, the stream time or clock time that made it due.

@@ -58,11 +58,12 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Decoder<K, V, D> {
         Ok((key, value, time.get()))
     }
 
-    /// Whether the time may move the task's. Those that reach windows through an internal topic were
-    /// checked upstream, perhaps by another machine's clock.
-    fn is_believed(&self, cx: &Context<'_>, time: i64) -> bool {
-        (0..=MAX_TIME).contains(&time)
-            && (time <= cx.latest_time() || (self.internal && cx.feeds_windows()))
+    /// An internal topic's records were checked upstream, perhaps by another machine's clock.
+    fn check_time(&self, cx: &Context<'_>, time: i64) -> Result<(), BoxError> {
+        match self.internal {
+            true => check_time(time, MAX_TIME),
+            false => check_time(time, cx.latest_time()),
+        }
     }
 }
 
@@ -76,7 +77,7 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<
             }
             None => record.timestamp.get(),
         };
-        self.is_believed(cx, time).then_some(time)
+        self.check_time(cx, time).is_ok().then_some(time)
     }
 
     fn process(&self, cx: &mut Context<'_>, record: &Record<'_>) -> Flow {
@@ -85,11 +86,10 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<
             Err(cause) if self.internal => return cx.reject_internal(TaskErrorKind::Decode, cause),
             Err(cause) => return cx.reject(TaskErrorKind::Decode, cause),
         };
-        if self.is_believed(cx, time) {
-            cx.advance_task_time(time);
-        } else if let Err(cause) = check_time(time, cx.latest_accepted_time()) {
+        if let Err(cause) = self.check_time(cx, time) {
             return cx.reject(TaskErrorKind::Timestamp, cause);
         }
+        cx.advance_task_time(time);
         self.next.send(cx, Cow::Owned(key), value, time)
     }
 }

@@ -10,7 +10,7 @@ use corelog_protocol::record::{Header, Record};
 use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 
 use super::{NO_OPERATOR, Output, TaskMetadata, TaskParams, TaskSettings};
-use crate::time::{MAX_TIME, NO_TIME, StreamTime, millis};
+use crate::time::{NO_TIME, StreamTime, millis};
 use crate::{
     BoxError, DropReason, ErrorResponse, RecordPosition, StateError, TaskError, TaskErrorKind,
     Topology,
@@ -126,19 +126,6 @@ impl<'a> Context<'a> {
     #[inline]
     pub(crate) fn task_time(&self) -> &StreamTime {
         &self.environment.time
-    }
-
-    /// Whether the running operator's records reach a windowed store.
-    pub(crate) fn feeds_windows(&self) -> bool {
-        self.environment.topology.time_dependencies().feeds_windows[self.environment.operator]
-    }
-
-    /// The latest time that the running operator passes on. A wrong one harms only windows.
-    pub(crate) fn latest_accepted_time(&self) -> i64 {
-        match self.feeds_windows() {
-            true => self.latest_time(),
-            false => MAX_TIME,
-        }
     }
 
     /// For a record that a source has accepted.

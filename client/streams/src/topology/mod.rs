@@ -44,12 +44,6 @@ impl Topology {
             }
         }
         let time_dependencies = TimeDependencies::of(&graph, &subtopologies);
-        for store in &mut graph.stores {
-            if let Origin::Source { topic } = store.origin {
-                let source = graph.nodes.iter().position(|it| it.reads == Some(topic));
-                store.feeds_windows = source.is_some_and(|it| time_dependencies.feeds_windows[it]);
-            }
-        }
         Ok(Self {
             time_dependencies: Arc::new(time_dependencies),
             graph: Arc::new(graph),

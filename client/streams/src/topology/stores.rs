@@ -12,7 +12,7 @@ use siphasher::sip::SipHasher24;
 
 use crate::codec::{decode_key, take_terminated};
 use crate::dsl::StoreOptions;
-use crate::time::{MAX_TIME, StreamTime, WindowKind, check_time};
+use crate::time::{StreamTime, WindowKind, check_time};
 use crate::working_set::{
     Backing, CommittedStore, KeyValueSet, Owner, StateError, TimelineSet, TimelineSpans, WindowSet,
     WorkingSet,
@@ -37,8 +37,6 @@ pub(crate) struct StoreSpec {
     pub(crate) fingerprint: u64,
     /// What the operator does with the store's stream time, if it has one.
     pub(crate) kind: Option<WindowKind>,
-    /// It is restored from a source that refuses times far ahead of the clock.
-    pub(super) feeds_windows: bool,
     /// The grace period of a store that has a stream time.
     pub(crate) grace: Option<i64>,
     key_type: TypeId,
@@ -129,7 +127,6 @@ impl StoreSpec {
             shape: shape.to_owned(),
             fingerprint: hash(&name) << 32 | hash(shape),
             kind: None,
-            feeds_windows: false,
             grace: None,
             key_type: TypeId::of::<K>(),
             codec: Arc::new(Arc::clone(&codec)),
@@ -252,9 +249,7 @@ impl StoreSpec {
     ) -> Result<Option<StoredRow>, Refusal> {
         let time = record.timestamp.get();
         let key = (self.stored_key_of)(self, record).map_err(|it| (TaskErrorKind::Decode, it))?;
-        let latest = self.feeds_windows.then_some(latest.get());
-        check_time(time, latest.unwrap_or(MAX_TIME))
-            .map_err(|it| (TaskErrorKind::Timestamp, it))?;
+        check_time(time, latest.get()).map_err(|it| (TaskErrorKind::Timestamp, it))?;
         let value = record.value.map(|it| [&time.to_be_bytes(), it].concat());
         Ok(key.map(|key| (key, value)))
     }

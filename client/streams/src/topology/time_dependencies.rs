@@ -12,8 +12,6 @@ pub(crate) struct TimeDependencies {
     pub(crate) waits: Vec<Wait>,
     /// For each sub-topology, the stores of its writers for which it, or one downstream, waits.
     pub(crate) held_by: Vec<BTreeSet<usize>>,
-    /// For each operator, whether its records reach a windowed store.
-    pub(crate) feeds_windows: Vec<bool>,
 }
 
 pub(crate) struct Wait {
@@ -29,28 +27,15 @@ impl TimeDependencies {
         let mut found = Self {
             waits: Vec::new(),
             held_by: vec![BTreeSet::new(); subtopologies.len()],
-            feeds_windows: vec![false; graph.nodes.len()],
         };
         for node in 0..graph.nodes.len() {
             for (store, kind) in windowed_stores(graph, node) {
-                found.mark_feeding(graph, node);
                 if let Some((span, grace)) = kind.late_after().zip(graph.stores[store].grace) {
                     found.add_waits(graph, subtopologies, node, store, span + grace);
                 }
             }
         }
         found
-    }
-
-    fn mark_feeding(&mut self, graph: &Graph, node: usize) {
-        let mut pending = vec![node];
-        while let Some(node) = pending.pop() {
-            if !std::mem::replace(&mut self.feeds_windows[node], true) {
-                let node = &graph.nodes[node];
-                pending.extend(node.inputs.iter().map(|port| port.node));
-                pending.extend(node.reads.iter().flat_map(|&it| graph.internal_writers(it)));
-            }
-        }
     }
 
     fn add_waits(

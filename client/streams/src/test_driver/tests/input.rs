@@ -38,10 +38,10 @@ fn the_earliest_head_goes_first_and_ties_go_by_topic() {
 
 #[test]
 fn a_record_in_the_far_future_does_not_hold_up_its_queue() {
-    let mut driver = driver(merged);
+    let mut driver = driver_with(("errors.dead.letter.queue.topic.name", "dead"), merged);
     push(&mut driver, 0, &[1 << 50, 1], 0);
     push(&mut driver, 1, &[2], 0);
-    assert_eq!(process(&mut driver, 100), "=0@1125899906842624 =0@1 =1@2");
+    assert_eq!(process(&mut driver, 100), "=0@1 =1@2");
 }
 
 #[test]

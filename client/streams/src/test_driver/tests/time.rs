@@ -128,7 +128,7 @@ fn the_clock_closes_nothing_until_the_sources_are_known_to_be_drained() {
 }
 
 #[test]
-fn a_time_far_ahead_is_refused_only_on_the_way_to_a_window() {
+fn a_time_far_ahead_goes_to_the_handler_and_moves_no_stream_time() {
     let mut driver = driver_with(("errors.dead.letter.queue.topic.name", "dead"), |b| {
         table(b, "rows")
             .updates()
@@ -142,8 +142,8 @@ fn a_time_far_ahead_is_refused_only_on_the_way_to_a_window() {
     let time = 1 << 50;
     driver.send("rows", "k", "v", time);
     driver.send("in", "k", "v", time);
-    assert_eq!(driver.out(), format!("k=v@{time}"));
-    assert_eq!(driver.dropped(DropReason::DeadLetter), 1);
+    assert_eq!(driver.out(), "");
+    assert_eq!(driver.dropped(DropReason::DeadLetter), 2);
     assert!(driver.tasks.iter().all(|it| it.stream_time().is_none()));
 }
 
