@@ -56,7 +56,7 @@ impl Instance {
     }
 
     /// None if the group does not exist yet, or its coordinator is unavailable.
-    async fn describe_members(&self) -> Vec<GroupMember> {
+    pub(super) async fn describe_members(&self) -> Vec<GroupMember> {
         let described = self
             .admin
             .describe_groups(&[self.settings.application_id()])

@@ -107,6 +107,17 @@ async fn prepare(
     instance
         .remove_members_from(instance.settings.threads)
         .await?;
+    let members = instance.describe_members().await;
+    let workers = members
+        .iter()
+        .filter(|it| instance.worker_index(it).is_none())
+        .count();
+    if workers > 0 {
+        info!(
+            workers,
+            "the group has workers with another state.dir; if those have stopped, their tasks move here after group.consumer.session.timeout.ms"
+        );
+    }
     Ok(instance)
 }
 

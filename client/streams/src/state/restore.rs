@@ -80,7 +80,7 @@ impl<'a> Restorer<'a> {
             match retrying(|| self.read(&targets, left)).await {
                 Ok(()) => {
                     self.store.write().renew_mark(began);
-                    return self.on_file(StateStore::merge_spill).await;
+                    return Ok(());
                 }
                 Err(StreamsError::Consume(
                     error @ (ConsumeError::LogTruncated { .. }
@@ -161,7 +161,8 @@ impl<'a> Restorer<'a> {
         };
         let offsets = publish(self.left(targets, |it| Some(self.position(it.partition)?.offset)));
         if offsets == 0 {
-            return Ok(());
+            // An earlier attempt may have spilled.
+            return self.on_file(StateStore::merge_spill).await;
         }
         let _permit = self.instance.restores.acquire().await;
         let began = Instant::now();
@@ -172,6 +173,7 @@ impl<'a> Restorer<'a> {
             }
             self.if_full(StateStore::spill).await?;
         }
+        self.on_file(StateStore::merge_spill).await?;
         let partitions = Vec::from_iter(targets.keys().map(|it| it.get()));
         info!(store = self.spec.name, ?partitions, offsets, took = ?began.elapsed(), "a store is restored");
         Ok(())
