@@ -41,9 +41,16 @@ pub enum StreamsError {
         /// Their names and numbers of partitions.
         topics: Vec<(String, usize)>,
     },
+    /// Topics were deleted while the instance ran.
+    #[error("these topics were deleted while the application ran: {}; create them again and restart it, or run `corelog streams reset` if they held its input or state", .topics.join(", "))]
+    #[non_exhaustive]
+    TopicsDeleted {
+        /// Their names.
+        topics: Vec<String>,
+    },
     /// A topic was recreated, or got more partitions, while it was read.
     #[error(
-        "{topic} was recreated or got more partitions since the start; restart the application"
+        "{topic} was recreated or got more partitions since the start; restart the application, after `corelog streams reset` if it has state of that topic"
     )]
     #[non_exhaustive]
     TopicChanged {

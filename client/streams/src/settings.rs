@@ -12,6 +12,8 @@ use crate::task::TaskSettings;
 const MAX_MS: u64 = i32::MAX as u64;
 /// For spans of event time, which are never added to an `Instant`.
 const MAX_EVENT_MS: u64 = i64::MAX as u64;
+const MAX_TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
 const APPLICATION_ID: &str = "application.id";
 const OFFSET_RESET: &str = "auto.offset.reset";
 const API_TIMEOUT: &str = "default.api.timeout.ms";
@@ -46,6 +48,7 @@ pub(crate) struct Settings {
     pub(crate) retry_backoff: Duration,
     pub(crate) cleanup_delay: Duration,
     pub(crate) purge_interval: Duration,
+    pub(crate) topic_check_interval: Duration,
     pub(crate) buffered_bytes: usize,
     pub(crate) uncommitted_bytes: usize,
     pub(crate) cache_bytes: usize,
@@ -106,6 +109,9 @@ impl Settings {
             )?,
             retry_backoff: reader.millis("retry.backoff.ms", 100, 0..=MAX_MS)?,
             cleanup_delay: reader.millis("state.cleanup.delay.ms", 600_000, 0..=MAX_MS)?,
+            topic_check_interval: reader
+                .millis("metadata.max.age.ms", MAX_MS, 100..=MAX_MS)?
+                .min(MAX_TOPIC_CHECK_INTERVAL),
             purge_interval: reader.millis("repartition.purge.interval.ms", 30_000, 1..=MAX_MS)?,
             buffered_bytes: reader.number(
                 "buffered.bytes.per.partition",

@@ -1,5 +1,6 @@
 //! The state thread's periodic work.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use super::Instance;
 use crate::error::{StreamsError, retrying};
 use crate::state::blocking;
 
-const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// A topic must be missing so many times in a row, since a broker's metadata may lag.
+const CHECKS_UNTIL_MISSING: u32 = 3;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Runs until the instance has to end.
@@ -25,9 +27,34 @@ pub(super) async fn run(instance: &Arc<Instance>) -> Result<(), StreamsError> {
 
 async fn check_topics(instance: &Instance) -> Result<(), StreamsError> {
     let topics = &instance.topics;
+    let names = topics
+        .by_id
+        .iter()
+        .chain(&topics.of_stores)
+        .map(|it| &*it.name);
+    let names =
+        BTreeSet::from_iter(names.chain(instance.settings.task.dead_letter_topic.as_deref()));
+    let mut failed_checks = 0;
     loop {
-        sleep(TOPIC_CHECK_INTERVAL).await;
+        sleep(instance.settings.topic_check_interval).await;
         let listed = retrying(|| instance.admin.list_topics()).await?;
+        let missing = names
+            .iter()
+            .filter(|name| listed.iter().all(|it| it.name != **name));
+        let missing = Vec::from_iter(missing.map(ToString::to_string));
+        failed_checks = if missing.is_empty() {
+            0
+        } else {
+            failed_checks + 1
+        };
+        match failed_checks {
+            0 => {}
+            CHECKS_UNTIL_MISSING => return Err(StreamsError::TopicsDeleted { topics: missing }),
+            _ => warn!(
+                ?missing,
+                "topics are missing, and their tasks cannot commit"
+            ),
+        }
         let sources = instance
             .topology
             .subtopologies()

@@ -161,3 +161,18 @@ async fn topics_that_would_loop_dead_letters_or_compact_windows_are_named() {
         .await;
     streams.close(TIMEOUT).await.unwrap();
 }
+
+#[tokio::test]
+async fn topics_that_are_deleted_under_an_instance_end_it_and_are_named() {
+    for topic in ["out", CHANGELOG] {
+        let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+        let config = cluster.config("a").set("metadata.max.age.ms", 100);
+        let streams = start(&counting("counts"), &config).await;
+        until_running(&streams, 1).await;
+        cluster.admin.delete_topics(&[topic]).await.unwrap();
+        let ended = tokio::time::timeout(TIMEOUT, streams.ended())
+            .await
+            .unwrap();
+        assert_mentions(&ended.unwrap_err().to_string(), &["were deleted", topic]);
+    }
+}
