@@ -51,6 +51,7 @@
 //! # fn topology() -> Result<Topology, TopologyError> { StreamsBuilder::new().build() }
 //! #[tokio::main(flavor = "current_thread")]
 //! async fn main() -> Result<(), BoxError> {
+//!     tracing_subscriber::fmt::init(); // shows warnings, such as those about late records
 //!     let config = ClientConfig::new()
 //!         .set("bootstrap.servers", "127.0.0.1:9190")
 //!         .set("application.id", "page-views");
@@ -69,6 +70,7 @@
 //! corelog-streams = { path = "../corelog/client/streams" }
 //! serde = { version = "1", features = ["derive"] } # for types of your own
 //! tokio = { version = "1", features = ["macros", "rt", "signal"] }
+//! tracing-subscriber = "0.3"
 //! ```
 //!
 //! # Keys, values and closures
