@@ -72,7 +72,7 @@ pub enum StreamsError {
     },
     /// Offsets were committed by a sub-topology with other sources, or with a store that has since
     /// been removed, renamed or given other windows.
-    #[error("{partition} was processed up to offset {offset} by a topology with other topics or stores; run that topology, or {}", reset(.application_id))]
+    #[error("{partition} was processed up to offset {offset} by another topology ({difference}); run that topology, or {}", reset(.application_id))]
     #[non_exhaustive]
     TopologyChanged {
         /// `application.id`.
@@ -81,6 +81,8 @@ pub enum StreamsError {
         partition: TopicPartition,
         /// Its committed offset.
         offset: Offset,
+        /// What has changed, in words.
+        difference: String,
     },
     /// Input was processed, but the changelog with the resulting state was deleted.
     #[error("the changelog {topic} was deleted, although its input was processed; {}", reset(.application_id))]

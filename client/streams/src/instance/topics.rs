@@ -126,6 +126,7 @@ pub(crate) fn checked_metadata(
                 application_id: settings.application_id().to_owned(),
                 partition: partition.clone(),
                 offset: committed.offset,
+                difference: metadata.difference(topology, subtopology),
             })
         }
         metadata => Ok(metadata),

@@ -44,7 +44,11 @@ impl StoreFile {
     pub(super) fn open(path: &Path, format: &str) -> Result<Self, Error> {
         match Self::open_verified(path, format) {
             Err(error) if is_caused_by_content(&error) => {
-                warn!(file = %path.display(), reason = %error, "a store is discarded, and rebuilt from its topic");
+                let reason = match error {
+                    Error::Corrupted(reason) => reason,
+                    other => other.to_string(),
+                };
+                warn!(file = %path.display(), reason, "a store is discarded, and rebuilt from its topic");
                 std::fs::remove_file(path)?;
                 Self::open_verified(path, format)
             }

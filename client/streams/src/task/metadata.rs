@@ -48,6 +48,22 @@ impl TaskMetadata {
         self.sources == subtopology.fingerprint && known.count() == self.stores.len()
     }
 
+    /// Why the sub-topology does not fit. Of the earlier one, only hashes are known.
+    pub(crate) fn difference(&self, topology: &Topology, subtopology: &Subtopology) -> String {
+        let stores = subtopology.stores.iter().map(|&it| &topology.stores()[it]);
+        let unknown = Vec::from_iter(stores.filter(|it| !self.has_store(it)).map(|it| &*it.name));
+        if self.sources != subtopology.fingerprint {
+            "its task had other source topics".to_owned()
+        } else if unknown.is_empty() {
+            "it had a store that is gone".to_owned()
+        } else {
+            format!(
+                "store {} had another name, operator or window size",
+                unknown.join(" or ")
+            )
+        }
+    }
+
     pub(crate) fn has_store(&self, store: &StoreSpec) -> bool {
         self.stores.contains_key(&store.fingerprint)
     }

@@ -65,7 +65,7 @@ async fn state_that_no_longer_fits_is_refused_until_a_reset() {
     run(1).await;
     assert_mentions(
         &failure(&counting("renamed"), &config).await,
-        &["in-0", "offset 1", RESET],
+        &["in-0", "offset 1", "store renamed", RESET],
     );
 
     admin.delete_topics(&[CHANGELOG]).await.unwrap();
