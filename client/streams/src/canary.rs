@@ -1,5 +1,5 @@
-//! Deliberate bugs that this repository's tests and kill runs must catch. Only a build with debug
-//! assertions and the internal feature `__canaries` can plant one.
+//! Deliberate bugs that this repository's tests and kill runs must catch. Only a build with the
+//! internal feature `__canaries` can plant one.
 #![cfg_attr(
     not(feature = "__canaries"),
     allow(unreachable_pub, reason = "public with the feature")
@@ -45,12 +45,13 @@ mod planted {
         ON_THREAD.set(canary);
     }
 
-    /// Plants a bug on all threads, for good.
+    /// Plants a bug on all threads of a debug build, for good.
     pub fn plant_in_process(canary: Canary) {
         IN_PROCESS.set(canary).expect("a process plants one canary");
     }
 
     pub(crate) fn is_planted(canary: Canary) -> bool {
-        cfg!(debug_assertions) && ON_THREAD.get().or(IN_PROCESS.get().copied()) == Some(canary)
+        let in_process = IN_PROCESS.get().filter(|_| cfg!(debug_assertions));
+        ON_THREAD.get().or(in_process.copied()) == Some(canary)
     }
 }

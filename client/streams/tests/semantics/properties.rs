@@ -204,7 +204,6 @@ fn compare_store(run: &mut Run, expected: ExpectedStore) -> TestCaseResult {
 }
 
 #[test]
-#[cfg(debug_assertions)]
 fn a_window_that_closes_a_millisecond_early_is_caught() {
     use corelog_streams::canary::{Canary, plant};
     use proptest::strategy::ValueTree;
