@@ -42,6 +42,7 @@ mod partition;
 pub mod partitioner;
 mod position;
 pub mod record;
+pub mod sasl;
 #[cfg(feature = "serde")]
 mod serde_values;
 mod topic_id;

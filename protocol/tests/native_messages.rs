@@ -366,6 +366,16 @@ fn many_partitions_of_default_values_stay_within_the_verifiers_bounds() {
 }
 
 #[test]
+fn a_hello_response_with_a_token_and_one_without_are_read_as_each_other() {
+    let hello = samples::hello_response();
+    let without = HelloWithToken::new(hello.clone(), Vec::new(), 0);
+    assert_eq!(metadata_of(&without), metadata_of(&hello));
+    let with = HelloWithToken::new(hello.clone(), b"token".to_vec(), 2000);
+    assert_eq!(HelloResponse::decode(&metadata_of(&with)), Ok(hello));
+    round_trips(with);
+}
+
+#[test]
 fn a_hello_with_a_rack_and_one_without_are_read_as_each_other() {
     let hello = samples::hello_request();
     let from_rack = |rack: Option<&str>| HelloFromRack {

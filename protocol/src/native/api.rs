@@ -47,6 +47,8 @@ api_keys! {
     CreatePartitions = 9,
     /// Settings of topics and brokers, where they come from and what they mean.
     DescribeConfigs = 10,
+    /// Continues the SASL exchange that Hello began, or re-authenticates.
+    Authenticate = 11,
     /// All brokers, including fenced ones, and the quorum.
     DescribeCluster = 12,
     /// Adds or removes a quorum voter.
@@ -179,7 +181,7 @@ mod tests {
         for &api in ApiKey::ALL {
             assert_eq!(ApiKey::from_code(api.code()), Some(api));
         }
-        assert_eq!(ApiKey::from_code(11), None);
+        assert_eq!(ApiKey::from_code(0), None);
         for code in 1..=4 {
             assert_eq!(FrameKind::from_code(code).map(FrameKind::code), Some(code));
         }

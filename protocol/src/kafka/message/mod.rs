@@ -66,9 +66,17 @@ macro_rules! fields {
         }
     )*) => {$(
         $(#[$attribute])*
-        #[derive(Clone, Debug, PartialEq)]
+        #[derive(Clone, PartialEq)]
         pub struct $name $(<$life>)? {
             $(pub $field: $type,)*
+        }
+
+        impl $(<$life>)? std::fmt::Debug for $name $(<$life>)? {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.debug_struct(stringify!($name))
+                    $(.field(stringify!($field), fields!(@debug $field, &self.$field)))*
+                    .finish()
+            }
         }
 
         impl $(<$life>)? Default for $name $(<$life>)? {
@@ -96,6 +104,10 @@ macro_rules! fields {
         }
     )*};
 
+    // Fields of these names hold secrets.
+    (@debug auth_bytes, $value:expr) => { &"[hidden]" };
+    (@debug salted_password, $value:expr) => { &"[hidden]" };
+    (@debug $field:ident, $value:expr) => { $value };
     (@default) => { Default::default() };
     (@default $default:literal) => { $default };
     (@nullable $version:ident) => { true };

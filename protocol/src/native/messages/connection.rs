@@ -1,11 +1,10 @@
-//! Messages about the connection itself: the response to Hello, ApiVersions, Goodbye and the error
-//! reply.
+//! Messages about the connection itself: ApiVersions, Goodbye and the error reply.
 
 use flatbuffers::{FlatBufferBuilder, Vector, WIPOffset};
 
+use crate::ErrorCode;
 use crate::native::table::{self, Element, FieldPath, fields};
 use crate::native::{DecodeError, tables};
-use crate::{BrokerId, ErrorCode, ShardId};
 
 fields! {
     /// Takes the place of the response to any request, in a frame of kind `Error`.
@@ -14,26 +13,6 @@ fields! {
         pub code: ErrorCode,
         /// A human-readable error message.
         pub message: String,
-    }
-
-    /// The negotiated connection parameters.
-    pub struct HelloResponse: HelloResponseArgs {
-        /// The version of the messages, within the client's range.
-        pub version: u16,
-        /// Optional features that both sides know, one bit each.
-        pub features: u64,
-        /// The broker's cluster.
-        pub cluster_id: String,
-        /// The broker.
-        pub broker_id: BrokerId,
-        /// The shard that serves the connection from now on.
-        pub shard: ShardId,
-        /// How many shards the broker has.
-        pub shards: u16,
-        /// The maximum bytes of metadata that the broker accepts in one frame.
-        pub max_frame_metadata: u32,
-        /// The maximum bytes of payload that the broker accepts in one frame.
-        pub max_frame_payload: u32,
     }
 
     /// Asks which APIs the broker speaks.

@@ -1,5 +1,7 @@
 //! The first frame of a connection.
 
+use std::fmt;
+
 use flatbuffers::{FlatBufferBuilder, WIPOffset};
 
 use crate::native::table::{Argument, Field, FieldPath, Table};
@@ -7,7 +9,7 @@ use crate::native::{DecodeError, tables};
 use crate::{BrokerId, ShardId};
 
 /// The first frame of a connection.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct HelloRequest {
     /// The lowest version of the messages that the client speaks.
     pub min_version: u16,
@@ -29,6 +31,23 @@ pub struct HelloRequest {
     pub auth_mechanism: Option<String>,
     /// The first token of that mechanism.
     pub auth_token: Vec<u8>,
+}
+
+/// Leaves out the token, which may be a password.
+impl fmt::Debug for HelloRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HelloRequest")
+            .field("min_version", &self.min_version)
+            .field("max_version", &self.max_version)
+            .field("features", &self.features)
+            .field("client_id", &self.client_id)
+            .field("client_software", &self.client_software)
+            .field("cluster_id", &self.cluster_id)
+            .field("broker_id", &self.broker_id)
+            .field("shard", &self.shard)
+            .field("auth_mechanism", &self.auth_mechanism)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Hello with an optional `client.rack`. Fetches and subscriptions are then served by an in-sync

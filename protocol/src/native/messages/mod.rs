@@ -6,6 +6,7 @@
 
 mod abort_transaction;
 mod alter_topic_configs;
+mod authenticate;
 mod cluster;
 mod connection;
 mod consumer_group_heartbeat;
@@ -27,6 +28,7 @@ mod find_coordinator;
 mod find_transaction_coordinator;
 mod group_parts;
 mod hello;
+mod hello_response;
 mod init_producer_id;
 mod init_transactions;
 mod list_groups;
@@ -45,6 +47,7 @@ mod transaction_offset_commit;
 
 pub use abort_transaction::*;
 pub use alter_topic_configs::*;
+pub use authenticate::*;
 pub use cluster::*;
 pub use connection::*;
 pub use consumer_group_heartbeat::*;
@@ -66,6 +69,7 @@ pub use find_coordinator::*;
 pub use find_transaction_coordinator::*;
 pub use group_parts::{GroupKind, GroupState, MemberEpoch, OffsetPartitionError, TopicPartitions};
 pub use hello::*;
+pub use hello_response::*;
 pub use init_producer_id::*;
 pub use init_transactions::*;
 pub use list_groups::*;
@@ -89,7 +93,8 @@ use super::table::messages;
 // Produce's request is read in place, and Fetch's response is also pushed to subscribers: their
 // files say how.
 messages! {
-    Hello: HelloRequest, HelloFromRack, HelloResponse;
+    Hello: HelloRequest, HelloFromRack, HelloResponse, HelloWithToken;
+    Authenticate: AuthenticateRequest, AuthenticateResponse;
     ApiVersions: ApiVersionsRequest, ApiVersionsResponse;
     Metadata: MetadataRequest, MetadataResponse;
     CreateTopics: CreateTopicsRequest, CreateTopicsResponse;
