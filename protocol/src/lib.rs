@@ -43,6 +43,7 @@ pub mod partitioner;
 mod position;
 pub mod record;
 pub mod sasl;
+pub mod security;
 #[cfg(feature = "serde")]
 mod serde_values;
 mod topic_id;

@@ -17,7 +17,7 @@ pub struct UnknownName {
 }
 
 impl UnknownName {
-    fn new(what: &'static str, found: &str, expected: &'static str) -> Self {
+    pub(crate) fn new(what: &'static str, found: &str, expected: &'static str) -> Self {
         Self {
             what,
             found: found.chars().take(64).collect(),
@@ -86,6 +86,8 @@ macro_rules! named_enum {
         }
     };
 }
+
+pub(crate) use named_enum;
 
 named_enum! {
     /// When the broker acknowledges a produce request.

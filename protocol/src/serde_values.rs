@@ -4,6 +4,9 @@
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::security::{
+    AclMode, Operation, PatternFilter, PatternType, Permission, QuotaKey, ResourceType,
+};
 use crate::{
     BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence,
     ShardId, Timestamp, TopicId, TransactionOutcome, TransactionState,
@@ -43,6 +46,13 @@ as_number! {
     ErrorCode(i16): code, |code| Some(Self::from_code(code).unwrap_or(Self::UnknownServerError));
     TransactionOutcome(i16): id, Self::from_id;
     TransactionState(i8): id, Self::from_id;
+    AclMode(i8): id, Self::from_id;
+    Operation(i8): id, Self::from_id;
+    PatternFilter(i8): id, Self::from_id;
+    PatternType(i8): id, Self::from_id;
+    Permission(i8): id, Self::from_id;
+    QuotaKey(i8): id, Self::from_id;
+    ResourceType(i8): id, Self::from_id;
 }
 
 /// The two halves of the UUID, the more significant first, as Kafka's `Uuid` has them.

@@ -16,6 +16,7 @@ mod leaders;
 mod log_comparison;
 mod placement;
 mod reassignments;
+mod security;
 mod summary;
 mod topic_configs;
 pub(super) mod unregister;
@@ -144,14 +145,15 @@ pub(super) fn outcome_below_feature_level(
     image: &MetadataImage,
     command: &Command,
 ) -> Option<Outcome> {
-    let is_of_replication = matches!(
-        command,
+    let is_supported = match command {
         Command::ElectLeaders { .. }
-            | Command::Reassign { .. }
-            | Command::Drain { .. }
-            | Command::Finalize { .. }
-    );
-    if image.supports_replication() || !is_of_replication {
+        | Command::Reassign { .. }
+        | Command::Drain { .. }
+        | Command::Finalize { .. } => image.supports_replication(),
+        Command::Security(_) => image.supports_security(),
+        _ => true,
+    };
+    if is_supported {
         return None;
     }
     match decide(
@@ -169,7 +171,7 @@ pub(super) fn outcome_below_feature_level(
 }
 
 /// Evaluates `command` against `image`. `members` lists the quorum's members with the feature
-/// levels in their last heartbeats. `new_id` generates topic ids.
+/// levels in their last heartbeats. `new_id` generates random ids.
 pub(crate) fn decide(
     rules: &ControllerConfig,
     image: &MetadataImage,
@@ -207,6 +209,7 @@ pub(crate) fn decide(
             },
             outcome: Outcome::DeletedTopicsForgotten,
         },
+        Command::Security(command) => security::decide(image, command, new_id),
         Command::AllocateProducerIds => allocate_producer_ids(image),
         Command::RaiseLeaderEpochs { topics } => Decision {
             // A topic may have been deleted meanwhile.

@@ -93,6 +93,7 @@ impl MetadataImage {
                 let broker = broker.ok_or(ApplyError::UnknownBroker { id: *id })?;
                 (broker.draining, broker.stopping) = (*draining, *stopping);
             }
+            MetadataRecord::Security(record) => Arc::make_mut(&mut self.security).apply(record),
             MetadataRecord::FeatureLevelRaised { level } => {
                 self.feature_level = self.feature_level.max(*level);
                 self.refresh_defaults()?;

@@ -3,7 +3,9 @@
 mod partitions;
 mod reader;
 mod registration;
+mod security;
 
+use corelog_security::SecurityRecord;
 use corelog_types::{Field, put_count};
 
 use self::partitions::{
@@ -60,10 +62,16 @@ enum Kind {
     ClusterDefaultsChanged = 17,
     FeatureLevelRaised = 18,
     BrokerDrained = 19,
+    UserChanged = 20,
+    UserRemoved = 21,
+    AclAdded = 22,
+    AclRemoved = 23,
+    QuotaChanged = 24,
+    SecurityChanged = 25,
 }
 
 impl Kind {
-    const ALL: [Self; 19] = [
+    const ALL: [Self; 25] = [
         Self::ClusterFormed,
         Self::ControllerStarted,
         Self::BrokerRegistered,
@@ -83,6 +91,12 @@ impl Kind {
         Self::ClusterDefaultsChanged,
         Self::FeatureLevelRaised,
         Self::BrokerDrained,
+        Self::UserChanged,
+        Self::UserRemoved,
+        Self::AclAdded,
+        Self::AclRemoved,
+        Self::QuotaChanged,
+        Self::SecurityChanged,
     ];
 
     /// The newest version of it that this code reads.
@@ -259,6 +273,7 @@ fn write_body(record: &MetadataRecord, out: &mut Vec<u8>) -> Kind {
             stopping.put(out);
             Kind::BrokerDrained
         }
+        MetadataRecord::Security(record) => security::write(record, out),
     }
 }
 
@@ -392,5 +407,13 @@ fn read_body(
             draining: body.get("draining flag")?,
             stopping: body.get("stopping flag")?,
         },
+        Kind::UserChanged => security::read_user(body)?.into(),
+        Kind::UserRemoved => MetadataRecord::Security(SecurityRecord::UserRemoved {
+            name: body.get("user name")?,
+        }),
+        Kind::AclAdded => SecurityRecord::AclAdded(security::read_acl(body)?).into(),
+        Kind::AclRemoved => SecurityRecord::AclRemoved(security::read_acl(body)?).into(),
+        Kind::QuotaChanged => security::read_quota(body)?.into(),
+        Kind::SecurityChanged => security::read_settings(body)?.into(),
     })
 }

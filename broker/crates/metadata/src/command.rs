@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use corelog_config::ConfigDescription;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
+use corelog_security::{Acl, Credentials, SecurityChange};
 use serde::{Deserialize, Serialize};
 
 pub use self::replicas::{
@@ -110,6 +111,8 @@ pub enum Command {
         level: Option<u16>,
         validate_only: bool,
     },
+    /// Needs feature level 5.
+    Security(SecurityCommand),
 }
 
 impl Command {
@@ -138,6 +141,23 @@ impl Command {
                 }
         )
     }
+}
+
+/// Changes users, ACLs or quotas.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum SecurityCommand {
+    /// Each change sees the effects of earlier ones, and has its own result.
+    Alter {
+        changes: Vec<SecurityChange>,
+        /// If one change fails, all fail with its error.
+        atomic: bool,
+        validate_only: bool,
+    },
+    /// Atomic, with one result. DUPLICATE_RESOURCE if the cluster has a user.
+    CreateInitialUsers {
+        users: Vec<(String, Credentials)>,
+        acls: Vec<Acl>,
+    },
 }
 
 /// A topic to be created.
@@ -229,6 +249,8 @@ pub enum Outcome {
     Drain(Result<Drained, TopicError>),
     /// The resulting feature level.
     Finalize(Result<u16, TopicError>),
+    /// The ACLs that each change deleted.
+    Security(Vec<Result<Vec<Acl>, TopicError>>),
 }
 
 /// A range of producer ids that a broker assigns one by one.

@@ -15,6 +15,8 @@ pub const REPLICATION_LEVEL: u16 = 2;
 pub const COMPARISON_LEVEL: u16 = 3;
 /// Registrations have named listeners.
 pub const LISTENERS_LEVEL: u16 = 4;
+/// Users, ACLs and quotas.
+pub const SECURITY_LEVEL: u16 = 5;
 
 /// The inclusive range of feature levels that a node supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -27,7 +29,7 @@ impl FeatureLevels {
     /// The range that this build supports.
     pub const OWN: Self = Self {
         lowest: FIRST_LEVEL,
-        highest: LISTENERS_LEVEL,
+        highest: SECURITY_LEVEL,
     };
 
     /// Whether the two ranges overlap.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use corelog_config::{Settings, TopicConfig};
 use corelog_protocol::{BrokerId, ProducerId, TopicId};
+use corelog_security::SecurityImage;
 
 use super::chunked_map::ChunkedMap;
 use super::defaults::{BrokerDefaults, TopicDefaults};
@@ -12,7 +13,7 @@ use super::partition_counts::{BrokerLoad, PartitionCounts};
 use super::topic_name::collision_key;
 use super::{
     ApplyError, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
-    REPLICATION_LEVEL, SettingsOwner, TopicImage,
+    REPLICATION_LEVEL, SECURITY_LEVEL, SettingsOwner, TopicImage,
 };
 
 /// The cluster's metadata at one offset. Immutable, and shared between shards through `Arc`.
@@ -34,6 +35,8 @@ pub struct MetadataImage {
     /// Whether groups map to partitions as in Kafka: see
     /// [`MetadataRecord::KafkaGroupPartitioning`].
     pub kafka_group_partitioning: bool,
+    /// The same `Arc` in all images until a security record replaces it.
+    pub security: Arc<SecurityImage>,
     pub(super) topics: ChunkedMap<TopicId, Arc<TopicImage>>,
     pub(super) topic_ids: Arc<ChunkedMap<Arc<str>, TopicId>>,
     /// The topics whose names contain `.` or `_`, by `collision_key`. The controller keeps the keys
@@ -61,6 +64,7 @@ impl MetadataImage {
             brokers: BTreeMap::new(),
             next_producer_id: ProducerId::ZERO,
             kafka_group_partitioning: false,
+            security: Arc::default(),
             topics: ChunkedMap::default(),
             topic_ids: Arc::default(),
             collision_keys: Arc::default(),
@@ -97,6 +101,11 @@ impl MetadataImage {
     /// Whether the feature level allows elections by log comparison.
     pub fn compares_logs(&self) -> bool {
         self.feature_level >= COMPARISON_LEVEL
+    }
+
+    /// Whether the feature level allows users, ACLs and quotas.
+    pub fn supports_security(&self) -> bool {
+        self.feature_level >= SECURITY_LEVEL
     }
 
     #[inline]
@@ -258,6 +267,7 @@ impl MetadataImage {
             .chain(brokers)
             .chain(topics)
             .chain(tombstones)
+            .chain(self.security.to_records().map(MetadataRecord::Security))
             .collect()
     }
 

@@ -35,6 +35,7 @@ pub use corelog_config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use defaults::{BrokerDefaults, topic_defaults_of};
 pub use features::{
     COMPARISON_LEVEL, FIRST_LEVEL, FeatureLevels, LISTENERS_LEVEL, REPLICATION_LEVEL,
+    SECURITY_LEVEL,
 };
 pub use identity::{DirectoryId, Incarnation, PreviousShutdown, ShutdownKind};
 pub use image::MetadataImage;

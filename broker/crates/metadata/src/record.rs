@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
+use corelog_security::SecurityRecord;
 
 use super::{BrokerRegistration, PartitionChange, PartitionImage, SettingsOwner};
 
@@ -81,4 +82,12 @@ pub enum MetadataRecord {
         draining: bool,
         stopping: bool,
     },
+    /// Changes users, ACLs or quotas.
+    Security(SecurityRecord),
+}
+
+impl From<SecurityRecord> for MetadataRecord {
+    fn from(record: SecurityRecord) -> Self {
+        Self::Security(record)
+    }
 }

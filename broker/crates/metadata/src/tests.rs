@@ -6,6 +6,7 @@ mod differences;
 mod indexes;
 mod listeners;
 mod replication;
+mod security;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

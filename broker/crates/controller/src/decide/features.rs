@@ -8,10 +8,15 @@ use super::Decision;
 
 /// Rejects `what`, naming the remedy, unless the feature level allows replication.
 pub(super) fn check_replication(image: &MetadataImage, what: &str) -> Result<(), String> {
-    match image.supports_replication() {
+    require_level(image, REPLICATION_LEVEL, what)
+}
+
+/// Rejects `what`, naming the remedy, unless the cluster has reached `level`.
+pub(super) fn require_level(image: &MetadataImage, level: u16, what: &str) -> Result<(), String> {
+    match image.feature_level >= level {
         true => Ok(()),
         false => Err(format!(
-            "{what} needs feature level {REPLICATION_LEVEL}, and the cluster is at {}: when all nodes run this \
+            "{what} needs feature level {level}, and the cluster is at {}: when all nodes run this \
              version, `corelog cluster upgrade --finalize` raises it",
             image.feature_level
         )),

@@ -8,6 +8,7 @@ mod log_comparison;
 mod moves;
 mod placement;
 mod random;
+mod security;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -106,7 +106,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
     let (image, outcome) = run(&image, &FINALIZE);
     assert_eq!(
         (outcome, image.feature_level),
-        (Outcome::Finalize(Ok(4)), 4)
+        (Outcome::Finalize(Ok(5)), 5)
     );
     assert_eq!(
         image.topic(OFFSETS_TOPIC).unwrap().partitions[0]
@@ -115,7 +115,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
         1
     );
     assert_eq!(run(&image, &FINALIZE).0, image);
-    for (level, summary) in [(1, "cannot go back"), (5, "there is no feature level 5")] {
+    for (level, summary) in [(1, "cannot go back"), (6, "there is no feature level 6")] {
         let (level, validate_only) = (Some(level), false);
         assert!(
             rejection_of(
