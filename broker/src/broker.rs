@@ -58,7 +58,7 @@ mod threads;
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -130,6 +130,10 @@ pub enum StartError {
     Shard { shard: ShardId, source: ShardError },
     #[error("a shard thread exited during startup")]
     ShardEnded,
+    #[error(
+        "cannot append to audit.file {path}: {source}; its directory must exist and be writable"
+    )]
+    AuditFile { path: PathBuf, source: io::Error },
 }
 
 /// Errors during shutdown. The broker has stopped regardless.
@@ -196,7 +200,10 @@ impl Broker {
             sockets,
             progress: progress.clone(),
         };
-        let node = parts.assemble().map_err(listen_error(&config.listen))?;
+        let mut node = parts.assemble().map_err(listen_error(&config.listen))?;
+        if let Some(path) = &config.audit_file {
+            node.audit_to(path)?;
+        }
         let ask = MeshStatsSource {
             mesh: node.lifecycle.mesh(),
             metadata_mesh_index: metadata_mesh_index(shards),

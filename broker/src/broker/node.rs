@@ -3,12 +3,13 @@
 //! tasks.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 
 use corelog_config::BrokerConfig;
 use corelog_controller::LocalNode;
+use corelog_listener::AuditFile;
 use corelog_listener::kafka::Nodes;
 use corelog_metadata::{
     BrokerDefaults, BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, MetadataImage,
@@ -126,6 +127,7 @@ impl NodeParts {
         assert_eq!(ports.len(), usize::from(shards), "one mesh port per shard");
         assert_eq!(roles.len(), usize::from(shards), "one role per shard");
         let per_shard = ports.into_iter().zip(endpoints.shards).zip(roles).zip(0..);
+        let quota_buckets = Arc::default();
         let mut logs_flushed = Vec::new();
         let mut restarts = Vec::new();
         let mut restart = || {
@@ -148,6 +150,8 @@ impl NodeParts {
                 arrivals,
                 images: images.clone(),
                 kafka_nodes: Arc::clone(&kafka_nodes),
+                quota_buckets: Arc::clone(&quota_buckets),
+                audit_file: None,
                 listener_names: listener_names.clone(),
                 progress: self.progress.clone(),
                 role,
@@ -202,6 +206,21 @@ impl NodeParts {
                 }),
             },
         })
+    }
+}
+
+impl AssembledNode {
+    /// Sends the shards' audit events to a file instead of the log.
+    pub(super) fn audit_to(&mut self, path: &Path) -> Result<(), StartError> {
+        let file = AuditFile::open(path).map_err(|source| StartError::AuditFile {
+            path: path.to_owned(),
+            source,
+        })?;
+        let file = Arc::new(file);
+        for shard in &mut self.shards {
+            shard.audit_file = Some(Arc::clone(&file));
+        }
+        Ok(())
     }
 }
 

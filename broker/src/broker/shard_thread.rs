@@ -11,7 +11,9 @@ use corelog_controller::MetadataError;
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
 use corelog_listener::kafka::{KafkaListener, Nodes};
 use corelog_listener::native::NativeListener;
-use corelog_listener::{Acceptor, ListenerNames, ListenerOptions, ReceiveBudget};
+use corelog_listener::{
+    Acceptor, AuditFile, ListenerNames, ListenerOptions, QuotaBuckets, ReceiveBudget,
+};
 use corelog_log::{
     AbsenceReason, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
     Recovered, RecoveryError, RecoveryRules, ShardLog, recover_with_rules, remove_deleted_topics,
@@ -52,6 +54,8 @@ pub struct ShardSetup {
     pub(super) arrivals: IncomingConnections,
     pub(super) images: Subscriber<MetadataImage>,
     pub(super) kafka_nodes: Arc<Nodes>,
+    pub(super) quota_buckets: Arc<QuotaBuckets>,
+    pub(super) audit_file: Option<Arc<AuditFile>>,
     pub(super) listener_names: ListenerNames,
     pub(super) progress: Progress,
     pub(super) role: StartupRole,
@@ -144,6 +148,8 @@ async fn run_unboxed(
         arrivals,
         images,
         kafka_nodes,
+        quota_buckets,
+        audit_file,
         listener_names,
         progress,
         role,
@@ -154,6 +160,8 @@ async fn run_unboxed(
     let mut options = ListenerOptions::from(&*config);
     options.names = listener_names;
     files.bound(&mut options);
+    options.quota_buckets = quota_buckets;
+    options.audit_file = audit_file;
     let start = async {
         let storage = storage.map_err(ShardError::Storage)?;
         let metrics = Rc::<ShardMetrics>::default();

@@ -1,17 +1,20 @@
 //! Validation and routing of group requests, shared by both protocols.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt::Display;
 use std::hash::Hash;
 use std::time::Duration;
 
-use corelog_coordinator::group::coordinator::{Command, Commit, Response};
+use corelog_coordinator::group::coordinator::{
+    Command, Commit, Description, ListedGroup, Response,
+};
 use corelog_metadata::{TOPIC_NAME_BYTES_MAX, TopicImage};
-use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex};
-use corelog_shard::Router;
+use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, RouteHint};
+use corelog_security::{Operation, ResourceType};
 use corelog_types::{ApiError, GroupId, MemberId};
 
 use super::options::ListenerOptions;
+use crate::access::Access;
 
 /// How many groups of one request are queried concurrently.
 pub(super) const CONCURRENT_GROUPS: usize = 64;
@@ -175,19 +178,127 @@ pub(super) fn check_deletion<'a>(
 
 /// Sends a command to the group's coordinator.
 pub(super) async fn call_coordinator(
-    router: &Router,
+    access: &Access,
     group: &str,
     command: Command,
 ) -> Result<Response, ApiError> {
     let group_id = group_id_or_none(group)?;
-    router.group(group_id, command, Duration::ZERO).await.result
+    send(access, group_id, command, Duration::ZERO).await.0
+}
+
+/// Checks the right to the group, and sends the command to its coordinator. Callers check the topics
+/// of offsets, which are denied one by one.
+pub(super) async fn send(
+    access: &Access,
+    group: GroupId,
+    command: Command,
+    max_wait: Duration,
+) -> (Result<Response, ApiError>, Option<RouteHint>) {
+    if let Err(denial) = authorize(access, &group, &command) {
+        return (Err(denial), None);
+    }
+    let outcome = access.router().group(group, command, max_wait).await;
+    (outcome.result, outcome.hint)
+}
+
+fn authorize(access: &Access, group: &GroupId, command: &Command) -> Result<(), ApiError> {
+    let operation = match command {
+        Command::Describe | Command::FetchOffsets { .. } => Operation::Describe,
+        Command::Delete | Command::DeleteOffsets { .. } => Operation::Delete,
+        _ => Operation::Read,
+    };
+    access.check_group(operation, group.as_str())?;
+    if let Command::Heartbeat(heartbeat) = command {
+        for topic in heartbeat.subscribed_topic_names.iter().flatten() {
+            access.check_topic(Operation::Describe, topic)?;
+        }
+    }
+    Ok(())
+}
+
+/// The groups that the client may see.
+pub(super) async fn list(access: &Access) -> Result<Vec<ListedGroup>, ApiError> {
+    let mut groups = access.router().list_groups().await?;
+    if !access.may_describe_cluster() {
+        groups.retain(|it| {
+            access.may(
+                Operation::Describe,
+                ResourceType::Group,
+                it.group_id.as_str(),
+            )
+        });
+    }
+    Ok(groups)
+}
+
+/// Describes a group. A KIP-848 group's description also needs the right to its assigned topics.
+pub(super) async fn describe(access: &Access, group: &str) -> Result<Response, ApiError> {
+    let response = call_coordinator(access, group, Command::Describe).await?;
+    if let Response::Described(Description::Consumer(group)) = &response {
+        let image = access.router().image();
+        let assigned = group
+            .members
+            .iter()
+            .flat_map(|it| [&it.current.assigned, &it.target]);
+        let topics: BTreeSet<_> = assigned.flatten().map(|it| it.topic_id).collect();
+        for topic in topics.into_iter().filter_map(|id| image.topic_by_id(id)) {
+            access.check_topic_id(Operation::Describe, topic.id)?;
+        }
+    }
+    Ok(response)
+}
+
+pub(super) type PartitionsByTopic = Vec<(String, Vec<PartitionIndex>)>;
+
+/// Deletes the offsets of the topics that the client may read. Returns a result for each topic.
+pub(super) async fn delete_offsets(
+    access: &Access,
+    group: GroupId,
+    mut topics: PartitionsByTopic,
+) -> (
+    Result<Vec<Result<(), ApiError>>, ApiError>,
+    Option<RouteHint>,
+) {
+    let mut checks = Vec::with_capacity(topics.len());
+    topics.retain(|(name, _)| {
+        checks.push(access.check_topic(Operation::Read, name));
+        matches!(checks.last(), Some(Ok(())))
+    });
+    let pending = access.begin_change(vec![format!("delete offsets of group `{group}`")]);
+    let (result, hint) = send(
+        access,
+        group,
+        Command::DeleteOffsets { topics },
+        Duration::ZERO,
+    )
+    .await;
+    pending.end_all(result.as_ref().err().map_or(ErrorCode::None, |it| it.code));
+    let results = result.map(|response| {
+        let Response::OffsetsDeleted(deleted) = response else {
+            unreachable!("unexpected response: {response:?}")
+        };
+        for (check, deleted) in checks.iter_mut().filter(|it| it.is_ok()).zip(deleted) {
+            *check = deleted.map_err(|error| ApiError::new(error.code(), error.to_string()));
+        }
+        checks
+    });
+    (results, hint)
 }
 
 /// Deletes a group and its offsets, however many there are.
-pub(super) async fn delete(router: &Router, group: &str) -> Result<(), ApiError> {
+pub(super) async fn delete(access: &Access, group: &str) -> Result<(), ApiError> {
+    access
+        .audited(
+            format!("delete group `{group}`"),
+            delete_in_steps(access, group),
+        )
+        .await
+}
+
+async fn delete_in_steps(access: &Access, group: &str) -> Result<(), ApiError> {
     let mut has_begun = false;
     loop {
-        match call_coordinator(router, group, Command::Delete).await {
+        match call_coordinator(access, group, Command::Delete).await {
             Ok(Response::Deleted { is_complete: true }) => return Ok(()),
             Ok(Response::Deleted { is_complete: false }) => has_begun = true,
             Ok(other) => unreachable!("unexpected response: {other:?}"),

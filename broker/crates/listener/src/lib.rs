@@ -5,6 +5,8 @@
 //! requests to the shard's router. A listener translates and enforces limits; it makes no decisions
 //! about partitions, topics or offsets.
 
+mod access;
+mod audit;
 mod close;
 mod configs;
 mod connection_quotas;
@@ -30,6 +32,8 @@ mod wrong_port;
 
 use std::time::Duration;
 
+pub use access::QuotaBuckets;
+pub use audit::AuditFile;
 pub use local_address::ListenerNames;
 pub use native::Acceptor;
 pub use options::{FileBudget, ListenerOptions, max_pending_rejections};

@@ -1,11 +1,12 @@
 //! A shard's listener limits and timeouts, derived from the broker's configuration.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_config::{BrokerConfig, ByteSize};
 use corelog_protocol::native::FrameLimits;
 
-use crate::ListenerNames;
+use crate::{AuditFile, ListenerNames, QuotaBuckets};
 
 /// The receive budget is `shard.memory.bytes` divided by this.
 const RECEIVE_SHARE: usize = 4;
@@ -18,6 +19,10 @@ pub struct ListenerOptions {
     pub kafka_request_max_bytes: usize,
     /// The broker-wide connection limit, unless a dynamic setting replaces it.
     pub max_connections: usize,
+    /// All listeners of a broker must have the same.
+    pub quota_buckets: Arc<QuotaBuckets>,
+    /// `audit.file`, once it is open.
+    pub audit_file: Option<Arc<AuditFile>>,
     /// Caps the connection limit, static or dynamic.
     pub file_budget: Option<FileBudget>,
     /// Per connection. At the limit the socket is not read until a response is sent.
@@ -78,6 +83,8 @@ impl From<&BrokerConfig> for ListenerOptions {
             },
             kafka_request_max_bytes: in_memory(config.socket_request_max_bytes),
             max_connections: config.max_connections,
+            quota_buckets: Arc::default(),
+            audit_file: None,
             file_budget: None,
             max_in_flight_requests: config.connection_requests_max,
             max_in_flight_bytes: in_memory(config.connection_memory_bytes),

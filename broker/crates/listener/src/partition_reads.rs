@@ -353,7 +353,7 @@ impl PartitionReads {
     }
 }
 
-fn data_length(outcome: &FetchOutcome) -> usize {
+pub(super) fn data_length(outcome: &FetchOutcome) -> usize {
     outcome
         .result
         .as_ref()

@@ -23,6 +23,7 @@ use corelog_shard::{ConnectionLimit, ConnectionPermit, ListenerKind, MigratedCon
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 use futures_util::future::{Either, select};
 
+use super::access::Authorizer;
 use super::close::CloseReason;
 use super::connection_quotas::ConnectionQuotas;
 use super::flow::FlowControl;
@@ -80,6 +81,7 @@ pub(super) trait ProtocolConnection: Sized + 'static {
 /// State shared by a shard's connections.
 pub(super) struct Server<C: ProtocolConnection> {
     pub(super) router: Router,
+    pub(super) authorizer: Rc<Authorizer>,
     pub(super) options: ListenerOptions,
     pub(super) config: Arc<BrokerConfig>,
     pub(super) timeouts: Timeouts,
@@ -107,6 +109,7 @@ impl<C: ProtocolConnection> Server<C> {
         shared: C::Shared,
     ) -> Self {
         Self {
+            authorizer: Authorizer::new(&router, &config, &options),
             timeouts: Timeouts::new(&options),
             quotas: ConnectionQuotas::new(&config, &options),
             receive_budget,
@@ -226,6 +229,7 @@ impl<C: ProtocolConnection> Server<C> {
         while !self.connections.borrow().is_empty() {
             self.closed.notified().await;
         }
+        self.authorizer.audit_log.flush();
     }
 
     pub(super) fn is_stopping(&self) -> bool {

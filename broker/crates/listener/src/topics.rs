@@ -4,15 +4,16 @@ use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command::{Command, CreatedTopic, NewTopic, Outcome, TopicError};
 use corelog_metadata::is_internal;
 use corelog_protocol::ErrorCode;
-use corelog_shard::Router;
 use corelog_types::ApiError;
+
+use crate::access::Access;
 
 /// Creates topics for a client. Returns one result per topic, in order.
 ///
 /// # Errors
 /// The whole command failed.
 pub(super) async fn create(
-    router: &Router,
+    access: &Access,
     topics: Vec<NewTopic>,
     validate_only: bool,
 ) -> Result<Vec<Result<CreatedTopic, TopicError>>, ApiError> {
@@ -22,7 +23,7 @@ pub(super) async fn create(
         topics: topics.collect(),
         validate_only,
     };
-    let results = match router.send_to_controller(command).await {
+    let results = match access.send_to_controller(command).await {
         Ok(Outcome::CreateTopics(results)) => results,
         other => return Err(wrong_outcome(other)),
     };

@@ -6,8 +6,10 @@ use corelog_coordinator::group::consumer::compile_pattern;
 use corelog_coordinator::transaction::{Command, Response, TransactionSummary};
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TransactionState};
-use corelog_shard::Router;
+use corelog_security::{Operation, ResourceType};
 use corelog_types::{ApiError, ProducerIdAndEpoch, TopicPartition, TransactionalId};
+
+use crate::access::Access;
 
 /// The most ids per DescribeTransactions request.
 pub(super) const DESCRIBED_MAX: usize = 2000;
@@ -39,24 +41,34 @@ pub(super) fn check_acks(acks: Acks) -> Result<(), ApiError> {
 
 /// Sends a command to the transactional id's coordinator.
 pub(super) async fn call_coordinator(
-    router: &Router,
+    access: &Access,
     id: &str,
     command: Command,
 ) -> Result<Response, ApiError> {
+    let operation = match command {
+        Command::Describe => Operation::Describe,
+        _ => Operation::Write,
+    };
+    access.check_transactional_id(operation, id)?;
     let id = TransactionalId::try_from(id)?;
-    router.transaction(id, command).await.result
+    access.router().transaction(id, command).await.result
 }
 
-pub(super) async fn describe(router: &Router, id: &str) -> Result<TransactionSummary, ApiError> {
-    match call_coordinator(router, id, Command::Describe).await? {
-        Response::Described(description) => Ok(description),
+pub(super) async fn describe(access: &Access, id: &str) -> Result<TransactionSummary, ApiError> {
+    match call_coordinator(access, id, Command::Describe).await? {
+        Response::Described(mut description) => {
+            description
+                .partitions
+                .retain(|it| access.may_use_topic(Operation::Describe, it.topic_id));
+            Ok(description)
+        }
         other => unreachable!("unexpected response: {other:?}"),
     }
 }
 
 /// The transactional ids of this broker that pass a filter, in order.
 pub(super) async fn list(
-    router: &Router,
+    access: &Access,
     filter: &Filter<'_>,
 ) -> Result<Vec<TransactionSummary>, ApiError> {
     let pattern = filter.pattern.filter(|it| !it.is_empty());
@@ -75,9 +87,10 @@ pub(super) async fn list(
         (states.is_empty() || states.contains(it.state.name()))
             && (producers.is_empty() || producers.contains(&it.producer.id.get()))
             && started_before.is_none_or(|before| it.started_ms.unwrap_or(-1) < before)
+            && access.may(Operation::Describe, ResourceType::TransactionalId, id)
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
     };
-    router.list_transactions(passes).await
+    access.router().list_transactions(passes).await
 }
 
 /// Whether the id's transaction may still block read_committed consumers.

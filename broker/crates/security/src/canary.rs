@@ -5,4 +5,10 @@ use corelog_runtime::canaries;
 canaries! {
     /// An ACL that denies a prefix has no effect.
     PrefixedDenyIgnored,
+    /// Cached grants outlive a change of the ACLs.
+    GrantsKeptAfterChange,
+    /// An incremental fetch reads its session's partitions unchecked.
+    FetchSessionUnchecked,
+    /// Each shard has its own token bucket for a quota.
+    QuotaForEachShard,
 }

@@ -35,7 +35,9 @@ fn concerns_groups(old: &MetadataImage, new: &MetadataImage) -> bool {
         let topics = image.topics_differing_from(other).into_iter();
         topics.map(|it| (it.id, &it.name, it.internal, it.partitions.len()))
     });
-    before.ne(after) || old.settings_owners().ne(new.settings_owners())
+    before.ne(after)
+        || old.settings_owners().ne(new.settings_owners())
+        || !Arc::ptr_eq(&old.security, &new.security)
 }
 
 #[cfg(test)]

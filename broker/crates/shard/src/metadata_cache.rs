@@ -24,6 +24,11 @@ impl MetadataCache {
         Arc::clone(&self.image.borrow())
     }
 
+    #[inline]
+    pub(super) fn with_image<T>(&self, read: impl FnOnce(&MetadataImage) -> T) -> T {
+        read(&self.image.borrow())
+    }
+
     /// Resolves at the first publication after this call, even one before the first poll.
     pub(super) fn changed(&self) -> Notified<'_> {
         self.changed.notified()

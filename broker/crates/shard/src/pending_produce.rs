@@ -27,7 +27,7 @@ enum State {
 }
 
 impl PendingProduce {
-    pub(super) fn rejected(rejection: ApiError) -> Self {
+    pub fn rejected(rejection: ApiError) -> Self {
         Self::completed(Outcome::rejected(rejection, None))
     }
 

@@ -52,6 +52,12 @@ impl Router {
         self.shard.image()
     }
 
+    /// Like [`Router::image`], without touching the reference count that all shards share.
+    #[inline]
+    pub fn with_image<T>(&self, read: impl FnOnce(&MetadataImage) -> T) -> T {
+        self.shard.metadata.with_image(read)
+    }
+
     #[inline]
     pub fn broker_id(&self) -> BrokerId {
         self.shard.broker_id()

@@ -6,7 +6,7 @@
 //!
 //! As in Kafka, an error that the response cannot express closes the connection.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -22,6 +22,7 @@ use super::large_produce;
 use super::request;
 use super::sender::{Requests, send_replies};
 use super::server::Server;
+use crate::access::{Access, Throttle};
 use crate::close::{CloseMode, CloseReason};
 use crate::flow::{FlowControl, InFlight};
 use crate::frame_buffer::FrameBuffer;
@@ -29,10 +30,14 @@ use crate::kafka::fetch_session::FetchSessions;
 use crate::local_address::LocalAddress;
 use crate::receiver::{Receiver, discard_input};
 use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
+use crate::watch::ReceiverState;
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
     pub(super) flow: Rc<FlowControl>,
+    pub(super) access: Rc<Access>,
+    /// Set by a request that exceeded a quota.
+    pub(super) throttle: Cell<Option<Throttle>>,
     pub(super) peer: SocketAddr,
     /// The original accept time, preserved across connection migration.
     pub(super) accepted_at: Instant,
@@ -50,6 +55,8 @@ impl ProtocolConnection for Connection {
         // The Kafka protocol has no handshake.
         flow.handshake_done();
         Rc::new(Self {
+            access: Access::new(&server.authorizer, "kafka", peer),
+            throttle: Cell::default(),
             server,
             flow,
             peer,
@@ -138,7 +145,10 @@ impl Connection {
         receiver: &mut Receiver<KafkaFraming>,
         requests: &Requests,
     ) -> Result<Option<(RequestContext, InFlight)>, CloseReason> {
-        let Some(frame) = large_produce::receive(&self.server.router, receiver).await? else {
+        if let Some(throttle) = self.throttle.take() {
+            Box::pin(self.mute(throttle)).await;
+        }
+        let Some(frame) = large_produce::receive(&self.access, receiver).await? else {
             return Ok(None);
         };
         let bytes = frame.size();
@@ -147,11 +157,24 @@ impl Connection {
         if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
             return Ok(None);
         }
+        // This request was read while a fetch ran. A produce does not wait, since it holds the
+        // shard's memory.
+        if context.api != KafkaApi::Produce
+            && let Some(throttle) = self.throttle.take()
+        {
+            Box::pin(self.mute(throttle)).await;
+        }
         let admitted = receiver.admit(bytes).await;
         Ok(admitted.map(|(memory_permit, mut in_flight)| {
             in_flight.start_timer(RequestKind::Kafka(context.api));
             context.hold_memory_permit(memory_permit);
             (context, in_flight)
         }))
+    }
+
+    /// Enforces `throttle_time_ms` on a client that ignores it (KIP-219).
+    async fn mute(&self, throttle: Throttle) {
+        self.flow.enter(ReceiverState::Muted);
+        self.access.wait_out(throttle, &self.flow).await;
     }
 }

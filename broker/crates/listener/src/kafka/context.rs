@@ -14,6 +14,7 @@ use super::connection::Connection;
 use super::large_produce::Frame;
 use super::nodes::NodeMap;
 use super::server::Server;
+use crate::access::Access;
 use crate::close::CloseReason;
 use crate::flow::ReadInFlight;
 use crate::receive_budget::ReceiveCharge;
@@ -64,6 +65,9 @@ impl RequestContext {
         let request = frame.request;
         let (header, body) =
             RequestHeader::decode(&request).map_err(CloseReason::BadRequestHeader)?;
+        connection
+            .access
+            .set_client_id(header.client_id.unwrap_or_default());
         let Some(api) = KafkaApi::from_key(header.api_key) else {
             return Err(CloseReason::UnknownApi {
                 key: header.api_key,
@@ -113,6 +117,10 @@ impl RequestContext {
 
     pub(super) fn server(&self) -> &Rc<Server> {
         &self.connection.server
+    }
+
+    pub(super) fn access(&self) -> &Access {
+        &self.connection.access
     }
 
     /// Maps the image's brokers to the nodes advertised to this client.

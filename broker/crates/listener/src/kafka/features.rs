@@ -9,10 +9,11 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::api_versions::{FinalizedFeatureKey, SupportedFeatureKey};
 use corelog_protocol::kafka::messages::update_features::{FeatureUpdate, UpdatableFeatureResult};
 use corelog_protocol::kafka::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use corelog_shard::Router;
+use corelog_security::Operation;
 use corelog_types::ApiError;
 
 use super::context::{RequestContext, Response};
+use crate::access::Access;
 use crate::close::CloseReason;
 use crate::topics::wrong_outcome;
 
@@ -69,7 +70,7 @@ impl Feature {
 /// UpdateFeatures: all updates or none, as in Kafka 4.
 pub(super) async fn update(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: UpdateFeaturesRequest<'_> = context.decode()?;
-    let rejection = execute(&context.server().router, &request).await.err();
+    let rejection = execute(context.access(), &request).await.err();
     let done = request
         .feature_updates
         .iter()
@@ -87,8 +88,9 @@ pub(super) async fn update(context: &RequestContext) -> Result<Response, CloseRe
     }))
 }
 
-async fn execute(router: &Router, request: &UpdateFeaturesRequest<'_>) -> Result<(), ApiError> {
-    let features = of(&router.image());
+async fn execute(access: &Access, request: &UpdateFeaturesRequest<'_>) -> Result<(), ApiError> {
+    access.check_cluster(Operation::Alter)?;
+    let features = of(&access.router().image());
     let mut level = None;
     for update in &request.feature_updates {
         let raised = raised_level(&features, update);
@@ -102,7 +104,7 @@ async fn execute(router: &Router, request: &UpdateFeaturesRequest<'_>) -> Result
         level,
         validate_only: request.validate_only,
     };
-    match router.send_to_controller(command).await {
+    match access.send_to_controller(command).await {
         Ok(Outcome::Finalize(result)) => result
             .map(drop)
             .map_err(|it| ApiError::new(it.code, it.message)),

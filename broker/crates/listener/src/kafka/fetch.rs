@@ -14,12 +14,15 @@ use corelog_protocol::kafka::messages::fetch::{
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use corelog_replica::partition::{FetchOutcome, FetchedData};
+use corelog_security::Operation;
+use corelog_security::canary::{Canary, is_planted};
 use corelog_shard::Reader;
 
 use super::context::{RequestContext, Response};
-use super::fetch_session::{CachedPartition, SentOffsets};
+use super::fetch_session::{CachedPartition, Fetch, SentOffsets};
 use super::list_offsets::{DEBUGGING_REPLICA_ID, isolation_level};
 use super::new_leaders;
+use crate::access::{Access, Throttle, Traffic};
 use crate::close::CloseReason;
 use crate::flow::InFlight;
 use crate::partition_reads::{FetchParams, PartitionReads};
@@ -48,7 +51,7 @@ pub(super) async fn handle(
             Ok(fetch) => (
                 fetch,
                 isolation,
-                fetch_params(&request),
+                fetch_params(&request, context.access()),
                 reader(&context, &request),
             ),
             Err(code) => {
@@ -60,13 +63,22 @@ pub(super) async fn handle(
         }
     };
     context.release_body();
+    if let Some(throttle) = context.access().throttle_unless_waited() {
+        return Ok(throttled(&context, &fetch, throttle));
+    }
+    let skips_checks = fetch.is_incremental && is_planted(Canary::FetchSessionUnchecked);
+    // Rights apply to all partitions of the session, also those that this request does not name.
+    let find_topic = |image: &MetadataImage, asked: &CachedPartition| match skips_checks {
+        true => resolve_topic(image, asked),
+        false => readable_topic(context.access(), image, asked),
+    };
     let image = context.server().router.image();
     let sessions = &context.connection.sessions;
     let has_idle =
         sessions
             .borrow_mut()
             .activate_changed(&mut fetch, &image, isolation, reader.as_ref());
-    let mut wanted = resolve(&image, &fetch.partitions);
+    let mut wanted = resolve(&fetch.partitions, |it| find_topic(&image, it));
     let mut reads = PartitionReads::new(
         context.server().router.clone(),
         reader,
@@ -86,7 +98,9 @@ pub(super) async fn handle(
                 let image = context.server().router.image();
                 let mut sessions = sessions.borrow_mut();
                 sessions.activate_changed(&mut fetch, &image, isolation, reads.reader());
-                let changed = resolve(&image, &fetch.partitions[wanted.len()..]);
+                let changed = resolve(&fetch.partitions[wanted.len()..], |it| {
+                    find_topic(&image, it)
+                });
                 reads.add_partitions(&changed);
                 wanted.extend(changed);
             },
@@ -104,7 +118,13 @@ pub(super) async fn handle(
     let mut records = Vec::new();
     let mut sent = Vec::with_capacity(wanted.len());
     for (asked, wanted) in fetch.partitions.iter().zip(wanted) {
-        let outcome = wanted.map(|_| outcomes.next().expect("one for each partition read"));
+        let mut outcome = wanted.map(|_| outcomes.next().expect("one for each partition read"));
+        if let Ok(partition) = &wanted
+            && !skips_checks
+            && let Err(denial) = context.access().recheck_read(partition.topic_id)
+        {
+            outcome = Err(denial.code);
+        }
         let read = wanted.ok().zip(outcome.as_ref().ok());
         let nearer =
             read.and_then(|(it, outcome)| preferred_read_node(&context, &image, &it, outcome));
@@ -139,12 +159,12 @@ fn reader(context: &RequestContext, request: &FetchRequest<'_>) -> Option<Reader
     }
 }
 
-fn fetch_params(request: &FetchRequest<'_>) -> FetchParams {
+fn fetch_params(request: &FetchRequest<'_>, access: &Access) -> FetchParams {
     let at_least_0 = |number: i32| usize::try_from(number).unwrap_or(0);
     FetchParams {
         min_bytes: at_least_0(request.min_bytes),
         // A limit of 0 still returns the first batch.
-        max_bytes: at_least_0(request.max_bytes).max(1),
+        max_bytes: at_least_0(request.max_bytes).clamp(1, access.max_fetch_bytes()),
         max_wait: Duration::from_millis(at_least_0(request.max_wait_ms) as u64),
         only_first_exceeds: true,
     }
@@ -153,12 +173,12 @@ fn fetch_params(request: &FetchRequest<'_>) -> FetchParams {
 /// Resolves the requested partitions against the metadata. One fails if its topic is unknown, or its
 /// index or offset is negative.
 fn resolve(
-    image: &MetadataImage,
     asked: &[CachedPartition],
+    find_topic: impl Fn(&CachedPartition) -> Result<TopicId, ErrorCode>,
 ) -> Vec<Result<FetchPartition, ErrorCode>> {
     let mut resolved = Vec::with_capacity(asked.len());
     for of_topic in asked.chunk_by(|a, b| a.topic_id == b.topic_id && a.topic == b.topic) {
-        let topic_id = resolve_topic(image, &of_topic[0]);
+        let topic_id = find_topic(&of_topic[0]);
         resolved.extend(of_topic.iter().map(|it| fetch_partition(topic_id?, it)));
     }
     resolved
@@ -172,6 +192,33 @@ fn resolve_topic(image: &MetadataImage, asked: &CachedPartition) -> Result<Topic
         name => image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition),
     };
     topic.map(|topic| topic.id)
+}
+
+fn readable_topic(
+    access: &Access,
+    image: &MetadataImage,
+    asked: &CachedPartition,
+) -> Result<TopicId, ErrorCode> {
+    let topic = match &*asked.topic {
+        "" => access.topic_by_id(image, Operation::Read, asked.topic_id),
+        name => access.topic_by_name(image, Operation::Read, name),
+    };
+    topic.map(|topic| topic.id)
+}
+
+/// The empty response to a client that is over its quota (KIP-219). It opens no session, because a
+/// session's first response must have every partition.
+fn throttled(context: &RequestContext, fetch: &Fetch, throttle: Throttle) -> Response {
+    context.connection.throttle.set(Some(throttle));
+    context.reply(&FetchResponse {
+        throttle_time_ms: throttle.remaining_ms().max(1),
+        session_id: if fetch.is_incremental {
+            fetch.session_id
+        } else {
+            0
+        },
+        ..Default::default()
+    })
 }
 
 fn fetch_partition(
@@ -294,9 +341,14 @@ fn add_partition<'a>(
 
 fn reply(
     context: &RequestContext,
-    response: FetchResponse<'_>,
+    mut response: FetchResponse<'_>,
     records: Vec<FetchedData>,
 ) -> Response {
+    let bytes = || records.iter().map(|it| it.len()).sum();
+    if let Some(throttle) = context.access().charge(Traffic::Fetch, bytes) {
+        context.connection.throttle.set(Some(throttle));
+        response.throttle_time_ms = throttle.remaining_ms();
+    }
     if new_leaders::fetch_needs_hints(context, &response) {
         let image = context.server().router.latest_image();
         let response = new_leaders::in_fetch(context, &image, response);

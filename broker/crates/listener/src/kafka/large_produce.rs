@@ -7,11 +7,11 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use corelog_log::AppendReservation;
 use corelog_replica::partition::Batches;
-use corelog_shard::Router;
 use corelog_types::TopicPartition;
 
 use super::framing::{KafkaFraming, LENGTH_BYTES};
 use super::produce_scanner::ProduceScanner;
+use crate::access::Access;
 use crate::close::CloseReason;
 use crate::receiver::Receiver;
 
@@ -45,7 +45,7 @@ enum Arrived {
 /// # Errors
 /// As [`Receiver::read_until`].
 pub(super) async fn receive(
-    router: &Router,
+    access: &Access,
     receiver: &mut Receiver<KafkaFraming>,
 ) -> Result<Option<Frame>, CloseReason> {
     let arrived = receiver.read_until(|frames| {
@@ -70,7 +70,7 @@ pub(super) async fn receive(
         Some(Arrived::Head) => {
             receiver.frames().expect_parts(true);
             // Boxed, so that this path does not enlarge every connection's task.
-            Box::pin(receive_in_parts(router, receiver)).await
+            Box::pin(receive_in_parts(access, receiver)).await
         }
         None => Ok(None),
     }
@@ -82,7 +82,7 @@ fn is_large_produce(request: &[u8]) -> bool {
 }
 
 async fn receive_in_parts(
-    router: &Router,
+    access: &Access,
     receiver: &mut Receiver<KafkaFraming>,
 ) -> Result<Option<Frame>, CloseReason> {
     let mut request = BytesMut::new();
@@ -98,13 +98,15 @@ async fn receive_in_parts(
         && let Some(field) = scanner.next_large_field(&request)
         && field.batches_start + field.length <= request.len() + receiver.missing_bytes()
     {
-        let reservation = scanner.topic_id(&router.image()).and_then(|topic_id| {
-            let topic_partition = TopicPartition {
-                topic_id,
-                partition: field.partition,
-            };
-            router.reservation(topic_partition, field.length)
-        });
+        let reservation = scanner
+            .topic_id(&access.router().image())
+            .and_then(|topic_id| {
+                let topic_partition = TopicPartition {
+                    topic_id,
+                    partition: field.partition,
+                };
+                access.reservation(topic_partition, field.length)
+            });
         let head = &request[field.batches_start..];
         let Some(batches) = receive_batches(receiver, reservation, head, field.length).await?
         else {

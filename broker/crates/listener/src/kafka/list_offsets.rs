@@ -9,6 +9,7 @@ use corelog_protocol::kafka::messages::{ListOffsetsRequest, ListOffsetsResponse}
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex, Timestamp};
 use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec, ReadFrom};
 use corelog_runtime::{Instant, now};
+use corelog_security::Operation;
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::{StreamExt, stream};
 
@@ -51,7 +52,9 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
     let (image, received_at) = (context.server().router.image(), now());
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let found = image.topic(topic.name).map(|found| &**found);
+        let found = context
+            .access()
+            .topic_by_name(&image, Operation::Describe, topic.name);
         let partitions = stream::iter(&topic.partitions)
             .map(|partition| list(context, source, found, isolation, partition, received_at))
             .buffered(CONCURRENT_PARTITIONS);
@@ -84,7 +87,7 @@ pub(super) fn isolation_level(
 async fn list(
     context: &RequestContext,
     source: ReadFrom,
-    topic: Option<&TopicImage>,
+    topic: Result<&TopicImage, ErrorCode>,
     isolation: IsolationLevel,
     asked: &ListOffsetsPartition,
     received_at: Instant,
@@ -128,12 +131,12 @@ fn nothing(asked: &ListOffsetsPartition, error_code: i16) -> ListOffsetsPartitio
 /// Builds the partition's command; `None` for tiered storage queries.
 fn command(
     version: i16,
-    topic: Option<&TopicImage>,
+    topic: Result<&TopicImage, ErrorCode>,
     isolation: IsolationLevel,
     asked: &ListOffsetsPartition,
 ) -> Result<Option<ListOffsetsCommand>, ApiError> {
     let unknown = |reason: String| ApiError::new(ErrorCode::UnknownTopicOrPartition, reason);
-    let topic = topic.ok_or_else(|| unknown("there is no such topic".to_owned()))?;
+    let topic = topic.map_err(|code| ApiError::new(code, code.message()))?;
     let partition = PartitionIndex::try_from(asked.partition_index)
         .map_err(|error| unknown(error.to_string()))?;
     let query = match asked.timestamp {

@@ -12,6 +12,7 @@ use corelog_protocol::kafka::messages::metadata::{
 };
 use corelog_protocol::kafka::messages::{MetadataRequest, MetadataResponse};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
+use corelog_security::Operation;
 
 use super::context::{RequestContext, Response};
 use super::nodes::NodeMap;
@@ -24,10 +25,12 @@ const FIRST_WITH_NULL: i16 = 1;
 pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: MetadataRequest<'_> = context.decode()?;
     let server = context.server();
-    let asked = match request.topics {
+    let access = context.access();
+    let mut asked = match request.topics {
         Some(topics) if topics.is_empty() && context.version < FIRST_WITH_NULL => None,
         asked => asked.map(each_once),
     };
+    let denied = asked.as_mut().map(|it| remove_denied(context, it));
     let mut rejected = BTreeMap::new();
     if let Some(asked) = &asked
         && request.allow_auto_topic_creation
@@ -57,6 +60,7 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
     let topics = match &asked {
         None => image
             .topics()
+            .filter(|topic| access.may_describe_topic(&topic.name))
             .map(|topic| describe(nodes, topic, context.version, &mut is_replaced))
             .collect(),
         Some(asked) => asked
@@ -89,14 +93,19 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
         controller_id: nodes.controller(),
         topics,
         cluster_authorized_operations: operations::of_cluster(
+            access,
             request.include_cluster_authorized_operations,
         ),
         ..Default::default()
     };
     for topic in &mut response.topics {
-        topic.topic_authorized_operations =
-            operations::of_topic(request.include_topic_authorized_operations);
+        topic.topic_authorized_operations = operations::of_topic(
+            access,
+            topic.name.unwrap_or_default(),
+            request.include_topic_authorized_operations,
+        );
     }
+    response.topics.extend(denied.into_iter().flatten());
     Ok(match context.reply(&response) {
         Response::Reply(reply) if is_outdated => {
             Response::Last(reply, Box::new(CloseReason::OutdatedMetadata))
@@ -114,6 +123,30 @@ fn each_once(mut topics: Vec<MetadataRequestTopic<'_>>) -> Vec<MetadataRequestTo
         seen.insert((topic.topic_id, name))
     });
     topics
+}
+
+/// Removes the topics that the client may not describe, and returns their responses.
+fn remove_denied<'a>(
+    context: &RequestContext,
+    asked: &mut Vec<MetadataRequestTopic<'a>>,
+) -> Vec<MetadataResponseTopic<'a>> {
+    let (access, mut denied) = (context.access(), Vec::new());
+    asked.retain_mut(|topic| {
+        let checked = match topic.topic_id {
+            TopicId::ZERO => {
+                access.check_topic(Operation::Describe, topic.name.unwrap_or_default())
+            }
+            id => {
+                // The id decides, so the unchecked name must have no effect.
+                topic.name = None;
+                access.check_topic_id(Operation::Describe, id)
+            }
+        };
+        let Err(denial) = checked else { return true };
+        denied.push(failed(context, topic, denial.code));
+        false
+    });
+    denied
 }
 
 /// Auto-creates missing topics. Returns the errors by name.
@@ -146,7 +179,7 @@ async fn create_missing(
         topics,
         validate_only: false,
     };
-    match router.send_to_controller(command).await {
+    match context.access().send_to_controller(command).await {
         Ok(Outcome::CreateTopics(results)) => named
             .into_iter()
             .zip(results)
@@ -206,19 +239,26 @@ fn missing<'a>(
     asked: &MetadataRequestTopic<'a>,
     rejected: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic<'a> {
+    let name = asked.name.unwrap_or_default();
+    let code = match rejected.get(name) {
+        _ if asked.topic_id != TopicId::ZERO => ErrorCode::UnknownTopicId,
+        Some(code) => *code,
+        None if check_name(name).is_ok() => ErrorCode::UnknownTopicOrPartition,
+        None => ErrorCode::InvalidTopicException,
+    };
+    failed(context, asked, code)
+}
+
+fn failed<'a>(
+    context: &RequestContext,
+    asked: &MetadataRequestTopic<'a>,
+    code: ErrorCode,
+) -> MetadataResponseTopic<'a> {
     /// The first version with a nullable topic name, used for unknown topic ids.
     const FIRST_WITHOUT_NAME: i16 = 12;
-    let (code, name) = match asked.topic_id {
-        TopicId::ZERO => {
-            let name = asked.name.unwrap_or_default();
-            let unknown = match check_name(name) {
-                Ok(()) => ErrorCode::UnknownTopicOrPartition,
-                Err(_) => ErrorCode::InvalidTopicException,
-            };
-            (rejected.get(name).copied().unwrap_or(unknown), Some(name))
-        }
-        _ if context.version < FIRST_WITHOUT_NAME => (ErrorCode::UnknownTopicId, Some("")),
-        _ => (ErrorCode::UnknownTopicId, None),
+    let name = match asked.topic_id {
+        TopicId::ZERO => Some(asked.name.unwrap_or_default()),
+        _ => (context.version < FIRST_WITHOUT_NAME).then_some(""),
     };
     MetadataResponseTopic {
         error_code: context.record_error(code),

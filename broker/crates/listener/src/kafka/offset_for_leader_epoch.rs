@@ -10,6 +10,7 @@ use corelog_protocol::kafka::messages::{
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex};
 use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec};
 use corelog_runtime::now;
+use corelog_security::Operation;
 use corelog_types::TopicPartition;
 
 use super::context::{RequestContext, Response};
@@ -20,7 +21,9 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
     let image = context.server().router.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let found = image.topic(topic.topic).map(|found| &**found);
+        let found = context
+            .access()
+            .topic_by_name(&image, Operation::Describe, topic.topic);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for asked in &topic.partitions {
             let end = match end_of_epoch(context, found, asked).await {
@@ -48,10 +51,10 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
 
 async fn end_of_epoch(
     context: &RequestContext,
-    topic: Option<&TopicImage>,
+    topic: Result<&TopicImage, ErrorCode>,
     asked: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {
-    let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let topic = topic?;
     let partition = PartitionIndex::try_from(asked.partition)
         .map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
     let Some(epoch) = LeaderEpoch::from_sentinel(asked.leader_epoch) else {

@@ -1,47 +1,31 @@
-//! Authorized operations, as a bit set of `org.apache.kafka.common.acl.AclOperation`. There is no
-//! authorizer, so all operations are allowed.
+//! Authorized operations (KIP-430), as a bit set of `org.apache.kafka.common.acl.AclOperation`.
 
-const READ: i32 = 1 << 3;
-const WRITE: i32 = 1 << 4;
-const CREATE: i32 = 1 << 5;
-const DELETE: i32 = 1 << 6;
-const ALTER: i32 = 1 << 7;
-const DESCRIBE: i32 = 1 << 8;
-const CLUSTER_ACTION: i32 = 1 << 9;
-const DESCRIBE_CONFIGS: i32 = 1 << 10;
-const ALTER_CONFIGS: i32 = 1 << 11;
-const IDEMPOTENT_WRITE: i32 = 1 << 12;
+use corelog_security::{CLUSTER_NAME, Operations, ResourceType};
+
+use crate::access::Access;
 
 /// The client did not request authorized operations.
 const UNSET: i32 = i32::MIN;
 
-pub(super) fn of_topic(is_asked: bool) -> i32 {
-    match is_asked {
-        true => {
-            READ | WRITE | CREATE | DELETE | ALTER | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS
-        }
-        false => UNSET,
+pub(super) fn of_topic(access: &Access, name: &str, is_asked: bool) -> i32 {
+    of(access, ResourceType::Topic, name, is_asked)
+}
+
+pub(super) fn of_group(access: &Access, name: &str, is_asked: bool) -> i32 {
+    of(access, ResourceType::Group, name, is_asked)
+}
+
+pub(super) fn of_cluster(access: &Access, is_asked: bool) -> i32 {
+    match is_asked && !access.may_describe_cluster() {
+        true => 0,
+        false => of(access, ResourceType::Cluster, CLUSTER_NAME, is_asked),
     }
 }
 
-pub(super) fn of_group(is_asked: bool) -> i32 {
-    match is_asked {
-        true => READ | DELETE | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS,
-        false => UNSET,
+fn of(access: &Access, resource_type: ResourceType, name: &str, is_asked: bool) -> i32 {
+    if !is_asked {
+        return UNSET;
     }
-}
-
-pub(super) fn of_cluster(is_asked: bool) -> i32 {
-    match is_asked {
-        true => {
-            CREATE
-                | ALTER
-                | DESCRIBE
-                | CLUSTER_ACTION
-                | DESCRIBE_CONFIGS
-                | ALTER_CONFIGS
-                | IDEMPOTENT_WRITE
-        }
-        false => UNSET,
-    }
+    let allowed = access.operations(resource_type, name) & Operations::of(resource_type);
+    allowed.bits().into()
 }

@@ -12,6 +12,7 @@ use corelog_protocol::kafka::messages::produce::{
 use corelog_protocol::kafka::messages::{ProduceRequest, ProduceResponse};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
+use corelog_security::Operation;
 use corelog_shard::PendingProduce;
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 use futures_util::future::{Either, MaybeDone};
@@ -19,6 +20,7 @@ use futures_util::future::{Either, MaybeDone};
 use super::context::{RequestContext, Response};
 use super::deadlines::Deadlines;
 use super::{new_leaders, transactions};
+use crate::access::{Throttle, Traffic};
 use crate::close::CloseReason;
 use crate::transactions::check_acks;
 
@@ -43,12 +45,15 @@ pub(super) fn start(
     mut context: RequestContext,
 ) -> Result<impl Future<Output = Response>, CloseReason> {
     let partition_batches = std::mem::take(&mut context.partition_batches);
+    let bytes = || context.body.len() + partition_batches.iter().map(|it| it.len()).sum::<usize>();
+    let throttle = context.access().charge(Traffic::Produce, bytes);
+    context.connection.throttle.set(throttle);
     let (acks, topics) = enqueue(&context, partition_batches)?;
     // Each partition keeps its own slice of the body.
     context.body = Bytes::new();
     Ok(match acks {
         Acks::None => Either::Left(watch_acks_zero(context, topics)),
-        _ => Either::Right(respond(context, topics)),
+        _ => Either::Right(respond(context, topics, throttle)),
     })
 }
 
@@ -92,6 +97,11 @@ fn txn_producer(
     let Some(id) = request.transactional_id.filter(|id| !id.is_empty()) else {
         return Ok(None);
     };
+    let authorized = context
+        .access()
+        .check_transactional_id(Operation::Write, id);
+    // The short message, because every partition repeats it.
+    authorized.map_err(|denial| ApiError::new(denial.code, denial.code.message()))?;
     check_acks(acks)?;
     transactions::txn_producer(context, id).map(Some)
 }
@@ -111,17 +121,11 @@ impl ProduceContext<'_> {
         topic: &TopicProduceData<'_>,
         partition_batches: &mut impl Iterator<Item = Batches>,
     ) -> Topic {
+        let access = self.context.access();
         let found = match self.context.version {
-            FIRST_WITH_IDS.. => self
-                .image
-                .topic_by_id(topic.topic_id)
-                .ok_or(ErrorCode::UnknownTopicId),
-            _ => self
-                .image
-                .topic(topic.name)
-                .ok_or(ErrorCode::UnknownTopicOrPartition),
+            FIRST_WITH_IDS.. => access.topic_by_id(self.image, Operation::Write, topic.topic_id),
+            _ => access.topic_by_name(self.image, Operation::Write, topic.name),
         };
-        let found = found.map(|topic| &**topic);
         let partitions = topic.partition_data.iter();
         Topic {
             name: topic.name.to_owned(),
@@ -179,7 +183,11 @@ impl ProduceContext<'_> {
     }
 }
 
-async fn respond(context: RequestContext, mut topics: Vec<Topic>) -> Response {
+async fn respond(
+    context: RequestContext,
+    mut topics: Vec<Topic>,
+    throttle: Option<Throttle>,
+) -> Response {
     for topic in &mut topics {
         for (_, produce) in &mut topic.partitions {
             produce.await;
@@ -200,6 +208,7 @@ async fn respond(context: RequestContext, mut topics: Vec<Topic>) -> Response {
     });
     let response = ProduceResponse {
         responses: responses.collect(),
+        throttle_time_ms: throttle.map_or(0, Throttle::remaining_ms),
         ..Default::default()
     };
     if new_leaders::produce_needs_hints(&context, &response) {

@@ -1,20 +1,22 @@
 //! AlterTopicConfigs, forwarded to the controller. Responds once every shard has applied the
 //! change.
 
+use std::rc::Rc;
+
 use corelog_metadata::command::{AlterTopic, Command, ConfigChange, Outcome, TopicError};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     AlterTopicConfigsRequest, AlterTopicConfigsResponse, AlteredTopic,
 };
-use corelog_shard::Router;
 use corelog_types::ApiError;
 
+use crate::access::Access;
 use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The whole command failed.
 pub(super) async fn handle(
-    router: Router,
+    access: Rc<Access>,
     request: AlterTopicConfigsRequest,
 ) -> Result<AlterTopicConfigsResponse, ApiError> {
     let topics = request
@@ -36,7 +38,7 @@ pub(super) async fn handle(
         topics,
         validate_only: request.validate_only,
     };
-    match router.send_to_controller(command).await {
+    match access.send_to_controller(command).await {
         Ok(Outcome::AlterTopicConfigs(results)) => Ok(AlterTopicConfigsResponse {
             topics: results.into_iter().map(altered_topic).collect(),
         }),

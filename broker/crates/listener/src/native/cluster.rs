@@ -1,6 +1,8 @@
 //! Broker and quorum admin APIs. DescribeCluster reads brokers from the image and the quorum from
 //! the metadata thread; the others are forwarded to the controller.
 
+use std::rc::Rc;
+
 use corelog_metadata::SettingsOwner;
 use corelog_metadata::cluster::{ControllerError, MemberView, VoterChange};
 use corelog_metadata::command::{AlterSettings, Command, ConfigChange, Outcome, TopicError};
@@ -10,20 +12,22 @@ use corelog_protocol::native::messages::{
     DescribeClusterResponse, FinalizeUpgradeRequest, FinalizeUpgradeResponse, QuorumMember,
     RegisteredBroker, RemoveBrokerRequest, RemoveBrokerResponse,
 };
-use corelog_shard::Router;
+use corelog_security::Operation;
 use corelog_types::ApiError;
 
+use crate::access::Access;
 use crate::local_address::LocalAddress;
 use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The broker is stopping.
 pub(super) async fn describe(
-    router: Router,
+    access: Rc<Access>,
     local_address: LocalAddress,
 ) -> Result<DescribeClusterResponse, ApiError> {
-    let view = router.quorum().await.map_err(rejection)?;
-    let image = router.image();
+    access.check_cluster(Operation::Describe)?;
+    let view = access.router().quorum().await.map_err(rejection)?;
+    let image = access.router().image();
     let brokers = image.brokers.values().map(|broker| {
         let (host, port) = local_address.native_address(broker);
         RegisteredBroker {
@@ -62,7 +66,7 @@ fn member(member: MemberView) -> QuorumMember {
 /// # Errors
 /// The controller did not decide.
 pub(super) async fn change_voter(
-    router: Router,
+    access: Rc<Access>,
     request: ChangeVoterRequest,
 ) -> Result<ChangeVoterResponse, ApiError> {
     let change = VoterChange {
@@ -70,7 +74,7 @@ pub(super) async fn change_voter(
         directory: None,
         votes: request.votes,
     };
-    let (error, error_message) = match router.change_voters(change).await {
+    let (error, error_message) = match access.change_voters(change).await {
         Ok(()) => (ErrorCode::None, None),
         Err(ControllerError::Refused { code, message }) => (code, Some(message)),
         Err(error) => return Err(rejection(error)),
@@ -84,14 +88,14 @@ pub(super) async fn change_voter(
 /// # Errors
 /// The controller did not decide.
 pub(super) async fn remove_broker(
-    router: Router,
+    access: Rc<Access>,
     request: RemoveBrokerRequest,
 ) -> Result<RemoveBrokerResponse, ApiError> {
     let command = Command::UnregisterBroker {
         id: request.id,
         abandon_partitions: request.abandon_partitions,
     };
-    let (error, error_message, abandoned) = match router.send_to_controller(command).await {
+    let (error, error_message, abandoned) = match access.send_to_controller(command).await {
         Ok(Outcome::UnregisterBroker(Ok(abandoned))) => (ErrorCode::None, None, abandoned),
         Ok(Outcome::UnregisterBroker(Err(error))) => (error.code, Some(error.message), 0),
         Err(ControllerError::Refused { code, message }) => (code, Some(message), 0),
@@ -107,14 +111,14 @@ pub(super) async fn remove_broker(
 /// # Errors
 /// The controller did not decide.
 pub(super) async fn finalize_upgrade(
-    router: Router,
+    access: Rc<Access>,
     request: FinalizeUpgradeRequest,
 ) -> Result<FinalizeUpgradeResponse, ApiError> {
     let command = Command::Finalize {
         level: Some(request.level),
         validate_only: request.validate_only,
     };
-    let (error, error_message) = match router.send_to_controller(command).await {
+    let (error, error_message) = match access.send_to_controller(command).await {
         Ok(Outcome::Finalize(result)) => code_and_message(result.err()),
         other => return Err(wrong_outcome(other)),
     };
@@ -127,12 +131,12 @@ pub(super) async fn finalize_upgrade(
 /// # Errors
 /// The controller did not decide.
 pub(super) async fn alter_broker_configs(
-    router: Router,
+    access: Rc<Access>,
     request: AlterBrokerConfigsRequest,
 ) -> Result<AlterBrokerConfigsResponse, ApiError> {
     let owner = match request.broker {
         None => SettingsOwner::AllBrokers,
-        Some(id) if router.image().brokers.contains_key(&id) => SettingsOwner::Broker(id),
+        Some(id) if access.router().image().brokers.contains_key(&id) => SettingsOwner::Broker(id),
         Some(id) => {
             return Ok(AlterBrokerConfigsResponse {
                 error: ErrorCode::BrokerIdNotRegistered,
@@ -151,7 +155,7 @@ pub(super) async fn alter_broker_configs(
         }],
         validate_only: false,
     };
-    let (error, error_message) = match router.send_to_controller(command).await {
+    let (error, error_message) = match access.send_to_controller(command).await {
         Ok(Outcome::AlterSettings(results)) => {
             code_and_message(results.into_iter().find_map(Result::err))
         }

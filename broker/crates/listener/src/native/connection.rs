@@ -29,6 +29,7 @@ use super::request;
 use super::sender::{RequestSet, send_replies};
 use super::server::Server;
 use super::subscribe::Subscriptions;
+use crate::access::Access;
 use crate::close::{CloseMode, CloseReason};
 use crate::flow::FlowControl;
 use crate::frame_buffer::FrameBuffer;
@@ -39,6 +40,7 @@ use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
     pub(super) flow: Rc<FlowControl>,
+    pub(super) access: Rc<Access>,
     peer: SocketAddr,
     /// The original accept time, preserved across connection migration.
     pub(super) accepted_at: Instant,
@@ -60,6 +62,7 @@ impl ProtocolConnection for Connection {
 
     fn new(server: Rc<Server>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self> {
         Rc::new(Self {
+            access: Access::new(&server.authorizer, "native", peer),
             peer,
             accepted_at,
             local_address: LocalAddress::default(),
@@ -193,6 +196,7 @@ impl Connection {
     }
 
     pub(super) fn set_client_id(&self, client_id: String) {
+        self.access.set_client_id(&client_id);
         // There is only one handshake.
         let _ = self.client_id.set(client_id);
     }

@@ -1,18 +1,20 @@
 //! CreatePartitions, forwarded to the controller. Responds once every shard has opened its
 //! partitions.
 
+use std::rc::Rc;
+
 use corelog_metadata::command::{Command, MorePartitions, Outcome};
 use corelog_protocol::native::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
-use corelog_shard::Router;
 use corelog_types::ApiError;
 
 use super::alter_topic_configs::altered_topic;
+use crate::access::Access;
 use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The whole command failed.
 pub(super) async fn handle(
-    router: Router,
+    access: Rc<Access>,
     request: CreatePartitionsRequest,
 ) -> Result<CreatePartitionsResponse, ApiError> {
     let topics = request
@@ -28,7 +30,7 @@ pub(super) async fn handle(
         topics,
         validate_only: request.validate_only,
     };
-    match router.send_to_controller(command).await {
+    match access.send_to_controller(command).await {
         Ok(Outcome::CreatePartitions(results)) => Ok(CreatePartitionsResponse {
             topics: results.into_iter().map(altered_topic).collect(),
         }),

@@ -1,18 +1,20 @@
 //! CreateTopics, forwarded to the controller. Responds once every shard has opened its partitions.
 
+use std::rc::Rc;
+
 use corelog_metadata::command::{self, NewTopic};
 use corelog_protocol::native::messages::{CreateTopicsRequest, CreateTopicsResponse, CreatedTopic};
 use corelog_protocol::{ErrorCode, TopicId};
-use corelog_shard::Router;
 use corelog_types::ApiError;
 
 use super::describe_topics::config_entry;
+use crate::access::Access;
 use crate::topics;
 
 /// # Errors
 /// The whole command failed.
 pub(super) async fn handle(
-    router: Router,
+    access: Rc<Access>,
     request: CreateTopicsRequest,
 ) -> Result<CreateTopicsResponse, ApiError> {
     let topics = request.topics.into_iter().map(|topic| NewTopic {
@@ -23,7 +25,7 @@ pub(super) async fn handle(
         id: None,
         assignment: None,
     });
-    let results = topics::create(&router, topics.collect(), request.validate_only).await?;
+    let results = topics::create(&access, topics.collect(), request.validate_only).await?;
     Ok(CreateTopicsResponse {
         topics: results.into_iter().map(created_topic).collect(),
     })

@@ -7,22 +7,25 @@ use corelog_protocol::native::messages::{
     DeleteRecordsPartitionResponse, DeleteRecordsRequest, DeleteRecordsResponse,
 };
 use corelog_replica::partition::{DeleteRecordsCommand, DeleteRecordsOutcome};
+use corelog_security::Operation;
 use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use super::server::Server;
 use crate::MAX_TIMEOUT;
+use crate::access::Access;
 
 /// Partitions are handled concurrently, so that they share journal fsyncs.
 const CONCURRENT_PARTITIONS: usize = 256;
 
 pub(super) async fn handle(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
     let timeout = Duration::from_millis(request.timeout_ms.into()).min(MAX_TIMEOUT);
     let deadline = corelog_runtime::now() + timeout;
-    let server = &*server;
+    let (server, access) = (&*server, &*access);
     let partitions = stream::iter(request.partitions)
         .map(|partition| async move {
             let topic_partition = TopicPartition {
@@ -35,7 +38,10 @@ pub(super) async fn handle(
                 until: partition.until,
                 deadline,
             };
-            let outcome = server.router.delete_records(command).await;
+            let outcome = match access.check_topic_id(Operation::Delete, partition.topic_id) {
+                Ok(()) => access.delete_records_audited(command).await,
+                Err(denial) => DeleteRecordsOutcome::rejected(denial, None),
+            };
             server.record_error(outcome.error_code());
             partition_response(topic_partition, outcome)
         })

@@ -1,19 +1,21 @@
 //! DeleteTopics, forwarded to the controller. Responds once no shard serves the topic.
 
+use std::rc::Rc;
+
 use corelog_metadata::command::{self, Command, Outcome, TopicSelector};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
     self, DeleteTopicsRequest, DeleteTopicsResponse, DeletedTopic,
 };
-use corelog_shard::Router;
 use corelog_types::ApiError;
 
+use crate::access::Access;
 use crate::topics::wrong_outcome;
 
 /// # Errors
 /// The whole command failed.
 pub(super) async fn handle(
-    router: Router,
+    access: Rc<Access>,
     request: DeleteTopicsRequest,
 ) -> Result<DeleteTopicsResponse, ApiError> {
     let topics = request
@@ -24,7 +26,7 @@ pub(super) async fn handle(
             messages::TopicSelector::Id(id) => TopicSelector::Id(id),
         })
         .collect();
-    match router
+    match access
         .send_to_controller(Command::DeleteTopics { topics })
         .await
     {

@@ -7,10 +7,11 @@ use corelog_protocol::native::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse,
 };
 use corelog_protocol::{ErrorCode, nearest_name};
-use corelog_shard::Router;
+use corelog_security::Operation;
 use corelog_types::ApiError;
 
 use super::describe_topics::config_source;
+use crate::access::Access;
 use crate::configs::{kafka_configs, static_config};
 
 /// How many times one response includes the documentation of the broker's configs.
@@ -19,7 +20,7 @@ const EXPLAINED_TIMES: usize = 8;
 /// # Errors
 /// The request names more resources than one reply can describe.
 pub(super) fn handle(
-    router: &Router,
+    access: &Access,
     config: &BrokerConfig,
     request: DescribeConfigsRequest,
 ) -> Result<DescribeConfigsResponse, ApiError> {
@@ -36,7 +37,7 @@ pub(super) fn handle(
     let mut resources: Vec<_> = request
         .resources
         .into_iter()
-        .map(|resource| describe(router, config, resource))
+        .map(|resource| describe(access, config, resource))
         .collect();
     // A request can name this broker repeatedly, and that much documentation would exceed a frame.
     let of_this_broker = resources
@@ -52,11 +53,11 @@ pub(super) fn handle(
 }
 
 fn describe(
-    router: &Router,
+    access: &Access,
     config: &BrokerConfig,
     resource: ConfigResource,
 ) -> ConfigResourceDescription {
-    let described = settings(router, config, &resource);
+    let described = settings(access, config, &resource);
     let described = described.and_then(|settings| select(settings, &resource));
     let (error, mut configs) = match described {
         Ok(configs) => (None, configs),
@@ -79,11 +80,15 @@ fn describe(
 
 /// All settings of a resource.
 fn settings(
-    router: &Router,
+    access: &Access,
     config: &BrokerConfig,
     resource: &ConfigResource,
 ) -> Result<Vec<ConfigDescription>, ApiError> {
-    let name = &resource.name;
+    let (router, name) = (access.router(), &resource.name);
+    match resource.kind {
+        ConfigResourceKind::Topic => access.check_topic(Operation::DescribeConfigs, name)?,
+        ConfigResourceKind::Broker => access.check_cluster(Operation::DescribeConfigs)?,
+    }
     match resource.kind {
         ConfigResourceKind::Topic => {
             let image = router.image();

@@ -2,6 +2,7 @@
 //! shards.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use corelog_config::THROTTLED_REPLICAS;
 use corelog_metadata::{BrokerRegistration, TopicImage};
@@ -10,19 +11,26 @@ use corelog_protocol::native::messages::{
     PartitionReplicas, ReplicasWithDamage, TopicReplicas, TopicSelector,
 };
 use corelog_protocol::{BrokerId, ErrorCode};
-use corelog_shard::{ReplicaLogs, Router};
+use corelog_shard::ReplicaLogs;
 use corelog_types::TopicPartition;
 
-use super::metadata::{find, missing};
+use super::metadata::{find, name_and_id, visible_topics};
+use crate::access::Access;
 
-pub(super) async fn handle(router: Router, request: DescribeReplicasRequest) -> ReplicasWithDamage {
+pub(super) async fn handle(
+    access: Rc<Access>,
+    request: DescribeReplicasRequest,
+) -> ReplicasWithDamage {
+    let router = access.router();
     let image = router.image();
-    let topics: Vec<Result<&TopicImage, TopicSelector>> = match request.topics {
-        None => image.topics().map(|topic| Ok(&**topic)).collect(),
+    let topics: Vec<Result<&TopicImage, (TopicSelector, ErrorCode)>> = match request.topics {
+        None => visible_topics(&access, &image).map(Ok).collect(),
         Some(selectors) => {
             // Deduplicate, so that repeating a large topic cannot amplify the response.
             let mut named = BTreeSet::new();
-            let found = selectors.into_iter().map(|it| find(&image, &it).ok_or(it));
+            let found = selectors
+                .into_iter()
+                .map(|it| find(&access, &image, &it).map_err(|error| (it, error)));
             let found = found.filter(|it| it.as_ref().map_or(true, |it| named.insert(it.id)));
             found.collect()
         }
@@ -43,18 +51,27 @@ pub(super) async fn handle(router: Router, request: DescribeReplicasRequest) -> 
         .flat_map(|topic| damage_of(topic, broker, &logs))
         .collect();
     let topics = topics.into_iter();
-    let disk = router.free_space();
+    let sees_cluster = access.may_describe_cluster();
+    let disk = router.free_space().filter(|_| sees_cluster);
     let mut response = ReplicasWithDamage::from(DescribeReplicasResponse {
         broker,
         feature_level: image.feature_level,
         disk_bytes: disk.map(|disk| disk.total_bytes),
         disk_free_bytes: disk.map(|disk| disk.bytes),
-        brokers: image.brokers.values().map(standing).collect(),
+        brokers: image
+            .brokers
+            .values()
+            .filter(|_| sees_cluster)
+            .map(standing)
+            .collect(),
         topics: topics
-            .map(|topic| topic.map_or_else(unknown, |topic| describe(topic, &logs)))
+            .map(|topic| match topic {
+                Ok(topic) => describe(topic, &logs),
+                Err((selector, error)) => unknown(selector, error),
+            })
             .collect(),
     });
-    response.quarantine = quarantine;
+    response.quarantine = quarantine.filter(|_| sees_cluster);
     response.damage = damage;
     response
 }
@@ -122,8 +139,8 @@ fn describe(topic: &TopicImage, logs: &ReplicaLogs) -> TopicReplicas {
     }
 }
 
-fn unknown(selector: TopicSelector) -> TopicReplicas {
-    let (error, name, id) = missing(selector);
+fn unknown(selector: TopicSelector, error: ErrorCode) -> TopicReplicas {
+    let (name, id) = name_and_id(selector);
     TopicReplicas {
         error,
         name,

@@ -1,5 +1,7 @@
 //! DescribeTopics: configuration from the image, offsets and sizes from the partitions that this broker leads.
 
+use std::rc::Rc;
+
 use corelog_config::{ConfigDescription, ValueSource};
 use corelog_metadata::{MetadataImage, PartitionImage, TopicImage};
 use corelog_protocol::native::messages::{
@@ -8,36 +10,38 @@ use corelog_protocol::native::messages::{
 };
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
 use corelog_replica::partition::DescribeOutcome;
-use corelog_shard::Router;
+use corelog_security::{Operation, ResourceType};
 use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
-use super::metadata::{find, leader_shard, missing, names_unknown_topic};
+use super::metadata::{find, leader_shard, name_and_id, names_unknown_topic, visible_topics};
+use crate::access::Access;
 use crate::duplicates;
 
 /// How many of a topic's partitions are queried concurrently.
 const CONCURRENT_PARTITIONS: usize = 64;
 
 pub(super) async fn handle(
-    router: Router,
+    access: Rc<Access>,
     request: DescribeTopicsRequest,
 ) -> DescribeTopicsResponse {
-    let is_behind = names_unknown_topic(&router, request.topics.as_deref())
+    let router = access.router();
+    let is_behind = names_unknown_topic(&access, request.topics.as_deref())
         && !router.catch_up_with_metadata().await;
     let image = router.image();
     let mut topics = Vec::new();
     match request.topics {
         None => {
-            for topic in image.topics() {
-                topics.push(describe(&router, &image, topic).await);
+            for topic in visible_topics(&access, &image) {
+                topics.push(describe(&access, &image, topic).await);
             }
         }
         Some(mut selectors) => {
             duplicates::limit(&mut selectors, TopicSelector::clone);
             for selector in selectors {
-                topics.push(match find(&image, &selector) {
-                    Some(topic) => describe(&router, &image, topic).await,
-                    None => unknown(selector, is_behind),
+                topics.push(match find(&access, &image, &selector) {
+                    Ok(topic) => describe(&access, &image, topic).await,
+                    Err(error) => unknown(selector, error, is_behind),
                 });
             }
         }
@@ -45,7 +49,8 @@ pub(super) async fn handle(
     DescribeTopicsResponse { topics }
 }
 
-async fn describe(router: &Router, image: &MetadataImage, topic: &TopicImage) -> TopicDescription {
+async fn describe(access: &Access, image: &MetadataImage, topic: &TopicImage) -> TopicDescription {
+    let router = access.router();
     let partitions = stream::iter(topic.indexed_partitions())
         .map(|(index, partition)| async move {
             let topic_partition = TopicPartition {
@@ -67,7 +72,10 @@ async fn describe(router: &Router, image: &MetadataImage, topic: &TopicImage) ->
         name: topic.name.to_string(),
         id: topic.id,
         internal: topic.internal,
-        configs: configs(image, topic),
+        configs: match access.may(Operation::DescribeConfigs, ResourceType::Topic, &topic.name) {
+            true => configs(image, topic),
+            false => Vec::new(),
+        },
         partitions,
     }
 }
@@ -125,8 +133,8 @@ pub(super) fn config_source(source: ValueSource) -> ConfigSource {
     }
 }
 
-fn unknown(selector: TopicSelector, is_behind: bool) -> TopicDescription {
-    let (error, name, id) = missing(selector);
+fn unknown(selector: TopicSelector, error: ErrorCode, is_behind: bool) -> TopicDescription {
+    let (name, id) = name_and_id(selector);
     let error = match error {
         ErrorCode::UnknownTopicOrPartition if is_behind => ErrorCode::LeaderNotAvailable,
         error => error,

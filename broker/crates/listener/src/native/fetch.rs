@@ -8,6 +8,7 @@ use corelog_protocol::native::messages::{
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchResponse,
 };
 use corelog_replica::partition::{FetchOutcome, FetchedData};
+use corelog_security::Operation;
 use corelog_shard::Router;
 use corelog_types::{ApiError, TopicPartition};
 
@@ -16,21 +17,26 @@ use super::outbox::{Payload, Reply};
 use super::receiver::Request;
 use super::reply_order::TouchedPartitions;
 use super::request::{Order, Response, decode};
-use crate::partition_reads::{FetchParams, PartitionReads, topic_partition};
+use crate::access::{Access, Traffic};
+use crate::partition_reads::{FetchParams, PartitionReads, data_length, topic_partition};
 
 pub(super) fn start(
     connection: &Rc<Connection>,
     request: &mut Request,
 ) -> Result<impl Future<Output = Response> + use<>, ApiError> {
-    let fetch: FetchRequest = decode(request)?;
-    let server = Rc::clone(&connection.server);
+    let mut fetch: FetchRequest = decode(request)?;
+    let Connection { server, access, .. } = &**connection;
+    let partitions = TouchedPartitions::new(fetch.partitions.iter().map(topic_partition));
+    let denied = remove_denied(access, &mut fetch.partitions);
     let fetch_params = FetchParams {
         min_bytes: fetch.min_bytes as usize,
-        max_bytes: fetch.max_bytes as usize,
-        max_wait: Duration::from_millis(fetch.max_wait_ms.into()),
+        max_bytes: (fetch.max_bytes as usize).min(access.max_fetch_bytes()),
+        max_wait: match denied.is_empty() {
+            true => Duration::from_millis(fetch.max_wait_ms.into()),
+            false => Duration::ZERO,
+        },
         only_first_exceeds: false,
     };
-    let partitions = TouchedPartitions::new(fetch.partitions.iter().map(topic_partition));
     let router = server.router.clone();
     let reads = PartitionReads::new(
         router,
@@ -43,27 +49,79 @@ pub(super) fn start(
     request.in_flight.add_reply_bytes(reads.max_bytes());
     let response_sequence = connection.fetch_order.borrow_mut().admit(partitions);
     let read_guard = connection.flow.read_in_flight();
+    let connection = Rc::clone(connection);
     Ok(async move {
-        let outcomes = reads.outcomes().await;
-        for outcome in &outcomes {
+        let Connection {
+            server,
+            access,
+            flow,
+            ..
+        } = &*connection;
+        if let Some(throttle) = access.throttle(Traffic::Fetch) {
+            Box::pin(access.wait_out(throttle, flow)).await;
+        }
+        let mut outcomes = reads.outcomes().await;
+        for (partition, outcome) in reads.partitions().iter().zip(&mut outcomes) {
+            if let Err(denial) = access.recheck_read(partition.topic_id) {
+                *outcome = FetchOutcome::rejected(denial, None);
+            }
             server.record_error(outcome.error_code());
         }
+        for it in &denied {
+            server.record_error(it.denial.code);
+        }
+        access.charge(Traffic::Fetch, || outcomes.iter().map(data_length).sum());
         drop(read_guard);
         Response::Ordered(
             Order::Fetch,
             response_sequence,
-            reply(&server.router, reads.partitions(), outcomes),
+            reply(&server.router, reads.partitions(), outcomes, denied),
         )
     })
 }
 
-fn reply(router: &Router, partitions: &[FetchPartition], outcomes: Vec<FetchOutcome>) -> Reply {
-    let mut payload = Payload::with_capacity(outcomes.len());
-    let partitions = partitions
-        .iter()
-        .zip(outcomes)
-        .map(|(partition, outcome)| {
-            let (response, data) = partition_response(router, topic_partition(partition), outcome);
+/// A partition that the client may not read.
+struct Denied {
+    /// In the request.
+    position: usize,
+    partition: TopicPartition,
+    denial: ApiError,
+}
+
+fn remove_denied(access: &Access, partitions: &mut Vec<FetchPartition>) -> Vec<Denied> {
+    let (mut denied, mut seen) = (Vec::new(), 0);
+    partitions.retain(|partition| {
+        seen += 1;
+        let Err(denial) = access.check_topic_id(Operation::Read, partition.topic_id) else {
+            return true;
+        };
+        denied.push(Denied {
+            position: seen - 1,
+            partition: topic_partition(partition),
+            denial,
+        });
+        false
+    });
+    denied
+}
+
+fn reply(
+    router: &Router,
+    partitions: &[FetchPartition],
+    outcomes: Vec<FetchOutcome>,
+    denied: Vec<Denied>,
+) -> Reply {
+    let count = outcomes.len() + denied.len();
+    let mut payload = Payload::with_capacity(count);
+    let mut read = partitions.iter().map(topic_partition).zip(outcomes);
+    let mut denied = denied.into_iter().peekable();
+    let partitions = (0..count)
+        .map(|position| {
+            let (partition, outcome) = match denied.next_if(|it| it.position == position) {
+                Some(it) => (it.partition, FetchOutcome::rejected(it.denial, None)),
+                None => read.next().expect("a partition is denied or read"),
+            };
+            let (response, data) = partition_response(router, partition, outcome);
             payload.push(data);
             response
         })

@@ -6,12 +6,18 @@ use corelog_protocol::native::messages::{InitProducerIdRequest, InitProducerIdRe
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
 
 use super::server::Server;
+use crate::access::Access;
 
 pub(super) async fn handle(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    match server.router.init_producer_id(request.current).await {
+    let result = match access.check_idempotent_write() {
+        Ok(()) => server.router.init_producer_id(request.current).await,
+        Err(denial) => Err(denial),
+    };
+    match result {
         Ok((producer_id, producer_epoch)) => InitProducerIdResponse {
             error: ErrorCode::None,
             error_message: None,

@@ -6,10 +6,10 @@ use corelog_log::AppendReservation;
 use corelog_protocol::native::messages::{ProducePartition, ProduceRequest};
 use corelog_protocol::native::{ApiKey, FRAME_HEADER_BYTES, FrameHeader};
 use corelog_replica::partition::Batches;
-use corelog_shard::Router;
 use corelog_types::TopicPartition;
 
 use super::framing::{Frame, NativeFraming};
+use crate::access::Access;
 use crate::close::CloseReason;
 use crate::frame_buffer::FrameBuffer;
 use crate::receiver::Receiver;
@@ -25,7 +25,7 @@ enum Arrived {
 /// # Errors
 /// As [`Receiver::read_until`].
 pub(super) async fn receive(
-    router: &Router,
+    access: &Access,
     receiver: &mut Receiver<NativeFraming>,
 ) -> Result<Option<Frame>, CloseReason> {
     let mut is_head_checked = false;
@@ -42,7 +42,7 @@ pub(super) async fn receive(
     let frame = match arrived.await? {
         Some(Arrived::Whole(frame)) => Some(frame),
         Some(Arrived::Head(partition_batches)) => {
-            receive_in_parts(router, receiver, &partition_batches).await?
+            receive_in_parts(access, receiver, &partition_batches).await?
         }
         None => None,
     };
@@ -76,7 +76,7 @@ fn partitions_worth_reserving(
 }
 
 async fn receive_in_parts(
-    router: &Router,
+    access: &Access,
     receiver: &mut Receiver<NativeFraming>,
     announced: &[ProducePartition],
 ) -> Result<Option<Frame>, CloseReason> {
@@ -95,7 +95,7 @@ async fn receive_in_parts(
             partition: entry.partition,
         };
         let length = entry.length as usize;
-        let batches = match router.reservation(topic_partition, length) {
+        let batches = match access.reservation(topic_partition, length) {
             Some(mut reservation) => {
                 let filled = receiver.fill(reservation.spare_capacity()).await?;
                 filled.map(|()| Batches::Reserved(reservation))

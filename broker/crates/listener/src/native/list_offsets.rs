@@ -7,18 +7,24 @@ use corelog_protocol::native::messages::{
 };
 use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec};
 use corelog_runtime::now;
+use corelog_security::Operation;
 use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
 use super::server::Server;
+use crate::access::Access;
 
 /// How many partitions of one request are queried concurrently. A timestamp lookup may read from
 /// disk.
 const CONCURRENT_PARTITIONS: usize = 32;
 
-pub(super) async fn handle(server: Rc<Server>, request: ListOffsetsRequest) -> ListOffsetsResponse {
+pub(super) async fn handle(
+    server: Rc<Server>,
+    access: Rc<Access>,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
     let (isolation, asked) = (request.isolation, now());
-    let server = &*server;
+    let (server, access) = (&*server, &*access);
     let partitions = stream::iter(request.partitions)
         .map(|partition| async move {
             let topic_partition = TopicPartition {
@@ -31,7 +37,10 @@ pub(super) async fn handle(server: Rc<Server>, request: ListOffsetsRequest) -> L
                 isolation,
                 query: OffsetSpec::Listed(partition.query),
             };
-            let outcome = server.router.list_offsets(command, asked).await;
+            let outcome = match access.check_topic_id(Operation::Describe, partition.topic_id) {
+                Ok(()) => server.router.list_offsets(command, asked).await,
+                Err(denial) => ListOffsetsOutcome::rejected(denial, None),
+            };
             server.record_error(outcome.error_code());
             partition_response(topic_partition, outcome)
         })

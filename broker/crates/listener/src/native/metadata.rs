@@ -1,20 +1,25 @@
 //! Metadata: live brokers, topics, leaders and shards, from this shard's image.
 
+use std::rc::Rc;
+
 use corelog_metadata::{MetadataImage, PartitionImage, TopicImage, shard_of};
 use corelog_protocol::native::messages::{
     BrokerInfo, MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata, TopicSelector,
 };
 use corelog_protocol::{BrokerId, Durability, ErrorCode, PartitionIndex, ShardId, TopicId};
+use corelog_security::Operation;
 use corelog_shard::Router;
 
+use crate::access::Access;
 use crate::duplicates;
 use crate::local_address::LocalAddress;
 
 pub(super) fn handle(
-    router: &Router,
+    access: &Access,
     local_address: &LocalAddress,
     request: MetadataRequest,
 ) -> MetadataResponse {
+    let router = access.router();
     let image = router.image();
     let brokers = image
         .live_brokers()
@@ -29,17 +34,16 @@ pub(super) fn handle(
         })
         .collect();
     let topics = match request.topics {
-        None => image
-            .topics()
+        None => visible_topics(access, &image)
             .map(|topic| describe(router, &image, topic))
             .collect(),
         Some(mut selectors) => {
             duplicates::limit(&mut selectors, TopicSelector::clone);
             selectors
                 .into_iter()
-                .map(|selector| match find(&image, &selector) {
-                    Some(topic) => describe(router, &image, topic),
-                    None => unknown(selector),
+                .map(|selector| match find(access, &image, &selector) {
+                    Ok(topic) => describe(router, &image, topic),
+                    Err(error) => unknown(selector, error),
                 })
                 .collect()
         }
@@ -58,12 +62,12 @@ pub(super) fn handle(
 /// metadata cannot know that the topic does not exist, so it returns the retriable
 /// LEADER_NOT_AVAILABLE.
 pub(super) async fn respond_after_catching_up(
-    router: Router,
+    access: Rc<Access>,
     local_address: LocalAddress,
     request: MetadataRequest,
 ) -> MetadataResponse {
-    let is_behind = !router.catch_up_with_metadata().await;
-    let mut response = handle(&router, &local_address, request);
+    let is_behind = !access.router().catch_up_with_metadata().await;
+    let mut response = handle(&access, &local_address, request);
     for topic in &mut response.topics {
         if is_behind && topic.error == ErrorCode::UnknownTopicOrPartition {
             topic.error = ErrorCode::LeaderNotAvailable;
@@ -73,29 +77,43 @@ pub(super) async fn respond_after_catching_up(
 }
 
 /// Whether a topic is missing from this shard's image but may be known to another broker.
-pub(super) fn names_unknown_topic(router: &Router, topics: Option<&[TopicSelector]>) -> bool {
-    let image = router.image();
+pub(super) fn names_unknown_topic(access: &Access, topics: Option<&[TopicSelector]>) -> bool {
+    let image = access.router().image();
     let mut selectors = topics.unwrap_or_default().iter();
-    image.brokers.len() > 1 && selectors.any(|it| find(&image, it).is_none())
+    image.brokers.len() > 1
+        && selectors.any(|it| match it {
+            TopicSelector::Name(name) => {
+                access.may_describe_topic(name) && image.topic(name).is_none()
+            }
+            TopicSelector::Id(id) => image.topic_by_id(*id).is_none(),
+        })
 }
 
 /// The topic that a selector names.
 pub(super) fn find<'a>(
+    access: &Access,
     image: &'a MetadataImage,
     selector: &TopicSelector,
-) -> Option<&'a TopicImage> {
-    let topic = match selector {
-        TopicSelector::Name(name) => image.topic(name),
-        TopicSelector::Id(id) => image.topic_by_id(*id),
-    };
-    topic.map(|topic| &**topic)
+) -> Result<&'a TopicImage, ErrorCode> {
+    match selector {
+        TopicSelector::Name(name) => access.topic_by_name(image, Operation::Describe, name),
+        TopicSelector::Id(id) => access.topic_by_id(image, Operation::Describe, *id),
+    }
 }
 
-/// The error code, name and id to report for an unknown topic.
-pub(super) fn missing(selector: TopicSelector) -> (ErrorCode, String, TopicId) {
+pub(super) fn visible_topics<'a>(
+    access: &Access,
+    image: &'a MetadataImage,
+) -> impl Iterator<Item = &'a TopicImage> {
+    let topics = image.topics().map(|topic| &**topic);
+    topics.filter(|topic| access.may_describe_topic(&topic.name))
+}
+
+/// The name and id for the response about a topic that is unknown or denied.
+pub(super) fn name_and_id(selector: TopicSelector) -> (String, TopicId) {
     match selector {
-        TopicSelector::Name(name) => (ErrorCode::UnknownTopicOrPartition, name, TopicId::ZERO),
-        TopicSelector::Id(id) => (ErrorCode::UnknownTopicId, String::new(), id),
+        TopicSelector::Name(name) => (name, TopicId::ZERO),
+        TopicSelector::Id(id) => (String::new(), id),
     }
 }
 
@@ -136,8 +154,8 @@ fn describe(router: &Router, image: &MetadataImage, topic: &TopicImage) -> Topic
     }
 }
 
-fn unknown(selector: TopicSelector) -> TopicMetadata {
-    let (error, name, id) = missing(selector);
+fn unknown(selector: TopicSelector, error: ErrorCode) -> TopicMetadata {
+    let (name, id) = name_and_id(selector);
     TopicMetadata {
         error,
         name,

@@ -12,6 +12,7 @@ use corelog_protocol::native::messages::{
     ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceResponse,
 };
 use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
+use corelog_security::Operation;
 use corelog_shard::PendingProduce;
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::Either;
@@ -24,6 +25,7 @@ use super::request::{Order, Response, reject};
 use super::server::Server;
 use super::transactions;
 use crate::MAX_TIMEOUT;
+use crate::access::Throttle;
 use crate::close::CloseReason;
 use crate::transactions::check_acks;
 
@@ -33,8 +35,9 @@ pub(super) fn start(
     request: &mut Request,
 ) -> Result<impl Future<Output = Response> + use<>, ApiError> {
     let produce = ProduceRequest::decode(&request.metadata).map_err(reject)?;
-    let acks = produce.acks;
+    let (acks, access) = (produce.acks, &connection.access);
     let txn_producer = produce.transactional_id.map(|id| {
+        access.check_transactional_id(Operation::Write, id)?;
         check_acks(acks)?;
         transactions::txn_producer(id, connection.accepted_at)
     });
@@ -55,7 +58,10 @@ pub(super) fn start(
             batches,
             deadline,
         };
-        let produce = router.produce(command, txn_producer.clone());
+        let produce = match access.check_topic_id(Operation::Write, entry.topic_id) {
+            Ok(()) => router.produce(command, txn_producer.clone()),
+            Err(denial) => PendingProduce::rejected(denial),
+        };
         if let Some(backpressure) = produce.backpressure() {
             connection.flow.mute_until(backpressure);
         }
@@ -87,6 +93,24 @@ pub(super) fn start(
         let reply = Reply::Produce(ProduceResponse { partitions });
         Response::Ordered(Order::Produce, response_sequence, reply)
     }))
+}
+
+/// Delays the response to a produce that exceeded its quota. The request keeps its share of the
+/// connection's in-flight limits, which slows down `acks=0` too, but not of the shard's memory.
+pub(super) fn throttled<F: Future<Output = Response>>(
+    connection: &Rc<Connection>,
+    request: &mut Request,
+    throttle: Throttle,
+    produce: F,
+) -> impl Future<Output = Response> + use<F> {
+    let (connection, charge) = (Rc::clone(connection), request.charge.take());
+    (request.metadata, request.payload) = Default::default();
+    async move {
+        let response = produce.await;
+        drop(charge);
+        connection.access.wait_out(throttle, &connection.flow).await;
+        response
+    }
 }
 
 /// Awaits an acks=0 produce. A failure can only be reported by closing the connection.

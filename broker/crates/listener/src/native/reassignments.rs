@@ -1,6 +1,8 @@
 //! ElectLeaders, Reassign and DrainBroker, forwarded to the controller. Each fails as a whole if
 //! the controller returns no result.
 
+use std::rc::Rc;
+
 use corelog_metadata::command::{
     Command, Drain, Drained, Election, NamedPartition, Outcome, Reassignment, TopicError,
 };
@@ -9,16 +11,16 @@ use corelog_protocol::native::messages::{
     DrainBrokerRequest, DrainBrokerResponse, ElectLeadersRequest, ElectLeadersResponse,
     MoveOutcome, ReassignRequest, ReassignResponse,
 };
-use corelog_shard::Router;
 use corelog_types::ApiError;
 
+use crate::access::Access;
 use crate::topics::wrong_outcome;
 
 /// The most partitions listed in a warning.
 const NAMED: usize = 8;
 
 pub(super) async fn elect_leaders(
-    router: Router,
+    access: Rc<Access>,
     request: ElectLeadersRequest,
 ) -> Result<ElectLeadersResponse, ApiError> {
     let elections = request.partitions.into_iter().map(|it| Election {
@@ -33,7 +35,7 @@ pub(super) async fn elect_leaders(
         unclean: request.unclean,
         validate_only: request.validate_only,
     };
-    let results = match router.send_to_controller(command).await {
+    let results = match access.send_to_controller(command).await {
         Ok(Outcome::ElectLeaders(results)) => results.into_iter(),
         other => return Err(wrong_outcome(other)),
     };
@@ -44,7 +46,7 @@ pub(super) async fn elect_leaders(
 }
 
 pub(super) async fn reassign(
-    router: Router,
+    access: Rc<Access>,
     request: ReassignRequest,
 ) -> Result<ReassignResponse, ApiError> {
     let partitions = request.partitions.into_iter().map(|it| Reassignment {
@@ -59,7 +61,7 @@ pub(super) async fn reassign(
         may_change_factor: true,
         validate_only: request.validate_only,
     };
-    let results = match router.send_to_controller(command).await {
+    let results = match access.send_to_controller(command).await {
         Ok(Outcome::Reassign(results)) => results.into_iter(),
         other => return Err(wrong_outcome(other)),
     };
@@ -70,7 +72,7 @@ pub(super) async fn reassign(
 }
 
 pub(super) async fn drain(
-    router: Router,
+    access: Rc<Access>,
     request: DrainBrokerRequest,
 ) -> Result<DrainBrokerResponse, ApiError> {
     let command = Command::Drain {
@@ -82,7 +84,7 @@ pub(super) async fn drain(
         },
         validate_only: request.validate_only,
     };
-    let result = match router.send_to_controller(command).await {
+    let result = match access.send_to_controller(command).await {
         Ok(Outcome::Drain(result)) => result,
         other => return Err(wrong_outcome(other)),
     };

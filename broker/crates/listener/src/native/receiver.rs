@@ -73,7 +73,7 @@ async fn next_frame(
     connection: &Connection,
     receiver: &mut Receiver<NativeFraming>,
 ) -> Option<Frame> {
-    match large_produce::receive(&connection.server.router, receiver).await {
+    match large_produce::receive(&connection.access, receiver).await {
         Ok(frame) => frame,
         Err(close) => {
             connection.close(close);

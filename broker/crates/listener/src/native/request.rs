@@ -23,6 +23,7 @@ use super::{
     delete_topics, describe_configs, describe_replicas, describe_topics, fetch, groups,
     init_producer_id, list_offsets, metadata, produce, reassignments, subscribe, transactions,
 };
+use crate::access::Traffic;
 use crate::close::CloseReason;
 use crate::flow::InFlight;
 use crate::server::ProtocolConnection;
@@ -151,11 +152,20 @@ fn begin(
         }
     }
     let server = &connection.server;
-    let router = server.router.clone();
+    let access = Rc::clone(&connection.access);
     let boxed: LocalBoxFuture<'static, Response> = match api {
         ApiKey::Produce => {
+            let batches = request.partition_batches.iter().map(|it| it.len());
+            let throttle = access.charge(Traffic::Produce, || {
+                request.payload.len() + batches.sum::<usize>()
+            });
             let work = produce::start(connection, request)?;
-            return Ok(Dispatched::InProgress(Either::Left(work)));
+            match throttle {
+                None => return Ok(Dispatched::InProgress(Either::Left(work))),
+                Some(throttle) => {
+                    produce::throttled(connection, request, throttle, work).boxed_local()
+                }
+            }
         }
         ApiKey::Fetch => fetch::start(connection, request)?.boxed_local(),
         ApiKey::Subscribe => {
@@ -175,40 +185,40 @@ fn begin(
         }
         ApiKey::Metadata => {
             let asked: MetadataRequest = decode(request)?;
-            if !metadata::names_unknown_topic(&router, asked.topics.as_deref()) {
-                let metadata = metadata::handle(&router, &connection.local_address, asked);
+            if !metadata::names_unknown_topic(&access, asked.topics.as_deref()) {
+                let metadata = metadata::handle(&access, &connection.local_address, asked);
                 return Ok(Dispatched::Done(Response::Reply(Reply::Metadata(metadata))));
             }
             let local_address = connection.local_address.clone();
-            let response = metadata::respond_after_catching_up(router, local_address, asked);
+            let response = metadata::respond_after_catching_up(access, local_address, asked);
             reply(response, Reply::Metadata)
         }
         ApiKey::ListOffsets => {
-            let response = list_offsets::handle(Rc::clone(server), decode(request)?);
+            let response = list_offsets::handle(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::ListOffsets)
         }
         ApiKey::DeleteRecords => {
-            let response = delete_records::handle(Rc::clone(server), decode(request)?);
+            let response = delete_records::handle(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::DeleteRecords)
         }
         ApiKey::InitProducerId => {
-            let response = init_producer_id::handle(Rc::clone(server), decode(request)?);
+            let response = init_producer_id::handle(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::InitProducerId)
         }
         ApiKey::DescribeTopics => {
-            let response = describe_topics::handle(router, decode(request)?);
+            let response = describe_topics::handle(access, decode(request)?);
             reply(response, Reply::DescribeTopics)
         }
         ApiKey::CreateTopics => {
-            let response = create_topics::handle(router, decode(request)?);
+            let response = create_topics::handle(access, decode(request)?);
             change(server, response, Reply::CreateTopics)
         }
         ApiKey::DeleteTopics => {
-            let response = delete_topics::handle(router, decode(request)?);
+            let response = delete_topics::handle(access, decode(request)?);
             change(server, response, Reply::DeleteTopics)
         }
         ApiKey::AlterTopicConfigs => {
-            let response = alter_topic_configs::handle(router, decode(request)?);
+            let response = alter_topic_configs::handle(access, decode(request)?);
             change(server, response, Reply::AlterTopicConfigs)
         }
         ApiKey::ConsumerGroupHeartbeat => {
@@ -216,125 +226,136 @@ fn begin(
             let heartbeat: ConsumerGroupHeartbeatRequest = decode(request)?;
             // A closing connection does not wait for a long-polling heartbeat.
             let read_guard = (heartbeat.wait_ms > 0).then(|| connection.flow.read_in_flight());
-            let response = groups::heartbeat(Rc::clone(server), sender, heartbeat);
+            let response = groups::heartbeat(Rc::clone(server), access, sender, heartbeat);
             let response = response.inspect(move |_| drop(read_guard));
             reply(response, Reply::ConsumerGroupHeartbeat)
         }
         ApiKey::OffsetCommit => {
-            let response = groups::commit(Rc::clone(server), decode(request)?);
+            let response = groups::commit(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::OffsetCommit)
         }
         ApiKey::OffsetFetch => {
-            let response = groups::fetch(Rc::clone(server), decode(request)?);
+            let response = groups::fetch(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::OffsetFetch)
         }
         ApiKey::OffsetDelete => {
-            let response = groups::delete_offsets(Rc::clone(server), decode(request)?);
+            let response = groups::delete_offsets(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::OffsetDelete)
         }
         ApiKey::FindCoordinator => {
-            let response = groups::find_coordinators(Rc::clone(server), decode(request)?);
+            let response = groups::find_coordinators(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::FindCoordinator)
         }
         ApiKey::ListGroups => {
             decode::<ListGroupsRequest>(request)?;
-            reply(groups::list(Rc::clone(server)), Reply::ListGroups)
+            reply(groups::list(Rc::clone(server), access), Reply::ListGroups)
         }
         ApiKey::DescribeGroups => {
-            let response = groups::describe(Rc::clone(server), decode(request)?);
+            let response = groups::describe(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::DescribeGroups)
         }
         ApiKey::DeleteGroups => {
-            let response = groups::delete(Rc::clone(server), decode(request)?);
+            let response = groups::delete(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::DeleteGroups)
         }
         ApiKey::CreatePartitions => {
-            let response = create_partitions::handle(router, decode(request)?);
+            let response = create_partitions::handle(access, decode(request)?);
             change(server, response, Reply::CreatePartitions)
         }
         ApiKey::DescribeConfigs => {
-            let described = describe_configs::handle(&router, &server.config, decode(request)?)?;
+            let described = describe_configs::handle(&access, &server.config, decode(request)?)?;
             return Ok(Dispatched::Done(Response::Reply(Reply::DescribeConfigs(
                 described,
             ))));
         }
         ApiKey::FindTransactionCoordinator => {
-            let response = transactions::find_coordinators(Rc::clone(server), decode(request)?);
+            let response =
+                transactions::find_coordinators(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::FindTransactionCoordinator)
         }
         ApiKey::InitTransactions => {
-            let response =
-                transactions::init(Rc::clone(server), connection.accepted_at, decode(request)?);
+            let response = transactions::init(
+                Rc::clone(server),
+                access,
+                connection.accepted_at,
+                decode(request)?,
+            );
             reply(response, Reply::InitTransactions)
         }
         ApiKey::EndTransaction => {
-            let response =
-                transactions::end(Rc::clone(server), connection.accepted_at, decode(request)?);
+            let response = transactions::end(
+                Rc::clone(server),
+                access,
+                connection.accepted_at,
+                decode(request)?,
+            );
             reply(response, Reply::EndTransaction)
         }
         ApiKey::TransactionOffsetCommit => {
             let response = groups::commit_in_transaction(
                 Rc::clone(server),
+                access,
                 connection.accepted_at,
                 decode(request)?,
             );
             reply(response, Reply::TransactionOffsetCommit)
         }
         ApiKey::StableOffsetFetch => {
-            let response = groups::fetch_stable(Rc::clone(server), decode(request)?);
+            let response = groups::fetch_stable(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::StableOffsetFetch)
         }
         ApiKey::ListTransactions => {
-            let response = transactions::list(Rc::clone(server), decode(request)?);
+            let response = transactions::list(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::ListTransactions)
         }
         ApiKey::DescribeTransactions => {
-            let response = transactions::describe(Rc::clone(server), decode(request)?);
+            let response = transactions::describe(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::DescribeTransactions)
         }
         ApiKey::DescribeProducers => {
-            let response = transactions::describe_producers(Rc::clone(server), decode(request)?);
+            let response =
+                transactions::describe_producers(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::DescribeProducers)
         }
         ApiKey::AbortTransaction => {
-            let response = transactions::abort(Rc::clone(server), decode(request)?);
+            let response = transactions::abort(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::AbortTransaction)
         }
         ApiKey::DescribeCluster => {
             decode::<DescribeClusterRequest>(request)?;
-            let response = cluster::describe(router, connection.local_address.clone());
+            let response = cluster::describe(access, connection.local_address.clone());
             change(server, response, Reply::DescribeCluster)
         }
         ApiKey::ChangeVoter => {
-            let response = cluster::change_voter(router, decode(request)?);
+            let response = cluster::change_voter(access, decode(request)?);
             change(server, response, Reply::ChangeVoter)
         }
         ApiKey::RemoveBroker => {
-            let response = cluster::remove_broker(router, decode(request)?);
+            let response = cluster::remove_broker(access, decode(request)?);
             change(server, response, Reply::RemoveBroker)
         }
         ApiKey::DescribeReplicas => {
-            let response = describe_replicas::handle(router, decode(request)?);
+            let response = describe_replicas::handle(access, decode(request)?);
             reply(response, Reply::DescribeReplicas)
         }
         ApiKey::ElectLeaders => {
-            let response = reassignments::elect_leaders(router, decode(request)?);
+            let response = reassignments::elect_leaders(access, decode(request)?);
             change(server, response, Reply::ElectLeaders)
         }
         ApiKey::Reassign => {
-            let response = reassignments::reassign(router, decode(request)?);
+            let response = reassignments::reassign(access, decode(request)?);
             change(server, response, Reply::Reassign)
         }
         ApiKey::DrainBroker => {
-            let response = reassignments::drain(router, decode(request)?);
+            let response = reassignments::drain(access, decode(request)?);
             change(server, response, Reply::DrainBroker)
         }
         ApiKey::FinalizeUpgrade => {
-            let response = cluster::finalize_upgrade(router, decode(request)?);
+            let response = cluster::finalize_upgrade(access, decode(request)?);
             change(server, response, Reply::FinalizeUpgrade)
         }
         ApiKey::AlterBrokerConfigs => {
-            let response = cluster::alter_broker_configs(router, decode(request)?);
+            let response = cluster::alter_broker_configs(access, decode(request)?);
             change(server, response, Reply::AlterBrokerConfigs)
         }
         ApiKey::Hello => {

@@ -24,6 +24,7 @@ use corelog_protocol::native::messages::{
 use corelog_protocol::{ErrorCode, IsolationLevel};
 use corelog_replica::partition::{FetchCommand, FetchOutcome, batch_end};
 use corelog_runtime::{Instant, Notify, Task};
+use corelog_security::Operation;
 use corelog_shard::{Reader, Router};
 use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::ApiError;
@@ -35,6 +36,8 @@ use super::fetch::partition_response;
 use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
 use super::request::{Response, decode};
+use crate::access::{Access, Traffic};
+use crate::flow::FlowControl;
 use crate::partition_reads::topic_partition;
 
 /// Partitions that all subscriptions of one connection may have. Each holds a waiting fetch.
@@ -157,6 +160,9 @@ pub(super) fn subscribe(
     let pusher = Pusher {
         id,
         router: connection.server.router.clone(),
+        access: Rc::clone(&connection.access),
+        flow: Rc::clone(&connection.flow),
+        partitions,
         reader: connection.reader().cloned(),
         credit: Rc::clone(&credit),
         max_push_bytes: (subscribe.max_push_bytes as usize)
@@ -211,6 +217,9 @@ pub(super) fn unsubscribe(
 struct Pusher {
     id: u32,
     router: Router,
+    access: Rc<Access>,
+    flow: Rc<FlowControl>,
+    partitions: usize,
     reader: Option<Reader>,
     credit: Rc<Credit>,
     max_push_bytes: usize,
@@ -239,11 +248,15 @@ impl Pusher {
     /// Waits for credit and then for records.
     async fn next(&self, partition: FetchPartition) -> Arrival {
         loop {
+            if let Some(throttle) = self.access.throttle(Traffic::Fetch) {
+                Box::pin(self.access.wait_out(throttle, &self.flow)).await;
+            }
             let max_bytes = self
                 .credit
                 .some()
                 .await
                 .min(self.max_push_bytes)
+                .min(self.access.max_fetch_bytes().div_ceil(self.partitions))
                 .min(partition.max_bytes.max(1) as usize);
             let deadline = corelog_runtime::now()
                 + self
@@ -274,6 +287,12 @@ impl Pusher {
         max_bytes: usize,
         deadline: Instant,
     ) -> FetchOutcome {
+        if let Err(denial) = self
+            .access
+            .check_topic_id(Operation::Read, partition.topic_id)
+        {
+            return FetchOutcome::rejected(denial, None);
+        }
         let command = FetchCommand {
             topic_partition: topic_partition(partition),
             leader_epoch: partition.leader_epoch,
@@ -294,9 +313,14 @@ impl Pusher {
         let Arrival {
             mut partition,
             max_bytes,
-            outcome,
+            mut outcome,
         } = arrival;
         connection.outbox.wait_for_push_capacity().await;
+        if outcome.result.is_ok()
+            && let Err(denial) = self.access.recheck_read(partition.topic_id)
+        {
+            outcome = FetchOutcome::rejected(denial, None);
+        }
         let (mut continues, mut bytes) = (false, 0);
         if let Ok(fetched) = &outcome.result
             && let Some(end) = batch_end(&fetched.data)
@@ -317,6 +341,7 @@ impl Pusher {
             continues = true;
         }
         self.credit.take(bytes);
+        self.access.charge(Traffic::Fetch, || bytes);
         let (response, data) =
             partition_response(&self.router, topic_partition(&partition), outcome);
         let push = FetchResponse {

@@ -117,6 +117,10 @@ shard_metrics! {
         truncated_records;
         /// Replicas that could not be trusted, and were quarantined to be replicated again.
         replicas_set_aside;
+        /// Time that clients were held back for exceeding their quotas.
+        throttled_seconds;
+        /// Events that are missing from the audit log.
+        audit_lost;
         /// Connections accepted.
         connections_accepted;
         /// Connections handed to the shard that their Hello asked for.
@@ -137,6 +141,8 @@ shard_metrics! {
     labeled {
         /// Connections closed at once, by reason.
         connections_rejected by reason;
+        /// Operations without a right, also those that the ACL mode `report` lets pass.
+        denied by operation;
         /// Frames that broke the protocol, by reason.
         bad_frames by reason;
         /// Requests or partitions answered with an error, by Kafka's name of the error.

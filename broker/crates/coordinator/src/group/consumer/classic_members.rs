@@ -66,6 +66,7 @@ impl ConsumerGroup {
             subscribed_topic_names: Some(subscription.topics.into_iter().collect()),
             subscribed_topic_regex: Some(String::new()),
             server_assignor: None,
+            requester: None,
             owned: Some(partitions(&subscription.owned_partitions, topics)),
             classic: Some(ClassicMember {
                 session_timeout_ms: in_millis(request.session_timeout),

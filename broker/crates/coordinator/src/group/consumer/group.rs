@@ -23,6 +23,8 @@ pub(crate) struct ConsumerGroup {
     pub(super) deadlines: Deadlines,
     /// The metadata version that `state` was last checked against; `None` after loading.
     pub(super) checked_metadata_version: Option<i64>,
+    /// The same for the patterns, which classic members do not resolve.
+    pub(super) resolved_metadata_version: Option<i64>,
 }
 
 /// The records produced by one event, already applied.
@@ -37,6 +39,7 @@ impl ConsumerGroup {
             state: State::default(),
             deadlines: Deadlines::default(),
             checked_metadata_version: None,
+            resolved_metadata_version: None,
         }
     }
 
@@ -122,6 +125,7 @@ impl ConsumerGroup {
     pub(crate) fn apply(&mut self, record: &Record) {
         assert_eq!(record.group_id, self.id, "a record goes to its own group");
         self.checked_metadata_version = None;
+        self.resolved_metadata_version = None;
         self.state.apply(&record.change);
     }
 

@@ -270,9 +270,14 @@ impl ConsumerGroup {
         context: &RequestContext<'_>,
         records: &mut Records,
     ) -> bool {
+        // A JoinGroup does not say whose rights apply.
+        if heartbeat.classic.is_some() {
+            return false;
+        }
         let version = context.topics.version();
+        let is_current = self.resolved_metadata_version.replace(version) == Some(version);
         let pattern_of = |member: &Member| member.metadata.subscribed_topic_regex.clone();
-        let patterns: BTreeSet<String> = if self.checked_metadata_version == Some(version) {
+        let patterns: BTreeSet<String> = if is_current {
             let own = pattern_of(&self.state.members[&heartbeat.member_id]);
             let is_new = |pattern: &String| !self.state.patterns.contains_key(pattern);
             own.into_iter().filter(is_new).collect()
@@ -286,7 +291,11 @@ impl ConsumerGroup {
             let Ok(compiled) = pattern::compile(&pattern) else {
                 continue;
             };
-            let topics = pattern::resolve(&compiled, context.topics);
+            let mut topics = pattern::resolve(&compiled, context.topics);
+            // As in Kafka, one member's rights stand for the group's.
+            if let Some(requester) = &heartbeat.requester {
+                topics.retain(|name| context.topics.is_visible_to(requester, name));
+            }
             let known = self.state.patterns.get(&pattern);
             if known.is_some_and(|known| known.topics == topics) {
                 continue;

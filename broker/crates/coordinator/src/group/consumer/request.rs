@@ -1,8 +1,10 @@
 //! The ConsumerGroupHeartbeat request (version 1) and response.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_security::Requester;
 use corelog_types::MemberId;
 
 use super::{
@@ -29,6 +31,8 @@ pub struct Heartbeat {
     pub owned: Option<Partitions>,
     /// Set if this heartbeat was translated from a JoinGroup.
     pub classic: Option<ClassicMember>,
+    /// Patterns match only the topics that this client may describe. `None`: all topics.
+    pub requester: Option<Arc<Requester>>,
 }
 
 /// The meaning of a heartbeat's member epoch.

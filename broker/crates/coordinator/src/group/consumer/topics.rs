@@ -4,15 +4,17 @@ use std::sync::Arc;
 use corelog_config::Settings;
 use corelog_metadata::{MetadataImage, SettingsOwner};
 use corelog_protocol::TopicId;
+use corelog_security::{Operation, Requester, ResourceType, SecurityImage};
 use corelog_types::GroupId;
 
-/// An immutable snapshot of topic metadata and group configs, shared by a shard's groups.
+/// An immutable snapshot of topic metadata, ACLs and group configs, shared by a shard's groups.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Topics {
     version: i64,
     by_name: BTreeMap<Arc<str>, Topic>,
     names: BTreeMap<TopicId, Arc<str>>,
     group_settings: BTreeMap<String, Settings>,
+    security: Arc<SecurityImage>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,6 +44,7 @@ impl Topics {
                 .collect(),
             by_name,
             group_settings: BTreeMap::new(),
+            security: Arc::default(),
         }
     }
 
@@ -51,6 +54,15 @@ impl Topics {
 
     pub(crate) fn get(&self, name: &str) -> Option<&Topic> {
         self.by_name.get(name)
+    }
+
+    pub(crate) fn is_visible_to(&self, requester: &Requester, name: &str) -> bool {
+        requester.may(
+            &self.security,
+            Operation::Describe,
+            ResourceType::Topic,
+            name,
+        )
     }
 
     /// The group's config overrides.
@@ -94,6 +106,7 @@ impl From<&MetadataImage> for Topics {
             });
         Self {
             group_settings: settings.collect(),
+            security: Arc::clone(&image.security),
             ..Self::new(image.offset, topics)
         }
     }

@@ -10,6 +10,7 @@ use corelog_protocol::kafka::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs, incremental_alter_configs,
 };
+use corelog_security::Operation;
 use corelog_telemetry::logging::{self, LevelError};
 use corelog_types::ApiError;
 
@@ -38,7 +39,12 @@ pub(in crate::kafka) async fn replace(context: &RequestContext) -> Result<Respon
     let request: AlterConfigsRequest<'_> = context.decode()?;
     let image = context.server().router.image();
     let alterations = request.resources.iter().map(|resource| {
-        let asked = Resource::new(context, resource.resource_type, resource.resource_name)?;
+        let asked = Resource::new(
+            context,
+            Operation::AlterConfigs,
+            resource.resource_type,
+            resource.resource_name,
+        )?;
         let mut changes: Vec<_> = resource
             .configs
             .iter()
@@ -77,7 +83,12 @@ pub(in crate::kafka) async fn incrementally(
     let request: IncrementalAlterConfigsRequest<'_> = context.decode()?;
     let image = context.server().router.image();
     let alterations = request.resources.iter().map(|resource| {
-        let asked = Resource::new(context, resource.resource_type, resource.resource_name)?;
+        let asked = Resource::new(
+            context,
+            Operation::AlterConfigs,
+            resource.resource_type,
+            resource.resource_name,
+        )?;
         let changes_lists = resource
             .configs
             .iter()
@@ -138,14 +149,20 @@ async fn alter(
     alterations: Vec<Result<Alteration, ApiError>>,
     validate_only: bool,
 ) -> Vec<Option<ApiError>> {
-    let mut results = vec![None; alterations.len()];
+    let mut results: Vec<Option<ApiError>> = vec![None; alterations.len()];
     let (mut topics, mut owners) = (Vec::new(), Vec::new());
     for (position, alteration) in alterations.into_iter().enumerate() {
         match alteration {
             Ok(Alteration::Topic(alter)) => topics.push((position, alter)),
             Ok(Alteration::Settings(alter)) => owners.push((position, alter)),
             Ok(Alteration::Levels(levels)) => {
-                results[position] = set_levels(&levels, validate_only).err()
+                results[position] = set_levels(&levels, validate_only).err();
+                if !validate_only {
+                    let outcome = results[position]
+                        .as_ref()
+                        .map_or(ErrorCode::None, |it| it.code);
+                    context.access().audit_change("alter log levels", outcome);
+                }
             }
             Err(rejection) => results[position] = Some(rejection),
         }
@@ -176,20 +193,17 @@ async fn execute(
     positions: &[usize],
     results: &mut [Option<ApiError>],
 ) {
-    let errors: Vec<Option<TopicError>> =
-        match context.server().router.send_to_controller(command).await {
-            Ok(Outcome::AlterTopicConfigs(outcomes)) => {
-                outcomes.into_iter().map(Result::err).collect()
-            }
-            Ok(Outcome::AlterSettings(outcomes)) => outcomes.into_iter().map(Result::err).collect(),
-            other => {
-                let rejection = wrong_outcome(other);
-                positions
-                    .iter()
-                    .for_each(|position| results[*position] = Some(rejection.clone()));
-                return;
-            }
-        };
+    let errors: Vec<Option<TopicError>> = match context.access().send_to_controller(command).await {
+        Ok(Outcome::AlterTopicConfigs(outcomes)) => outcomes.into_iter().map(Result::err).collect(),
+        Ok(Outcome::AlterSettings(outcomes)) => outcomes.into_iter().map(Result::err).collect(),
+        other => {
+            let rejection = wrong_outcome(other);
+            positions
+                .iter()
+                .for_each(|position| results[*position] = Some(rejection.clone()));
+            return;
+        }
+    };
     for (position, error) in positions.iter().zip(errors) {
         results[*position] = error.map(rejection);
     }

@@ -7,12 +7,14 @@ use corelog_protocol::kafka::messages::alter_replica_log_dirs::{
 };
 use corelog_protocol::kafka::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use corelog_protocol::{ErrorCode, PartitionIndex};
+use corelog_security::Operation;
 
 use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
 
 pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: AlterReplicaLogDirsRequest<'_> = context.decode()?;
+    let is_denied = context.access().check_cluster(Operation::Alter).is_err();
     let server = context.server();
     let image = server.router.image();
     let mut results: BTreeMap<&str, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
@@ -26,6 +28,7 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
                     .zip(index)
                     .and_then(|(topic, index)| topic.partition(index));
                 let error = match found {
+                    _ if is_denied => ErrorCode::ClusterAuthorizationFailed,
                     _ if !is_ours => ErrorCode::LogDirNotFound,
                     None => ErrorCode::UnknownTopicOrPartition,
                     Some(it) if it.replicas.contains(&server.router.broker_id()) => ErrorCode::None,

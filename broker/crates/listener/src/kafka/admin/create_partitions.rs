@@ -17,13 +17,13 @@ use crate::topics::wrong_outcome;
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: CreatePartitionsRequest<'_> = context.decode()?;
     let items = request.topics.iter().map(|topic| more(context, topic));
-    let router = &context.server().router;
+    let access = context.access();
     let results = execute_valid(items.collect(), async |topics| {
         let command = Command::CreatePartitions {
             topics,
             validate_only: request.validate_only,
         };
-        match router.send_to_controller(command).await {
+        match access.send_to_controller(command).await {
             Ok(Outcome::CreatePartitions(results)) => Ok(results),
             other => Err(wrong_outcome(other)),
         }

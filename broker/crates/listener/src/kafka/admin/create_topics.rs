@@ -28,7 +28,7 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     let nodes = context.nodes(&image);
     let items = request.topics.iter().map(|topic| new_topic(nodes, topic));
     let results = execute_valid(items.collect(), async |topics| {
-        topics::create(&server.router, topics, request.validate_only).await
+        topics::create(context.access(), topics, request.validate_only).await
     });
     let results = results.await;
     let mut seen = HashSet::new();
@@ -52,6 +52,16 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
 }
 
 fn described<'a>(name: &'a str, created: &'a CreatedTopic) -> CreatableTopicResult<'a> {
+    // The configs are withheld from a client that may not describe them (KIP-525).
+    if created.configs.is_empty() {
+        return CreatableTopicResult {
+            name,
+            topic_id: created.id,
+            topic_config_error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            configs: Some(Vec::new()),
+            ..Default::default()
+        };
+    }
     let configs = created.configs.iter().map(|config| CreatableTopicConfigs {
         name: config.name,
         value: Some(&config.value),

@@ -8,6 +8,7 @@ use corelog_protocol::kafka::messages::delete_records::{
 use corelog_protocol::kafka::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
 use corelog_replica::partition::DeleteRecordsCommand;
+use corelog_security::Operation;
 use corelog_types::TopicPartition;
 use futures_util::{StreamExt, stream};
 
@@ -26,7 +27,9 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     let image = context.server().router.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let found = image.topic(topic.name).map(|found| &**found);
+        let found = context
+            .access()
+            .topic_by_name(&image, Operation::Delete, topic.name);
         let partitions = stream::iter(&topic.partitions)
             .map(|partition| async move {
                 let deleted = delete(context, found, partition, deadlines).await;
@@ -55,11 +58,11 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
 /// Returns the new log start offset.
 async fn delete(
     context: &RequestContext,
-    topic: Option<&TopicImage>,
+    topic: Result<&TopicImage, ErrorCode>,
     asked: &DeleteRecordsPartition,
     deadlines: Deadlines,
 ) -> Result<Offset, ErrorCode> {
-    let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let topic = topic?;
     let partition = PartitionIndex::try_from(asked.partition_index)
         .map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
     let until = match asked.offset {
@@ -77,7 +80,7 @@ async fn delete(
         until,
         deadline: deadlines.for_in_sync_replicas(topic.partition(partition)),
     };
-    let outcome = context.server().router.delete_records(command).await;
+    let outcome = context.access().delete_records_audited(command).await;
     outcome.result.map_err(|rejection| rejection.code)?;
     let marks = outcome.marks.ok_or(ErrorCode::NotLeaderOrFollower)?;
     Ok(marks.log_start_offset)

@@ -19,9 +19,9 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     });
     let asked: Vec<_> = request.topics.iter().cloned().chain(named).collect();
     let items = asked.iter().map(selector).collect();
-    let router = &context.server().router;
+    let access = context.access();
     let results = execute_valid(items, async |topics| {
-        match router
+        match access
             .send_to_controller(Command::DeleteTopics { topics })
             .await
         {

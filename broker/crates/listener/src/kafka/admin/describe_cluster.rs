@@ -51,6 +51,7 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
         controller_id: nodes.controller(),
         brokers: brokers.collect(),
         cluster_authorized_operations: operations::of_cluster(
+            context.access(),
             request.include_cluster_authorized_operations,
         ),
         ..Default::default()

@@ -11,6 +11,7 @@ use corelog_protocol::kafka::messages::describe_configs::{
 };
 use corelog_protocol::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use corelog_runtime::yield_now;
+use corelog_security::Operation;
 use corelog_telemetry::logging;
 use corelog_types::ApiError;
 
@@ -83,7 +84,12 @@ fn describe(
 ) -> Result<Described, ApiError> {
     let server = context.server();
     let image = server.router.image();
-    let asked = Resource::new(context, resource.resource_type, resource.resource_name)?;
+    let asked = Resource::new(
+        context,
+        Operation::DescribeConfigs,
+        resource.resource_type,
+        resource.resource_name,
+    )?;
     let own = asked.owner().map(|owner| image.settings(&owner));
     let own = own.unwrap_or_else(|| image.settings(&SettingsOwner::AllBrokers));
     let mut without = Vec::new();

@@ -8,6 +8,7 @@ use corelog_protocol::kafka::messages::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use corelog_protocol::kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use corelog_security::Operation;
 use corelog_shard::ReplicaLogs;
 use corelog_types::TopicPartition;
 
@@ -16,6 +17,12 @@ use crate::kafka::context::{RequestContext, Response};
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeLogDirsRequest<'_> = context.decode()?;
+    if let Err(denial) = context.access().check_cluster(Operation::Describe) {
+        return Ok(context.reply(&DescribeLogDirsResponse {
+            error_code: context.record_error(denial.code),
+            ..Default::default()
+        }));
+    }
     let server = context.server();
     let image = server.router.image();
     let ids = match &request.topics {

@@ -9,6 +9,7 @@ use corelog_protocol::kafka::messages::describe_producers::{
 use corelog_protocol::kafka::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, Sequence};
 use corelog_replica::partition::{ProducerDescription, ReadFrom};
+use corelog_security::Operation;
 use corelog_types::{ApiError, TopicPartition};
 
 use crate::close::CloseReason;
@@ -20,7 +21,9 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     let mut described = Vec::new();
     let mut seen = HashSet::new();
     for topic in &request.topics {
-        let found = image.topic(topic.name).map(|found| &**found);
+        let found = context
+            .access()
+            .topic_by_name(&image, Operation::Read, topic.name);
         for &partition in &topic.partition_indexes {
             described.push(match seen.insert((topic.name, partition)) {
                 true => describe(context, found, partition).await,
@@ -49,7 +52,7 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
 
 async fn describe(
     context: &RequestContext,
-    topic: Option<&TopicImage>,
+    topic: Result<&TopicImage, ErrorCode>,
     partition: i32,
 ) -> Result<Vec<ProducerDescription>, ApiError> {
     let unknown = || {
@@ -58,7 +61,7 @@ async fn describe(
             "there is no such partition",
         )
     };
-    let topic = topic.ok_or_else(unknown)?;
+    let topic = topic.map_err(|code| ApiError::new(code, code.message()))?;
     let topic_partition = TopicPartition {
         topic_id: topic.id,
         partition: PartitionIndex::try_from(partition).map_err(|_| unknown())?,

@@ -7,6 +7,7 @@ use corelog_protocol::kafka::messages::describe_quorum::{
 use corelog_protocol::kafka::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use corelog_protocol::{ErrorCode, TopicId};
 use corelog_runtime::unix_millis;
+use corelog_security::Operation;
 
 use crate::close::CloseReason;
 use crate::duplicates;
@@ -18,6 +19,13 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let mut request: DescribeQuorumRequest<'_> = context.decode()?;
+    if let Err(denial) = context.access().check_cluster(Operation::Describe) {
+        return Ok(context.reply(&DescribeQuorumResponse {
+            error_code: context.record_error(denial.code),
+            error_message: Some(&denial.message),
+            ..Default::default()
+        }));
+    }
     duplicates::limit(&mut request.topics, |topic| topic.topic_name);
     for topic in &mut request.topics {
         duplicates::limit(&mut topic.partitions, |it| it.partition_index);

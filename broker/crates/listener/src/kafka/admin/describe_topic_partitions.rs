@@ -11,6 +11,7 @@ use corelog_protocol::kafka::messages::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
 use corelog_protocol::{ErrorCode, PartitionIndex};
+use corelog_security::Operation;
 
 use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
@@ -22,7 +23,13 @@ const PARTITIONS_MAX: usize = 2000;
 pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeTopicPartitionsRequest<'_> = context.decode()?;
     let image = context.server().router.image();
-    let all = || image.topics().map(|topic| &*topic.name).collect();
+    let access = context.access();
+    let all = || {
+        let names = image.topics().map(|topic| &*topic.name);
+        names
+            .filter(|name| access.may_describe_topic(name))
+            .collect()
+    };
     let mut names: BTreeSet<&str> = match &*request.topics {
         [] => all(),
         topics => topics.iter().map(|topic| topic.name).collect(),
@@ -45,9 +52,13 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
     let mut topics = Vec::new();
     let mut next_cursor = None;
     for name in names {
-        let Some(topic) = image.topic(name) else {
-            topics.push(missing(context, name));
-            continue;
+        let topic = match access.topic_by_name(&image, Operation::Describe, name) {
+            Ok(topic) => topic,
+            Err(code) => {
+                topics.push(missing(context, name, code));
+                first = 0;
+                continue;
+            }
         };
         if remaining == 0 {
             next_cursor = Some((name, 0));
@@ -65,7 +76,7 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
             topic_id: topic.id,
             is_internal: topic.internal,
             partitions,
-            topic_authorized_operations: operations::of_topic(true),
+            topic_authorized_operations: operations::of_topic(context.access(), name, true),
             ..Default::default()
         });
         if end < topic.partitions.len() {
@@ -88,14 +99,17 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
 fn missing<'a>(
     context: &RequestContext,
     name: &'a str,
+    code: ErrorCode,
 ) -> DescribeTopicPartitionsResponseTopic<'a> {
-    let code = match check_name(name) {
-        Ok(()) => ErrorCode::UnknownTopicOrPartition,
-        Err(_) => ErrorCode::InvalidTopicException,
+    let code = match code {
+        ErrorCode::UnknownTopicOrPartition if check_name(name).is_err() => {
+            ErrorCode::InvalidTopicException
+        }
+        code => code,
     };
     DescribeTopicPartitionsResponseTopic {
         error_code: context.record_error(code),
-        topic_authorized_operations: operations::of_topic(true),
+        topic_authorized_operations: operations::of_topic(context.access(), name, true),
         name: Some(name),
         ..Default::default()
     }

@@ -13,11 +13,13 @@ use corelog_protocol::kafka::messages::elect_leaders::{
 use corelog_protocol::kafka::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{Instant, timeout};
+use corelog_security::Operation;
 use corelog_shard::Router;
 use corelog_types::ApiError;
 
 use super::{execute_valid, named_partition, rejection};
 use crate::MAX_TIMEOUT;
+use crate::access::Access;
 use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
 use crate::topics::wrong_outcome;
@@ -31,11 +33,15 @@ type Decided<'a> = (Cow<'a, str>, Vec<(i32, Result<BrokerId, ApiError>)>);
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: ElectLeadersRequest<'_> = context.decode()?;
+    let access = context.access();
+    if let Err(denial) = access.check_cluster(Operation::Alter) {
+        return Ok(denied(context, &request, denial.code));
+    }
     let deadline = corelog_runtime::now() + max_wait(request.timeout_ms);
     let router = &context.server().router;
     let decided = match &request.topic_partitions {
-        Some(asked) => Ok(elect_named(router, asked, request.election_type).await),
-        None => elect_all(router, request.election_type).await,
+        Some(asked) => Ok(elect_named(access, asked, request.election_type).await),
+        None => elect_all(access, request.election_type).await,
     };
     let mut decided = match decided {
         Ok(decided) => decided,
@@ -67,6 +73,33 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     }))
 }
 
+/// Repeats the error for each partition, because version 0 has none for the whole request.
+fn denied(
+    context: &RequestContext,
+    request: &ElectLeadersRequest<'_>,
+    error: ErrorCode,
+) -> Response {
+    let error_code = context.record_error(error);
+    let result = |partition: &i32| PartitionResult {
+        partition_id: *partition,
+        error_code,
+        error_message: None,
+    };
+    let topics = request
+        .topic_partitions
+        .iter()
+        .flatten()
+        .map(|it| ReplicaElectionResult {
+            topic: it.topic,
+            partition_result: it.partitions.iter().map(result).collect(),
+        });
+    context.reply(&ElectLeadersResponse {
+        error_code,
+        replica_election_results: topics.collect(),
+        ..Default::default()
+    })
+}
+
 /// The admin client sends its own deadline as the timeout, so respond a little earlier.
 fn max_wait(timeout_ms: i32) -> Duration {
     let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
@@ -74,11 +107,11 @@ fn max_wait(timeout_ms: i32) -> Duration {
 }
 
 async fn elect_named<'a>(
-    router: &Router,
+    access: &Access,
     asked: &[TopicPartitions<'a>],
     kind: i8,
 ) -> Vec<Decided<'a>> {
-    let image = router.image();
+    let image = access.router().image();
     let (mut items, mut named) = (Vec::new(), BTreeSet::new());
     for topic in asked {
         let found = image.topic(topic.topic).map(|it| &**it);
@@ -91,7 +124,7 @@ async fn elect_named<'a>(
         }
     }
     let results = execute_valid(items, async |elections| {
-        let results = elect(router, Some(elections), kind).await?.into_iter();
+        let results = elect(access, Some(elections), kind).await?.into_iter();
         Ok(results
             .map(|(_, result)| result.map(|it| it.leader))
             .collect())
@@ -106,9 +139,9 @@ async fn elect_named<'a>(
 }
 
 /// Reports only the partitions that needed an election.
-async fn elect_all(router: &Router, kind: i8) -> Result<Vec<Decided<'static>>, ApiError> {
+async fn elect_all(access: &Access, kind: i8) -> Result<Vec<Decided<'static>>, ApiError> {
     let mut topics: BTreeMap<Cow<'static, str>, Vec<_>> = BTreeMap::new();
-    for (NamedPartition { topic, partition }, result) in elect(router, None, kind).await? {
+    for (NamedPartition { topic, partition }, result) in elect(access, None, kind).await? {
         let result = result.map(|it| it.leader).map_err(rejection);
         topics
             .entry(Cow::Owned(topic))
@@ -119,7 +152,7 @@ async fn elect_all(router: &Router, kind: i8) -> Result<Vec<Decided<'static>>, A
 }
 
 async fn elect(
-    router: &Router,
+    access: &Access,
     elections: Option<Vec<Election>>,
     kind: i8,
 ) -> Result<Vec<(NamedPartition, Result<Elected, TopicError>)>, ApiError> {
@@ -136,7 +169,7 @@ async fn elect(
         unclean: kind == UNCLEAN,
         validate_only: false,
     };
-    match router.send_to_controller(command).await {
+    match access.send_to_controller(command).await {
         Ok(Outcome::ElectLeaders(results)) => Ok(results),
         other => Err(wrong_outcome(other)),
     }

@@ -4,6 +4,7 @@ use corelog_metadata::SettingsOwner;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::list_config_resources::ConfigResource;
 use corelog_protocol::kafka::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
+use corelog_security::Operation;
 
 use super::settings::{BROKER, CLIENT_METRICS, GROUP, LOGGERS, TOPIC};
 use crate::close::CloseReason;
@@ -13,6 +14,12 @@ const ALL: &[i8] = &[TOPIC, BROKER, LOGGERS, CLIENT_METRICS, GROUP];
 
 pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: ListConfigResourcesRequest = context.decode()?;
+    if let Err(denial) = context.access().check_cluster(Operation::DescribeConfigs) {
+        return Ok(context.reply(&ListConfigResourcesResponse {
+            error_code: context.record_error(denial.code),
+            ..Default::default()
+        }));
+    }
     let image = context.server().router.image();
     let nodes = context.nodes(&image);
     let brokers = image

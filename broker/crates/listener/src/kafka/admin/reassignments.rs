@@ -15,6 +15,7 @@ use corelog_protocol::kafka::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 use corelog_protocol::{ErrorCode, PartitionIndex};
+use corelog_security::Operation;
 
 use super::assignment::brokers_of;
 use super::{execute_valid, named_partition};
@@ -26,6 +27,13 @@ use crate::topics::wrong_outcome;
 /// Lists ongoing reassignments. Unknown topics and partitions are ignored.
 pub(in crate::kafka) fn list(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: ListPartitionReassignmentsRequest<'_> = context.decode()?;
+    if let Err(denial) = context.access().check_cluster(Operation::Describe) {
+        return Ok(context.reply(&ListPartitionReassignmentsResponse {
+            error_code: context.record_error(denial.code),
+            error_message: Some(&denial.message),
+            ..Default::default()
+        }));
+    }
     let image = context.server().router.image();
     let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in request.topics.iter().flatten() {
@@ -72,6 +80,13 @@ fn ongoing(
 
 pub(in crate::kafka) async fn alter(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: AlterPartitionReassignmentsRequest<'_> = context.decode()?;
+    if let Err(denial) = context.access().check_cluster(Operation::Alter) {
+        return Ok(context.reply(&AlterPartitionReassignmentsResponse {
+            error_code: context.record_error(denial.code),
+            error_message: Some(&denial.message),
+            ..Default::default()
+        }));
+    }
     let router = &context.server().router;
     let image = router.image();
     let (mut items, mut named) = (Vec::new(), BTreeSet::new());
@@ -96,7 +111,7 @@ pub(in crate::kafka) async fn alter(context: &RequestContext) -> Result<Response
             may_change_factor: request.allow_replication_factor_change,
             validate_only: false,
         };
-        match router.send_to_controller(command).await {
+        match context.access().send_to_controller(command).await {
             Ok(Outcome::Reassign(results)) => Ok(results),
             other => Err(wrong_outcome(other)),
         }

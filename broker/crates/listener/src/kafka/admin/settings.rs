@@ -3,6 +3,7 @@
 use corelog_config::{ConfigDescription, Settings, ValueSource, ValueType};
 use corelog_metadata::{MetadataImage, SettingsOwner, TopicImage};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_security::Operation;
 use corelog_types::ApiError;
 
 use crate::configs::static_config;
@@ -32,7 +33,17 @@ pub(super) const GROUP: i8 = 32;
 impl<'a> Resource<'a> {
     /// # Errors
     /// INVALID_REQUEST if the resource type or name is invalid on this broker.
-    pub(super) fn new(context: &RequestContext, kind: i8, name: &'a str) -> Result<Self, ApiError> {
+    pub(super) fn new(
+        context: &RequestContext,
+        operation: Operation,
+        kind: i8,
+        name: &'a str,
+    ) -> Result<Self, ApiError> {
+        match kind {
+            TOPIC => context.access().check_topic(operation, name)?,
+            GROUP => context.access().check_group(operation, name)?,
+            _ => context.access().check_cluster(operation)?,
+        }
         let reject = |message| Err(ApiError::new(ErrorCode::InvalidRequest, message));
         match (kind, name) {
             (TOPIC, name) => Ok(Self::Topic(name)),

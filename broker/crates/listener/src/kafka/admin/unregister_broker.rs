@@ -4,6 +4,7 @@
 use corelog_metadata::command::{Command, Outcome};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use corelog_security::Operation;
 use corelog_types::ApiError;
 
 use super::rejection;
@@ -22,6 +23,7 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
 }
 
 async fn unregister(context: &RequestContext, node: i32) -> Result<(), ApiError> {
+    context.access().check_cluster(Operation::Alter)?;
     let router = &context.server().router;
     let Some(id) = context.nodes(&router.image()).member(node) else {
         let message = format!("there is no broker {node}");
@@ -31,7 +33,7 @@ async fn unregister(context: &RequestContext, node: i32) -> Result<(), ApiError>
         id,
         abandon_partitions: false,
     };
-    match router.send_to_controller(command).await {
+    match context.access().send_to_controller(command).await {
         Ok(Outcome::UnregisterBroker(outcome)) => outcome.map(drop).map_err(rejection),
         other => Err(wrong_outcome(other)),
     }

@@ -9,6 +9,7 @@ use corelog_protocol::kafka::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
 use corelog_protocol::{ErrorCode, TopicId};
+use corelog_security::Operation;
 use corelog_types::ApiError;
 
 use crate::close::CloseReason;
@@ -44,6 +45,7 @@ async fn change(
     (id, directory): (i32, TopicId),
     votes: bool,
 ) -> Result<(), ApiError> {
+    context.access().check_cluster(Operation::Alter)?;
     let router = &context.server().router;
     let image = router.image();
     if let Some(other) = cluster_id.filter(|it| *it != &*image.cluster_id) {
@@ -79,5 +81,9 @@ async fn change(
         directory,
         votes,
     };
-    router.change_voters(change).await.map_err(rejection)
+    context
+        .access()
+        .change_voters(change)
+        .await
+        .map_err(rejection)
 }

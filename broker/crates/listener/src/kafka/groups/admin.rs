@@ -21,7 +21,7 @@ use crate::kafka::operations;
 
 pub(in crate::kafka) async fn list(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: ListGroupsRequest<'_> = context.decode()?;
-    let listed = match context.server().router.list_groups().await {
+    let listed = match groups::list(context.access()).await {
         Ok(listed) => listed,
         Err(rejection) => {
             return Ok(context.reply(&ListGroupsResponse {
@@ -63,9 +63,9 @@ fn kind_name(kind: GroupKind) -> &'static str {
 pub(in crate::kafka) async fn describe(context: &RequestContext) -> Result<Response, CloseReason> {
     let mut request: DescribeGroupsRequest<'_> = context.decode()?;
     duplicates::limit(&mut request.groups, |group| *group);
-    let router = &context.server().router;
+    let access = context.access();
     let described: Vec<_> = stream::iter(&request.groups)
-        .map(|group| groups::call_coordinator(router, group, Command::Describe))
+        .map(|group| groups::call_coordinator(access, group, Command::Describe))
         .buffered(CONCURRENT_GROUPS)
         .collect()
         .await;
@@ -87,7 +87,7 @@ pub(in crate::kafka) async fn describe(context: &RequestContext) -> Result<Respo
         let mut response = described_group(context, group, described);
         response.group_state = state;
         let is_asked = request.include_authorized_operations && response.error_code == 0;
-        response.authorized_operations = operations::of_group(is_asked);
+        response.authorized_operations = operations::of_group(access, group, is_asked);
         response
     });
     Ok(context.reply(&DescribeGroupsResponse {
@@ -160,9 +160,9 @@ fn described_group<'a>(
 
 pub(in crate::kafka) async fn delete(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DeleteGroupsRequest<'_> = context.decode()?;
-    let router = &context.server().router;
+    let access = context.access();
     let results: Vec<_> = stream::iter(&request.groups_names)
-        .map(|group| groups::delete(router, group))
+        .map(|group| groups::delete(access, group))
         .buffered(CONCURRENT_GROUPS)
         .collect()
         .await;

@@ -83,6 +83,7 @@ fn parse_request(
             None => None,
         },
         classic: None,
+        requester: context.access().requester(),
     };
     Ok((group_id(request.group_id)?, heartbeat))
 }
@@ -145,7 +146,7 @@ pub(in crate::kafka) async fn describe(context: &RequestContext) -> Result<Respo
         .map(async |group| {
             // A consumer group's id cannot be empty.
             group_id(group)?;
-            groups::call_coordinator(router, group, Command::Describe).await
+            groups::describe(context.access(), group).await
         })
         .buffered(CONCURRENT_GROUPS)
         .collect()
@@ -174,7 +175,7 @@ pub(in crate::kafka) async fn describe(context: &RequestContext) -> Result<Respo
     let groups = request.group_ids.iter().zip(&described).zip(&states);
     let groups = groups.map(|((group, described), state)| {
         let is_asked = request.include_authorized_operations && described.is_ok();
-        let operations = operations::of_group(is_asked);
+        let operations = operations::of_group(context.access(), group, is_asked);
         let nothing = DescribedGroup {
             group_id: group,
             group_state: state,

@@ -3,6 +3,7 @@
 use corelog_protocol::kafka::messages::find_coordinator::Coordinator;
 use corelog_protocol::kafka::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_security::Operation;
 use corelog_types::{ApiError, TopicPartition, TransactionalId};
 
 use crate::close::CloseReason;
@@ -78,8 +79,14 @@ async fn find(
 ) -> Result<(BrokerId, TopicPartition), ApiError> {
     let router = &context.server().router;
     let location = match key_type {
-        GROUP => router.coordinator(&group_id_or_none(key)?).await?,
+        GROUP => {
+            context.access().check_group(Operation::Describe, key)?;
+            router.coordinator(&group_id_or_none(key)?).await?
+        }
         TRANSACTION => {
+            context
+                .access()
+                .check_transactional_id(Operation::Describe, key)?;
             let id = TransactionalId::try_from(key)?;
             router.transaction_coordinator(&id).await?
         }

@@ -35,8 +35,9 @@ async fn call_coordinator(
     group: GroupId,
     command: Command,
 ) -> Result<Response, ApiError> {
-    let router = &context.server().router;
-    router.group(group, command, Duration::ZERO).await.result
+    crate::groups::send(context.access(), group, command, Duration::ZERO)
+        .await
+        .0
 }
 
 /// The client's address in Kafka's format.

@@ -13,6 +13,7 @@ use corelog_protocol::kafka::messages::offset_commit::{
 };
 use corelog_protocol::kafka::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
+use corelog_security::Operation;
 use corelog_types::ApiError;
 
 use super::{call_coordinator, claim};
@@ -27,8 +28,15 @@ const FIRST_WITH_IDS: i16 = 10;
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: OffsetCommitRequest<'_> = context.decode()?;
-    let (offered, own_errors) =
-        ValidatedOffsets::check(context, &request.topics, context.version >= FIRST_WITH_IDS);
+    let authorized = context
+        .access()
+        .check_group(Operation::Read, request.group_id);
+    let (offered, own_errors) = ValidatedOffsets::check(
+        context,
+        authorized,
+        &request.topics,
+        context.version >= FIRST_WITH_IDS,
+    );
     let command = |commits| {
         let by = claim(
             Some(request.member_id),
@@ -75,19 +83,21 @@ impl ValidatedOffsets {
     /// Validates the offsets. Also returns each partition's error, in request order.
     pub(in crate::kafka) fn check(
         context: &RequestContext,
+        authorized: Result<(), ApiError>,
         topics: &[OffsetCommitRequestTopic<'_>],
         by_id: bool,
     ) -> (Self, Vec<Vec<Option<ErrorCode>>>) {
-        let image = context.server().router.image();
+        // A denial of the whole request takes precedence over the partitions' own errors.
+        if let Err(denial) = authorized {
+            let own_errors = topics.iter().map(|it| vec![None; it.partitions.len()]);
+            return (Self(Err(denial)), own_errors.collect());
+        }
+        let (access, image) = (context.access(), context.server().router.image());
         let mut commits = Vec::new();
         let own_errors = topics.iter().map(|topic| {
             let found = match by_id {
-                true => image
-                    .topic_by_id(topic.topic_id)
-                    .ok_or(ErrorCode::UnknownTopicId),
-                false => image
-                    .topic(topic.name)
-                    .ok_or(ErrorCode::UnknownTopicOrPartition),
+                true => access.topic_by_id(&image, Operation::Read, topic.topic_id),
+                false => access.topic_by_name(&image, Operation::Read, topic.name),
             };
             let errors = topic.partitions.iter().map(|partition| {
                 let commit = found.and_then(|topic| check_commit(context, topic, partition));

@@ -13,13 +13,16 @@ use corelog_protocol::kafka::messages::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
 };
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
+use corelog_security::Operation;
 use corelog_types::{ApiError, GroupId};
 use futures_util::{StreamExt, stream};
 
 use super::{NO_EPOCH, call_coordinator, claim};
 use crate::close::CloseReason;
 use crate::duplicates;
-use crate::groups::{CONCURRENT_GROUPS, check_deletion, check_named_once, group_id_or_none};
+use crate::groups::{
+    self, CONCURRENT_GROUPS, PartitionsByTopic, check_deletion, check_named_once, group_id_or_none,
+};
 use crate::kafka::context::{RequestContext, Response};
 
 /// From this version on OffsetFetch names topics by their ids.
@@ -172,16 +175,40 @@ async fn fetch_of_group(context: &RequestContext, asked: &GroupQuery<'_>) -> Fet
     let (group, command) = command.map_err(|rejection| rejection.code)?;
     match call_coordinator(context, group, command).await {
         Ok(coordinator::Response::Offsets(found)) => Ok(match &asked.topics {
-            None => found.into_iter().map(all_of_topic).collect(),
+            None => found
+                .into_iter()
+                .filter(|it| context.access().may_describe_topic(&it.topic))
+                .map(all_of_topic)
+                .collect(),
             Some(topics) => topics
                 .iter()
                 .zip(found)
                 .map(|((_, partitions), found)| in_order_of(partitions, found))
+                .map(|topic| unless_denied(context, topic))
                 .collect(),
         }),
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => Err(rejection.code),
     }
+}
+
+/// Replaces the offsets by errors if the client may not describe the topic.
+fn unless_denied(
+    context: &RequestContext,
+    (topic, mut offsets): (String, Vec<FetchedOffset>),
+) -> (String, Vec<FetchedOffset>) {
+    // The empty name stands for an unknown topic id.
+    if !topic.is_empty()
+        && let Err(denial) = context.access().check_topic(Operation::Describe, &topic)
+    {
+        for offset in &mut offsets {
+            *offset = FetchedOffset {
+                error: denial.code,
+                ..fetched(offset.partition, None)
+            };
+        }
+    }
+    (topic, offsets)
 }
 
 /// Partitions are limited too, because each committed offset can carry kilobytes of metadata.
@@ -284,12 +311,15 @@ fn reply_of_one(context: &RequestContext, asked: &GroupQuery<'_>, fetched: &Fetc
 pub(in crate::kafka) async fn delete(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: OffsetDeleteRequest<'_> = context.decode()?;
     let outcome = match parse_deletion(&request) {
-        Ok((group, command)) => call_coordinator(context, group, command).await,
+        Ok((group, topics)) => {
+            groups::delete_offsets(context.access(), group, topics)
+                .await
+                .0
+        }
         Err(rejection) => Err(rejection),
     };
     let deleted = match outcome {
-        Ok(coordinator::Response::OffsetsDeleted(deleted)) => deleted,
-        Ok(other) => unreachable!("unexpected response: {other:?}"),
+        Ok(deleted) => deleted,
         Err(rejection) => {
             return Ok(context.reply(&OffsetDeleteResponse {
                 error_code: context.record_error(rejection.code),
@@ -309,7 +339,7 @@ pub(in crate::kafka) async fn delete(context: &RequestContext) -> Result<Respons
                     let exists =
                         known.is_some_and(|it| it.has_partition(partition.partition_index));
                     let error = match &deleted {
-                        Err(error) => error.code(),
+                        Err(error) => error.code,
                         Ok(()) if exists => ErrorCode::None,
                         Ok(()) => ErrorCode::UnknownTopicOrPartition,
                     };
@@ -327,7 +357,9 @@ pub(in crate::kafka) async fn delete(context: &RequestContext) -> Result<Respons
     }))
 }
 
-fn parse_deletion(request: &OffsetDeleteRequest<'_>) -> Result<(GroupId, Command), ApiError> {
+fn parse_deletion(
+    request: &OffsetDeleteRequest<'_>,
+) -> Result<(GroupId, PartitionsByTopic), ApiError> {
     let sizes = request.topics.iter();
     check_deletion(sizes.map(|topic| (topic.name, topic.partitions.len())))?;
     let topics: Vec<(&str, Vec<PartitionIndex>)> = request
@@ -343,10 +375,6 @@ fn parse_deletion(request: &OffsetDeleteRequest<'_>) -> Result<(GroupId, Command
     let named = topics.iter();
     check_named_once(named.map(|(name, partitions)| (*name, partitions.iter().copied())))?;
     let topics = topics.into_iter();
-    let command = Command::DeleteOffsets {
-        topics: topics
-            .map(|(name, partitions)| (name.to_owned(), partitions))
-            .collect(),
-    };
-    Ok((group_id_or_none(request.group_id)?, command))
+    let topics = topics.map(|(name, partitions)| (name.to_owned(), partitions));
+    Ok((group_id_or_none(request.group_id)?, topics.collect()))
 }

@@ -2,6 +2,7 @@
 //! transaction before it commits offsets.
 
 use corelog_protocol::kafka::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use corelog_security::Operation;
 use corelog_types::ApiError;
 
 use super::{
@@ -26,6 +27,12 @@ async fn add(
     context: &RequestContext,
     request: &AddOffsetsToTxnRequest<'_>,
 ) -> Result<(), ApiError> {
+    context
+        .access()
+        .check_transactional_id(Operation::Write, request.transactional_id)?;
+    context
+        .access()
+        .check_group(Operation::Read, request.group_id)?;
     let producer = producer_id_and_epoch(request.producer_id, request.producer_epoch)?;
     let group = group_id_or_none(request.group_id)?;
     let location = context.server().router.coordinator(&group).await?;

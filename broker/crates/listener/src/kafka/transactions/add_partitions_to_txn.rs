@@ -8,6 +8,7 @@ use corelog_protocol::kafka::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
 use corelog_protocol::kafka::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use corelog_security::Operation;
 use corelog_types::{ApiError, TopicPartition};
 
 use super::{
@@ -21,18 +22,36 @@ use crate::kafka::context::{RequestContext, Response};
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: AddPartitionsToTxnRequest<'_> = context.decode()?;
     let image = context.server().router.image();
-    let named = request.topics.iter().flat_map(|topic| {
-        let indexes = topic.partitions.iter();
-        indexes.map(|index| writable(&image, topic.name, *index))
+    let authorized = context
+        .access()
+        .check_transactional_id(Operation::Write, request.transactional_id)
+        .map_err(|denial| denial.code);
+    let rights = request.topics.iter().map(|topic| {
+        authorized?;
+        context
+            .access()
+            .check_topic(Operation::Write, topic.name)
+            .map_err(|denial| denial.code)
     });
+    let rights: Vec<Result<(), ErrorCode>> = rights.collect();
+    let named = request
+        .topics
+        .iter()
+        .zip(&rights)
+        .flat_map(|(topic, right)| {
+            let indexes = topic.partitions.iter();
+            indexes.map(|index| right.and(writable(&image, topic.name, *index)))
+        });
     let whole = match named.collect::<Result<BTreeSet<_>, _>>() {
         Ok(partitions) if partitions.is_empty() => ErrorCode::None,
         Ok(partitions) => error_of(&add(context, &request, partitions).await),
         Err(_) => ErrorCode::OperationNotAttempted,
     };
-    let topics = request.topics.iter().map(|topic| {
+    let topics = request.topics.iter().zip(&rights).map(|(topic, right)| {
         let partitions = topic.partitions.iter().map(|&partition_index| {
-            let own = writable(&image, topic.name, partition_index).err();
+            let own = right
+                .and(writable(&image, topic.name, partition_index))
+                .err();
             AddPartitionsToTxnPartitionResult {
                 partition_index,
                 partition_error_code: error_code_for_version(context, own.unwrap_or(whole)),

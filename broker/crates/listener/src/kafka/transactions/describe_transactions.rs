@@ -23,7 +23,7 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     let asked = request.transactional_ids.into_iter();
     let asked = asked.filter(|id| seen.insert(*id)).take(DESCRIBED_MAX);
     let described: Vec<_> = stream::iter(asked)
-        .map(async |id| (id, describe(router, id).await))
+        .map(async |id| (id, describe(context.access(), id).await))
         .buffered(CONCURRENT_IDS)
         .collect()
         .await;

@@ -43,7 +43,6 @@ async fn end(
         transaction_version: transaction_version(context),
         accepted_at: context.connection.accepted_at,
     };
-    let response =
-        call_coordinator(&context.server().router, request.transactional_id, command).await;
+    let response = call_coordinator(context.access(), request.transactional_id, command).await;
     response.map(producer_of)
 }

@@ -35,6 +35,7 @@ async fn init(
     let router = &context.server().router;
     let current = current(request)?;
     let Some(transactional_id) = request.transactional_id else {
+        context.access().check_idempotent_write()?;
         let current = current.map(|it| (it.id, it.epoch));
         let (id, epoch) = router.init_producer_id(current).await?;
         return Ok(ProducerIdAndEpoch { id, epoch });
@@ -44,7 +45,7 @@ async fn init(
         timeout_ms: request.transaction_timeout_ms,
         accepted_at: context.connection.accepted_at,
     };
-    let response = call_coordinator(router, transactional_id, command).await;
+    let response = call_coordinator(context.access(), transactional_id, command).await;
     response.map(producer_of)
 }
 

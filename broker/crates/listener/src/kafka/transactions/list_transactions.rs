@@ -56,7 +56,7 @@ async fn of_node(
     let (router, nodes) = (&context.server().router, &context.server().shared.nodes);
     let asked = nodes.of(router.shard_id());
     let mut found = Vec::new();
-    for it in list(router, &filter).await? {
+    for it in list(context.access(), &filter).await? {
         let location = router.transaction_coordinator(&it.transactional_id).await?;
         if location.broker == router.broker_id() && nodes.of(location.shard) == asked {
             found.push(it);

@@ -100,7 +100,7 @@ async fn add_to_transaction(
         transaction_version: transaction_version(context),
         accepted_at: context.connection.accepted_at,
     };
-    call_coordinator(&context.server().router, transactional_id, command).await?;
+    call_coordinator(context.access(), transactional_id, command).await?;
     Ok(())
 }
 

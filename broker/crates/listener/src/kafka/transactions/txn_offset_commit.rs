@@ -9,6 +9,7 @@ use corelog_protocol::kafka::messages::txn_offset_commit::{
     TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use corelog_protocol::kafka::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use corelog_security::Operation;
 
 use super::{
     error_code_for_version, error_of, producer_id_and_epoch, reply_or_disconnect, txn_producer,
@@ -23,8 +24,20 @@ const FIRST_WITH_IDS: i16 = 6;
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: TxnOffsetCommitRequest<'_> = context.decode()?;
     let topics: Vec<_> = request.topics.iter().map(as_in_offset_commit).collect();
-    let (offered, own_errors) =
-        ValidatedOffsets::check(context, &topics, context.version >= FIRST_WITH_IDS);
+    let authorized = context
+        .access()
+        .check_transactional_id(Operation::Write, request.transactional_id)
+        .and_then(|()| {
+            context
+                .access()
+                .check_group(Operation::Read, request.group_id)
+        });
+    let (offered, own_errors) = ValidatedOffsets::check(
+        context,
+        authorized,
+        &topics,
+        context.version >= FIRST_WITH_IDS,
+    );
     let command = |commits| {
         Ok(Command::CommitInTransaction {
             by: claim(

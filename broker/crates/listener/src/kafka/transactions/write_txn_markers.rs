@@ -9,6 +9,7 @@ use corelog_protocol::kafka::messages::write_txn_markers::{
     WritableTxnMarkerTopicResult,
 };
 use corelog_protocol::kafka::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use corelog_security::Operation;
 
 use super::{error_of, partition, producer_id_and_epoch};
 use crate::close::CloseReason;
@@ -19,6 +20,7 @@ const MARKERS_MAX: usize = 2000;
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: WriteTxnMarkersRequest<'_> = context.decode()?;
+    let is_denied = context.access().check_cluster(Operation::Alter).is_err();
     let mut asked = 0;
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in &request.markers {
@@ -28,6 +30,7 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
             for &partition_index in &topic.partition_indexes {
                 asked += 1;
                 let error = match asked <= MARKERS_MAX {
+                    _ if is_denied => ErrorCode::ClusterAuthorizationFailed,
                     true => abort(context, marker, topic.name, partition_index).await,
                     false => ErrorCode::InvalidRequest,
                 };
@@ -66,7 +69,12 @@ async fn abort(
     let Ok(producer) = producer_id_and_epoch(marker.producer_id, marker.producer_epoch) else {
         return ErrorCode::InvalidProducerEpoch;
     };
-    match error_of(&router.abort_transaction(partition, producer).await) {
+    match error_of(
+        &context
+            .access()
+            .abort_transaction_audited(partition, producer)
+            .await,
+    ) {
         // No transaction is open, perhaps because this is a retry. Kafka accepts such a marker as a
         // no-op.
         ErrorCode::InvalidTxnState => ErrorCode::None,

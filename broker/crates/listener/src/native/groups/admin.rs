@@ -5,8 +5,7 @@ use std::rc::Rc;
 
 use corelog_coordinator::group::classic::{self, CONSUMER};
 use corelog_coordinator::group::consumer;
-use corelog_coordinator::group::coordinator::{self, Command, Description, Response};
-use corelog_metadata::MetadataImage;
+use corelog_coordinator::group::coordinator::{self, Description, Response};
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription};
 use corelog_protocol::native::messages::{
     Coordinator, DeleteGroupsRequest, DeleteGroupsResponse, DeletedGroup, DescribeGroupsRequest,
@@ -14,21 +13,24 @@ use corelog_protocol::native::messages::{
     GroupKind, GroupMember, GroupState, ListGroupsResponse, ListedGroup, TopicPartitions,
 };
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
-use corelog_types::ApiError;
+use corelog_security::Operation;
 use futures_util::{StreamExt, stream};
 
 use super::super::server::Server;
 use super::error_parts;
 use super::heartbeat::by_topic;
+use crate::access::Access;
 use crate::groups::{self, CONCURRENT_GROUPS, group_id};
 
 pub(in crate::native) async fn find_coordinators(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
     let mut coordinators = Vec::with_capacity(request.groups.len());
     for group in request.groups {
-        let location = match group_id(&group) {
+        let authorized = access.check_group(Operation::Describe, &group);
+        let location = match authorized.and_then(|()| group_id(&group)) {
             Ok(group_id) => server.router.coordinator(&group_id).await,
             Err(rejection) => Err(rejection),
         };
@@ -56,8 +58,8 @@ pub(in crate::native) async fn find_coordinators(
     FindCoordinatorResponse { coordinators }
 }
 
-pub(in crate::native) async fn list(server: Rc<Server>) -> ListGroupsResponse {
-    match server.router.list_groups().await {
+pub(in crate::native) async fn list(server: Rc<Server>, access: Rc<Access>) -> ListGroupsResponse {
+    match groups::list(&access).await {
         Ok(groups) => ListGroupsResponse {
             error: ErrorCode::None,
             error_message: None,
@@ -110,21 +112,21 @@ fn classic_state(state: classic::GroupState) -> GroupState {
 
 pub(in crate::native) async fn describe(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
-    let server = &*server;
+    let (server, access) = (&*server, &*access);
     // Deduplicate, so that repeating a large group cannot amplify the response.
     let mut named = HashSet::new();
     let groups = request.groups.into_iter();
     let groups: Vec<String> = groups.filter(|group| named.insert(group.clone())).collect();
     let groups = stream::iter(groups)
         .map(|group| async move {
-            match call_coordinator(server, &group, Command::Describe).await {
-                Ok(Response::Described(description)) => {
-                    described(group, description, &server.router.image())
-                }
+            match groups::describe(access, &group).await {
+                Ok(Response::Described(description)) => described(group, description, access),
                 Ok(other) => unreachable!("unexpected response: {other:?}"),
                 Err(rejection) => {
+                    server.record_error(rejection.code);
                     let (error, message) = error_parts(rejection);
                     GroupDescription::refused(group, error, message)
                 }
@@ -136,19 +138,7 @@ pub(in crate::native) async fn describe(
     DescribeGroupsResponse { groups }
 }
 
-async fn call_coordinator(
-    server: &Server,
-    group: &str,
-    command: Command,
-) -> Result<Response, ApiError> {
-    let result = groups::call_coordinator(&server.router, group, command).await;
-    if let Err(rejection) = &result {
-        server.record_error(rejection.code);
-    }
-    result
-}
-
-fn described(group: String, description: Description, image: &MetadataImage) -> GroupDescription {
+fn described(group: String, description: Description, access: &Access) -> GroupDescription {
     let nothing = GroupDescription::refused(group, ErrorCode::None, None);
     match description {
         Description::OffsetsOnly => GroupDescription {
@@ -175,7 +165,7 @@ fn described(group: String, description: Description, image: &MetadataImage) -> 
                 assignor: group.protocol.unwrap_or_default(),
                 members: members
                     .map(|member| match are_consumers {
-                        true => classic_consumer(member, group.generation, image),
+                        true => classic_consumer(member, group.generation, access),
                         false => classic_member(member, group.generation),
                     })
                     .collect(),
@@ -206,11 +196,13 @@ fn consumer_member(member: consumer::MemberDescription) -> GroupMember {
 fn classic_consumer(
     member: classic::MemberDescription,
     generation: i32,
-    image: &MetadataImage,
+    access: &Access,
 ) -> GroupMember {
     let subscription = ConsumerSubscription::decode(&member.metadata).unwrap_or_default();
     let assignment = ConsumerAssignment::decode(&member.assignment).unwrap_or_default();
+    let image = access.router().image();
     let assigned = assignment.assigned_partitions.into_iter();
+    let assigned = assigned.filter(|it| access.may_describe_topic(&it.topic));
     GroupMember {
         topic_names: subscription.topics,
         // Skip deleted topics.
@@ -244,12 +236,13 @@ fn classic_member(member: classic::MemberDescription, generation: i32) -> GroupM
 
 pub(in crate::native) async fn delete(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
-    let server = &*server;
+    let (server, access) = (&*server, &*access);
     let groups = stream::iter(request.groups)
         .map(|group| async move {
-            let (error, error_message) = match groups::delete(&server.router, &group).await {
+            let (error, error_message) = match groups::delete(access, &group).await {
                 Ok(()) => (ErrorCode::None, None),
                 Err(rejection) => {
                     server.record_error(rejection.code);

@@ -14,7 +14,8 @@ use corelog_types::{ApiError, GroupId};
 
 use super::super::server::Server;
 use super::error_parts;
-use crate::groups::{check_text, group_id, member_id};
+use crate::access::Access;
+use crate::groups::{self, check_text, group_id, member_id};
 
 /// Member details that come from the connection instead of the request.
 pub(in crate::native) struct ClientInfo {
@@ -24,15 +25,15 @@ pub(in crate::native) struct ClientInfo {
 
 pub(in crate::native) async fn heartbeat(
     server: Rc<Server>,
+    access: Rc<Access>,
     sender: ClientInfo,
     request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     let max_wait = Duration::from_millis(request.wait_ms.into());
-    let (result, hint) = match parse_request(sender, request) {
+    let (result, hint) = match parse_request(&access, sender, request) {
         Ok((group_id, heartbeat)) => {
             let command = Command::Heartbeat(heartbeat);
-            let outcome = server.router.group(group_id, command, max_wait).await;
-            (outcome.result, outcome.hint)
+            groups::send(&access, group_id, command, max_wait).await
         }
         Err(rejection) => (Err(rejection), None),
     };
@@ -50,6 +51,7 @@ pub(in crate::native) async fn heartbeat(
 }
 
 fn parse_request(
+    access: &Access,
     sender: ClientInfo,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<(GroupId, Heartbeat), ApiError> {
@@ -83,6 +85,7 @@ fn parse_request(
         server_assignor: request.assignor,
         owned: request.owned.as_deref().map(partitions),
         classic: None,
+        requester: access.requester(),
     };
     Ok((group_id(&request.group)?, heartbeat))
 }

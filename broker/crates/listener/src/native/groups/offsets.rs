@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{
-    Command, Commit, CommittedTopic, CoordinatorError, MemberIdentity, OffsetAndMetadata, Response,
+    Command, Commit, CommittedTopic, MemberIdentity, OffsetAndMetadata, Response,
 };
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::native::messages::{
@@ -17,27 +17,37 @@ use corelog_protocol::native::messages::{
 };
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
 use corelog_runtime::Instant;
+use corelog_security::Operation;
 use corelog_types::{ApiError, GroupId, ProducerIdAndEpoch};
 
 use super::super::server::Server;
 use super::super::transactions::txn_producer;
 use super::{claim, error_parts};
-use crate::groups::{self, check_named_once, group_id};
+use crate::access::Access;
+use crate::groups::{self, PartitionsByTopic, check_named_once, group_id};
 
 pub(in crate::native) async fn commit(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let command = |by, commits| Ok(Command::CommitOffsets { by, commits });
-    commit_as(&server, request, command).await
+    commit_as(&server, &access, request, command).await
 }
 
 /// `accepted_at`: when the request's connection was accepted.
 pub(in crate::native) async fn commit_in_transaction(
     server: Rc<Server>,
+    access: Rc<Access>,
     accepted_at: Instant,
     request: TransactionOffsetCommitRequest,
 ) -> TransactionOffsetCommitResponse {
+    if let Err(denial) = access.check_transactional_id(Operation::Write, &request.transactional_id)
+    {
+        server.record_error(denial.code);
+        let (error, message) = error_parts(denial);
+        return TransactionOffsetCommitResponse(OffsetCommitResponse::refused(error, message));
+    }
     let offsets = OffsetCommitRequest {
         group: request.group,
         member: request.member,
@@ -54,12 +64,13 @@ pub(in crate::native) async fn commit_in_transaction(
             txn_producer: txn_producer(&request.transactional_id, accepted_at)?,
         })
     };
-    TransactionOffsetCommitResponse(commit_as(&server, offsets, command).await)
+    TransactionOffsetCommitResponse(commit_as(&server, &access, offsets, command).await)
 }
 
 /// Commits the valid offsets. Invalid ones get per-partition errors.
 async fn commit_as(
     server: &Server,
+    access: &Access,
     request: OffsetCommitRequest,
     command: impl FnOnce(MemberIdentity, Vec<Commit>) -> Result<Command, ApiError>,
 ) -> OffsetCommitResponse {
@@ -68,6 +79,9 @@ async fn commit_as(
         let (error, message) = error_parts(rejection);
         OffsetCommitResponse::refused(error, message)
     };
+    if let Err(denial) = access.check_group(Operation::Read, &request.group) {
+        return error_response(denial);
+    }
     let validated =
         group_id(&request.group).and_then(|group| Ok((group, claim(request.member.as_ref())?)));
     let (group, by) = match validated {
@@ -86,10 +100,13 @@ async fn commit_as(
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let found = image.topic_by_id(topic.topic_id);
+        let authorized = access.check_topic_id(Operation::Read, topic.topic_id);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let index = partition.partition;
-            let checked = check_commit(server, found.map(|it| &**it), topic.topic_id, partition);
+            let checked = authorized.clone().and_then(|()| {
+                check_commit(server, found.map(|it| &**it), topic.topic_id, partition)
+            });
             let (error, error_message) = match checked {
                 Ok(commit) => {
                     commits.push(commit);
@@ -124,8 +141,8 @@ async fn commit_as(
         Ok(command) => command,
         Err(rejection) => return error_response(rejection),
     };
-    let outcome = server.router.group(group, command, Duration::ZERO).await;
-    let mut response = match outcome.result {
+    let (result, hint) = groups::send(access, group, command, Duration::ZERO).await;
+    let mut response = match result {
         Ok(_) => OffsetCommitResponse {
             error: ErrorCode::None,
             error_message: None,
@@ -134,7 +151,7 @@ async fn commit_as(
         },
         Err(rejection) => error_response(rejection),
     };
-    response.hint = outcome.hint;
+    response.hint = hint;
     response
 }
 
@@ -164,20 +181,23 @@ fn unknown_topic(topic_id: TopicId) -> ApiError {
 
 pub(in crate::native) async fn fetch(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
-    fetch_offsets(&server, request, false).await
+    fetch_offsets(&server, &access, request, false).await
 }
 
 pub(in crate::native) async fn fetch_stable(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: StableOffsetFetchRequest,
 ) -> StableOffsetFetchResponse {
-    StableOffsetFetchResponse(fetch_offsets(&server, request.0, true).await)
+    StableOffsetFetchResponse(fetch_offsets(&server, &access, request.0, true).await)
 }
 
 async fn fetch_offsets(
     server: &Server,
+    access: &Access,
     request: OffsetFetchRequest,
     require_stable: bool,
 ) -> OffsetFetchResponse {
@@ -207,21 +227,21 @@ async fn fetch_offsets(
         require_stable,
         topics: asked,
     };
-    let outcome = server.router.group(group, command, Duration::ZERO).await;
-    let mut response = match outcome.result {
+    let (result, hint) = groups::send(access, group, command, Duration::ZERO).await;
+    let mut response = match result {
         Ok(Response::Offsets(found)) => OffsetFetchResponse {
             error: ErrorCode::None,
             error_message: None,
             topics: match request.topics {
-                Some(asked) => in_order_of(&image, &asked, found),
-                None => all(&image, found),
+                Some(asked) => in_order_of(access, &image, &asked, found),
+                None => all(access, &image, found),
             },
             hint: None,
         },
         Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => error_response(rejection),
     };
-    response.hint = outcome.hint;
+    response.hint = hint;
     response
 }
 
@@ -236,6 +256,7 @@ fn named(image: &MetadataImage, topics: &[TopicPartitions]) -> Vec<(String, Vec<
 
 /// Builds the response in request order, with errors for unknown topics.
 fn in_order_of(
+    access: &Access,
     image: &MetadataImage,
     asked: &[TopicPartitions],
     found: Vec<CommittedTopic>,
@@ -243,30 +264,44 @@ fn in_order_of(
     let mut found = found.into_iter();
     let topics = asked.iter().map(|asked| {
         let known = image.topic_by_id(asked.topic_id);
-        let Some((topic, committed)) = known.and_then(|topic| Some((topic, found.next()?))) else {
-            let (error, message) = error_parts(unknown_topic(asked.topic_id));
-            let partitions = asked.partitions.iter();
-            return OffsetFetchTopicResponse {
-                topic_id: asked.topic_id,
-                name: String::new(),
-                partitions: partitions
-                    .map(|partition| OffsetFetchPartitionResponse {
-                        error,
-                        error_message: message.clone(),
-                        ..partition_response(*partition, None)
-                    })
-                    .collect(),
-            };
+        let Some(committed) = known.and_then(|_| found.next()) else {
+            return failed_topic(asked, unknown_topic(asked.topic_id));
         };
-        topic_response(topic.id, committed)
+        match access.check_topic_id(Operation::Describe, asked.topic_id) {
+            Ok(()) => topic_response(asked.topic_id, committed),
+            Err(denial) => failed_topic(asked, denial),
+        }
     });
     topics.collect()
 }
 
+fn failed_topic(asked: &TopicPartitions, rejection: ApiError) -> OffsetFetchTopicResponse {
+    let (error, message) = error_parts(rejection);
+    let partitions = asked
+        .partitions
+        .iter()
+        .map(|partition| OffsetFetchPartitionResponse {
+            error,
+            error_message: message.clone(),
+            ..partition_response(*partition, None)
+        });
+    OffsetFetchTopicResponse {
+        topic_id: asked.topic_id,
+        name: String::new(),
+        partitions: partitions.collect(),
+    }
+}
+
 /// Builds the response for all topics. Skips deleted ones, whose offsets are about to be removed.
-fn all(image: &MetadataImage, found: Vec<CommittedTopic>) -> Vec<OffsetFetchTopicResponse> {
+fn all(
+    access: &Access,
+    image: &MetadataImage,
+    found: Vec<CommittedTopic>,
+) -> Vec<OffsetFetchTopicResponse> {
     let known = found.into_iter().filter_map(|committed| {
-        let topic = image.topic(&committed.topic)?;
+        let topic = image
+            .topic(&committed.topic)
+            .filter(|it| access.may_describe_topic(&it.name))?;
         Some(topic_response(topic.id, committed))
     });
     known.collect()
@@ -313,6 +348,7 @@ fn partition_response(
 
 pub(in crate::native) async fn delete_offsets(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: OffsetDeleteRequest,
 ) -> OffsetDeleteResponse {
     let error_response = |rejection: ApiError| {
@@ -320,26 +356,25 @@ pub(in crate::native) async fn delete_offsets(
         let (error, message) = error_parts(rejection);
         OffsetDeleteResponse::refused(error, message)
     };
-    let (group, command) = match parse_deletion(&request) {
+    let (group, topics) = match parse_deletion(&request) {
         Ok(parsed) => parsed,
         Err(rejection) => return error_response(rejection),
     };
-    let outcome = server.router.group(group, command, Duration::ZERO).await;
-    let mut response = match outcome.result {
-        Ok(Response::OffsetsDeleted(deleted)) => OffsetDeleteResponse {
+    let (result, hint) = groups::delete_offsets(&access, group, topics).await;
+    let mut response = match result {
+        Ok(deleted) => OffsetDeleteResponse {
             error: ErrorCode::None,
             error_message: None,
             topics: deleted_by_topic(&request, deleted),
             hint: None,
         },
-        Ok(other) => unreachable!("unexpected response: {other:?}"),
         Err(rejection) => error_response(rejection),
     };
-    response.hint = outcome.hint;
+    response.hint = hint;
     response
 }
 
-fn parse_deletion(request: &OffsetDeleteRequest) -> Result<(GroupId, Command), ApiError> {
+fn parse_deletion(request: &OffsetDeleteRequest) -> Result<(GroupId, PartitionsByTopic), ApiError> {
     let sizes = request.topics.iter();
     let sizes = sizes.map(|topic| (&*topic.name, topic.partitions.len()));
     groups::check_deletion(sizes)?;
@@ -348,21 +383,18 @@ fn parse_deletion(request: &OffsetDeleteRequest) -> Result<(GroupId, Command), A
     check_named_once(named)?;
     let topics = request.topics.iter();
     let topics = topics.map(|topic| (topic.name.clone(), topic.partitions.clone()));
-    let command = Command::DeleteOffsets {
-        topics: topics.collect(),
-    };
-    Ok((group_id(&request.group)?, command))
+    Ok((group_id(&request.group)?, topics.collect()))
 }
 
 /// Expands the coordinator's per-topic results, which are in request order, to partitions.
 fn deleted_by_topic(
     request: &OffsetDeleteRequest,
-    deleted: Vec<Result<(), CoordinatorError>>,
+    deleted: Vec<Result<(), ApiError>>,
 ) -> Vec<OffsetDeleteTopicResponse> {
     let topics = request.topics.iter().zip(deleted).map(|(topic, deleted)| {
         let (error, error_message) = match deleted {
             Ok(()) => (ErrorCode::None, None),
-            Err(error) => (error.code(), Some(error.to_string())),
+            Err(rejection) => error_parts(rejection),
         };
         let partitions = topic
             .partitions

@@ -20,7 +20,7 @@ use super::fixture::{TOPIC, address};
 /// After this long without progress, the client treats the connection as dead.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(super) struct Client {
+pub(crate) struct Client {
     socket: Connection,
     received: BytesMut,
     next_id: u32,
@@ -28,7 +28,7 @@ pub(super) struct Client {
 
 impl Client {
     /// Connects and completes the handshake.
-    pub(super) async fn connect() -> io::Result<Self> {
+    pub(crate) async fn connect() -> io::Result<Self> {
         let mut client = Self {
             socket: in_time(Connection::connect(address())).await?,
             received: BytesMut::new(),
@@ -47,7 +47,7 @@ impl Client {
         Ok(client)
     }
 
-    pub(super) async fn send<Q: EncodeMessage>(
+    pub(crate) async fn send<Q: EncodeMessage>(
         &mut self,
         request: &Q,
         payload: &[u8],
@@ -61,7 +61,7 @@ impl Client {
     }
 
     /// The next frame, which is whole and undamaged whatever the network did.
-    pub(super) async fn receive(&mut self) -> io::Result<Frame> {
+    pub(crate) async fn receive(&mut self) -> io::Result<Frame> {
         loop {
             let limits = FrameLimits::default();
             if let Some(frame) = decode_frame(&mut self.received, &limits).unwrap() {
@@ -80,7 +80,7 @@ impl Client {
         }
     }
 
-    pub(super) async fn send_produce(&mut self, partition: i32, batch: &[u8]) -> io::Result<u32> {
+    pub(crate) async fn send_produce(&mut self, partition: i32, batch: &[u8]) -> io::Result<u32> {
         let partitions = [ProducePartition {
             topic_id: TOPIC,
             partition: PartitionIndex::new(partition),
@@ -129,7 +129,7 @@ impl Client {
     }
 }
 
-pub(super) fn position(partition: i32, offset: i64) -> FetchPartition {
+pub(crate) fn position(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition {
         topic_id: TOPIC,
         partition: PartitionIndex::new(partition),
@@ -140,7 +140,7 @@ pub(super) fn position(partition: i32, offset: i64) -> FetchPartition {
     }
 }
 
-pub(super) fn batch(values: &[String]) -> Bytes {
+pub(crate) fn batch(values: &[String]) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, 1024);
     for value in values {
         let timestamp = Timestamp::new(unix_millis());

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
-use corelog_log::{JournalOptions, LogOptions, ShardLog, recover};
-use corelog_metadata::BrokerDefaults;
+use corelog_log::{JournalOptions, LogOptions, Recovered, ShardLog, recover};
+use corelog_metadata::{BrokerDefaults, MetadataRecord};
 use corelog_protocol::{ShardId, TopicId};
 use corelog_runtime::{BufferPool, Listener, Mesh, Progress, Storage, sleep, timeout};
+use corelog_security::SecurityRecord;
 use corelog_shard::testing::one_topic::{BROKER, INCARNATION, OneTopic};
-use corelog_shard::{OffsetsTopicOptions, Shard, ShardParts};
+use corelog_shard::{OffsetsTopicOptions, Router, Shard, ShardParts};
 use corelog_telemetry::metrics::ShardMetrics;
 
 use crate::native::NativeListener;
@@ -31,17 +32,18 @@ const MEMORY: usize = 4 << 20;
 /// In simulated time. Far above the listener's timeouts, which are a few seconds.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(super) fn address() -> SocketAddr {
+pub(crate) fn address() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 9190).into()
 }
 
-pub(super) struct Broker {
+pub(crate) struct Broker {
     shard: Shard,
     listener: NativeListener,
     _acceptor: Acceptor,
     log: ShardLog,
     metrics: Rc<ShardMetrics>,
     pool: BufferPool,
+    recovered: Recovered,
 }
 
 impl Broker {
@@ -57,7 +59,7 @@ impl Broker {
         Self::start_behind(storage, acceptor, options).await
     }
 
-    pub(super) async fn start_behind(
+    pub(crate) async fn start_behind(
         storage: Storage,
         acceptor: Acceptor,
         options: ListenerOptions,
@@ -105,7 +107,26 @@ impl Broker {
             log,
             metrics,
             pool,
+            recovered,
         }
+    }
+
+    pub(crate) fn router(&self) -> Router {
+        self.shard.router()
+    }
+
+    pub(crate) async fn apply(&self, record: SecurityRecord) {
+        let image = self
+            .router()
+            .image()
+            .apply(&[MetadataRecord::Security(record)]);
+        self.shard
+            .open_partitions(
+                Arc::new(image.unwrap()),
+                &self.recovered,
+                &Progress::default(),
+            )
+            .await;
     }
 
     pub(super) fn fetch_memory_in_use(&self) -> usize {

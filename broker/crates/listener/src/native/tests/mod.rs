@@ -5,6 +5,6 @@
 mod acceptor;
 mod admission;
 mod bad_network;
-mod client;
-mod fixture;
+pub(crate) mod client;
+pub(crate) mod fixture;
 mod model;

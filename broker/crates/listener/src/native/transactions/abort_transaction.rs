@@ -3,13 +3,16 @@
 use std::rc::Rc;
 
 use corelog_protocol::native::messages::{AbortTransactionRequest, AbortTransactionResponse};
+use corelog_security::Operation;
 use corelog_types::{ProducerIdAndEpoch, TopicPartition};
 
 use super::parts;
+use crate::access::Access;
 use crate::native::server::Server;
 
 pub(in crate::native) async fn handle(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: AbortTransactionRequest,
 ) -> AbortTransactionResponse {
     let partition = TopicPartition {
@@ -20,7 +23,10 @@ pub(in crate::native) async fn handle(
         id: request.producer_id,
         epoch: request.producer_epoch,
     };
-    let outcome = server.router.abort_transaction(partition, producer).await;
+    let outcome = match access.check_cluster(Operation::Alter) {
+        Ok(()) => access.abort_transaction_audited(partition, producer).await,
+        Err(denial) => Err(denial),
+    };
     let (_, error, error_message) = parts(&server, outcome);
     AbortTransactionResponse {
         error,

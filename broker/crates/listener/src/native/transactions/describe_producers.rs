@@ -8,13 +8,16 @@ use corelog_protocol::native::messages::{
 };
 use corelog_protocol::{ErrorCode, Timestamp};
 use corelog_replica::partition;
+use corelog_security::Operation;
 use corelog_types::{ApiError, TopicPartition};
 
 use super::parts;
+use crate::access::Access;
 use crate::native::server::Server;
 
 pub(in crate::native) async fn handle(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let mut partitions = Vec::new();
@@ -27,7 +30,10 @@ pub(in crate::native) async fn handle(
                 partition,
             };
             let outcome = match seen.insert(id) {
-                true => server.router.describe_producers(id).await.result,
+                true => match access.check_topic_id(Operation::Read, topic_id) {
+                    Ok(()) => server.router.describe_producers(id).await.result,
+                    Err(denial) => Err(denial),
+                },
                 false => Err(ApiError::new(
                     ErrorCode::InvalidRequest,
                     "the request names the partition twice",

@@ -14,11 +14,13 @@ use corelog_types::ApiError;
 use futures_util::{StreamExt, stream};
 
 use super::parts;
+use crate::access::Access;
 use crate::native::server::Server;
 use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe, is_open};
 
 pub(in crate::native) async fn handle(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let mut seen = HashSet::new();
@@ -27,7 +29,7 @@ pub(in crate::native) async fn handle(
     let asked = asked.map(|id| (id, seen.len() < DESCRIBED_MAX && seen.insert(id)));
     let transactions = stream::iter(asked).map(async |(id, is_described)| {
         let outcome = match is_described {
-            true => describe(&server.router, id).await,
+            true => describe(&access, id).await,
             false => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("a request names at most {DESCRIBED_MAX} transactional ids, each once"),

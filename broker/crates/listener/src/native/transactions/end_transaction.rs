@@ -10,10 +10,12 @@ use corelog_runtime::Instant;
 use corelog_types::{ProducerIdAndEpoch, TransactionVersion};
 
 use super::{next_producer_epoch, parts};
+use crate::access::Access;
 use crate::native::server::Server;
 
 pub(in crate::native) async fn handle(
     server: Rc<Server>,
+    access: Rc<Access>,
     accepted_at: Instant,
     request: EndTransactionRequest,
 ) -> EndTransactionResponse {
@@ -26,7 +28,7 @@ pub(in crate::native) async fn handle(
         transaction_version: TransactionVersion::V2,
         accepted_at,
     };
-    let (outcome, hint) = next_producer_epoch(&server, &request.transactional_id, command).await;
+    let (outcome, hint) = next_producer_epoch(&access, &request.transactional_id, command).await;
     let (producer, error, error_message) = parts(&server, outcome);
     EndTransactionResponse {
         error,

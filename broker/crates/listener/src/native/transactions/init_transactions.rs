@@ -9,10 +9,12 @@ use corelog_runtime::Instant;
 use corelog_types::ProducerIdAndEpoch;
 
 use super::{next_producer_epoch, parts};
+use crate::access::Access;
 use crate::native::server::Server;
 
 pub(in crate::native) async fn handle(
     server: Rc<Server>,
+    access: Rc<Access>,
     accepted_at: Instant,
     request: InitTransactionsRequest,
 ) -> InitTransactionsResponse {
@@ -23,7 +25,7 @@ pub(in crate::native) async fn handle(
         timeout_ms: i32::try_from(request.timeout_ms).unwrap_or(i32::MAX),
         accepted_at,
     };
-    let (outcome, hint) = next_producer_epoch(&server, &request.transactional_id, command).await;
+    let (outcome, hint) = next_producer_epoch(&access, &request.transactional_id, command).await;
     let (producer, error, error_message) = parts(&server, outcome);
     InitTransactionsResponse {
         error,

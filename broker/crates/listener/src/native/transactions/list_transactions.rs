@@ -7,11 +7,13 @@ use corelog_protocol::native::messages::{
 };
 
 use super::parts;
+use crate::access::Access;
 use crate::native::server::Server;
 use crate::transactions::{Filter, is_open, list};
 
 pub(in crate::native) async fn handle(
     server: Rc<Server>,
+    access: Rc<Access>,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
     let filter = Filter {
@@ -20,7 +22,7 @@ pub(in crate::native) async fn handle(
         older_than_ms: request.open_longer_than_ms,
         pattern: request.id_pattern.as_deref(),
     };
-    let (found, error, error_message) = parts(&server, list(&server.router, &filter).await);
+    let (found, error, error_message) = parts(&server, list(&access, &filter).await);
     let found = found.into_iter().flatten();
     let found = found.filter(|it| request.open_longer_than_ms.is_none() || is_open(it));
     let listed = found.map(|it| ListedTransaction {

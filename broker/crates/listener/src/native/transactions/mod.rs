@@ -22,11 +22,13 @@ pub(super) use list_transactions::handle as list;
 use corelog_coordinator::transaction::Command;
 use corelog_protocol::{ErrorCode, RouteHint};
 use corelog_runtime::Instant;
+use corelog_security::Operation;
 use corelog_types::{
     ApiError, ProducerIdAndEpoch, TransactionVersion, TransactionalId, TransactionalProducer,
 };
 
 use super::server::Server;
+use crate::access::Access;
 use crate::transactions::producer_of;
 
 /// Identifies the sender of a transactional produce or offset commit. `accepted_at` is its
@@ -45,13 +47,14 @@ pub(super) fn txn_producer(
 /// Sends a command to the coordinator. Returns the producer's new id and epoch, and a routing hint
 /// if the coordinator is elsewhere.
 async fn next_producer_epoch(
-    server: &Server,
+    access: &Access,
     transactional_id: &str,
     command: Command,
 ) -> (Result<ProducerIdAndEpoch, ApiError>, Option<RouteHint>) {
-    match TransactionalId::try_from(transactional_id) {
+    let authorized = access.check_transactional_id(Operation::Write, transactional_id);
+    match authorized.and_then(|()| TransactionalId::try_from(transactional_id)) {
         Ok(id) => {
-            let reply = server.router.transaction(id, command).await;
+            let reply = access.router().transaction(id, command).await;
             (reply.result.map(producer_of), reply.hint)
         }
         Err(rejection) => (Err(rejection), None),

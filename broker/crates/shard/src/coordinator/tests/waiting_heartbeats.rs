@@ -53,6 +53,7 @@ impl Member {
             subscribed_topic_names: joins.then(|| [OFFSETS_TOPIC.to_owned()].into()),
             subscribed_topic_regex: None,
             server_assignor: None,
+            requester: None,
             owned,
             classic: None,
         }

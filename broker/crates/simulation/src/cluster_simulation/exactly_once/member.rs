@@ -110,6 +110,7 @@ impl Member {
             subscribed_topic_names: Some([Topic::Input.name().to_owned()].into()),
             subscribed_topic_regex: None,
             server_assignor: None,
+            requester: None,
             owned: Some(owned.collect::<Partitions>()),
             classic: None,
         };

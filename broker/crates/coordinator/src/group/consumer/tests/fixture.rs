@@ -139,6 +139,7 @@ pub(super) fn heartbeat_with(member: &str, epoch: HeartbeatEpoch) -> Heartbeat {
         subscribed_topic_names: None,
         subscribed_topic_regex: None,
         server_assignor: None,
+        requester: None,
         owned: None,
         classic: None,
     }

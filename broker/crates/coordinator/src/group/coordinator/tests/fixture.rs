@@ -81,6 +81,7 @@ pub(super) fn join(member: &str, topics: &[&str]) -> Heartbeat {
         subscribed_topic_names: Some(topics.iter().map(|&name| name.to_owned()).collect()),
         subscribed_topic_regex: None,
         server_assignor: None,
+        requester: None,
         owned: Some(Partitions::new()),
         classic: None,
     }

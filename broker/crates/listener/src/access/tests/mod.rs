@@ -1,0 +1,7 @@
+//! Both listeners on a simulated machine, whose ACLs and quotas change.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod fixture;
+mod quotas;
+mod withdrawal;
