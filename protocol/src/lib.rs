@@ -46,6 +46,9 @@ pub mod sasl;
 pub mod security;
 #[cfg(feature = "serde")]
 mod serde_values;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub mod tls;
 mod topic_id;
 
 pub use error_code::ErrorCode;
