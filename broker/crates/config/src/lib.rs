@@ -28,6 +28,7 @@ mod kafka;
 mod layers;
 mod listen_address;
 mod listeners;
+mod printing;
 mod process_roles;
 mod properties;
 mod quorum;
@@ -35,6 +36,7 @@ mod secret;
 mod suggestion;
 mod table;
 mod topic_config;
+mod validation;
 mod value;
 
 #[cfg(test)]
@@ -42,7 +44,7 @@ mod tests;
 
 pub use allowed::Allowed;
 pub use assignors::{Assignor, Assignors};
-pub use broker_config::{BrokerConfig, KAFKA_NODES_PER_BROKER, is_cluster_id};
+pub use broker_config::{BrokerConfig, KAFKA_NODES_PER_BROKER};
 pub use byte_size::ByteSize;
 pub use changeable::{
     CLEANER_BACKOFF, ClientMetricsConfig, FOLLOWER_THROTTLE, GroupConfig, LEADER_THROTTLE,
@@ -66,3 +68,4 @@ pub use table::{InvalidValue, Key};
 pub use topic_config::{
     CleanupPolicy, CompressionType, MIN_IN_SYNC, THROTTLED_REPLICAS, TopicConfig, TopicConfigError,
 };
+pub use validation::is_cluster_id;
