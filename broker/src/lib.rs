@@ -19,10 +19,11 @@ pub mod metadata_copy;
 pub mod config {
     pub use corelog_config::{
         Allowed, Assignor, Assignors, BrokerConfig, ByteSize, CLEANER_BACKOFF, Chosen,
-        CleanupPolicy, ClientMetricsConfig, ClusterNodes, ClusterNodesError, CompressionType,
-        ConfigDescription, ConfigError, ConfigLayers, ConnectionOverrides, Contradiction, Cores,
-        CoresError, Endpoints, GroupConfig, InvalidValue, Key, ListenAddress, Origin, ProcessRoles,
-        Secret, SettingError, Settings, TopicConfig, TopicConfigError, ValueSource, ValueType,
+        CleanupPolicy, ClientAuth, ClientMetricsConfig, ClusterNodes, ClusterNodesError,
+        CompressionType, ConfigDescription, ConfigError, ConfigLayers, ConnectionOverrides,
+        Contradiction, Cores, CoresError, Endpoints, GroupConfig, InvalidValue, Key, ListenAddress,
+        Origin, ProcessRoles, SaslMechanisms, Secret, SecurityProtocol, SecurityProtocols,
+        SettingError, Settings, TopicConfig, TopicConfigError, ValueSource, ValueType,
     };
 }
 

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -5,8 +6,9 @@ use corelog_protocol::BrokerId;
 
 use super::table::config_table;
 use super::{
-    Allowed, Assignors, ByteSize, Chosen, ClusterNodes, ConnectionOverrides, Cores, Endpoints,
-    ListenAddress, ProcessRoles, Secret, TopicConfig,
+    Allowed, Assignors, ByteSize, Chosen, ClientAuth, ClusterNodes, ConnectionOverrides, Cores,
+    Endpoints, ListenAddress, ProcessRoles, SaslMechanisms, Secret, SecurityProtocol,
+    SecurityProtocols, TopicConfig,
 };
 
 /// Kafka's group timeouts are 32-bit.
@@ -73,7 +75,7 @@ config_table! {
             advertised_listeners: Endpoints = Endpoints::default(),
             Endpoints::ALLOWED;
 
-        /// Each listener's security protocol. Those in use must have PLAINTEXT.
+        /// Each listener's security protocol.
         "listener.security.protocol.map" =>
             listener_security_protocol_map: Option<String> = None,
             Allowed::OptionalText("`NAME:PROTOCOL`, separated by commas");
@@ -170,6 +172,11 @@ config_table! {
             cluster_secret: Option<Secret> = None,
             Allowed::OptionalText("a text that nobody guesses, such as 32 random letters");
 
+        /// Also accepted while a rolling restart changes `cluster.secret`.
+        "cluster.secret.previous" =>
+            cluster_secret_previous: Option<Secret> = None,
+            Allowed::OptionalText("the old secret, `none` if there was none");
+
         /// A `broker` holds partitions and serves clients; a `controller` may vote on the metadata.
         "process.roles" =>
             process_roles: ProcessRoles = ProcessRoles::Both,
@@ -185,6 +192,141 @@ config_table! {
         "peer.advertised" =>
             peer_advertised: Option<ListenAddress> = None,
             Allowed::OptionalText("HOST:PORT");
+
+        /// What the ports accept from clients, unless a listener has its own protocol. If not set,
+        /// PLAINTEXT, and `listen` follows the inter-broker listener.
+        "security.protocols" =>
+            security_protocols: Option<SecurityProtocols> = None,
+            SecurityProtocols::ALLOWED;
+
+        /// Replaces `security.protocols` for Kafka clients.
+        "kafka.security.protocols" =>
+            kafka_security_protocols: Option<SecurityProtocols> = None,
+            SecurityProtocols::ALLOWED;
+
+        /// Whether nodes use TLS with each other. With both, they do if the other node can.
+        /// Defaults to what `listen` and the controller listeners use.
+        "peer.security.protocols" =>
+            peer_security_protocols: Option<SecurityProtocols> = None,
+            Allowed::OptionalText("`PLAINTEXT`, `SSL` or both");
+
+        /// The default of `inter.broker.listener.name`.
+        "security.inter.broker.protocol" =>
+            security_inter_broker_protocol: SecurityProtocol = SecurityProtocol::Plaintext,
+            SecurityProtocol::ALLOWED;
+
+        /// This node's certificate chain and unencrypted private key, as PEM. Reloaded when it
+        /// changes, like the next two files.
+        "ssl.keystore.location" =>
+            ssl_keystore_location: Option<PathBuf> = None,
+            Allowed::OptionalText("the path of a file");
+
+        /// The private key, if it has a file of its own.
+        "ssl.key.location" =>
+            ssl_key_location: Option<PathBuf> = None,
+            Allowed::OptionalText("the path of a file");
+
+        /// The authorities that sign the certificates of clients and other nodes, as PEM.
+        "ssl.truststore.location" =>
+            ssl_truststore_location: Option<PathBuf> = None,
+            Allowed::OptionalText("the path of a file");
+
+        /// Whether clients that use `SSL` present a certificate.
+        "ssl.client.auth" =>
+            ssl_client_auth: ClientAuth = ClientAuth::None,
+            ClientAuth::ALLOWED;
+
+        /// Turns a certificate's subject into a user name, as in Kafka.
+        "ssl.principal.mapping.rules" =>
+            ssl_principal_mapping_rules: String = "DEFAULT".to_owned(),
+            Allowed::Text("`RULE:pattern/replacement/[LU]` or `DEFAULT`, separated by commas");
+
+        /// Restricts the TLS versions.
+        "ssl.enabled.protocols" =>
+            ssl_enabled_protocols: Option<String> = None,
+            Allowed::OptionalText("`TLSv1.2`, `TLSv1.3` or both");
+
+        /// Restricts the cipher suites, which are those with AES-GCM or ChaCha20 and forward
+        /// secrecy.
+        "ssl.cipher.suites" =>
+            ssl_cipher_suites: Option<String> = None,
+            Allowed::OptionalText("IANA names, separated by commas");
+
+        /// The mechanisms of the ports that use SASL.
+        "sasl.enabled.mechanisms" =>
+            sasl_enabled_mechanisms: SaslMechanisms = SaslMechanisms::default(),
+            SaslMechanisms::ALLOWED;
+
+        /// The largest request of a client that has yet to authenticate.
+        "sasl.server.max.receive.size" =>
+            sasl_server_max_receive_size: ByteSize = ByteSize::kib(64),
+            Allowed::bytes(ByteSize::kib(1), ByteSize::mib(16));
+
+        /// Where the keys that sign OAUTHBEARER tokens are published.
+        "sasl.oauthbearer.jwks.endpoint.url" =>
+            sasl_oauthbearer_jwks_endpoint_url: Option<String> = None,
+            Allowed::OptionalText("an `https:` or `file:` URL");
+
+        /// How often those keys are fetched again.
+        "sasl.oauthbearer.jwks.endpoint.refresh.ms" =>
+            sasl_oauthbearer_jwks_endpoint_refresh: Duration = Duration::from_secs(3600),
+            Allowed::millis(1_000, i32::MAX as u64);
+
+        /// The `iss` claim that a token must have.
+        "sasl.oauthbearer.expected.issuer" =>
+            sasl_oauthbearer_expected_issuer: Option<String> = None,
+            Allowed::OptionalText("a text");
+
+        /// A token's `aud` claim must have one of these.
+        "sasl.oauthbearer.expected.audience" =>
+            sasl_oauthbearer_expected_audience: Option<String> = None,
+            Allowed::OptionalText("names, separated by commas");
+
+        /// The claim that holds the user name.
+        "sasl.oauthbearer.sub.claim.name" =>
+            sasl_oauthbearer_sub_claim_name: String = "sub".to_owned(),
+            Allowed::Text("a name");
+
+        /// How far the clock of a token's issuer may differ from the broker's.
+        "sasl.oauthbearer.clock.skew.seconds" =>
+            sasl_oauthbearer_clock_skew_seconds: u32 = 30,
+            Allowed::integer(0, 86_400);
+
+        /// A SASL client must authenticate again within this time (KIP-368). 0: only before its
+        /// token expires.
+        "connections.max.reauth.ms" =>
+            connections_max_reauth: Duration = Duration::ZERO,
+            Allowed::millis(0, i64::MAX as u64);
+
+        /// The delay of the response to a failed authentication.
+        "connection.failed.authentication.delay.ms" =>
+            connection_failed_authentication_delay: Duration = Duration::from_millis(100),
+            Allowed::millis(0, 600_000);
+
+        /// Users to create at startup, if the cluster has none.
+        "users.initial.file" =>
+            users_initial_file: Option<PathBuf> = None,
+            Allowed::OptionalText("the path of a file");
+
+        /// The principals that no ACL restricts.
+        "super.users" =>
+            super_users: Option<String> = None,
+            Allowed::OptionalText("`User:NAME`, separated by semicolons");
+
+        /// Whether a resource without any ACL is open to everybody.
+        "allow.everyone.if.no.acl.found" =>
+            allow_everyone_if_no_acl_found: bool = false,
+            Allowed::Boolean;
+
+        /// Enforces ACLs even if `listen` accepts PLAINTEXT, until `corelog acl mode` sets a mode.
+        "authorizer.class.name" =>
+            authorizer_class_name: Option<String> = None,
+            Allowed::OptionalText("the full name of Kafka's `StandardAuthorizer`");
+
+        /// The audit log. If not set, its lines go to the broker's log.
+        "audit.file" =>
+            audit_file: Option<PathBuf> = None,
+            Allowed::OptionalText("the path of a file");
 
         /// This broker's rack or zone, for replica placement and follower reads.
         "broker.rack" =>
@@ -394,7 +536,7 @@ config_table! {
             max_connection_creation_rate: usize = i32::MAX as usize,
             Allowed::integer(1, i32::MAX as i64);
 
-        /// The timeout for a new connection's first frame.
+        /// The timeout for a new connection's TLS handshake, first frame and authentication.
         "connection.hello.timeout.ms" =>
             connection_hello_timeout: Duration = Duration::from_secs(10),
             Allowed::millis(10, 600_000);
@@ -621,6 +763,9 @@ config_table! {
         /// What a listener with an empty host advertises. Startup looks it up.
         #[doc(hidden)]
         machine_name: String = String::new();
+        /// The settings that begin with `listener.name.`, by their names in lower case.
+        #[doc(hidden)]
+        listener_overrides: BTreeMap<String, String> = BTreeMap::new();
         /// Which settings were set explicitly.
         chosen: Chosen = Chosen::default();
     }

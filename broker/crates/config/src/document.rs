@@ -40,7 +40,7 @@ as any invalid value does. The variables that Kubernetes makes for services are 
 ";
 
 /// The page's sections. A broker setting goes into the first that lists its name or a prefix of it.
-const AREAS: [(&str, &[&str]); 13] = [
+const AREAS: [(&str, &[&str]); 14] = [
     (
         "Addresses",
         &[
@@ -99,6 +99,19 @@ const AREAS: [(&str, &[&str]); 13] = [
     ),
     ("Groups and their offsets", &["offset", "group."]),
     ("Transactions", &["transaction"]),
+    (
+        "Security",
+        &[
+            "security.",
+            "ssl.",
+            "sasl.",
+            "users.",
+            "super.",
+            "allow.",
+            "authorizer.",
+            "audit.",
+        ],
+    ),
     ("Metrics", &["metrics."]),
 ];
 

@@ -19,7 +19,21 @@ pub(crate) fn names() -> impl Iterator<Item = &'static str> {
 }
 
 pub(crate) fn is_setting(name: &str) -> bool {
-    patterns().any(|pattern| matches(pattern, name))
+    is_for_security(name) || patterns().any(|pattern| matches(pattern, name))
+}
+
+/// Whether Kafka reads the setting only for a secured listener or an authorizer. Some are rows.
+pub(crate) fn is_for_security(name: &str) -> bool {
+    const PATTERNS: [&str; 7] = [
+        "allow.everyone.if.no.acl.found",
+        "connection.failed.authentication.delay.ms",
+        "connections.max.reauth.ms",
+        "listener.name.*",
+        "sasl.*",
+        "ssl.*",
+        "super.users",
+    ];
+    PATTERNS.iter().any(|it| matches(it, name)) && unsupported::find(name).is_none()
 }
 
 /// A pattern may have one `*`, which stands for any text.

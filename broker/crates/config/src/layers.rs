@@ -4,6 +4,7 @@
 pub(crate) mod environment;
 mod file;
 mod roles;
+mod security;
 #[cfg(test)]
 mod tests;
 
@@ -72,6 +73,8 @@ pub struct ConfigLayers {
     /// The entries that ask for a setting not to be 0.
     switched_on: BTreeMap<&'static str, Entry>,
     without_effect: BTreeSet<String>,
+    /// By name. They count only if the broker turns out to be secured.
+    security_errors: BTreeMap<String, ConfigError>,
     warnings: Vec<String>,
 }
 
@@ -120,10 +123,12 @@ impl ConfigLayers {
         };
         self.warnings
             .extend(ranges::reconcile(&mut self.config, is_kafkas));
+        let expects_controllers = is_kafkas("controller.listener.names");
         self.config.derive_cluster_nodes();
+        self.check_security_entries()?;
         self.config.validate()?;
         // Unknown names are passed over, so a misspelt list would make each node a cluster.
-        if is_kafkas("controller.listener.names") && !self.config.lists_nodes() {
+        if expects_controllers && !self.config.lists_nodes() {
             let what = "`controller.listener.names` is set, and no controller is listed: set \
                         `controller.quorum.voters`, or check its spelling";
             return Err(ConfigError::Contradiction { what: what.into() });
@@ -169,6 +174,14 @@ impl ConfigLayers {
     }
 
     fn set(&mut self, entry: &Entry) -> Result<(), ConfigError> {
+        if kafka::is_for_security(&entry.name) {
+            self.set_security(entry);
+            return Ok(());
+        }
+        self.set_now(entry)
+    }
+
+    fn set_now(&mut self, entry: &Entry) -> Result<(), ConfigError> {
         if entry.is_ignored_by_kafka() {
             self.without_effect.insert(entry.name.clone());
             return Ok(());
@@ -352,7 +365,7 @@ impl Entry {
 impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.name.as_str() {
-            name @ "cluster.secret" => write!(f, "`{name}` ({})", self.origin),
+            name if BrokerConfig::is_sensitive(name) => write!(f, "`{name}` ({})", self.origin),
             name => write!(f, "`{name}={}` ({})", self.value, self.origin),
         }
     }

@@ -33,6 +33,7 @@ mod process_roles;
 mod properties;
 mod quorum;
 mod secret;
+mod security;
 mod suggestion;
 mod table;
 mod topic_config;
@@ -64,6 +65,7 @@ pub use listen_address::ListenAddress;
 pub use listeners::{Listener, PLAINTEXT};
 pub use process_roles::ProcessRoles;
 pub use secret::Secret;
+pub use security::{ClientAuth, PortSecurity, SaslMechanisms, SecurityProtocol, SecurityProtocols};
 pub use table::{InvalidValue, Key};
 pub use topic_config::{
     CleanupPolicy, CompressionType, MIN_IN_SYNC, THROTTLED_REPLICAS, TopicConfig, TopicConfigError,

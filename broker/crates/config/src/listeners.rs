@@ -9,7 +9,7 @@ use super::endpoints::items;
 use super::host::{is_loopback, is_wildcard, unbracketed};
 use super::{BrokerConfig, Endpoints, ListenAddress};
 
-/// The only security protocol, and the name of Kafka's default listener.
+/// The name of Kafka's default listener.
 pub const PLAINTEXT: &str = "PLAINTEXT";
 
 /// One listener, with all defaults applied.
@@ -208,11 +208,11 @@ impl BrokerConfig {
     }
 
     /// `None` if no Kafka listener has a name.
-    fn inter_broker_listener(&self) -> Option<Listener<'_>> {
+    pub(super) fn inter_broker_listener(&self) -> Option<Listener<'_>> {
         let wanted = self
             .inter_broker_listener_name
             .as_deref()
-            .unwrap_or(PLAINTEXT);
+            .unwrap_or(self.security_inter_broker_protocol.name());
         let listeners = self.listeners_for_kafka();
         let is_wanted = |name: &str| name.eq_ignore_ascii_case(wanted);
         let found = listeners.iter().find(|it| it.name.is_some_and(is_wanted));
@@ -222,7 +222,7 @@ impl BrokerConfig {
             .copied()
     }
 
-    fn controller_names(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn controller_names(&self) -> impl Iterator<Item = &str> {
         items(
             self.controller_listener_names
                 .as_deref()

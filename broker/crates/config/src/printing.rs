@@ -4,7 +4,7 @@ use super::secret::HIDDEN;
 use super::{BrokerConfig, TopicConfig};
 
 impl BrokerConfig {
-    /// Every setting in force but the secret, as a configuration file.
+    /// Every setting in force but the secrets, as a configuration file.
     pub fn to_toml(&self) -> String {
         let broker = Self::KEYS.iter().map(|key| (key.name, key.get(self)));
         let topics = TopicConfig::KEYS
@@ -28,6 +28,8 @@ impl BrokerConfig {
                 false => format!("{name} = {value}\n"),
             }
         };
-        broker.chain(topics).map(line).collect()
+        let overrides = self.listener_overrides.iter();
+        let overrides = overrides.map(|(name, value)| line((name, value.clone())));
+        broker.chain(topics).map(line).chain(overrides).collect()
     }
 }

@@ -41,7 +41,9 @@ impl BrokerConfig {
     #[doc(hidden)]
     pub fn port_for_unlisted_nodes(&self) -> Option<u16> {
         let listener = self.controller_listener()?;
-        (self.listed_controllers() > 0 && self.cluster_secret.is_none()).then_some(listener.port)
+        let needs_no_secret =
+            self.cluster_secrets().contains(&None) && !self.requires_cluster_secret();
+        (self.listed_controllers() > 0 && needs_no_secret).then_some(listener.port)
     }
 
     /// Whether `controller.quorum.bootstrap.servers` names this node's controller listener alone.

@@ -741,7 +741,7 @@ proptest! {
     #[test]
     fn any_text_is_rejected_or_read_back(value in any_value()) {
         // The secret is never written.
-        for key in BrokerConfig::KEYS.iter().filter(|key| key.name != "cluster.secret") {
+        for key in BrokerConfig::KEYS.iter().filter(|key| !BrokerConfig::is_sensitive(key.name)) {
             let mut config = BrokerConfig::default();
             if key.set(&mut config, &value).is_ok() {
                 let mut again = BrokerConfig::default();

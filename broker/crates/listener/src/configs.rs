@@ -49,12 +49,9 @@ pub(crate) fn kafka_configs(
         ),
         number("log.roll.hours", "log.roll.ms", hours("log.roll.ms")),
         number("node.id", "broker.id", config.broker_id.to_string()),
-        always("authorizer.class.name", ""),
         always("group.consumer.migration.policy", "bidirectional"),
         always("group.coordinator.rebalance.protocols", "classic,consumer"),
         always("remote.log.storage.system.enable", "false"),
-        always("sasl.enabled.mechanisms", ""),
-        always("security.inter.broker.protocol", "PLAINTEXT"),
     ]
 }
 

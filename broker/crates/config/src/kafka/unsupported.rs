@@ -9,21 +9,11 @@ pub(crate) struct Unsupported {
 
 pub(crate) const ALL: &[Unsupported] = &[
     Unsupported {
-        names: &["authorizer.class.name"],
-        accepted: None,
-        reason: "there are no ACLs, so every client would have all rights",
-    },
-    Unsupported {
         names: &["principal.builder.class"],
         accepted: Some(
             "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
         ),
-        reason: "clients are not authenticated",
-    },
-    Unsupported {
-        names: &["security.inter.broker.protocol"],
-        accepted: Some("PLAINTEXT"),
-        reason: "there is no TLS or SASL between nodes, which `cluster.secret` authenticates",
+        reason: "Java classes cannot be loaded, so users would have other names",
     },
     Unsupported {
         names: &[

@@ -79,17 +79,13 @@ pub(crate) const ALL: &[&str] = &[
     "metrics.recording.level",
     "metrics.sample.window.ms",
     "telemetry.max.bytes",
-    // Kafka too reads these only for a secured listener or an authorizer, which are refused.
-    "allow.everyone.if.no.acl.found",
-    "connection.failed.authentication.delay.ms",
-    "connections.max.reauth.ms",
+    // Kerberos, JAAS and Java's keystores. The tables' rows take precedence over these patterns.
     "delegation.token.*",
     "listener.name.*",
     "password.encoder.*",
     "sasl.*",
     "security.providers",
     "ssl.*",
-    "super.users",
     // Details of features that are missing, and whose use fails with an error.
     "config.providers.*",
     "errors.deadletterqueue.*",

@@ -268,7 +268,10 @@ fn a_promise_that_cannot_be_kept_is_refused_with_the_reason() {
 
 #[test]
 fn no_name_is_both_corelogs_and_only_kafkas() {
-    assert_eq!(key_names().find(|name| kafka::is_setting(name)), None);
+    assert_eq!(
+        key_names().find(|name| kafka::is_setting(name) && !kafka::is_for_security(name)),
+        None
+    );
     for synonym in synonyms::ALL {
         assert!(key_names().any(|name| name == synonym.key));
     }

@@ -5,9 +5,7 @@ use std::ops::Range;
 
 use super::{Listener, PLAINTEXT, binds_all};
 use crate::endpoints::items;
-use crate::{BrokerConfig, ConfigError, host};
-
-const SECURITY_PROTOCOLS: [&str; 4] = [PLAINTEXT, "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+use crate::{BrokerConfig, ConfigError, SecurityProtocol, host};
 
 /// Kafka refuses every listener without a protocol. Here it is PLAINTEXT, unless its name has one
 /// of these.
@@ -53,7 +51,7 @@ impl BrokerConfig {
         Ok(())
     }
 
-    fn security_protocols(&self) -> Result<BTreeMap<String, String>, String> {
+    pub(crate) fn protocol_map(&self) -> Result<BTreeMap<String, SecurityProtocol>, String> {
         let mut protocols = BTreeMap::new();
         for item in items(
             self.listener_security_protocol_map
@@ -63,8 +61,8 @@ impl BrokerConfig {
             let (name, protocol) = item.split_once(':').unwrap_or_default();
             let [name, protocol] = [name, protocol].map(|it| it.trim().to_ascii_uppercase());
             if !host::is_label(&name)
-                || !SECURITY_PROTOCOLS.contains(&&*protocol)
-                || protocols.insert(name, protocol).is_some()
+                || SecurityProtocol::named(&protocol)
+                    .is_none_or(|it| protocols.insert(name, it).is_some())
             {
                 return Err(format!(
                     "`listener.security.protocol.map` cannot have `{item}`: give each name once, as in \
@@ -77,37 +75,33 @@ impl BrokerConfig {
 
     /// Only listeners in use count: Kafka's stock map lists every protocol.
     fn check_security_protocols(&self) -> Result<(), String> {
-        let protocols = self.security_protocols()?;
+        let protocols = self.protocol_map()?;
+        let for_kafka = self.kafka_security_protocols.or(self.security_protocols);
         let kafka = self.listeners_for_kafka().into_iter();
-        let names = kafka.map(|it| it.name.unwrap_or(PLAINTEXT));
-        let names = names.chain(self.native_listeners.iter().map(|(name, _)| name));
-        for name in names.chain(self.controller_names()) {
+        let kafka = kafka.map(|it| (it.name.unwrap_or(PLAINTEXT), for_kafka));
+        let native = self.native_listeners.iter().map(|(name, _)| name);
+        let native = native.chain(self.controller_names());
+        for (name, default) in kafka.chain(native.map(|name| (name, self.security_protocols))) {
             let name = name.to_ascii_uppercase();
-            let protocol = match protocols.get(&name) {
-                Some(protocol) => protocol,
-                None if SECURITY_PROTOCOLS.contains(&&*name) => &name,
-                None if SECURITY_WORDS.iter().any(|word| name.contains(word)) => {
-                    return Err(format!(
-                        "listener {name} has no security protocol, and Corelog has neither TLS nor SASL: \
-                         remove it, or set {name}:PLAINTEXT in `listener.security.protocol.map` if the \
-                         network is trusted"
-                    ));
-                }
-                // Its entry may be a misspelt one that asks for encryption.
-                None if protocols
-                    .iter()
-                    .any(|(key, it)| it != PLAINTEXT && it != key) =>
-                {
-                    return Err(format!(
-                        "listener {name} is not in `listener.security.protocol.map`: add {name}:PLAINTEXT"
-                    ));
-                }
-                None => continue,
-            };
-            if protocol != PLAINTEXT {
+            if default.is_some()
+                || protocols.contains_key(&name)
+                || SecurityProtocol::named(&name).is_some()
+            {
+                continue;
+            }
+            if SECURITY_WORDS.iter().any(|word| name.contains(word)) {
                 return Err(format!(
-                    "listener {name} uses {protocol}, but Corelog has neither TLS nor SASL: remove it, or \
-                     set {name}:PLAINTEXT in `listener.security.protocol.map` if the network is trusted"
+                    "listener {name} has no security protocol: give it one in \
+                     `listener.security.protocol.map`, as in {name}:SASL_SSL"
+                ));
+            }
+            // Its entry may be a misspelt one that asks for encryption.
+            if protocols
+                .iter()
+                .any(|(key, it)| ![PLAINTEXT, key].contains(&it.name()))
+            {
+                return Err(format!(
+                    "listener {name} is not in `listener.security.protocol.map`: add it with its protocol"
                 ));
             }
         }

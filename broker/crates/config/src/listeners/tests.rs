@@ -110,18 +110,18 @@ fn settings_that_cannot_work_are_rejected_with_the_reason() {
         (&*format!("listeners={}", too_many.join(",")), "up to 32"),
         ("listeners=a:1", "NAME://HOST:PORT"),
         ("listeners=A://:1,a://:2", "no name twice"),
-        ("listeners=SSL://:1", "SSL uses SSL"),
+        ("listeners=SSL://:1", "need a certificate"),
         (
             "native.listeners=A://:1 listener.security.protocol.map=a:sasl_ssl",
-            "A uses SASL_SSL",
+            "need a certificate",
         ),
         (
             "controller.listener.names=C listener.security.protocol.map=C:SSL",
-            "C uses SSL",
+            "need a certificate",
         ),
         (
             "listener.security.protocol.map=PLAINTEXT:SSL",
-            "PLAINTEXT uses SSL",
+            "need a certificate",
         ),
         (
             "listeners=OUT://:1 listener.security.protocol.map=OUTT:SSL",

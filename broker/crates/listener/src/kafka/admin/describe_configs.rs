@@ -166,13 +166,14 @@ fn result(
     with_synonyms: bool,
 ) -> DescribeConfigsResourceResult<'_> {
     let is = &setting.is;
+    let is_sensitive = corelog_config::BrokerConfig::is_sensitive(is.name);
     DescribeConfigsResourceResult {
         name: is.name,
-        value: Some(&is.value),
+        value: (!is_sensitive).then_some(&is.value),
         read_only: is.read_only,
         config_source: settings::source(resource_type, is.source),
-        is_sensitive: false,
-        synonyms: match with_synonyms {
+        is_sensitive,
+        synonyms: match with_synonyms && !is_sensitive {
             true => synonyms(setting, resource_type).collect(),
             false => Vec::new(),
         },

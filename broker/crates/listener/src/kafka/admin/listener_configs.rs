@@ -14,7 +14,9 @@ pub(super) fn fill_in(context: &RequestContext, settings: &mut [ConfigDescriptio
     for listener in config.listeners_for_kafka() {
         let name = listener.name.unwrap_or(PLAINTEXT);
         bound.push(format!("{name}://{}", listener.address()));
-        protocols.push(format!("{name}:{PLAINTEXT}"));
+        // Kafka's map has one protocol for each listener.
+        let accepted = config.kafka_port_security(listener.name).protocols;
+        protocols.extend(accepted.names().last().map(|it| format!("{name}:{it}")));
         advertised.extend(broker.kafka_listener(listener.name).and_then(|kafka| {
             let host = context.connection.local_address.host(broker, &kafka.host);
             let address = ListenAddress::new(host.trim_matches(['[', ']']), *kafka.ports.first()?);

@@ -1,0 +1,190 @@
+//! Derives each port's security protocols and authentication from the settings.
+//! `broker/docs/tls.md` states the rules. No I/O.
+
+mod checks;
+#[cfg(test)]
+mod tests;
+mod values;
+
+pub use values::{ClientAuth, SaslMechanisms, SecurityProtocol, SecurityProtocols};
+
+use super::value::ConfigValue;
+use super::{BrokerConfig, Listener, PLAINTEXT, Secret};
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+/// The settings that `listener.name.NAME.` may precede.
+pub(crate) const PER_LISTENER: [&str; 2] = [CLIENT_AUTH, MECHANISMS];
+
+/// The value of `cluster.secret.previous` for a cluster that had no secret.
+const NO_SECRET: &[u8] = b"none";
+
+/// How the clients of one listener connect and authenticate.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PortSecurity {
+    pub protocols: SecurityProtocols,
+    /// For the clients that use `SSL`.
+    pub client_auth: ClientAuth,
+    /// What the TLS handshake demands, before it is known whether SASL or a node's proof follows.
+    pub handshake_auth: ClientAuth,
+    pub mechanisms: SaslMechanisms,
+}
+
+impl PortSecurity {
+    pub fn admits_anonymous(&self) -> bool {
+        self.protocols.contains(SecurityProtocol::Plaintext)
+            || (self.protocols.contains(SecurityProtocol::Ssl)
+                && self.client_auth != ClientAuth::Required)
+    }
+}
+
+#[doc(hidden)]
+impl BrokerConfig {
+    /// `None` is `kafka.listen`.
+    pub fn kafka_port_security(&self, listener: Option<&str>) -> PortSecurity {
+        let name = listener.unwrap_or(PLAINTEXT);
+        let default = self.kafka_security_protocols.or(self.security_protocols);
+        let mut port = self.port_security(Some(name), self.protocols_of(name, default));
+        // As in Kafka, only the listener's own setting applies to SASL_SSL (KIP-684).
+        let applies_to_all = !port.protocols.contains(SecurityProtocol::SaslSsl)
+            || self
+                .overridden::<ClientAuth>(Some(name), CLIENT_AUTH)
+                .is_some();
+        if port.protocols.has_tls() && applies_to_all {
+            port.handshake_auth = port.client_auth;
+        }
+        port
+    }
+
+    /// `None` is `listen`. Kafka's settings do not mention that port, so unless
+    /// `security.protocols` is set, it is as strict as the inter-broker listener.
+    pub fn native_port_security(&self, listener: Option<&str>) -> PortSecurity {
+        match (listener, self.security_protocols) {
+            (Some(name), default) => self.port_security(listener, self.protocols_of(name, default)),
+            (None, Some(protocols)) => self.port_security(None, protocols),
+            (None, None) => {
+                let followed = self.inter_broker_listener().or(self.controller_listener());
+                let name = followed.and_then(|it| it.name).unwrap_or(PLAINTEXT);
+                self.port_security(Some(name), self.protocols_of(name, None))
+            }
+        }
+    }
+
+    /// The Kafka listeners, then the native ones.
+    pub fn client_ports(&self) -> Vec<(Listener<'_>, PortSecurity)> {
+        let kafka = self.listeners_for_kafka().into_iter();
+        let kafka = kafka.map(|it| (it, self.kafka_port_security(it.name)));
+        kafka.chain(self.native_ports()).collect()
+    }
+
+    pub fn native_ports(&self) -> impl Iterator<Item = (Listener<'_>, PortSecurity)> {
+        let native = self.listeners_for_native().into_iter();
+        native.map(|it| (it, self.native_port_security(it.name)))
+    }
+
+    /// The protocols between nodes, of which only the use of TLS counts.
+    pub fn peer_protocols(&self) -> SecurityProtocols {
+        self.peer_security_protocols.unwrap_or_else(|| {
+            let protocols = |name| self.native_port_security(name).protocols;
+            let controllers = self.controller_names().map(|name| protocols(Some(name)));
+            controllers.fold(protocols(None), SecurityProtocols::union)
+        })
+    }
+
+    pub fn uses_tls(&self) -> bool {
+        self.peer_protocols().has_tls() || self.has_port(|it| it.protocols.has_tls())
+    }
+
+    pub fn uses_mechanism(&self, name: &str) -> bool {
+        self.has_port(|it| it.protocols.has_sasl() && it.mechanisms.contains(name))
+    }
+
+    /// Whether any port has TLS or SASL.
+    pub fn is_secured(&self) -> bool {
+        self.uses_tls() || self.has_port(|it| it.protocols.has_sasl())
+    }
+
+    /// Whether ACLs are enforced while the cluster has recorded no mode.
+    pub fn enforces_acls_by_default(&self) -> bool {
+        let protocols = self.native_port_security(None).protocols;
+        self.authorizer_class_name.is_some() || !protocols.contains(SecurityProtocol::Plaintext)
+    }
+
+    /// Whether a node must prove a secret. Otherwise any program at a node's address could act as
+    /// one, and so bypass authentication and ACLs.
+    pub fn requires_cluster_secret(&self) -> bool {
+        let is_closed = |port: PortSecurity| !port.protocols.contains(SecurityProtocol::Plaintext);
+        self.enforces_acls_by_default() || self.native_ports().any(|(_, port)| is_closed(port))
+    }
+
+    /// The current secret, then the previous one if it differs. `None` is the check by address.
+    pub fn cluster_secrets(&self) -> Vec<Option<Secret>> {
+        let previous = self.cluster_secret_previous.clone();
+        let mut secrets = vec![self.cluster_secret.clone()];
+        secrets.extend(
+            previous.map(|it| (!it.as_bytes().eq_ignore_ascii_case(NO_SECRET)).then_some(it)),
+        );
+        secrets.dedup();
+        secrets
+    }
+
+    /// The principals in `super.users`.
+    pub fn super_users(&self) -> impl Iterator<Item = &str> {
+        let all = self.super_users.as_deref().unwrap_or_default().split(';');
+        all.map(str::trim).filter(|it| !it.is_empty())
+    }
+
+    /// Whether a setting's value is never shown.
+    pub fn is_sensitive(name: &str) -> bool {
+        matches!(name, "cluster.secret" | "cluster.secret.previous")
+    }
+}
+
+impl BrokerConfig {
+    fn has_port(&self, is_wanted: impl Fn(&PortSecurity) -> bool) -> bool {
+        self.client_ports().iter().any(|(_, port)| is_wanted(port))
+    }
+
+    /// Kafka's default listener name, and its entry in Kafka's stock map, yield to `default`.
+    fn protocols_of(&self, name: &str, default: Option<SecurityProtocols>) -> SecurityProtocols {
+        let map = self.protocol_map().unwrap_or_default();
+        let name = name.to_ascii_uppercase();
+        let own = map.get(&name).copied().or(SecurityProtocol::named(&name));
+        let own = own.filter(|it| (&*name, *it) != (PLAINTEXT, SecurityProtocol::Plaintext));
+        own.map(SecurityProtocols::from)
+            .or(default)
+            .unwrap_or(SecurityProtocol::Plaintext.into())
+    }
+
+    fn port_security(&self, name: Option<&str>, protocols: SecurityProtocols) -> PortSecurity {
+        let client_auth = self
+            .overridden(name, CLIENT_AUTH)
+            .unwrap_or(self.ssl_client_auth);
+        let asks = protocols.contains(SecurityProtocol::Ssl) && client_auth != ClientAuth::None;
+        PortSecurity {
+            protocols,
+            client_auth,
+            handshake_auth: if asks {
+                ClientAuth::Requested
+            } else {
+                ClientAuth::None
+            },
+            mechanisms: self
+                .overridden(name, MECHANISMS)
+                .unwrap_or(self.sasl_enabled_mechanisms),
+        }
+    }
+
+    fn overridden<T: ConfigValue>(&self, listener: Option<&str>, key: &str) -> Option<T> {
+        let name = override_name(listener?, key);
+        T::parse(
+            self.listener_overrides.get(&name)?,
+            &Self::key(key)?.allowed,
+        )
+    }
+}
+
+pub(crate) fn override_name(listener: &str, key: &str) -> String {
+    format!("listener.name.{}.{key}", listener.to_ascii_lowercase())
+}

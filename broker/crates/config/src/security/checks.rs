@@ -1,0 +1,122 @@
+//! Checks the security settings against each other. Every error includes the remedy.
+
+use super::{CLIENT_AUTH, ClientAuth, SecurityProtocol};
+use crate::BrokerConfig;
+
+const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+impl BrokerConfig {
+    pub(crate) fn check_security(&self) -> Result<(), String> {
+        self.check_tls()?;
+        self.check_nodes()?;
+        self.check_tokens()?;
+        self.check_authorizer()
+    }
+
+    fn check_tls(&self) -> Result<(), String> {
+        if self.uses_tls() && self.ssl_keystore_location.is_none() {
+            return Err(
+                "SSL and SASL_SSL need a certificate: set `ssl.keystore.location` to a PEM file \
+                        with the key and its chain. `corelog cert create` makes one"
+                    .to_owned(),
+            );
+        }
+        let verifies = self.has_port(|it| it.handshake_auth != ClientAuth::None)
+            || (self.peer_protocols().has_tls() && self.lists_other_nodes());
+        if verifies && self.ssl_truststore_location.is_none() {
+            return Err(
+                "the certificates of clients or other nodes cannot be verified: set \
+                        `ssl.truststore.location` to a PEM file with their authorities"
+                    .to_owned(),
+            );
+        }
+        let followed = self
+            .inter_broker_listener()
+            .filter(|_| self.security_protocols.is_none());
+        for (listener, port) in self.native_ports() {
+            if let Some(name) = listener.name.or(followed.and_then(|it| it.name))
+                && port.protocols.contains(SecurityProtocol::SaslSsl)
+                && self.overridden(Some(name), CLIENT_AUTH) == Some(ClientAuth::Required)
+            {
+                return Err(format!(
+                    "listener {name} requires both a certificate and SASL, which a native port cannot: \
+                     choose one of them for that port, in `security.protocols` or \
+                     `listener.security.protocol.map`"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_nodes(&self) -> Result<(), String> {
+        if self.peer_security_protocols.is_some_and(|it| it.has_sasl()) {
+            return Err(
+                "`peer.security.protocols` must be PLAINTEXT, SSL or both: nodes authenticate \
+                        by `cluster.secret`, not by SASL"
+                    .to_owned(),
+            );
+        }
+        let wanted = self.security_inter_broker_protocol;
+        let found = self.inter_broker_listener().and_then(|it| it.name);
+        if wanted != SecurityProtocol::Plaintext
+            && self.is_broker()
+            && !self.kafka_port_security(found).protocols.contains(wanted)
+        {
+            return Err(format!(
+                "`security.inter.broker.protocol` is {wanted}, and the inter-broker listener is not: add \
+                 {wanted}://HOST:PORT to `listeners`, or set only `inter.broker.listener.name`"
+            ));
+        }
+        let remedy = match self.cluster_secrets()[..] {
+            [None] if self.lists_other_nodes() => "give every node the same `cluster.secret`",
+            [None, _] => "set `cluster.secret` beside `cluster.secret.previous`",
+            [_, None] => "remove `cluster.secret.previous`",
+            _ => return Ok(()),
+        };
+        match self.requires_cluster_secret() {
+            true => Err(format!(
+                "any program at a node's address could act as a node, and so bypass authentication and \
+                 ACLs: {remedy}"
+            )),
+            false => Ok(()),
+        }
+    }
+
+    fn check_tokens(&self) -> Result<(), String> {
+        let required = [
+            (
+                "jwks.endpoint.url",
+                &self.sasl_oauthbearer_jwks_endpoint_url,
+            ),
+            ("expected.issuer", &self.sasl_oauthbearer_expected_issuer),
+            (
+                "expected.audience",
+                &self.sasl_oauthbearer_expected_audience,
+            ),
+        ];
+        match required.iter().find(|(_, value)| value.is_none()) {
+            Some((name, _)) if self.uses_mechanism("OAUTHBEARER") => Err(format!(
+                "OAUTHBEARER is enabled, and tokens cannot be verified: set `sasl.oauthbearer.{name}`"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_authorizer(&self) -> Result<(), String> {
+        if let Some(name) = &self.authorizer_class_name
+            && name != STANDARD_AUTHORIZER
+        {
+            return Err(format!(
+                "`authorizer.class.name` cannot be `{name}`: Java classes cannot be loaded. Name \
+                 {STANDARD_AUTHORIZER} for Kafka's ACLs"
+            ));
+        }
+        let is_wrong = |user: &&str| !user.starts_with("User:") || user.contains(",User:");
+        match self.super_users().find(is_wrong) {
+            Some(user) if self.is_secured() || self.enforces_acls_by_default() => Err(format!(
+                "`super.users` cannot have `{user}`: write it as in User:alice;User:bob"
+            )),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use super::*;
+use crate::ConfigLayers;
+
+const FILES: &str = "ssl.keystore.location=k ssl.truststore.location=t";
+
+/// `settings` are separated by spaces.
+fn configured(settings: &str) -> Result<BrokerConfig, String> {
+    let mut layers = ConfigLayers::new();
+    for setting in FILES.split(' ').chain(settings.split_whitespace()) {
+        let (key, value) = setting.split_once('=').unwrap();
+        layers.flag(key, value).map_err(|it| it.to_string())?;
+    }
+    layers.build().map_err(|it| it.to_string())
+}
+
+#[test]
+fn every_port_gets_its_protocols() {
+    // Those of the Kafka listeners, of the native ones, and between nodes.
+    for (settings, expected) in [
+        ("", "PLAINTEXT PLAINTEXT PLAINTEXT"),
+        ("security.protocols=sasl_ssl", "SASL_SSL SASL_SSL SASL_SSL"),
+        ("kafka.security.protocols=SSL", "SSL PLAINTEXT PLAINTEXT"),
+        ("peer.security.protocols=SSL", "PLAINTEXT PLAINTEXT SSL"),
+        ("listeners=SSL://:1", "SSL SSL SSL"),
+        (
+            "listeners=PLAINTEXT://:1,TLS://:2 security.protocols=SSL",
+            "SSL SSL SSL SSL",
+        ),
+        (
+            "listeners=PLAINTEXT://:1,SSL://:2 security.inter.broker.protocol=SSL",
+            "PLAINTEXT SSL SSL SSL",
+        ),
+        (
+            "listeners=A://:1,C://:2 controller.listener.names=C listener.security.protocol.map=A:SSL,C:PLAINTEXT",
+            "SSL SSL PLAINTEXT PLAINTEXT,SSL",
+        ),
+    ] {
+        let config = configured(settings).unwrap();
+        let ports = config
+            .client_ports()
+            .into_iter()
+            .map(|(_, it)| it.protocols);
+        let all = ports
+            .chain([config.peer_protocols()])
+            .map(|it| it.to_string());
+        assert_eq!(Vec::from_iter(all).join(" "), expected, "{settings}");
+    }
+}
+
+#[test]
+fn the_handshake_requires_a_certificate_only_where_every_client_needs_one() {
+    use ClientAuth::{None, Requested, Required};
+    for (protocols, expected) in [
+        ("PLAINTEXT", [None, None]),
+        ("SSL", [Required, Requested]),
+        ("SSL,SASL_SSL", [Requested, Requested]),
+        ("SASL_SSL", [None, None]),
+    ] {
+        let config = configured(&format!(
+            "security.protocols={protocols} ssl.client.auth=required"
+        ))
+        .unwrap();
+        let ports = config.client_ports().into_iter();
+        assert_eq!(
+            Vec::from_iter(ports.map(|it| it.1.handshake_auth)),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_listener_has_its_own_settings_and_prints_them() {
+    let config = configured(
+        "listeners=SSL://:1,SASL_SSL://:2 listener.name.sasl_ssl.ssl.client.auth=required \
+         listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN",
+    )
+    .unwrap();
+    let [other, own] = ["SSL", "SASL_SSL"].map(|it| config.kafka_port_security(Some(it)));
+    assert_eq!(other.handshake_auth, ClientAuth::None);
+    assert_eq!(own.handshake_auth, ClientAuth::Required);
+    assert_eq!(own.mechanisms.to_string(), "PLAIN");
+    let mut layers = ConfigLayers::new();
+    layers.file("printed", &config.to_toml()).unwrap();
+    assert_eq!(
+        layers.build().unwrap().listener_overrides,
+        config.listener_overrides
+    );
+}
+
+#[test]
+fn an_unusable_setting_fails_only_a_secured_broker() {
+    for (settings, words) in [
+        ("ssl.keystore.location=", "corelog cert create"),
+        (
+            "ssl.client.auth=required ssl.truststore.location=",
+            "their authorities",
+        ),
+        ("ssl.client.auth=true", "one of `none`"),
+        ("ssl.keystore.key=hunter2", "are read from"),
+        ("sasl.enabled.mechanisms=GSSAPI", "SCRAM-SHA-256"),
+        ("sasl.enabled.mechanisms=OAUTHBEARER", "jwks.endpoint.url"),
+        (
+            "listener.name.a.ssl.truststore.location=t",
+            "takes no prefix",
+        ),
+        ("super.users=alice", "User:alice;User:bob"),
+        (
+            "cluster.nodes=1@localhost:1,2@localhost:2",
+            "the same `cluster.secret`",
+        ),
+        (
+            "cluster.secret=hunter2 cluster.secret.previous=none",
+            "remove `cluster.secret.previous`",
+        ),
+    ] {
+        configured(settings).unwrap();
+        let error = configured(&format!("{settings} security.protocols=SSL,SASL_SSL")).unwrap_err();
+        assert!(
+            error.contains(words) && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
+}
