@@ -42,5 +42,5 @@ pub(super) async fn send_slices(
         }
         rest = later;
     }
-    Ok(())
+    socket.flush().await
 }

@@ -35,6 +35,7 @@ mod task;
 #[doc(hidden)]
 pub mod testing;
 mod time;
+pub mod tls;
 
 #[cfg(feature = "glommio")]
 use on_glommio as engine;

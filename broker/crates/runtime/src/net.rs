@@ -7,9 +7,13 @@
 //!
 //! On a simulated executor, the same types use the simulated network.
 
+mod encryption;
+mod stream;
+
+use std::cell::{OnceCell, RefCell};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
-use std::net::{Shutdown, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,7 +22,10 @@ use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
 use super::backend::{self, Backend};
 use super::sim::{SimulatedListener, SimulatedPort, SimulatedSocket, SimulatedStream};
+use super::tls::Session;
 use super::{engine, real, yield_now};
+use stream::Stream;
+pub(crate) use stream::Transport;
 
 /// The listen(2) backlog.
 const BACKLOG: i32 = 1024;
@@ -139,6 +146,7 @@ impl Listener {
                 Ok(AcceptedSocket {
                     socket: Accepted::Simulated(socket),
                     peer_addr,
+                    session: None,
                 })
             }
         }
@@ -169,6 +177,7 @@ fn is_connection_error(error: &io::Error) -> bool {
 pub struct AcceptedSocket {
     socket: Accepted,
     peer_addr: SocketAddr,
+    session: Option<Box<Session>>,
 }
 
 #[derive(Debug)]
@@ -183,6 +192,7 @@ impl AcceptedSocket {
         Ok(Self {
             socket: Accepted::Real(socket),
             peer_addr,
+            session: None,
         })
     }
 
@@ -206,11 +216,11 @@ impl AcceptedSocket {
         let stream = match self.socket {
             Accepted::Real(socket) => {
                 socket.set_nodelay(true)?;
-                Stream::Real(real::TcpStream::from_socket(socket), self.peer_addr)
+                Transport::Real(real::TcpStream::from_socket(socket), self.peer_addr)
             }
-            Accepted::Simulated(socket) => Stream::Simulated(socket.into_stream()?),
+            Accepted::Simulated(socket) => Transport::Simulated(socket.into_stream()?),
         };
-        Ok(Connection::new(stream))
+        Ok(Connection::new(stream, self.session))
     }
 }
 
@@ -221,31 +231,25 @@ pub struct Connection {
     stream: Rc<Stream>,
 }
 
-/// What both halves of a connection share.
-#[derive(Debug)]
-enum Stream {
-    Real(real::TcpStream, SocketAddr),
-    Simulated(SimulatedStream),
-}
-
 impl Connection {
     pub async fn connect(address: SocketAddr) -> io::Result<Self> {
         let stream = match backend::expect_current() {
             Backend::Real => {
                 let stream = real::TcpStream::connect(address).await?;
                 stream.with_socket(|socket| socket.set_tcp_nodelay(true))?;
-                Stream::Real(stream, address)
+                Transport::Real(stream, address)
             }
             Backend::Simulated(core) => {
-                Stream::Simulated(SimulatedStream::connect(&core, address).await?)
+                Transport::Simulated(SimulatedStream::connect(&core, address).await?)
             }
         };
-        Ok(Self::new(stream))
+        Ok(Self::new(stream, None))
     }
 
-    fn new(stream: Stream) -> Self {
+    fn new(transport: Transport, session: Option<Box<Session>>) -> Self {
+        let session = session.map_or_else(OnceCell::new, |it| RefCell::new(it).into());
         Self {
-            stream: Rc::new(stream),
+            stream: Rc::new(Stream { transport, session }),
         }
     }
 
@@ -282,52 +286,66 @@ impl Connection {
             Ok(stream) => stream,
             Err(_) => unreachable!("a whole connection is the only owner of its stream"),
         };
-        match stream {
-            Stream::Real(stream, _) => AcceptedSocket::from_std(stream.duplicate()?),
-            Stream::Simulated(stream) => Ok(AcceptedSocket {
+        let session = stream.session.into_inner().map(RefCell::into_inner);
+        match stream.transport {
+            Transport::Real(stream, _) => Ok(AcceptedSocket {
+                session,
+                ..AcceptedSocket::from_std(stream.duplicate()?)?
+            }),
+            Transport::Simulated(stream) => Ok(AcceptedSocket {
                 peer_addr: stream.peer_addr(),
                 socket: Accepted::Simulated(stream.into_socket()),
+                session,
             }),
         }
     }
 
     pub fn peer_addr(&self) -> SocketAddr {
-        self.stream.peer_addr()
+        self.stream.transport.peer_addr()
+    }
+
+    /// Whether the peer is on this host.
+    #[doc(hidden)]
+    pub fn is_local(&self) -> bool {
+        let peer = self.peer_addr().ip();
+        peer.to_canonical().is_loopback() || self.local_addr().is_some_and(|it| it.ip() == peer)
     }
 
     /// Bytes written that the peer has not read. Only a simulated connection knows.
     #[doc(hidden)]
     pub fn bytes_unread_by_peer(&self) -> Option<usize> {
-        match &*self.stream {
-            Stream::Real(..) => None,
-            Stream::Simulated(stream) => Some(stream.bytes_unread_by_peer()),
+        match &self.stream.transport {
+            Transport::Real(..) => None,
+            Transport::Simulated(stream) => Some(stream.bytes_unread_by_peer()),
         }
     }
 
     /// The local address of the connection, if known.
     pub fn local_addr(&self) -> Option<SocketAddr> {
-        self.stream.local_addr()
+        self.stream.transport.local_addr()
     }
 
     pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
-        match &*self.stream {
-            Stream::Real(stream, _) => stream.with_socket(|socket| socket.set_tcp_nodelay(nodelay)),
-            Stream::Simulated(_) => Ok(()),
+        match &self.stream.transport {
+            Transport::Real(stream, _) => {
+                stream.with_socket(|socket| socket.set_tcp_nodelay(nodelay))
+            }
+            Transport::Simulated(_) => Ok(()),
         }
     }
 
     /// Enables TCP keepalive with `idle` as both idle time and interval. Three unanswered probes
     /// close the connection.
     pub fn set_keepalive(&self, idle: Duration) -> io::Result<()> {
-        match &*self.stream {
-            Stream::Real(stream, _) => {
+        match &self.stream.transport {
+            Transport::Real(stream, _) => {
                 let keepalive = TcpKeepalive::new()
                     .with_time(idle)
                     .with_interval(idle)
                     .with_retries(3);
                 stream.with_socket(|socket| socket.set_tcp_keepalive(&keepalive))
             }
-            Stream::Simulated(stream) => {
+            Transport::Simulated(stream) => {
                 stream.set_keepalive(idle);
                 Ok(())
             }
@@ -336,7 +354,7 @@ impl Connection {
 
     /// Shuts down both directions, which wakes pending reads and writes.
     pub fn shutdown(&self) -> io::Result<()> {
-        self.stream.shutdown()
+        self.stream.transport.shutdown()
     }
 }
 
@@ -356,12 +374,12 @@ impl ReadHalf {
     }
 
     pub fn peer_addr(&self) -> SocketAddr {
-        self.0.peer_addr()
+        self.0.transport.peer_addr()
     }
 
     /// See [`Connection::shutdown`]: stops the other half too.
     pub fn shutdown(&self) -> io::Result<()> {
-        self.0.shutdown()
+        self.0.transport.shutdown()
     }
 
     /// Reunites the halves; `None` if they belong to different connections.
@@ -381,9 +399,14 @@ impl WriteHalf {
     }
 
     /// Waits until the socket is writable, and writes as much as it accepts. At least one part must
-    /// be non-empty. Cancel safe.
+    /// be non-empty. With TLS, [`WriteHalf::flush`] must follow the last write. Cancel safe.
     pub async fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         self.0.write_vectored(parts).await
+    }
+
+    /// Waits until the socket has taken all that was encrypted. Cancel safe.
+    pub async fn flush(&mut self) -> io::Result<()> {
+        self.0.flush().await
     }
 
     pub async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -391,86 +414,25 @@ impl WriteHalf {
     }
 
     pub fn peer_addr(&self) -> SocketAddr {
-        self.0.peer_addr()
+        self.0.transport.peer_addr()
     }
 
     /// See [`Connection::local_addr`].
     pub fn local_addr(&self) -> Option<SocketAddr> {
-        self.0.local_addr()
+        self.0.transport.local_addr()
     }
 
     /// See [`Connection::shutdown`]: stops the other half too.
     pub fn shutdown(&self) -> io::Result<()> {
-        self.0.shutdown()
+        self.0.transport.shutdown()
     }
 
     /// Sends FIN. The read half stays usable.
     pub fn shutdown_write(&self) -> io::Result<()> {
-        match &*self.0 {
-            Stream::Real(stream, _) => stream.with_socket(|it| it.shutdown(Shutdown::Write)),
-            Stream::Simulated(stream) => {
-                stream.shutdown_write();
-                Ok(())
-            }
+        if let Some(tls) = self.0.tls() {
+            tls.notify_close();
         }
-    }
-}
-
-impl Stream {
-    fn local_addr(&self) -> Option<SocketAddr> {
-        match self {
-            Self::Real(stream, _) => {
-                let address = stream.with_socket(|socket| socket.local_addr());
-                address.ok()?.as_socket()
-            }
-            Self::Simulated(stream) => stream.local_addr(),
-        }
-    }
-
-    fn peer_addr(&self) -> SocketAddr {
-        match self {
-            Self::Real(_, peer_addr) => *peer_addr,
-            Self::Simulated(stream) => stream.peer_addr(),
-        }
-    }
-
-    async fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.read_buf(&mut &mut *buffer).await
-    }
-
-    async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
-        match self {
-            Self::Real(stream, _) => stream.read_buf(buffer).await,
-            Self::Simulated(stream) => poll_fn(|context| stream.poll_read(context, buffer)).await,
-        }
-    }
-
-    async fn write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Self::Real(stream, _) => stream.write_vectored(parts).await,
-            Self::Simulated(stream) => poll_fn(|context| stream.poll_write(context, parts)).await,
-        }
-    }
-
-    async fn write_all_vectored(&self, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
-        let mut parts = parts;
-        // Skip leading empty parts: `write_vectored` needs at least one byte.
-        IoSlice::advance_slices(&mut parts, 0);
-        while !parts.is_empty() {
-            let sent = self.write_vectored(parts).await?;
-            IoSlice::advance_slices(&mut parts, sent);
-        }
-        Ok(())
-    }
-
-    fn shutdown(&self) -> io::Result<()> {
-        match self {
-            Self::Real(stream, _) => stream.shutdown(),
-            Self::Simulated(stream) => {
-                stream.shutdown();
-                Ok(())
-            }
-        }
+        self.0.transport.shutdown_write()
     }
 }
 

@@ -1,8 +1,10 @@
 //! Fixtures for the tests of this crate and of the crates above it.
 
 mod seeds;
+mod tls;
 
 pub use seeds::{seeds, seeds_for_steps};
+pub use tls::tls_credentials;
 
 use crate::{ExecutorOptions, ShardThread, launch_shard};
 

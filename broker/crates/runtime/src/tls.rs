@@ -1,0 +1,36 @@
+//! TLS for [`Connection`](crate::Connection), on rustls's unbuffered API.
+//!
+//! A connection's own thread encrypts and decrypts, in buffers that all its connections share. A
+//! connection keeps only what is left over, so an idle one holds no buffer. That state moves with
+//! the socket to another thread, even during the handshake.
+
+mod context;
+mod error;
+mod session;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+pub use context::{ClientCertificate, Credentials, TlsContext};
+pub use error::HandshakeError;
+pub(crate) use session::Session;
+pub(crate) use stream::TlsStream;
+
+#[doc(hidden)]
+pub mod canary {
+    crate::canaries! {
+        /// Encrypted bytes that the socket did not take wait for the next write.
+        SenderDoesNotFlush,
+    }
+}
+
+/// Whether a stream begins with a ClientHello (RFC 8446, sections 4 and 5.1); `None` until enough
+/// bytes have arrived. A native frame's length may look like a record header, but its sixth byte
+/// differs.
+pub fn is_client_hello(bytes: &[u8]) -> Option<bool> {
+    match bytes {
+        [0x16, 0x03, _, _, _, kind, ..] => Some(*kind == 0x01),
+        [] | [0x16] | [0x16, 0x03, ..] => None,
+        _ => Some(false),
+    }
+}
