@@ -9,6 +9,7 @@ mod groups;
 mod moves;
 mod partitions;
 mod replicas;
+mod security;
 mod transactions;
 
 use std::collections::HashMap;

@@ -157,6 +157,7 @@ mod owning;
 mod producer;
 mod record;
 mod requests;
+pub mod security;
 mod stalls;
 mod transform;
 

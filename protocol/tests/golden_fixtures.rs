@@ -408,6 +408,71 @@ fn frames_of_transactions_keep_their_bytes() {
 }
 
 #[test]
+fn frames_about_users_acls_and_quotas_keep_their_bytes() {
+    use FrameKind::{Request, Response};
+    golden(
+        "describe_users_request.bin",
+        Request,
+        DescribeUsersRequest::default(),
+    );
+    golden(
+        "describe_users_response.bin",
+        Response,
+        samples::describe_users_response(),
+    );
+    golden(
+        "alter_users_request.bin",
+        Request,
+        samples::alter_users_request(),
+    );
+    golden(
+        "alter_users_response.bin",
+        Response,
+        AlterUsersResponse::default(),
+    );
+    golden(
+        "describe_acls_request.bin",
+        Request,
+        samples::describe_acls_request(),
+    );
+    golden(
+        "describe_acls_response.bin",
+        Response,
+        samples::describe_acls_response(),
+    );
+    golden(
+        "alter_acls_request.bin",
+        Request,
+        samples::alter_acls_request(),
+    );
+    golden(
+        "alter_acls_response.bin",
+        Response,
+        samples::alter_acls_response(),
+    );
+    golden(
+        "describe_quotas_request.bin",
+        Request,
+        DescribeQuotasRequest::default(),
+    );
+    golden(
+        "describe_quotas_response.bin",
+        Response,
+        samples::describe_quotas_response(),
+    );
+    golden(
+        "alter_quotas_request.bin",
+        Request,
+        samples::alter_quotas_request(),
+    );
+    golden(
+        "alter_quotas_response.bin",
+        Response,
+        AlterQuotasResponse::default(),
+    );
+}
+
+#[test]
 fn frames_about_the_cluster_keep_their_bytes() {
     use FrameKind::{Request, Response};
     golden(

@@ -142,6 +142,18 @@ const DECODERS: &[fn(&[u8])] = &[
     attempt::<FinalizeUpgradeResponse>,
     attempt::<AlterBrokerConfigsRequest>,
     attempt::<AlterBrokerConfigsResponse>,
+    attempt::<DescribeUsersRequest>,
+    attempt::<DescribeUsersResponse>,
+    attempt::<AlterUsersRequest>,
+    attempt::<AlterUsersResponse>,
+    attempt::<DescribeAclsRequest>,
+    attempt::<DescribeAclsResponse>,
+    attempt::<AlterAclsRequest>,
+    attempt::<AlterAclsResponse>,
+    attempt::<DescribeQuotasRequest>,
+    attempt::<DescribeQuotasResponse>,
+    attempt::<AlterQuotasRequest>,
+    attempt::<AlterQuotasResponse>,
 ];
 
 fn all_metadata() -> Vec<Vec<u8>> {
@@ -230,6 +242,18 @@ fn all_metadata() -> Vec<Vec<u8>> {
         metadata_of(&samples::finalize_upgrade_response()),
         metadata_of(&samples::alter_broker_configs_request()),
         metadata_of(&samples::alter_broker_configs_response()),
+        metadata_of(&DescribeUsersRequest::default()),
+        metadata_of(&samples::describe_users_response()),
+        metadata_of(&samples::alter_users_request()),
+        metadata_of(&AlterUsersResponse::default()),
+        metadata_of(&samples::describe_acls_request()),
+        metadata_of(&samples::describe_acls_response()),
+        metadata_of(&samples::alter_acls_request()),
+        metadata_of(&samples::alter_acls_response()),
+        metadata_of(&DescribeQuotasRequest::default()),
+        metadata_of(&samples::describe_quotas_response()),
+        metadata_of(&samples::alter_quotas_request()),
+        metadata_of(&AlterQuotasResponse::default()),
     ]
 }
 

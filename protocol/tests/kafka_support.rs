@@ -91,9 +91,12 @@ fn remark(api: KafkaApi) -> &'static str {
         }
         KafkaApi::DescribeLogDirs => "With `kafka.shard.listeners` a node reports its own shards",
         KafkaApi::DescribeAcls | KafkaApi::CreateAcls | KafkaApi::DeleteAcls => {
-            "Returns SECURITY_DISABLED, like a Kafka without an authorizer"
+            "SECURITY_DISABLED on a broker without TLS, SASL and ACLs, while the ACL mode is off"
         }
-        KafkaApi::DescribeClientQuotas | KafkaApi::DescribeUserScramCredentials => "There are none",
+        KafkaApi::AlterClientQuotas => "Only byte rates are enforced",
+        KafkaApi::AlterUserScramCredentials => {
+            "Passwords only over TLS or from the broker's machine"
+        }
         KafkaApi::AlterReplicaLogDirs => "There is only one log directory",
         KafkaApi::UpdateFeatures => {
             "Raises `corelog.version`, the cluster's feature level. The others follow from it"

@@ -117,6 +117,18 @@ api_keys! {
     DescribeProducers = 55,
     /// Aborts a transaction that is open in a partition.
     AbortTransaction = 56,
+    /// Lists the users that have a password.
+    DescribeUsers = 57,
+    /// Creates and deletes users, and sets their passwords.
+    AlterUsers = 58,
+    /// Lists ACLs, with the ACL mode.
+    DescribeAcls = 59,
+    /// Creates and deletes ACLs, and sets the ACL mode.
+    AlterAcls = 60,
+    /// Lists client quotas.
+    DescribeQuotas = 61,
+    /// Sets and removes client quotas.
+    AlterQuotas = 62,
 }
 
 impl ApiKey {

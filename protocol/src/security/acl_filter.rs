@@ -60,6 +60,25 @@ impl AclFilter {
     }
 }
 
+/// For example `principal User:alice, resource type topic, pattern any`.
+impl fmt::Display for AclFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (field, value) in [
+            ("permission", self.permission.map(Permission::name)),
+            ("principal", self.principal.as_deref()),
+            ("host", self.host.as_deref()),
+            ("operation", self.operation.map(Operation::name)),
+            ("resource type", self.resource_type.map(ResourceType::name)),
+            ("name", self.resource_name.as_deref()),
+        ] {
+            if let Some(value) = value {
+                write!(f, "{field} {value}, ")?;
+            }
+        }
+        write!(f, "pattern {}", self.pattern)
+    }
+}
+
 /// Selects exactly this ACL.
 impl From<&Acl> for AclFilter {
     fn from(acl: &Acl) -> Self {

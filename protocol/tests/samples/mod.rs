@@ -3,6 +3,7 @@
 
 mod cluster;
 mod groups;
+mod security;
 mod transactions;
 
 use corelog_protocol::native::*;
@@ -13,6 +14,7 @@ use corelog_protocol::{
 
 pub(crate) use cluster::*;
 pub(crate) use groups::*;
+pub(crate) use security::*;
 pub(crate) use transactions::*;
 
 pub(crate) fn topic_id() -> TopicId {

@@ -13,15 +13,16 @@ IDENTITY = ["ApiKey", "ResourceType", "ResourceName", "Name", "Topic", "TopicNam
 # Lists whose order is significant.
 ORDERED = {"Synonyms", "RecordErrors"}
 
-# Unsupported API keys: delegation tokens (38 to 41), quotas (49), SCRAM credentials (51), and new
-# group types and controller APIs. A missing version of any other API is a difference.
-NOT_SERVED = "38|39|40|41|49|51|7[6-9]|8[013-9]|9[0-4]"
+# Unsupported API keys: delegation tokens (38 to 41), and new group types and controller APIs.
+# A missing version of any other API is a difference.
+NOT_SERVED = "38|39|40|41|7[6-9]|8[013-9]|9[0-4]"
 OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
     "advertised.listeners", "listeners", "listener.security.protocol.map", "inter.broker.listener.name", "broker.rack",
     "log.dir", "log.dirs", "background.threads", "num.io.threads", "num.network.threads",
     "num.recovery.threads.per.data.dir", "max.connections", "log.cleaner.io.max.bytes.per.second",
     "group.initial.rebalance.delay.ms", "group.coordinator.rebalance.protocols", "sasl.enabled.mechanisms",
     "log.retention.ms", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms",
+    "sasl.server.max.receive.size", "ssl.enabled.protocols",
 ))
 SHORTER_DEFAULTS = "|".join(map(re.escape, (
     "broker.heartbeat.interval.ms", "broker.session.timeout.ms", "leader.imbalance.check.interval.seconds",
@@ -32,7 +33,7 @@ SHORTER_DEFAULTS = "|".join(map(re.escape, (
 REASONS = [
     ("", r"Message$", "the code decides; a text says more to people"),
     # Unsupported features.
-    ("^ApiVersions", rf"ApiKeys\[({NOT_SERVED})\]$", "share groups, changes of quotas and accounts, and controllers are not served: clients go by this list"),
+    ("^ApiVersions", rf"ApiKeys\[({NOT_SERVED})\]$", "share groups, delegation tokens and controllers are not served: clients go by this list"),
     ("^ApiVersions", r"Features\[(share|streams|kraft|corelog)", "features of what is not served, and the feature level"),
     ("^DescribeConfigs 5", r"Configs\[[^\]]*\]$", "settings of parts that Corelog does not have, or sizes by itself; and its own"),
     ("^DescribeConfigs 5", rf"Configs\[({OWN_VALUES})\]\.Value$", "addresses, folders, cores and what each broker was started with; `null` where Kafka has the value in hours"),

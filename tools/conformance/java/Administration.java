@@ -75,9 +75,9 @@ final class Administration {
         Checks.check("admin-reassignments", this::reassignments);
         Checks.check("admin-producers", this::producers);
         Checks.check("admin-acls", this::acls);
-        Checks.check("admin-quotas", Checks.ofAccounts(this::quotas));
-        Checks.check("admin-users", Checks.ofAccounts(this::users));
-        Checks.check("admin-tokens", Checks.ofAccounts(this::tokens));
+        Checks.check("admin-quotas", this::quotas);
+        Checks.check("admin-users", this::users);
+        Checks.check("admin-tokens", Checks.unlessUnsupported(this::tokens));
         Checks.check("admin-unregister-a-broker", this::unregister);
     }
 

@@ -103,14 +103,14 @@ final class Checks {
         }
     }
 
-    /** What belongs to accounts is not offered yet: clients are told so, and the check says nothing. */
-    static Body ofAccounts(Body body) {
+    /** Skips a check whose API the broker does not advertise. */
+    static Body unlessUnsupported(Body body) {
         return () -> {
             try {
                 body.run();
             } catch (Exception | AssertionError error) {
                 if (String.valueOf(cause(error)).contains("UnsupportedVersionException")) {
-                    throw new Skip("belongs to accounts, which are not there yet");
+                    throw new Skip("the broker does not offer this API");
                 }
                 throw error;
             }

@@ -17,7 +17,7 @@ final class Tools {
         Checks.check("kafka-configs-of-topics", Tools::topicConfigs);
         Checks.check("kafka-configs-of-brokers", Tools::brokerConfigs);
         Checks.check("kafka-configs-of-groups", Tools::groupConfigs);
-        Checks.check("kafka-configs-of-clients", Checks.ofAccounts(Tools::clientConfigs));
+        Checks.check("kafka-configs-of-clients", Tools::clientConfigs);
         Checks.check("kafka-client-metrics", Tools::clientMetrics);
         Checks.check("kafka-console-producer-and-consumer", Tools::console);
         Checks.check("kafka-console-consumer-of-offsets", Tools::consoleOfOffsets);

@@ -7,6 +7,7 @@ use corelog_config::{ListenAddress, host};
 use corelog_metadata::{
     BrokerRegistration, MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage,
 };
+use corelog_security::SecurityRecord;
 
 /// `image` must already include `records`.
 pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<String> {
@@ -48,7 +49,17 @@ pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<Strin
         .chain(elections)
         .chain(waits)
         .chain(addresses)
+        .chain(records.iter().find_map(of_unenforced_quota))
         .collect()
+}
+
+fn of_unenforced_quota(record: &MetadataRecord) -> Option<String> {
+    let MetadataRecord::Security(SecurityRecord::QuotaChanged { entity, key, value }) = record
+    else {
+        return None;
+    };
+    (value.is_some() && !key.is_enforced())
+        .then(|| format!("{key} of {entity} is stored, but only byte rates are enforced"))
 }
 
 /// Fenced brokers count, because brokers that start together all register as fenced.

@@ -22,6 +22,7 @@ mod partition_reads;
 mod produce_slot;
 mod receive_budget;
 mod receiver;
+mod security_admin;
 mod server;
 mod topics;
 mod transactions;

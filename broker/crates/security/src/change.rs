@@ -100,7 +100,7 @@ impl fmt::Display for SecurityChange {
                 }
             },
             Self::CreateAcl(acl) => write!(f, "add ACL {acl}"),
-            Self::DeleteAcls(filter) => write!(f, "remove the ACLs that match {filter:?}"),
+            Self::DeleteAcls(filter) => write!(f, "remove the ACLs with {filter}"),
             Self::SetAclMode(mode) => write!(f, "set the ACL mode to {mode}"),
             Self::Quotas { entity, values } => {
                 write!(f, "alter the quotas of {entity}")?;

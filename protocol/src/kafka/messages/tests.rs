@@ -109,12 +109,16 @@ messages! {
     AddPartitionsToTxnResponse
     AddRaftVoterRequest
     AddRaftVoterResponse
+    AlterClientQuotasRequest
+    AlterClientQuotasResponse
     AlterConfigsRequest
     AlterConfigsResponse
     AlterPartitionReassignmentsRequest
     AlterPartitionReassignmentsResponse
     AlterReplicaLogDirsRequest
     AlterReplicaLogDirsResponse
+    AlterUserScramCredentialsRequest
+    AlterUserScramCredentialsResponse
     ApiVersionsRequest
     ApiVersionsResponse
     ConsumerGroupDescribeRequest

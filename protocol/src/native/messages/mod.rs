@@ -5,6 +5,7 @@
 //! leader epochs are zero.
 
 mod abort_transaction;
+mod acls;
 mod alter_topic_configs;
 mod authenticate;
 mod cluster;
@@ -41,11 +42,14 @@ mod offset_delete;
 mod offset_fetch;
 mod parts;
 mod produce;
+mod quotas;
 mod stable_offset_fetch;
 mod subscribe;
 mod transaction_offset_commit;
+mod users;
 
 pub use abort_transaction::*;
+pub use acls::*;
 pub use alter_topic_configs::*;
 pub use authenticate::*;
 pub use cluster::*;
@@ -82,9 +86,11 @@ pub use offset_delete::*;
 pub use offset_fetch::*;
 pub use parts::{ConfigEntry, ConfigSource, TopicSelector};
 pub use produce::*;
+pub use quotas::*;
 pub use stable_offset_fetch::*;
 pub use subscribe::*;
 pub use transaction_offset_commit::*;
+pub use users::*;
 
 pub use crate::{DeleteUntil, FetchPartition, OffsetQuery, RouteHint};
 
@@ -138,4 +144,10 @@ messages! {
     DescribeTransactions: DescribeTransactionsRequest, DescribeTransactionsResponse;
     DescribeProducers: DescribeProducersRequest, DescribeProducersResponse;
     AbortTransaction: AbortTransactionRequest, AbortTransactionResponse;
+    DescribeUsers: DescribeUsersRequest, DescribeUsersResponse;
+    AlterUsers: AlterUsersRequest, AlterUsersResponse;
+    DescribeAcls: DescribeAclsRequest, DescribeAclsResponse;
+    AlterAcls: AlterAclsRequest, AlterAclsResponse;
+    DescribeQuotas: DescribeQuotasRequest, DescribeQuotasResponse;
+    AlterQuotas: AlterQuotasRequest, AlterQuotasResponse;
 }

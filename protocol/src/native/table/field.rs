@@ -5,6 +5,10 @@ use flatbuffers::{FlatBufferBuilder, Follow, ForwardsUOffset, Vector, WIPOffset}
 use super::Table;
 use crate::native::message::{DecodeError, non_negative};
 use crate::native::tables;
+use crate::sasl::ScramMechanism;
+use crate::security::{
+    AclMode, Operation, PatternFilter, PatternType, Permission, QuotaKey, QuotaValue, ResourceType,
+};
 use crate::{
     BrokerId, Durability, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex,
     ProducerEpoch, ProducerId, Sequence, ShardId, Timestamp, TopicId, TransactionOutcome,
@@ -114,10 +118,23 @@ values! {
     Timestamp: i64, |time| time.get(), |found, _place| Ok(Self::new(found));
     ErrorCode: i16, |error| error.code(),
         |found, place| Self::from_code(found).ok_or_else(|| place.unknown(found));
-    Durability: tables::Durability, |durability| tables::Durability(durability.id()),
-        |found, place| Self::from_id(found.0).ok_or_else(|| place.unknown(found.0));
-    IsolationLevel: tables::IsolationLevel, |isolation| tables::IsolationLevel(isolation.id()),
-        |found, place| Self::from_id(found.0).ok_or_else(|| place.unknown(found.0));
+    QuotaValue: f64, |value| value.get(), |found, _place| Ok(Self::new(found));
+    ScramMechanism: tables::ScramMechanism, |mechanism| tables::ScramMechanism(mechanism.code()),
+        |found, place| Self::from_code(found.0).ok_or_else(|| place.unknown(found.0));
+}
+
+/// Enums whose ids are the numbers of the schema's enum of the same name.
+macro_rules! numbered_values {
+    ($($type:ident)*) => {
+        values! {$(
+            $type: tables::$type, |value| tables::$type(value.id()),
+                |found, place| Self::from_id(found.0).ok_or_else(|| place.unknown(found.0));
+        )*}
+    };
+}
+
+numbered_values! {
+    AclMode Durability IsolationLevel Operation PatternFilter PatternType Permission QuotaKey ResourceType
 }
 
 macro_rules! plain_values {

@@ -32,6 +32,7 @@ mod reassignments;
 mod receiver;
 mod reply_order;
 mod request;
+mod security;
 mod sender;
 mod server;
 mod subscribe;

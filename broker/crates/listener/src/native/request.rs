@@ -21,7 +21,8 @@ use super::server::Server;
 use super::{
     alter_topic_configs, api_versions, cluster, create_partitions, create_topics, delete_records,
     delete_topics, describe_configs, describe_replicas, describe_topics, fetch, groups,
-    init_producer_id, list_offsets, metadata, produce, reassignments, subscribe, transactions,
+    init_producer_id, list_offsets, metadata, produce, reassignments, security, subscribe,
+    transactions,
 };
 use crate::access::Traffic;
 use crate::close::CloseReason;
@@ -357,6 +358,32 @@ fn begin(
         ApiKey::AlterBrokerConfigs => {
             let response = cluster::alter_broker_configs(access, decode(request)?);
             change(server, response, Reply::AlterBrokerConfigs)
+        }
+        ApiKey::DescribeUsers => {
+            let reply =
+                Reply::DescribeUsers(security::describe_users(connection, decode(request)?)?);
+            return Ok(Dispatched::Done(Response::Reply(reply)));
+        }
+        ApiKey::AlterUsers => {
+            let response = security::alter_users(security::admin(connection), decode(request)?);
+            change(server, response, Reply::AlterUsers)
+        }
+        ApiKey::DescribeAcls => {
+            let reply = Reply::DescribeAcls(security::describe_acls(connection, decode(request)?)?);
+            return Ok(Dispatched::Done(Response::Reply(reply)));
+        }
+        ApiKey::AlterAcls => {
+            let response = security::alter_acls(security::admin(connection), decode(request)?);
+            change(server, response, Reply::AlterAcls)
+        }
+        ApiKey::DescribeQuotas => {
+            let reply =
+                Reply::DescribeQuotas(security::describe_quotas(connection, decode(request)?)?);
+            return Ok(Dispatched::Done(Response::Reply(reply)));
+        }
+        ApiKey::AlterQuotas => {
+            let response = security::alter_quotas(security::admin(connection), decode(request)?);
+            change(server, response, Reply::AlterQuotas)
         }
         ApiKey::Hello => {
             return Err(ApiError::new(

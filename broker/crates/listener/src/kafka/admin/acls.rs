@@ -1,48 +1,197 @@
-//! DescribeAcls, CreateAcls and DeleteAcls. All fail with SECURITY_DISABLED.
+//! DescribeAcls, CreateAcls and DeleteAcls.
 
 use corelog_protocol::ErrorCode;
-use corelog_protocol::kafka::messages::create_acls::AclCreationResult;
-use corelog_protocol::kafka::messages::delete_acls::DeleteAclsFilterResult;
+use corelog_protocol::kafka::messages::create_acls::{AclCreation, AclCreationResult};
+use corelog_protocol::kafka::messages::delete_acls::{
+    DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl,
+};
+use corelog_protocol::kafka::messages::describe_acls::{AclDescription, DescribeAclsResource};
 use corelog_protocol::kafka::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
     DescribeAclsRequest, DescribeAclsResponse,
 };
+use corelog_security::{
+    Acl, AclFilter, AclMode, Operation, PatternFilter, PatternType, Permission, ResourceType,
+    SecurityChange,
+};
+use corelog_types::ApiError;
 
+use super::security_admin;
 use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
+use crate::security_admin::{ChangeResult, error_code, error_message};
 
-const WHY: Option<&str> = Some("this broker has no accounts: everybody may do everything");
+/// In a filter, matches every value of an enum.
+const ANY: i8 = 1;
 
 pub(in crate::kafka) fn describe(context: &RequestContext) -> Result<Response, CloseReason> {
-    let _: DescribeAclsRequest<'_> = context.decode()?;
+    let request: DescribeAclsRequest<'_> = context.decode()?;
+    let filter = DeleteAclsFilter {
+        resource_type_filter: request.resource_type_filter,
+        resource_name_filter: request.resource_name_filter,
+        pattern_type_filter: request.pattern_type_filter,
+        principal_filter: request.principal_filter,
+        host_filter: request.host_filter,
+        operation: request.operation,
+        permission_type: request.permission_type,
+    };
+    let filter = check_enabled(context)
+        .and_then(|()| context.access().check_cluster(Operation::Describe))
+        .and_then(|()| read_filter(&filter));
+    let image = context.server().router.image();
+    let acls: Vec<&Acl> = filter
+        .iter()
+        .flat_map(|it| image.security.acls().matching(it))
+        .collect();
+    let patterns = acls.chunk_by(|left, right| {
+        (left.resource_type, left.pattern_type, &left.resource_name)
+            == (
+                right.resource_type,
+                right.pattern_type,
+                &right.resource_name,
+            )
+    });
     Ok(context.reply(&DescribeAclsResponse {
-        error_code: context.record_error(ErrorCode::SecurityDisabled),
-        error_message: WHY,
+        error_code: context.record_error(error_code(&filter)),
+        error_message: error_message(&filter),
+        resources: patterns.map(describe_pattern).collect(),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) fn create(context: &RequestContext) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn create(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: CreateAclsRequest<'_> = context.decode()?;
-    let rejected = |_| AclCreationResult {
-        error_code: context.record_error(ErrorCode::SecurityDisabled),
-        error_message: WHY,
-    };
+    let changes = request
+        .creations
+        .iter()
+        .map(|it| read_acl(it).map(SecurityChange::CreateAcl));
+    let results = alter(context, changes).await;
+    let results = results.iter().map(|result| AclCreationResult {
+        error_code: context.record_error(error_code(result)),
+        error_message: error_message(result),
+    });
     Ok(context.reply(&CreateAclsResponse {
-        results: request.creations.iter().map(rejected).collect(),
+        results: results.collect(),
         ..Default::default()
     }))
 }
 
-pub(in crate::kafka) fn delete(context: &RequestContext) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn delete(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DeleteAclsRequest<'_> = context.decode()?;
-    let rejected = |_| DeleteAclsFilterResult {
-        error_code: context.record_error(ErrorCode::SecurityDisabled),
-        error_message: WHY,
-        ..Default::default()
-    };
+    let changes = request
+        .filters
+        .iter()
+        .map(|it| read_filter(it).map(SecurityChange::DeleteAcls));
+    let results = alter(context, changes).await;
+    let results = results.iter().map(|result| DeleteAclsFilterResult {
+        error_code: context.record_error(error_code(result)),
+        error_message: error_message(result),
+        matching_acls: result.iter().flatten().map(describe_deleted).collect(),
+    });
     Ok(context.reply(&DeleteAclsResponse {
-        filter_results: request.filters.iter().map(rejected).collect(),
+        filter_results: results.collect(),
         ..Default::default()
     }))
+}
+
+async fn alter(
+    context: &RequestContext,
+    changes: impl ExactSizeIterator<Item = Result<SecurityChange, ApiError>>,
+) -> Vec<ChangeResult> {
+    match check_enabled(context) {
+        Ok(()) => {
+            security_admin(context)
+                .alter_each(Operation::Alter, changes, false)
+                .await
+        }
+        Err(rejection) => vec![Err(rejection); changes.len()],
+    }
+}
+
+/// A broker without any security responds like a Kafka without an authorizer. Kafka's tools cannot
+/// show the ACL mode, so their users would take an accepted ACL for an enforced one.
+fn check_enabled(context: &RequestContext) -> Result<(), ApiError> {
+    let server = context.server();
+    if context.access().acl_mode() != AclMode::Off
+        || server.config.is_secured()
+        || !server.router.image().security.acls().is_empty()
+    {
+        return Ok(());
+    }
+    Err(ApiError::new(
+        ErrorCode::SecurityDisabled,
+        "ACLs are off: `corelog acl mode` turns them on",
+    ))
+}
+
+fn read_acl(creation: &AclCreation<'_>) -> Result<Acl, ApiError> {
+    let mut acl = Acl::allow(
+        creation.principal,
+        valid(Operation::from_id(creation.operation), "invalid operation")?,
+        valid(
+            ResourceType::from_id(creation.resource_type),
+            "invalid resource type",
+        )?,
+        creation.resource_name,
+    );
+    acl.pattern_type = valid(
+        PatternType::from_id(creation.resource_pattern_type),
+        "an ACL is literal or prefixed",
+    )?;
+    acl.permission = valid(
+        Permission::from_id(creation.permission_type),
+        "an ACL allows or denies",
+    )?;
+    Ok(acl.with_host(creation.host))
+}
+
+fn read_filter(wire: &DeleteAclsFilter<'_>) -> Result<AclFilter, ApiError> {
+    const UNKNOWN: &str = "the filter has an unknown type, operation or permission";
+
+    fn or_any<T>(id: i8, from_id: fn(i8) -> Option<T>) -> Result<Option<T>, ApiError> {
+        (id != ANY).then(|| valid(from_id(id), UNKNOWN)).transpose()
+    }
+
+    let mut filter = AclFilter::default();
+    filter.resource_type = or_any(wire.resource_type_filter, ResourceType::from_id)?;
+    filter.pattern = valid(PatternFilter::from_id(wire.pattern_type_filter), UNKNOWN)?;
+    filter.resource_name = wire.resource_name_filter.map(str::to_owned);
+    filter.principal = wire.principal_filter.map(str::to_owned);
+    filter.host = wire.host_filter.map(str::to_owned);
+    filter.operation = or_any(wire.operation, Operation::from_id)?;
+    filter.permission = or_any(wire.permission_type, Permission::from_id)?;
+    Ok(filter)
+}
+
+fn valid<T>(value: Option<T>, message: &'static str) -> Result<T, ApiError> {
+    value.ok_or_else(|| ApiError::new(ErrorCode::InvalidRequest, message))
+}
+
+/// `acls` is not empty, and has one resource pattern.
+fn describe_pattern<'a>(acls: &[&'a Acl]) -> DescribeAclsResource<'a> {
+    let entries = acls.iter().map(|&acl| AclDescription {
+        principal: &acl.principal,
+        host: &acl.host,
+        operation: acl.operation.id(),
+        permission_type: acl.permission.id(),
+    });
+    DescribeAclsResource {
+        resource_type: acls[0].resource_type.id(),
+        resource_name: &acls[0].resource_name,
+        pattern_type: acls[0].pattern_type.id(),
+        acls: entries.collect(),
+    }
+}
+
+fn describe_deleted(acl: &Acl) -> DeleteAclsMatchingAcl<'_> {
+    DeleteAclsMatchingAcl {
+        resource_type: acl.resource_type.id(),
+        resource_name: &acl.resource_name,
+        pattern_type: acl.pattern_type.id(),
+        principal: &acl.principal,
+        host: &acl.host,
+        operation: acl.operation.id(),
+        permission_type: acl.permission.id(),
+        ..Default::default()
+    }
 }

@@ -4,7 +4,6 @@
 //! all of this broker's shards have applied them. That wait has its own limit, so it ignores the
 //! request's timeout.
 
-pub(super) mod accounts;
 pub(super) mod acls;
 mod alter_configs;
 mod alter_replica_log_dirs;
@@ -23,9 +22,11 @@ mod describe_topic_partitions;
 mod elect_leaders;
 mod list_config_resources;
 mod listener_configs;
+pub(super) mod quotas;
 mod reassignments;
 mod settings;
 mod unregister_broker;
+pub(super) mod users;
 pub(super) mod voters;
 
 pub(super) use alter_configs::{
@@ -55,6 +56,9 @@ use corelog_metadata::TopicImage;
 use corelog_metadata::command::{NamedPartition, TopicError};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 use corelog_types::ApiError;
+
+use super::context::RequestContext;
+use crate::security_admin::SecurityAdmin;
 
 /// Executes the valid items as one command. Returns a result for every item, in the original order.
 async fn execute_valid<W, T>(
@@ -112,4 +116,9 @@ fn named_partition(
 
 fn rejection(error: TopicError) -> ApiError {
     ApiError::new(error.code, error.message)
+}
+
+fn security_admin(context: &RequestContext) -> SecurityAdmin {
+    let connection = &context.connection;
+    SecurityAdmin::new(&connection.access, connection.authenticator.identity())
 }
