@@ -122,6 +122,12 @@
 //! to those. Records bound to that broker wait for up to `delivery.timeout.ms`, and occupy
 //! `buffer.memory` meanwhile.
 //!
+//! # Security
+//!
+//! [`ClientConfig`] lists the settings of TLS and SASL; TLS needs the cargo feature `tls`.
+//! Connections re-authenticate before their session ends (KIP-368). A rejected certificate, a failed
+//! log-in or a missing ACL is not retried: the call, delivery or poll fails with the cause.
+//!
 //! # Where to look
 //!
 //! | for | see |

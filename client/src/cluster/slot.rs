@@ -126,14 +126,24 @@ async fn dial_any(
             }
             Some((Dial { address, .. }, Err(error))) => {
                 debug!(address, %error, "not connected");
-                // Prefer a retriable error, so that one wrong address does not prevent retrying the
-                // others.
-                if error.is_retriable() || !last.as_ref().is_some_and(|it| it.is_retriable()) {
+                if last
+                    .as_ref()
+                    .is_none_or(|last| precedence(&error) >= precedence(last))
+                {
                     last = Some(error);
                 }
             }
             None => return Err(last.expect("there is always somebody to dial")),
         }
+    }
+}
+
+/// One wrong address must not prevent retrying the others. But all brokers know the same users, so
+/// one that is down must not hide a wrong password.
+fn precedence(error: &ConnectionError) -> u8 {
+    match error {
+        ConnectionError::Authentication { .. } => 2,
+        _ => error.is_retriable().into(),
     }
 }
 

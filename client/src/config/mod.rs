@@ -3,25 +3,34 @@
 //! A [`ClientConfig`] is a plain string map, parsed once when a client is built. Unknown keys and
 //! out-of-range values are rejected there, so a typo never silently falls back to a default.
 
+mod file;
 mod group;
 mod iso_duration;
 mod reader;
+mod security;
 mod settings;
+#[cfg(feature = "tls")]
+mod tls;
 mod transactions;
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::fmt;
 
 pub(crate) use group::GroupSettings;
 pub use iso_duration::parse_iso_duration;
 pub use reader::ConfigReader;
+pub(crate) use security::{Credentials, SaltedPassword, SaslSettings};
 pub(crate) use settings::{
     AdminSettings, BackoffSettings, ConnectionSettings, ConsumerSettings, KeyHash, ProducerSettings,
 };
 pub use settings::{AutoOffsetReset, FetchMode, Partitioner};
+#[cfg(feature = "tls")]
+pub(crate) use tls::TlsSettings;
 pub(crate) use transactions::{TransactionSettings, TransformSettings};
 
 use crate::error::ConfigError;
+use security::TokenProvider;
 
 /// Client settings, with Kafka's key names.
 ///
@@ -41,6 +50,12 @@ use crate::error::ConfigError;
 /// | `socket.connection.setup.timeout.ms` | 10000 | timeout for opening a connection |
 /// | `metadata.max.age.ms` | 300000 | maximum time between metadata refreshes |
 /// | `send.buffer.bytes`, `receive.buffer.bytes` | -1 | socket buffer sizes; -1 uses the OS default |
+/// | `security.protocol` | `PLAINTEXT` | or `SSL`, `SASL_PLAINTEXT`, `SASL_SSL`; required with any setting below. TLS needs the cargo feature `tls` |
+/// | `ssl.ca.location` | the system's | PEM file of the authorities that sign the brokers' certificates. Host names are always verified |
+/// | `ssl.certificate.location`, `ssl.key.location` | none | PEM files of the client's certificate chain, and of its key if that is kept apart. Every new connection reads the `ssl.` files again |
+/// | `sasl.mechanism` (or `sasl.mechanisms`) | `SCRAM-SHA-512` | or `SCRAM-SHA-256`, `PLAIN`, `OAUTHBEARER` |
+/// | `sasl.username`, `sasl.password` | none | for SCRAM and PLAIN |
+/// | `sasl.oauthbearer.token.location` | none | a file with the token, read at each log-in unless there is a [`token_provider`](Self::token_provider) |
 ///
 /// ```
 /// use corelog_client::ClientConfig;
@@ -50,9 +65,10 @@ use crate::error::ConfigError;
 ///     .set("linger.ms", 5);
 /// assert_eq!(config.get("linger.ms"), Some("5"));
 /// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct ClientConfig {
     settings: BTreeMap<String, String>,
+    token_provider: Option<TokenProvider>,
 }
 
 impl ClientConfig {
@@ -69,6 +85,25 @@ impl ClientConfig {
         self
     }
 
+    /// Sets the source of tokens for `sasl.mechanism=OAUTHBEARER`. It is called for each new
+    /// connection, and again after 70 to 85 % of a session, so it should cache a token for half of
+    /// its lifetime. The client retries after an error.
+    #[must_use]
+    pub fn token_provider<F>(mut self, provider: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<String, Box<dyn Error + Send + Sync>>> + Send + 'static,
+    {
+        self.token_provider = Some(TokenProvider::new(provider));
+        self
+    }
+
+    /// Whether a key's value must not be shown. Covers the keys of Kafka's other clients too.
+    #[must_use]
+    pub fn is_sensitive(name: &str) -> bool {
+        let endings = ["password", "secret", "jaas.config", "key", "key.pem"];
+        endings.iter().any(|ending| name.ends_with(ending))
+    }
+
     /// Returns the value of a key, if set.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
@@ -82,7 +117,10 @@ impl ClientConfig {
         let names = ConnectionSettings::names();
         let mut settings = self.settings.clone();
         settings.retain(|name, _| names.contains(&name.as_str()));
-        Self { settings }
+        Self {
+            settings,
+            token_provider: self.token_provider.clone(),
+        }
     }
 
     /// Iterates over all keys and values, sorted by key.
@@ -90,6 +128,20 @@ impl ClientConfig {
         self.settings
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+}
+
+impl fmt::Debug for ClientConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown = self
+            .iter()
+            .map(|(name, value)| match Self::is_sensitive(name) {
+                true => (name, "[hidden]"),
+                false => (name, value),
+            });
+        f.debug_struct("ClientConfig")
+            .field("settings", &BTreeMap::from_iter(shown))
+            .finish()
     }
 }
 

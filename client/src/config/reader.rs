@@ -28,6 +28,10 @@ impl<'a> ConfigReader<'a> {
         }
     }
 
+    pub(super) fn config(&self) -> &'a ClientConfig {
+        self.config
+    }
+
     /// The names asked for so far.
     pub(super) fn into_names(self) -> Vec<&'static str> {
         self.known

@@ -6,6 +6,7 @@ use corelog_protocol::{Acks, Compression, IsolationLevel};
 
 use super::iso_duration::parse_iso_duration;
 use super::reader::ConfigReader;
+use super::security::SecuritySettings;
 use super::{ClientConfig, ConfigError, Role, TransactionSettings};
 
 pub(super) const MAX_MS: u64 = i32::MAX as u64;
@@ -74,6 +75,7 @@ pub(crate) struct ConnectionSettings {
     pub(crate) reconnect_backoff: BackoffSettings,
     pub(crate) send_buffer_bytes: Option<u32>,
     pub(crate) receive_buffer_bytes: Option<u32>,
+    pub(crate) security: SecuritySettings,
 }
 
 impl ConnectionSettings {
@@ -102,6 +104,7 @@ impl ConnectionSettings {
             reconnect_backoff,
             send_buffer_bytes: read_socket_buffer(keys, "send.buffer.bytes")?,
             receive_buffer_bytes: read_socket_buffer(keys, "receive.buffer.bytes")?,
+            security: SecuritySettings::read(keys)?,
         })
     }
 }

@@ -1,12 +1,17 @@
-//! Opens a connection: resolve, connect, Hello.
+//! Opens a connection: resolve, connect, TLS handshake, Hello, log-in.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use corelog_protocol::native::{FrameLimits, HelloFromRack, HelloRequest, HelloResponse};
+use corelog_protocol::native::{
+    AuthenticateResponse, FrameLimits, HelloFromRack, HelloRequest, HelloResponse,
+};
 use corelog_protocol::{BrokerId, ShardId};
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
+use super::login::{self, Login};
+#[cfg(feature = "tls")]
+use super::tls;
 use super::{Connection, kafka_port};
 use crate::config::ConnectionSettings;
 use crate::error::{ConnectionError, RequestError};
@@ -46,8 +51,11 @@ async fn open(
     dial: &Dial,
     settings: &ConnectionSettings,
 ) -> Result<(Connection, HelloResponse), ConnectionError> {
-    let socket = connect(&dial.address, settings).await?;
-    let connection = Connection::start(socket, dial.address.clone(), settings.request_timeout);
+    let (login, auth_token) = match &settings.security.sasl {
+        Some(sasl) => Some(Login::begin(sasl).await?).unzip(),
+        None => (None, None),
+    };
+    let connection = start(&dial.address, settings).await?;
     let hello = HelloRequest {
         min_version: *NATIVE_VERSIONS.start(),
         max_version: *NATIVE_VERSIONS.end(),
@@ -57,26 +65,25 @@ async fn open(
         cluster_id: dial.cluster_id.clone(),
         broker_id: dial.broker,
         shard: dial.shard,
-        auth_mechanism: None,
-        auth_token: Vec::new(),
+        auth_mechanism: login.as_ref().map(Login::mechanism),
+        auth_token: auth_token.unwrap_or_default(),
     };
     let rack = settings.rack.clone();
     let response = match connection.call(&HelloFromRack { hello, rack }).await {
         Ok(response) => response,
-        // After bootstrap this is a broker restart or a network failure, not a wrong address.
-        Err(RequestError::Connection(error)) if dial.cluster_id.is_some() => return Err(error),
         Err(RequestError::Connection(error)) => {
             return Err(diagnose_peer(dial, settings, error).await);
         }
         Err(RequestError::Broker { code, message, .. }) => {
-            return Err(ConnectionError::Refused {
-                address: dial.address.clone(),
-                code,
-                message,
-            });
+            return Err(login::refusal(&dial.address, code, message));
         }
     };
-    check_peer(dial, &response)?;
+    check_peer(dial, &response.hello)?;
+    if let Some(login) = login {
+        let first = AuthenticateResponse::new(response.auth_token, response.session_lifetime_ms);
+        login.finish(&connection, first).await?;
+    }
+    let response = response.hello;
     connection
         .shared()
         .broker
@@ -88,13 +95,36 @@ async fn open(
     Ok((connection, response))
 }
 
-/// Improves the error for a peer that does not speak the native protocol.
+async fn start(
+    address: &str,
+    settings: &ConnectionSettings,
+) -> Result<Connection, ConnectionError> {
+    let socket = connect(address, settings).await?;
+    let (address, timeout) = (address.to_owned(), settings.request_timeout);
+    #[cfg(feature = "tls")]
+    if let Some(settings) = &settings.security.tls {
+        let stream = tls::handshake(socket, &address, settings).await?;
+        return Ok(Connection::start(
+            tokio::io::split(stream),
+            address,
+            timeout,
+        ));
+    }
+    Ok(Connection::start(socket.into_split(), address, timeout))
+}
+
+/// Improves the error of a Hello that got no response.
 async fn diagnose_peer(
     dial: &Dial,
     settings: &ConnectionSettings,
     error: ConnectionError,
 ) -> ConnectionError {
+    // In TLS 1.3, a client learns at its first read that its certificate was rejected.
+    #[cfg(feature = "tls")]
+    let error = tls::diagnose(error);
     match error {
+        // After bootstrap this is a broker restart or a network failure, not a wrong address.
+        error if dial.cluster_id.is_some() => error,
         ConnectionError::Malformed { reason, .. } => ConnectionError::WrongPeer {
             address: dial.address.clone(),
             expected: "a broker on its port for native clients (9190 by default)".to_owned(),

@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits, decode_frame};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::Shared;
 use crate::error::ConnectionError;
@@ -21,7 +20,7 @@ const LARGE_READ_BYTES: usize = 1 << 20;
 const SLICES_PER_WRITE: usize = 64;
 
 /// Reads and dispatches frames until the connection closes.
-pub(super) async fn read(mut socket: OwnedReadHalf, shared: Arc<Shared>) {
+pub(super) async fn read(mut socket: impl AsyncRead + Unpin, shared: Arc<Shared>) {
     let limits = FrameLimits::default().for_replies();
     let mut buffer = BytesMut::new();
     loop {
@@ -79,7 +78,7 @@ fn read_capacity(buffer: &BytesMut, limits: &FrameLimits) -> usize {
 }
 
 /// Writes queued frames, coalescing all that are available, until the connection closes.
-pub(super) async fn write(mut socket: OwnedWriteHalf, shared: Arc<Shared>) {
+pub(super) async fn write(mut socket: impl AsyncWrite + Unpin, shared: Arc<Shared>) {
     let mut parts = VecDeque::new();
     let mut written = Vec::new();
     loop {
@@ -103,7 +102,10 @@ pub(super) async fn write(mut socket: OwnedWriteHalf, shared: Arc<Shared>) {
     }
 }
 
-async fn write_all(socket: &mut OwnedWriteHalf, parts: &mut VecDeque<Bytes>) -> io::Result<()> {
+async fn write_all(
+    socket: &mut (impl AsyncWrite + Unpin),
+    parts: &mut VecDeque<Bytes>,
+) -> io::Result<()> {
     while !parts.is_empty() {
         let mut slices = [IoSlice::new(&[]); SLICES_PER_WRITE];
         let mut count = 0;
@@ -125,12 +127,17 @@ async fn write_all(socket: &mut OwnedWriteHalf, parts: &mut VecDeque<Bytes>) -> 
             parts.pop_front();
         }
     }
-    Ok(())
+    // TLS buffers what the socket has not taken.
+    socket.flush().await
 }
 
 fn socket_error(shared: &Shared, action: &'static str, error: io::Error) -> ConnectionError {
     match shared.goodbye.get() {
         Some(_) => shared.closed("the broker closed it"),
+        // TLS without close_notify. Frames have lengths, so none can be truncated unnoticed.
+        None if error.kind() == io::ErrorKind::UnexpectedEof => {
+            shared.closed("the broker closed it")
+        }
         None => ConnectionError::Socket {
             address: shared.address.clone(),
             action,

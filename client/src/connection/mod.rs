@@ -8,8 +8,11 @@
 mod dial;
 mod frames;
 mod kafka_port;
+mod login;
 mod reply;
 mod subscription;
+#[cfg(feature = "tls")]
+mod tls;
 
 use std::collections::HashMap;
 use std::collections::VecDeque;
@@ -21,6 +24,7 @@ use corelog_protocol::BrokerId;
 use corelog_protocol::native::{
     ApiKey, EncodeMessage, Encoder, Frame, FrameKind, FrameLimits, GoodbyePush, Message,
 };
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -86,7 +90,11 @@ struct OutgoingFrame {
 
 impl Connection {
     /// Spawns the reader and writer. Only Hello may be sent until the Hello response arrives.
-    fn start(socket: tokio::net::TcpStream, address: String, request_timeout: Duration) -> Self {
+    fn start<R, W>((read, write): (R, W), address: String, request_timeout: Duration) -> Self
+    where
+        R: AsyncRead + Unpin + Send + 'static,
+        W: AsyncWrite + Unpin + Send + 'static,
+    {
         let shared = Arc::new(Shared {
             address,
             broker: OnceLock::new(),
@@ -104,7 +112,6 @@ impl Connection {
             goodbye: OnceLock::new(),
             tasks: OnceLock::new(),
         });
-        let (read, write) = socket.into_split();
         let reader = tokio::spawn(frames::read(read, Arc::clone(&shared)));
         let writer = tokio::spawn(frames::write(write, Arc::clone(&shared)));
         shared
@@ -142,10 +149,7 @@ impl Connection {
 
     /// Resolves once the connection has ended.
     pub(crate) async fn ended(&self) {
-        let ended = self.shared().ended.notified();
-        if self.is_open() {
-            ended.await;
-        }
+        self.shared().until_closed().await;
     }
 
     /// Sends a request and waits for its response.
@@ -271,6 +275,13 @@ impl Shared {
 
     fn outgoing(&self) -> MutexGuard<'_, VecDeque<OutgoingFrame>> {
         self.outgoing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn until_closed(&self) {
+        let ended = self.ended.notified();
+        if self.waiting().closed.is_none() {
+            ended.await;
+        }
     }
 
     /// Allocates a correlation id. Fails if the connection is closed.

@@ -1,5 +1,6 @@
 //! Errors from building a client.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use corelog_protocol::nearest_name;
@@ -36,6 +37,14 @@ pub enum ConfigError {
         value: String,
         /// The values that are allowed.
         expected: String,
+    },
+    /// A file of settings, certificates or keys cannot be used.
+    #[error("{}: {reason}", .path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        reason: String,
     },
 }
 

@@ -117,6 +117,28 @@ pub enum ConnectionError {
         /// The broker wanted.
         broker: BrokerId,
     },
+    /// One side rejected the other's certificate, or the port does not speak TLS.
+    #[error("{address}: the TLS handshake failed: {reason}")]
+    Tls {
+        /// The `host:port` of the broker.
+        address: String,
+        /// The cause and its remedy.
+        reason: String,
+    },
+    /// The broker rejected the credentials, the mechanism or the `security.protocol`.
+    #[error("{address}: cannot log in: {reason}")]
+    Authentication {
+        /// The `host:port` of the broker.
+        address: String,
+        /// The cause.
+        reason: String,
+    },
+    /// The token provider failed, or the token's file cannot be read.
+    #[error("no token for OAUTHBEARER: {reason}")]
+    NoToken {
+        /// The provider's error message.
+        reason: String,
+    },
 }
 
 fn native_port(native: &Option<String>) -> &str {
@@ -135,8 +157,12 @@ impl ConnectionError {
             | Self::KafkaPort { .. }
             | Self::OtherBroker { .. }
             | Self::Unsendable { .. } => false,
-            _ => true,
+            _ => !self.is_access_denied(),
         }
+    }
+
+    pub(crate) fn is_access_denied(&self) -> bool {
+        matches!(self, Self::Tls { .. } | Self::Authentication { .. })
     }
 }
 
@@ -160,6 +186,21 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// Whether authentication or authorization failed. Background tasks, which retry after all
+    /// other errors, pass these to the application.
+    pub(crate) fn is_access_denied(&self) -> bool {
+        match self {
+            Self::Connection(error) => error.is_access_denied(),
+            Self::Broker { code, .. } => matches!(
+                code,
+                ErrorCode::TopicAuthorizationFailed
+                    | ErrorCode::GroupAuthorizationFailed
+                    | ErrorCode::ClusterAuthorizationFailed
+                    | ErrorCode::TransactionalIdAuthorizationFailed
+            ),
+        }
+    }
+
     /// Whether the same request may succeed later.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
