@@ -8,7 +8,9 @@ use clap_complete::Shell;
 use corelog_client::{ClientConfig, DeleteUntil, Offset};
 
 use crate::broker::BrokerCommand;
+use crate::cert::CertCommand;
 use crate::cluster::ClusterCommand;
+use crate::connection::ConnectionArguments;
 use crate::consume::arguments::ConsumeArguments;
 use crate::group::arguments::GroupCommand;
 use crate::log::arguments::LogCommand;
@@ -39,16 +41,11 @@ pub(crate) struct UsageError(pub(crate) String);
 
 #[derive(Debug, Args)]
 pub(crate) struct Global {
-    /// Bootstrap servers: a comma-separated list of host:port.
-    #[arg(
-        short,
-        long,
-        global = true,
-        env = "CORELOG_BROKERS",
-        default_value = "127.0.0.1:9190",
-        value_name = "HOST:PORT"
-    )]
-    pub(crate) brokers: String,
+    #[command(flatten)]
+    connection: ConnectionArguments,
+    /// The settings of `connection`, after [`load`](Self::load).
+    #[arg(skip)]
+    loaded: ClientConfig,
     /// Output format.
     #[arg(long, global = true, value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
@@ -63,13 +60,29 @@ pub(crate) struct Global {
 }
 
 impl Global {
+    /// Reads the files that the options name.
+    pub(crate) fn load(&mut self) -> anyhow::Result<()> {
+        let mut names = self.client_settings.iter().map(|it| &it.name);
+        if let Some(name) = names.find(|name| ClientConfig::is_sensitive(name)) {
+            anyhow::bail!(UsageError(format!(
+                "-X {name} is refused, because other users can read a command line: put it into \
+                 the file of --client-config"
+            )));
+        }
+        self.loaded = self.connection.load()?;
+        Ok(())
+    }
+
     /// The client configuration: the command's `defaults`, overridden by the command line.
     pub(crate) fn config(&self, defaults: &[(&str, String)]) -> ClientConfig {
         let mut config = ClientConfig::new()
-            .set("bootstrap.servers", &self.brokers)
+            .set("bootstrap.servers", "127.0.0.1:9190")
             .set("client.id", "corelog-cli");
         for (name, value) in defaults {
             config = config.set(*name, value);
+        }
+        for (name, value) in self.loaded.iter() {
+            config = config.set(name, value);
         }
         for setting in &self.client_settings {
             config = config.set(&setting.name, &setting.value);
@@ -144,6 +157,11 @@ pub(crate) enum Command {
     Log {
         #[command(subcommand)]
         command: LogCommand,
+    },
+    /// Create certificates and settings for TLS and SASL.
+    Cert {
+        #[command(subcommand)]
+        command: CertCommand,
     },
     /// Check whether this machine can run a broker, and suggest fixes.
     ///
@@ -368,7 +386,7 @@ mod tests {
 
     #[test]
     fn settings_of_the_command_line_come_last() {
-        let cli = Cli::parse_from([
+        let mut cli = Cli::parse_from([
             "corelog",
             "topic",
             "list",
@@ -377,6 +395,7 @@ mod tests {
             "--brokers",
             "a:1",
         ]);
+        cli.global.load().unwrap();
         let config = cli
             .global
             .config(&[("request.timeout.ms", "10".to_owned())]);

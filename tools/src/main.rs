@@ -7,9 +7,11 @@ mod acknowledgements;
 mod admin;
 mod args;
 mod broker;
+mod cert;
 mod cluster;
 mod config;
 mod confirmation;
+mod connection;
 mod consume;
 mod doctor;
 mod escapes;
@@ -40,9 +42,10 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt, registry};
 
 use args::{Cli, Command, UsageError};
+use cluster::ClusterCommand;
 
 fn main() -> ExitCode {
-    let cli = parse_arguments();
+    let mut cli = parse_arguments();
     let filter = EnvFilter::try_from_env("CORELOG_LOG").unwrap_or_else(|_| {
         // The commands report failures themselves.
         EnvFilter::new("error")
@@ -61,7 +64,7 @@ fn main() -> ExitCode {
         .with(log.with_filter(filter))
         .with(tries_on.then(notices::layer))
         .init();
-    match run(&cli) {
+    match run(&mut cli) {
         Ok(code) => code,
         Err(error) if output::is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -79,13 +82,17 @@ fn parse_arguments() -> Cli {
     })
 }
 
-fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
+fn run(cli: &mut Cli) -> anyhow::Result<ExitCode> {
     match &cli.command {
         Command::Doctor(arguments) => return doctor::run(arguments, cli.global.format),
+        Command::Cert { command } => return cert::run(command, cli.global.format),
         Command::Log { command } => return log::run(command, cli.global.format),
         Command::Completion { shell } => return manual::complete(*shell),
         Command::Man { what } => return manual::man(what.as_deref()),
-        _ => {}
+        Command::Cluster {
+            command: ClusterCommand::Start(_) | ClusterCommand::Recover(_),
+        } => {}
+        _ => cli.global.load()?,
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -102,6 +109,7 @@ fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
             Command::Produce(arguments) => produce::run(arguments, &cli.global).await,
             Command::Consume(arguments) => consume::run(arguments, &cli.global).await,
             Command::Doctor(_)
+            | Command::Cert { .. }
             | Command::Log { .. }
             | Command::Completion { .. }
             | Command::Man { .. } => unreachable!("it was run above"),

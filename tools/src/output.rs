@@ -39,6 +39,8 @@ pub(crate) fn print_error(format: Format, error: &anyhow::Error) {
     let mut text = chain(error);
     if found_no_broker(error) {
         text.push_str("; choose brokers with `-b HOST:PORT` or the variable CORELOG_BROKERS");
+    } else if let Some(ConnectionError::Authentication { .. }) = bootstrap_error(error) {
+        text.push_str("; credentials come from `--client-config FILE` or CORELOG_CLIENT_CONFIG");
     }
     match format {
         // It may quote several lines of the operator's own file.
@@ -80,15 +82,25 @@ fn chain(error: &anyhow::Error) -> String {
 
 /// Whether no broker responded at the bootstrap addresses. If one did, its error has the remedy.
 fn found_no_broker(error: &anyhow::Error) -> bool {
-    match error.downcast_ref::<ConnectError>() {
-        Some(ConnectError::Unreachable {
+    bootstrap_error(error).is_some_and(|last| {
+        !matches!(
+            last,
+            ConnectionError::Refused { .. }
+                | ConnectionError::KafkaPort { .. }
+                | ConnectionError::Tls { .. }
+                | ConnectionError::Authentication { .. }
+                | ConnectionError::NoToken { .. }
+        )
+    })
+}
+
+fn bootstrap_error(error: &anyhow::Error) -> Option<&ConnectionError> {
+    match error.downcast_ref::<ConnectError>()? {
+        ConnectError::Unreachable {
             last: RequestError::Connection(last),
             ..
-        }) => !matches!(
-            last,
-            ConnectionError::Refused { .. } | ConnectionError::KafkaPort { .. }
-        ),
-        _ => false,
+        } => Some(last),
+        _ => None,
     }
 }
 

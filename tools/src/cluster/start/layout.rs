@@ -3,6 +3,7 @@
 //! The cluster directory holds the shared `cluster.toml`, plus a data directory and a log file per
 //! broker. `cluster.nodes` in that file is the only layout state kept between runs.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::net::TcpListener;
@@ -14,6 +15,7 @@ use corelog_broker::config::{BrokerConfig, ConfigLayers, Cores, ListenAddress};
 
 use super::StartArguments;
 use crate::args::{Setting, UsageError};
+use crate::cert;
 
 /// With more brokers, the Kafka port range would overlap the native one.
 pub(super) const MOST_BROKERS: u16 = 9;
@@ -27,6 +29,7 @@ const KAFKA_PORT: u16 = 9092;
 
 const PROGRAM: &str = "corelog-broker";
 const FILE: &str = "cluster.toml";
+const SECURITY_DIR: &str = "security";
 const SMALL: &str = "\
 # Less than a broker takes on a machine of its own.
 shard.memory.bytes = \"128 MiB\"
@@ -40,6 +43,8 @@ const LAST_BYTES: u64 = 16 * 1024;
 pub(super) struct Layout {
     pub(super) folder: PathBuf,
     pub(super) brokers: Vec<Broker>,
+    /// The files of `--secure`, in this run or an earlier one.
+    pub(super) security: Option<cert::Directory>,
     program: PathBuf,
     settings: Vec<Setting>,
     /// Whether each shard has its own Kafka port, in which case the first port does not identify
@@ -78,7 +83,7 @@ impl Layout {
         let config = read(&path, &text, &arguments.settings)?;
         check(arguments, &config, &path)?;
         if is_new {
-            write(&folder, &text)?;
+            write(&folder, &text, arguments.secure)?;
         }
         let file = File::open(&path).with_context(|| format!("cannot read {}", path.display()))?;
         if file.try_lock().is_err() {
@@ -91,6 +96,7 @@ impl Layout {
         let available: Vec<usize> = available.into_iter().map(|core| core.id).collect();
         Ok(Self {
             folder,
+            security: certificates(arguments, &config)?,
             brokers: brokers(&config, arguments.cores, &available),
             program: arguments.program.clone().unwrap_or_else(program),
             settings: arguments.settings.clone(),
@@ -177,11 +183,37 @@ fn new_file(arguments: &StartArguments) -> anyhow::Result<String> {
         nodes.push(format!("{}@{address}", place + 1));
         held.push(listener);
     }
+    let mut security = String::new();
+    if arguments.secure {
+        let dir = cert::Directory::new(&arguments.data_dir.join(SECURITY_DIR))?;
+        security = format!("\n{}", cert::broker_settings(&dir, "SASL_SSL"));
+    }
     Ok(format!(
         "# Every broker of `corelog cluster start` reads this file. Changes count from the next start on.\n\
-         cluster.nodes = \"{}\"\n\n{SMALL}",
+         cluster.nodes = \"{}\"\n\n{SMALL}{security}",
         nodes.join(", ")
     ))
+}
+
+/// With `--secure`, creates the missing files and renews the brokers' certificate.
+fn certificates(
+    arguments: &StartArguments,
+    config: &BrokerConfig,
+) -> anyhow::Result<Option<cert::Directory>> {
+    let path = arguments.data_dir.join(SECURITY_DIR);
+    if !config.is_secured() || !(arguments.secure || path.exists()) {
+        return Ok(None);
+    }
+    let mut dir = cert::Directory::new(&path)?;
+    if arguments.secure {
+        let nodes = config
+            .cluster_nodes
+            .iter()
+            .map(|(_, address)| address.host());
+        let hosts = BTreeSet::from_iter(nodes.chain(cert::LOOPBACK).map(str::to_owned));
+        cert::create(&mut dir, &Vec::from_iter(hosts), &[])?;
+    }
+    Ok(Some(dir))
 }
 
 /// The settings as the first broker would have them.
@@ -203,6 +235,13 @@ fn read(path: &Path, text: &str, settings: &[Setting]) -> Result<BrokerConfig, U
 
 /// Checks that the command line agrees with the existing cluster's configuration.
 fn check(arguments: &StartArguments, config: &BrokerConfig, path: &Path) -> Result<(), UsageError> {
+    if arguments.secure && !config.is_secured() {
+        return Err(UsageError(format!(
+            "the cluster of {} has neither TLS nor SASL: leave --secure out, or choose another \
+             --data-dir for a new cluster",
+            path.display()
+        )));
+    }
     let nodes = &config.cluster_nodes;
     let host = arguments
         .host
@@ -232,7 +271,7 @@ fn check(arguments: &StartArguments, config: &BrokerConfig, path: &Path) -> Resu
     )))
 }
 
-fn write(dir: &Path, text: &str) -> anyhow::Result<()> {
+fn write(dir: &Path, text: &str, has_secret: bool) -> anyhow::Result<()> {
     if dir
         .read_dir()
         .is_ok_and(|mut entries| entries.next().is_some())
@@ -242,8 +281,8 @@ fn write(dir: &Path, text: &str) -> anyhow::Result<()> {
             dir.display()
         );
     }
-    std::fs::create_dir_all(dir)
-        .and_then(|()| std::fs::write(dir.join(FILE), text))
+    let mode = if has_secret { 0o600 } else { 0o666 };
+    cert::write_file(&dir.join(FILE), text, mode)
         .with_context(|| format!("cannot write to {}", dir.display()))
 }
 

@@ -15,6 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::args::{Format, Setting};
+use crate::cert::{CLIENT_FILE, JAVA_FILE};
 use crate::interrupt::Interrupt;
 use crate::output;
 use crate::table::Table;
@@ -45,6 +46,10 @@ pub(crate) struct StartArguments {
     /// from 9092 for Kafka's].
     #[arg(long)]
     free_ports: bool,
+    /// For a new cluster: require TLS and a log-in, and enforce ACLs. Certificates and the client
+    /// settings of the user `admin` are written to DIR/security.
+    #[arg(long)]
+    secure: bool,
     /// A setting for all brokers in this run, overriding cluster.toml. May be repeated.
     #[arg(long = "set", value_name = "NAME=VALUE")]
     settings: Vec<Setting>,
@@ -223,7 +228,11 @@ impl Running {
             });
             let brokers: Vec<_> = brokers.collect();
             let pid = std::process::id();
-            let all = json!({ "pid": pid, "native": native, "kafka": kafka, "brokers": brokers });
+            let mut all =
+                json!({ "pid": pid, "native": native, "kafka": kafka, "brokers": brokers });
+            if let Some(security) = &self.layout.security {
+                all["client_config"] = security.file(CLIENT_FILE).into();
+            }
             return out.json(&all.to_string());
         }
         let dir = self.layout.folder.display();
@@ -246,6 +255,14 @@ impl Running {
         writeln!(out, "for corelog:          export CORELOG_BROKERS={native}")?;
         if !kafka.is_empty() {
             writeln!(out, "for Kafka's clients:  bootstrap.servers={kafka}")?;
+        }
+        if let Some(security) = &self.layout.security {
+            let file = security.file(CLIENT_FILE).replace('\'', r"'\''");
+            writeln!(
+                out,
+                "to log in as admin:   export CORELOG_CLIENT_CONFIG='{file}'"
+            )?;
+            writeln!(out, "the same for Java:    {}", security.file(JAVA_FILE))?;
         }
         writeln!(out, "Ctrl-C stops them")
     }

@@ -16,6 +16,7 @@ const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 /// service named `corelog`.
 const NOT_SETTINGS: &[&str] = &[
     "CORELOG_BROKERS",
+    "CORELOG_CLIENT_CONFIG",
     "CORELOG_CONFIG",
     "CORELOG_KAFKA_ENVIRONMENT",
     "CORELOG_LOG",

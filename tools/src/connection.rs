@@ -1,0 +1,89 @@
+//! The options that say where a command connects, and as whom.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use clap::Args;
+use corelog_client::{ClientConfig, ConfigReader};
+use corelog_protocol::sasl::{LOCAL_PASSWORD_FILE, LOCAL_USER, Mechanism};
+use serde::Deserialize;
+
+#[derive(Debug, Args)]
+pub(crate) struct ConnectionArguments {
+    /// Bootstrap servers: a comma-separated list of host:port [default: those of --client-config,
+    /// or 127.0.0.1:9190].
+    #[arg(
+        short,
+        long,
+        global = true,
+        env = "CORELOG_BROKERS",
+        value_name = "HOST:PORT"
+    )]
+    brokers: Option<String>,
+    /// A file of connection settings, such as those of TLS and SASL: NAME=VALUE lines with
+    /// librdkafka's names.
+    #[arg(
+        long,
+        global = true,
+        env = "CORELOG_CLIENT_CONFIG",
+        value_name = "FILE"
+    )]
+    client_config: Option<PathBuf>,
+    /// Log in as a super user to the broker that runs on this data directory, which must be
+    /// readable. Other brokers reject this log-in. Overrides --brokers and --client-config.
+    #[arg(long, global = true, value_name = "DIR")]
+    local: Option<PathBuf>,
+}
+
+impl ConnectionArguments {
+    pub(crate) fn load(&self) -> anyhow::Result<ClientConfig> {
+        if let Some(data_dir) = &self.local {
+            return local(data_dir);
+        }
+        let mut config = ClientConfig::new();
+        if let Some(path) = &self.client_config {
+            config = ClientConfig::from_file(path)?;
+            // Any other setting would break the commands whose client does not know it.
+            let mut reader = ConfigReader::new(&config);
+            reader.connections();
+            reader.finish(format_args!("connection file {}", path.display()))?;
+        }
+        Ok(match &self.brokers {
+            Some(brokers) => config.set("bootstrap.servers", brokers),
+            None => config,
+        })
+    }
+}
+
+#[derive(Deserialize)]
+struct Ports {
+    native: SocketAddr,
+}
+
+fn local(data_dir: &Path) -> anyhow::Result<ClientConfig> {
+    let read = |name| {
+        let path = data_dir.join(name);
+        std::fs::read_to_string(&path).with_context(|| {
+            format!(
+                "--local needs the data directory of a running broker, and the rights of its \
+                 user: cannot read {}",
+                path.display()
+            )
+        })
+    };
+    let Ports { mut native } = serde_json::from_str(&read("ports.json")?)
+        .context("ports.json is damaged: restart the broker")?;
+    if native.ip().is_unspecified() {
+        native.set_ip(match native {
+            SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        });
+    }
+    Ok(ClientConfig::new()
+        .set("bootstrap.servers", native)
+        .set("security.protocol", "SASL_PLAINTEXT")
+        .set("sasl.mechanism", Mechanism::ScramSha512)
+        .set("sasl.username", LOCAL_USER)
+        .set("sasl.password", read(LOCAL_PASSWORD_FILE)?.trim()))
+}
