@@ -64,6 +64,16 @@ pub(crate) struct Args {
     #[arg(short, long, value_name = "LIST")]
     pub(crate) brokers: Option<Servers>,
 
+    /// Settings of TLS and SASL for --brokers and --against, as NAME=VALUE lines. Only for
+    /// Corelog's own protocol
+    #[arg(long, env = "CORELOG_CLIENT_CONFIG", value_name = "FILE")]
+    pub(crate) client_config: Option<PathBuf>,
+
+    /// Start the embedded broker, or those of --verify, with TLS, SCRAM and ACLs, from a directory
+    /// of `corelog cert create`. The ceilings are measured without TLS
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["brokers", "against"])]
+    pub(crate) secure: Option<PathBuf>,
+
     /// Run these workloads instead of the whole report, one after the other; flags replace their
     /// settings. `corelog-bench workloads` lists those that are built in
     #[arg(
@@ -275,6 +285,10 @@ impl Args {
                 format!("--acks {acks} promises nothing to verify: use all, or 1 with --cluster");
             return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
         }
+        if self.secure.is_some() && self.verify && self.transactions && !is_cluster {
+            let why = "--secure cannot verify the transactions of a single broker, whose requests a proxy reads: add --cluster 3";
+            return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
+        }
         if self.replication_factor > Some(1) && self.brokers.is_none() {
             let why = "--replication-factor above 1 needs a cluster, and the embedded broker is alone: name one with --brokers";
             return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
@@ -377,7 +391,9 @@ mod tests {
 
     #[test]
     fn contradictions_and_values_out_of_range_are_rejected() {
-        let rejected: [&[&str]; 25] = [
+        let rejected: [&[&str]; 27] = [
+            &["--secure", "d", "-b", "a:1"],
+            &["--secure", "d", "--verify", "--transactions"],
             &["--streams"],
             &["--streams", "--verify", "--transactions"],
             &["--output", "run.html", "--verify"],

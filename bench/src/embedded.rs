@@ -12,6 +12,7 @@ pub(crate) use corelog_broker::runtime::raise_open_files_limit;
 
 use crate::broker_metrics::Samples;
 use crate::report::BrokerStats;
+use crate::security;
 
 /// Batches of at least this size bypass the journal and go straight to the segment. The bare loop
 /// uses only this threshold. The broker may also bypass for several small batches in one group, and
@@ -82,6 +83,8 @@ pub(crate) struct Embedded {
 impl Embedded {
     /// Starts a broker with default settings, apart from these.
     pub(crate) fn start(options: Options) -> Result<Self> {
+        let mut layers = ConfigLayers::new();
+        layers.file("--secure", &security::broker_settings())?;
         let mut config = BrokerConfig {
             data_dir: options.data_dir,
             listen: ListenAddress::new("127.0.0.1", options.port),
@@ -94,7 +97,7 @@ impl Embedded {
             // Delete in large steps, so that deleting one slice's topic does not compete with the
             // next slice.
             log_segment_delete_step_bytes: ByteSize::gib(2),
-            ..BrokerConfig::default()
+            ..layers.build()?
         };
         if options.needs_retention {
             config.log_retention_check_interval = Duration::from_secs(1);

@@ -18,6 +18,7 @@ mod replication;
 mod report;
 mod scratch;
 mod seconds;
+mod security;
 mod servers;
 mod side_by_side;
 mod suite;
@@ -78,6 +79,9 @@ fn main() -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => failed(&error),
         };
+    }
+    if let Err(error) = security::init(&args) {
+        return failed(&error);
     }
     if args.probe {
         return probe::run(&args).map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS);

@@ -15,6 +15,7 @@ use super::Plan;
 use crate::latency::Latencies;
 use crate::replication::Replication;
 use crate::scratch::Scratch;
+use crate::security::client_config;
 use crate::topics;
 
 pub(super) const COMMIT_EVERY: Duration = Duration::from_millis(100);
@@ -80,7 +81,7 @@ impl<'a> Bench<'a> {
         servers: &str,
         scratch: Option<&'a Scratch>,
     ) -> Result<Self> {
-        let config = ClientConfig::new().set("bootstrap.servers", servers);
+        let config = client_config(servers);
         let admin = Admin::new(&config).await;
         Ok(Self {
             plan,

@@ -14,6 +14,7 @@ use corelog_telemetry::printable::Printable;
 use tokio::net::TcpSocket;
 
 use crate::embedded::{Embedded, Options};
+use crate::security;
 
 /// The first argument of the child.
 const CALL: &str = "--serve-broker";
@@ -117,7 +118,7 @@ impl Drop for BrokerProcess {
 fn call(setup: &Setup, port: u16) -> Result<(Child, String)> {
     let program = std::env::current_exe().context("cannot tell this program's file")?;
     let cores: Vec<String> = setup.cores.iter().map(ToString::to_string).collect();
-    let mut child = Command::new(program)
+    let mut child = security::pass_on(Command::new(program))
         .arg(CALL)
         .arg(&setup.folder)
         .arg(port.to_string())
@@ -167,6 +168,7 @@ fn serve(arguments: &[OsString]) -> Result<()> {
     let [dir, port, cores, session_ms, advertised_port] = arguments else {
         bail!("{CALL} is for corelog-bench itself");
     };
+    security::init_child()?;
     let cores = cores.to_str().context("cores")?.split(',');
     let cores = cores.map(str::parse).collect::<Result<_, _>>();
     let broker = Embedded::start(Options {

@@ -51,6 +51,7 @@ use crate::cores::pin_this_thread;
 use crate::interrupt;
 use crate::progress::Progress;
 use crate::scratch::Scratch;
+use crate::security::client_config;
 use crate::workload::payload::{Epoch, Payloads};
 use broker::{BrokerProcess, Setup};
 use faults::Faults;
@@ -92,7 +93,7 @@ struct Run {
 
 impl Run {
     fn config(&self) -> ClientConfig {
-        ClientConfig::new().set("bootstrap.servers", &self.servers)
+        client_config(&self.servers)
     }
 
     /// True when nothing more is to be sent.

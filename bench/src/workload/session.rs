@@ -20,6 +20,7 @@ use super::consume::OffsetRange;
 use crate::interrupt;
 use crate::plan::{Part, Plan};
 use crate::replication::Replication;
+use crate::security::client_config;
 use crate::servers::Servers;
 
 /// The auto-commit interval. Shorter than Kafka's five seconds, so that a slice has several
@@ -353,9 +354,7 @@ impl<'a> Session<'a> {
 
     /// The native client's configuration.
     fn config(&self) -> ClientConfig {
-        ClientConfig::new()
-            .set("bootstrap.servers", self.servers.list())
-            .set("client.id", "corelog-bench")
+        client_config(self.servers.list()).set("client.id", "corelog-bench")
     }
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use corelog_client::{ClientConfig, Consumer, PartitionIndex, PartitionInfo, TopicPartition};
+use corelog_client::{Consumer, PartitionIndex, PartitionInfo, TopicPartition};
 use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::{Mutex, MutexGuard};
@@ -17,6 +17,7 @@ use super::damage::{Damage, copy_directory};
 use super::node::{self, Node};
 use super::{CHECK_INTERVAL, Cluster, TIMEOUT};
 use crate::interrupt;
+use crate::security::client_config;
 
 /// How long one poll of the damaged partition waits.
 const POLL: Duration = Duration::from_millis(100);
@@ -137,8 +138,7 @@ impl Cluster {
     /// disturbances are in the way. The consumer checks every CRC: a damaged batch that reaches it
     /// is an error.
     async fn read_from(&self, id: i32, partition: &TopicPartition) -> Result<bool> {
-        let config = ClientConfig::new()
-            .set("bootstrap.servers", &self.servers)
+        let config = client_config(&self.servers)
             .set("client.rack", format!("rack-{id}"))
             .set("isolation.level", "read_uncommitted")
             .set("auto.offset.reset", "earliest");

@@ -33,7 +33,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use corelog_client::{Admin, ClientConfig, Consumer, PartitionInfo, TopicPartition};
+use corelog_client::{Admin, Consumer, PartitionInfo, TopicPartition};
 use corelog_protocol::Durability;
 use serde::Serialize;
 use tokio::sync::Mutex;
@@ -42,6 +42,7 @@ use super::faults::{FaultKind, Faults};
 use super::{CHECK_INTERVAL, VerifyPlan};
 use crate::interrupt;
 use crate::quantity::Thousands;
+use crate::security::{broker_settings, client_config};
 use crate::workload::payload::Epoch;
 use disk::Disk;
 use network::Network;
@@ -146,8 +147,9 @@ impl Cluster {
         let listed = list(|node| format!("{}@{}", node.id, node.peers.address));
         let servers = list(|node| node.clients.address.to_string());
         let (session, heartbeat) = (session.as_millis(), session.as_millis() / 4);
+        let security = broker_settings();
         let settings = format!(
-            "cluster.nodes = \"{listed}\"\n{SETTINGS}\
+            "cluster.nodes = \"{listed}\"\n{SETTINGS}{security}\
              group.consumer.session.timeout.ms = {session}\n\
              group.consumer.min.session.timeout.ms = {session}\n\
              group.consumer.heartbeat.interval.ms = {heartbeat}\n\
@@ -293,7 +295,7 @@ impl Cluster {
     }
 
     async fn ends_of(&self, partitions: &[(String, PartitionInfo)]) -> Result<Vec<i64>> {
-        let config = ClientConfig::new().set("bootstrap.servers", &self.servers);
+        let config = client_config(&self.servers);
         let consumer = Consumer::new(&config).await;
         let consumer = consumer.context("cannot reach the brokers")?;
         let asked: Vec<_> = partitions
@@ -362,7 +364,7 @@ impl Cluster {
 }
 
 async fn operator(servers: &str) -> Result<Admin> {
-    let config = ClientConfig::new().set("bootstrap.servers", servers);
+    let config = client_config(servers);
     let admin = Admin::new(&config)
         .await
         .context("cannot reach the brokers")?;

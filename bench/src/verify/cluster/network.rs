@@ -18,12 +18,13 @@ use anyhow::{Context, Result};
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::peers::{PeerHello, PeerMessage};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
+
+use crate::security::{ProxyTls, proxy_tls};
 
 /// The socket read buffer size.
 const READ_BYTES: usize = 64 << 10;
@@ -46,6 +47,11 @@ pub(super) enum LinkFault {
 pub(super) type Link = (i32, i32);
 
 type LinkFaults = BTreeMap<Link, LinkFault>;
+
+/// With or without TLS.
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 #[derive(Default)]
 pub(super) struct Network(watch::Sender<LinkFaults>);
@@ -91,7 +97,7 @@ impl Network {
     pub(super) fn proxy(&self, port: &Port, id: i32, broker: SocketAddr) -> Result<Proxy> {
         let listener = bound(port.address).and_then(|socket| socket.listen(BACKLOG));
         let listener = listener.context("a proxy cannot listen")?;
-        let accepting = accept(listener, id, broker, self.0.subscribe());
+        let accepting = accept(listener, id, broker, proxy_tls()?, self.0.subscribe());
         Ok(Proxy(tokio::spawn(accepting)))
     }
 }
@@ -114,12 +120,19 @@ async fn accept(
     listener: TcpListener,
     id: i32,
     broker: SocketAddr,
+    tls: Option<ProxyTls>,
     link_faults: watch::Receiver<LinkFaults>,
 ) {
     loop {
         match listener.accept().await {
             // Brokers are killed: an error only ends the connection.
-            Ok((caller, _)) => drop(tokio::spawn(relay(caller, id, broker, link_faults.clone()))),
+            Ok((caller, _)) => drop(tokio::spawn(relay(
+                caller,
+                id,
+                broker,
+                tls.clone(),
+                link_faults.clone(),
+            ))),
             Err(error) => {
                 tracing::warn!(%error, "a proxy cannot accept a connection");
                 tokio::time::sleep(PAUSE).await;
@@ -129,17 +142,26 @@ async fn accept(
 }
 
 async fn relay(
-    mut caller: TcpStream,
+    caller: TcpStream,
     id: i32,
     broker: SocketAddr,
+    tls: Option<ProxyTls>,
     mut link_faults: watch::Receiver<LinkFaults>,
 ) -> io::Result<()> {
+    caller.set_nodelay(true)?;
+    let mut caller: Box<dyn Socket> = match &tls {
+        Some(tls) => Box::new(tls.acceptor.accept(caller).await?),
+        None => Box::new(caller),
+    };
     let (from, greeting) = read_greeting(&mut caller).await?;
     let called = TcpStream::connect(broker).await?;
-    caller.set_nodelay(true)?;
     called.set_nodelay(true)?;
-    let (calls, to_caller) = caller.into_split();
-    let (responses, to_called) = called.into_split();
+    let called: Box<dyn Socket> = match &tls {
+        Some(tls) => Box::new(tls.connector.connect(broker.ip().into(), called).await?),
+        None => Box::new(called),
+    };
+    let (calls, to_caller) = tokio::io::split(caller);
+    let (responses, to_called) = tokio::io::split(called);
     let (there, back) = ((from, id), (id, from));
     let mut directions = JoinSet::new();
     directions.spawn(pass(greeting, calls, to_called, there, link_faults.clone()));
@@ -163,7 +185,7 @@ async fn relay(
 }
 
 /// Reads the handshake. Returns the caller's broker id and the bytes read.
-async fn read_greeting(caller: &mut TcpStream) -> io::Result<(i32, Bytes)> {
+async fn read_greeting(caller: &mut impl Socket) -> io::Result<(i32, Bytes)> {
     let mut head = [0; FRAME_HEADER_BYTES];
     caller.read_exact(&mut head).await?;
     let header = FrameHeader::decode(&head, &FrameLimits::default()).map_err(io::Error::other)?;
@@ -177,8 +199,8 @@ async fn read_greeting(caller: &mut TcpStream) -> io::Result<(i32, Bytes)> {
 /// data.
 async fn pass(
     first: Bytes,
-    mut source: OwnedReadHalf,
-    mut sink: OwnedWriteHalf,
+    mut source: impl AsyncRead + Unpin,
+    mut sink: impl AsyncWrite + Unpin,
     link: Link,
     mut link_faults: watch::Receiver<LinkFaults>,
 ) {
@@ -203,12 +225,17 @@ async fn pass(
             match passes.await.map(|all| all.get(&link).copied()) {
                 Ok(Some(LinkFault::Delayed(delay))) => tokio::time::sleep_until(sent + delay).await,
                 Ok(None) => {}
-                Ok(Some(_)) | Err(_) => return,
+                Ok(Some(_)) | Err(_) => break,
             }
-            if bytes.is_empty() || sink.write_all(&bytes).await.is_err() {
-                return;
+            if bytes.is_empty()
+                || sink.write_all(&bytes).await.is_err()
+                || sink.flush().await.is_err()
+            {
+                break;
             }
         }
+        drop(under_way);
+        let _ = sink.shutdown().await;
     };
     tokio::join!(reading, writing);
 }

@@ -27,6 +27,7 @@ use super::{CHECK_INTERVAL, VerifyPlan};
 use crate::interrupt;
 use crate::progress::Progress;
 use crate::scratch::Scratch;
+use crate::security::client_config;
 use crate::workload::payload::Epoch;
 
 pub(crate) use report::ReplicatedReport;
@@ -63,7 +64,7 @@ struct Run {
 
 impl Run {
     fn config(&self) -> ClientConfig {
-        ClientConfig::new().set("bootstrap.servers", &self.servers)
+        client_config(&self.servers)
     }
 
     fn now(&self) -> Moment {

@@ -12,6 +12,7 @@ use corelog_streams::Streams;
 use libc::c_int;
 
 use super::{PROGRESS_TIMEOUT, SESSION, application, ensure_not_interrupted};
+use crate::security;
 use crate::verify::CHECK_INTERVAL;
 use crate::verify::cluster::kernel;
 
@@ -32,7 +33,7 @@ impl Instance {
             .create(true)
             .append(true)
             .open(state_dir.with_extension("log"));
-        let child = Command::new(program)
+        let child = security::pass_on(Command::new(program))
             .args([CALL, servers])
             .arg(state_dir)
             // Ctrl-C is for the run, which ends its children itself.
@@ -137,6 +138,7 @@ async fn serve(servers: &str, state_dir: &Path) -> Result<()> {
     kernel::die_with_parent()?;
     #[cfg(feature = "canaries")]
     super::canary::plant_if_named()?;
+    security::init_child()?;
     let (stop, stopped) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || stop.send(io::copy(&mut io::stdin(), &mut io::sink())));
 

@@ -37,6 +37,7 @@ use super::faults::{FaultKind, Faults};
 use crate::interrupt;
 use crate::progress::Progress;
 use crate::scratch::Scratch;
+use crate::security;
 use crate::workload::payload::Epoch;
 use churn::Churn;
 use input::Input;
@@ -134,8 +135,7 @@ async fn verify(plan: &VerifyPlan, cluster: &Cluster, folder: &Path) -> Result<S
 
 /// Short backoffs, so that the clients get to work between two faults.
 fn client_config(servers: &str) -> ClientConfig {
-    ClientConfig::new()
-        .set("bootstrap.servers", servers)
+    security::client_config(servers)
         .set("retry.backoff.ms", 20)
         .set("retry.backoff.max.ms", 200)
         .set("reconnect.backoff.ms", 20)

@@ -48,6 +48,7 @@ use super::{CHECK_INTERVAL, VerifyPlan};
 use crate::interrupt;
 use crate::progress::Progress;
 use crate::scratch::Scratch;
+use crate::security::client_config;
 use crate::workload::payload::{Payloads, Stamp};
 use history::{History, Number, Pass};
 use proxy::Proxy;
@@ -113,8 +114,7 @@ impl Run {
 
     /// Short backoffs, so that clients are active again when their delayed requests arrive.
     fn config(&self) -> ClientConfig {
-        ClientConfig::new()
-            .set("bootstrap.servers", &self.servers)
+        client_config(&self.servers)
             .set("retry.backoff.ms", 10)
             .set("retry.backoff.max.ms", 200)
             .set("reconnect.backoff.ms", 10)
