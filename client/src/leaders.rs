@@ -133,6 +133,13 @@ pub(crate) async fn query_leaders<I: LeaderOperation>(
                 }
                 image = newer;
             }
+            Err(error) if error.is_access_denied() => {
+                for (partition, _) in queries {
+                    found
+                        .entry(partition.clone())
+                        .or_insert_with(|| Err(error.clone().into()));
+                }
+            }
             Err(error) => {
                 for (partition, _) in queries {
                     reasons.insert(partition.clone(), error.to_string());
@@ -143,11 +150,12 @@ pub(crate) async fn query_leaders<I: LeaderOperation>(
     }
 }
 
-/// Fails if the metadata shows that the topic or partition does not exist.
+/// Fails if the metadata shows that the topic or partition does not exist, or is forbidden.
 pub(crate) fn check_exists(
     image: &ClusterImage,
     partition: &TopicPartition,
 ) -> Result<(), ConsumeError> {
+    image.check_authorized(&partition.topic)?;
     let missing = match image.topics.get(&partition.topic) {
         Some(topic) => topic.partition(partition.partition).is_none(),
         None => image.missing.get(&partition.topic).is_some_and(|code| {

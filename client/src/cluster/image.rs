@@ -8,6 +8,7 @@ use corelog_protocol::native::{BrokerInfo, MetadataResponse, PartitionMetadata, 
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, ShardId, TopicId};
 use tokio::time::Instant;
 
+use crate::error::RequestError;
 use crate::record::TopicPartition;
 
 /// One shard of a broker. The client keeps one connection per node.
@@ -55,6 +56,18 @@ pub(crate) struct Partition {
 }
 
 impl ClusterImage {
+    /// Fails if the broker has refused to describe the topic.
+    pub(crate) fn check_authorized(&self, topic: &str) -> Result<(), RequestError> {
+        match self.missing.get(topic) {
+            Some(&code @ ErrorCode::TopicAuthorizationFailed) => Err(RequestError::Broker {
+                request: "Metadata",
+                code,
+                message: format!("no right to describe topic {topic}; `corelog acl add` grants it"),
+            }),
+            _ => Ok(()),
+        }
+    }
+
     /// The cluster id, known after the first refresh.
     pub(crate) fn known_cluster_id(&self) -> Option<String> {
         (self.version > 0).then(|| self.cluster_id.clone())

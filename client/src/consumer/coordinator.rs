@@ -143,20 +143,28 @@ async fn find_leaders(shared: &Arc<Shared>, is_old: bool, refreshed: &mut Option
         }
         Err(error) => {
             debug!(%error, "metadata could not be refreshed");
+            if error.is_access_denied() {
+                let reading = shared.assignment().reading();
+                for (partition, generation) in reading {
+                    fail(shared, partition, generation, error.clone().into());
+                }
+                shared.changed();
+            }
             false
         }
     }
 }
 
-/// Fails partitions that do not exist. Group-assigned partitions are left for the group coordinator
-/// to revoke.
+/// Fails partitions that are forbidden or do not exist. The group coordinator revokes deleted
+/// partitions that it has assigned.
 fn report_missing(shared: &Arc<Shared>, image: &ClusterImage) {
     let reading = shared.assignment().reading();
     for (partition, generation) in reading {
-        if let Err(error) = check_exists(image, &partition)
-            && !shared.assignment().is_group_assigned(&partition)
-        {
-            fail(shared, partition, generation, error);
+        match check_exists(image, &partition) {
+            Ok(()) => {}
+            Err(ConsumeError::NoSuchPartition { .. })
+                if shared.assignment().is_group_assigned(&partition) => {}
+            Err(error) => fail(shared, partition, generation, error),
         }
     }
 }

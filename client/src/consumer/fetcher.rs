@@ -69,6 +69,16 @@ pub(super) async fn run(node: Node, shared: Arc<Shared>) {
         };
         if let StopReason::Failed(error) = stop {
             debug!(%node, %error, "fetching stopped");
+            if error.is_access_denied() {
+                for target in &work.targets {
+                    fail(
+                        &shared,
+                        target.partition.clone(),
+                        target.generation,
+                        error.clone().into(),
+                    );
+                }
+            }
             let mut assignment = shared.assignment();
             for target in &work.targets {
                 assignment.forget_route(&target.partition, &target.route, version);

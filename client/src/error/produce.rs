@@ -114,9 +114,23 @@ pub enum ProduceError {
         /// The elapsed time.
         waited: Duration,
     },
+    /// The producer cannot log in, or may not describe the topic or get a producer id. A record
+    /// that was being retried may have been written. A write that an ACL forbids is
+    /// [`Broker`](Self::Broker).
+    #[error("{reason}")]
+    AccessDenied {
+        /// The error of the connection or the request.
+        reason: String,
+    },
 }
 
 impl ProduceError {
+    pub(crate) fn access_denied(cause: &impl ToString) -> Self {
+        Self::AccessDenied {
+            reason: cause.to_string(),
+        }
+    }
+
     /// Whether the same record may be accepted later. The failed record may still have been
     /// written, so resending it can create a duplicate.
     #[must_use]
@@ -133,6 +147,7 @@ impl ProduceError {
             | Self::Unencodable { .. }
             | Self::Unsendable { .. }
             | Self::Transaction(_)
+            | Self::AccessDenied { .. }
             | Self::Aborted
             | Self::Closed => false,
         }

@@ -282,6 +282,9 @@ impl GroupOffsets {
                 (Some(owned), _) => owned.id.topic_id,
                 (None, Some(topic)) => topic.id,
                 (None, None) => {
+                    image
+                        .check_authorized(&partition.topic)
+                        .map_err(classify_error)?;
                     let partition = partition.clone();
                     return Err(TxnOffsetCommitError::Fatal(
                         ConsumeError::NoSuchPartition { partition }.into(),

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::sequences::ProducerIdAndEpoch;
+use super::settle::deny_queued;
 use super::shared::Shared;
 use crate::backoff::Backoff;
 use crate::error::{ProduceError, RequestError, message_or_default};
@@ -67,6 +68,9 @@ impl Shared {
                 }
                 Ok(Err(error)) => {
                     let error: RequestError = error;
+                    if error.is_access_denied() {
+                        return Err(ProduceError::access_denied(&error));
+                    }
                     reason = error.to_string();
                     if let RequestError::Broker { .. } = error {
                         self.cluster
@@ -125,6 +129,11 @@ impl Shared {
                     }
                     Err(error) => {
                         warn!(%error, "no new epoch for the producer yet");
+                        if error.is_access_denied() {
+                            for accumulator in shared.accumulators() {
+                                deny_queued(&accumulator, &error, &shared);
+                            }
+                        }
                         // If the epoch cannot be bumped, request a new producer id.
                         if !error.is_retriable() {
                             current = None;

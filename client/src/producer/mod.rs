@@ -436,6 +436,9 @@ impl Producer {
                         shared.cluster.stalls().served(&name);
                         return Ok(shared.learn_topic(topic, image.version));
                     }
+                    image
+                        .check_authorized(&name)
+                        .map_err(|error| ProduceError::access_denied(&error))?;
                     match image.missing.get(&name) {
                         Some(ErrorCode::UnknownTopicOrPartition) => {
                             let why = no_such_topic(&name);
@@ -449,6 +452,9 @@ impl Producer {
                         }
                         None => "the metadata omits the topic".to_owned(),
                     }
+                }
+                Ok(Err(error)) if error.is_access_denied() => {
+                    return Err(ProduceError::access_denied(&error));
                 }
                 Ok(Err(error)) => error.to_string(),
                 // The previous error is more informative than the timeout.

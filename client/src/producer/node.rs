@@ -18,7 +18,7 @@ use tracing::debug;
 
 use super::accumulator::{Accumulator, DrainResult, Route};
 use super::batch::SealedBatch;
-use super::settle::{fail, handle_oversized, settle, timeout};
+use super::settle::{deny_queued, fail, handle_oversized, settle, timeout};
 use super::shared::Shared;
 use crate::cluster::Node;
 use crate::connection::Connection;
@@ -102,6 +102,12 @@ impl NodeQueue {
         self.wait_ticks
             .fetch_max(UNRESPONSIVE_TICKS, Ordering::Relaxed);
         shared.want_metadata();
+        if error.is_access_denied() {
+            let accumulators = self.ready().clone();
+            for accumulator in accumulators.iter().filter(|it| it.is_routed_to(self)) {
+                deny_queued(accumulator, error, shared);
+            }
+        }
         if matches!(error, ConnectionError::UnknownBroker { .. }) {
             let accumulators: Vec<Arc<Accumulator>> = self.ready().drain(..).collect();
             for accumulator in accumulators {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::debug;
 
+use super::settle::deny_queued;
 use super::shared::Shared;
 use crate::backoff::Backoff;
 
@@ -60,6 +61,11 @@ pub(super) async fn run(shared: Arc<Shared>) {
             }
             Err(error) => {
                 debug!(%error, "metadata could not be refreshed");
+                if error.is_access_denied() {
+                    for accumulator in shared.accumulators().iter().filter(|it| !it.has_route()) {
+                        deny_queued(accumulator, &error, &shared);
+                    }
+                }
                 shared.want_metadata();
             }
         }

@@ -392,6 +392,13 @@ pub(super) fn fail_batches(gone: FailedBatches, shared: &Arc<Shared>) {
     }
 }
 
+/// Fails a partition's queued batches, which would otherwise wait for `delivery.timeout.ms`.
+pub(super) fn deny_queued(accumulator: &Accumulator, cause: &impl ToString, shared: &Arc<Shared>) {
+    for batch in accumulator.take_expired(Instant::now()) {
+        fail(batch, ProduceError::access_denied(cause), shared);
+    }
+}
+
 /// Fails an in-flight batch, and reschedules its partition.
 fn give_up(
     accumulator: Arc<Accumulator>,

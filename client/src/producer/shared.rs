@@ -17,7 +17,7 @@ use super::latency::Latencies;
 use super::memory::Memory;
 use super::node::{self, NodeQueue};
 use super::partitioner::CustomPartitioner;
-use super::settle::fail_batches;
+use super::settle::{deny_queued, fail_batches};
 use super::transaction::Transactions;
 use crate::cluster::{Cluster, ClusterImage, Node, Topic};
 use crate::config::ProducerSettings;
@@ -361,6 +361,9 @@ impl Shared {
             if image.is_leaderless(accumulator.partition()) {
                 let stalls = self.cluster.stalls();
                 stalls.record_rejection(accumulator.partition(), &NO_LEADER);
+            }
+            if let Err(error) = image.check_authorized(&accumulator.partition().topic) {
+                deny_queued(&accumulator, &error, self);
             }
             accumulator.unlist();
             self.list(&accumulator);
