@@ -42,6 +42,7 @@
 // The hidden modules are public for `corelog-simulation` alone, and may change.
 mod health_probes;
 mod import;
+mod initial_users;
 mod last_runs;
 #[doc(hidden)]
 pub mod metadata_thread;
@@ -62,6 +63,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_authentication::Verifier;
 use corelog_config::{BrokerConfig, ConfigError};
 use corelog_metadata::Incarnation;
 use corelog_protocol::ShardId;
@@ -116,6 +118,8 @@ pub enum StartError {
     Config(#[from] ConfigError),
     #[error(transparent)]
     Resources(#[from] ResourceError),
+    #[error("{0}")]
+    Authentication(String),
     #[error("this machine cannot run the broker: {0}")]
     Machine(String),
     #[error(transparent)]
@@ -172,7 +176,18 @@ impl Broker {
             cpus.clear();
         }
         let shards = u16::try_from(cpus.len()).expect("`cores` allows 1024 at most");
+        let verifier = match config.is_broker() {
+            true => Verifier::start(&config)
+                .map_err(|error| StartError::Authentication(error.to_string()))?,
+            false => Verifier::default(),
+        };
         let data_dir = DataDir::open(&config)?;
+        // Not fatal: a broker must start on a full disk.
+        if let Some(password) = verifier.local_password()
+            && let Err(error) = data_dir.write_local_password(password)
+        {
+            tracing::warn!("`corelog --local` will not work until the next start: {error}");
+        }
         if shards > 0 {
             config.journal_file_bytes = data_dir.fit_journals(&config, shards)?;
         }
@@ -201,6 +216,7 @@ impl Broker {
             progress: progress.clone(),
         };
         let mut node = parts.assemble().map_err(listen_error(&config.listen))?;
+        node.authenticate_with(verifier);
         if let Some(path) = &config.audit_file {
             node.audit_to(path)?;
         }

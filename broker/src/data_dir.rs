@@ -7,6 +7,7 @@
 //! DIR/.lock            held while a broker runs; contains its process id
 //! DIR/meta.properties  cluster, broker and directory ids, format version (Kafka's file)
 //! DIR/ports.json       where the running broker listens
+//! DIR/local.password   this run's password of the super user `local`
 //! DIR/metadata/        the metadata log and its snapshot
 //! DIR/journal/         the shards' commit journals
 //! DIR/data/            one directory per partition
@@ -15,6 +16,7 @@
 
 mod error;
 mod journal_size;
+mod local_password;
 mod properties;
 mod restore;
 

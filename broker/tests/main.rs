@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod adding_partitions;
+mod authentication;
 mod bad_input;
 mod cluster;
 mod command_line;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 
+use corelog_authentication::Verifier;
 use corelog_config::BrokerConfig;
 use corelog_controller::LocalNode;
 use corelog_listener::AuditFile;
@@ -152,6 +153,7 @@ impl NodeParts {
                 kafka_nodes: Arc::clone(&kafka_nodes),
                 quota_buckets: Arc::clone(&quota_buckets),
                 audit_file: None,
+                verifier: Arc::default(),
                 listener_names: listener_names.clone(),
                 progress: self.progress.clone(),
                 role,
@@ -210,6 +212,14 @@ impl NodeParts {
 }
 
 impl AssembledNode {
+    /// Without this, the shards accept only SCRAM logins of stored users.
+    pub(super) fn authenticate_with(&mut self, verifier: Verifier) {
+        let verifier = Arc::new(verifier);
+        for shard in &mut self.shards {
+            shard.verifier = Arc::clone(&verifier);
+        }
+    }
+
     /// Sends the shards' audit events to a file instead of the log.
     pub(super) fn audit_to(&mut self, path: &Path) -> Result<(), StartError> {
         let file = AuditFile::open(path).map_err(|source| StartError::AuditFile {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_authentication::Verifier;
 use corelog_config::BrokerConfig;
 use corelog_controller::MetadataError;
 use corelog_coordinator::group::coordinator::CoordinatorConfig;
@@ -33,6 +34,7 @@ use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 
+use super::initial_users::create_initial_users;
 use super::metadata_thread::StartupMetadata;
 use super::recovery_time::flush_pace;
 use super::resources::Files;
@@ -56,6 +58,7 @@ pub struct ShardSetup {
     pub(super) kafka_nodes: Arc<Nodes>,
     pub(super) quota_buckets: Arc<QuotaBuckets>,
     pub(super) audit_file: Option<Arc<AuditFile>>,
+    pub(super) verifier: Arc<Verifier>,
     pub(super) listener_names: ListenerNames,
     pub(super) progress: Progress,
     pub(super) role: StartupRole,
@@ -150,6 +153,7 @@ async fn run_unboxed(
         kafka_nodes,
         quota_buckets,
         audit_file,
+        verifier,
         listener_names,
         progress,
         role,
@@ -162,6 +166,7 @@ async fn run_unboxed(
     files.bound(&mut options);
     options.quota_buckets = quota_buckets;
     options.audit_file = audit_file;
+    options.verifier = Arc::clone(&verifier);
     let start = async {
         let storage = storage.map_err(ShardError::Storage)?;
         let metrics = Rc::<ShardMetrics>::default();
@@ -256,7 +261,14 @@ async fn run_unboxed(
     let _acceptor = first.map(|first| {
         let acceptor = Rc::new(first.acceptor);
         let sockets = (Rc::clone(&acceptor), first.kafka);
-        spawn(serve_clients(first.serve, sockets, listeners.clone())).detach();
+        let initial_users = create_initial_users(shard.router(), verifier);
+        spawn(serve_clients(
+            first.serve,
+            initial_users,
+            sockets,
+            listeners.clone(),
+        ))
+        .detach();
         acceptor
     });
     shard.raise_leader_epochs();
@@ -388,6 +400,7 @@ struct Listeners {
 /// Accepts clients from the end of startup until the listeners stop.
 async fn serve_clients(
     serve: remote::ReplyReceiver<()>,
+    initial_users: impl Future<Output = ()>,
     (acceptor, kafka): (Rc<Acceptor>, Vec<Vec<ListeningSocket>>),
     listeners: Listeners,
 ) {
@@ -395,6 +408,7 @@ async fn serve_clients(
         // Another part of the broker did not start.
         return;
     }
+    initial_users.await;
     let limit = Rc::<ConnectionLimit>::default();
     let kafka = kafka.into_iter().flat_map(|it| it.into_iter().enumerate());
     let kafka = kafka.map(|(node, socket)| {

@@ -122,7 +122,7 @@ impl BrokerProcess {
     fn launch(mut command: Command, data_dir: &Path, cores: usize, options: &[&str]) -> Self {
         let (environment, arguments): (Vec<&str>, Vec<&str>) = options
             .iter()
-            .partition(|option| option.starts_with("CORELOG_"));
+            .partition(|option| option.starts_with("CORELOG_") || option.starts_with("RUST_LOG="));
         command.arg("--data-dir").arg(data_dir);
         for address in ["--listen", "--kafka-listen", "--http-listen"] {
             if !arguments.contains(&address) {

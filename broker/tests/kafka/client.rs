@@ -70,6 +70,13 @@ impl KafkaClient {
 
     /// The next response: correlation id, and all behind it. `None` at the end of the stream.
     pub(super) fn receive(&mut self) -> Option<(i32, Bytes)> {
+        let mut body = self.receive_frame()?;
+        let correlation_id = i32::from_be_bytes(body.split_to(4)[..].try_into().unwrap());
+        Some((correlation_id, body.freeze()))
+    }
+
+    /// What follows the next length prefix.
+    pub(super) fn receive_frame(&mut self) -> Option<BytesMut> {
         let mut head = [0; 4];
         let got = self.stream.read(&mut head).unwrap();
         if got == 0 {
@@ -78,8 +85,7 @@ impl KafkaClient {
         self.stream.read_exact(&mut head[got..]).unwrap();
         let mut body = BytesMut::zeroed(u32::from_be_bytes(head) as usize);
         self.stream.read_exact(&mut body).unwrap();
-        let correlation_id = i32::from_be_bytes(body.split_to(4)[..].try_into().unwrap());
-        Some((correlation_id, body.freeze()))
+        Some(body)
     }
 
     /// Sends a request and returns the body of its response.

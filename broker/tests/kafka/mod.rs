@@ -1,6 +1,7 @@
 //! What clients of Kafka's protocol see. Real clients are in `tools/conformance`.
 
 mod administration;
+mod authentication;
 mod bad_input;
 mod client;
 mod cluster;

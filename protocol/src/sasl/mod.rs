@@ -37,7 +37,7 @@ pub use plain::{PlainMessage, plain_message};
 pub use scram_client::{ScramChallenge, ScramClient, ServerSignature};
 pub use scram_server::{ClientFirst, ScramServer};
 
-/// The super user that a broker's native port accepts from its own machine, by SCRAM.
+/// The super user that a broker's native port accepts from its own machine, by SCRAM-SHA-512.
 pub const LOCAL_USER: &str = "local";
 /// The file in a running broker's data directory whose one line is the password of [`LOCAL_USER`].
 pub const LOCAL_PASSWORD_FILE: &str = "local.password";

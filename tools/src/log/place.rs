@@ -192,12 +192,13 @@ impl LogPath {
 impl DataDirectory {
     fn ours(root: &Path, entries: &[PathBuf]) -> anyhow::Result<DataDirectory> {
         /// Data directory entries other than journals and partitions.
-        const KNOWN: [&str; 12] = [
+        const KNOWN: [&str; 13] = [
             ".lock",
             ".polling-probe",
             "meta.properties",
             "ports.json",
             "ports.json.tmp",
+            "local.password",
             "last_runs",
             "generation",
             "metadata",

@@ -9,6 +9,7 @@ use corelog_protocol::kafka::{KafkaApi, ReadError, WriteError};
 use corelog_protocol::native::{FrameError, FrameKind};
 use corelog_types::ApiError;
 
+use super::authentication::AuthenticationError;
 use super::wrong_port::KafkaRequestPrefix;
 
 /// Why a connection closes. The first reason reported wins.
@@ -57,6 +58,18 @@ pub(super) enum CloseReason {
     /// records. Kafka does the same.
     #[error("a produce with acks=0 failed: {}: {}", .0.code, .0.message)]
     AcksZeroFailure(ApiError),
+    #[error("authentication failed: {0}")]
+    Authentication(Box<AuthenticationError>),
+    #[error(
+        "a frame of {length} bytes came before the login, allowed are {max} (sasl.server.max.receive.size)"
+    )]
+    TooLongBeforeLogin { length: usize, max: usize },
+    #[error(
+        "the client did not re-authenticate before its token or connections.max.reauth.ms expired"
+    )]
+    SessionExpired,
+    #[error("the client's user was deleted")]
+    UserDeleted,
     #[error("the broker is stopping")]
     Stopping,
     #[error("expected a Kafka request, but received {0}")]
@@ -120,7 +133,7 @@ impl CloseReason {
         match self {
             // The peer may have closed only its sending half and still be reading.
             Self::PeerClosed => CloseMode::Drain,
-            Self::Stopping => CloseMode::DrainWrites,
+            Self::Stopping | Self::SessionExpired | Self::UserDeleted => CloseMode::DrainWrites,
             Self::SocketFailed(_) | Self::SendTimedOut(_) | Self::HeldMemory(_) => {
                 CloseMode::Abandon
             }
@@ -137,6 +150,8 @@ impl CloseReason {
             | Self::ConnectionRate { .. }
             | Self::NoFileLeft { .. }
             | Self::AcksZeroFailure(_)
+            | Self::Authentication(_)
+            | Self::TooLongBeforeLogin { .. }
             | Self::OtherProtocol(_)
             | Self::NativeClient
             | Self::KafkaClient(_)
@@ -162,6 +177,8 @@ impl CloseReason {
             | Self::HeldMemory(_)
             | Self::Idle(_)
             | Self::Stopping
+            | Self::SessionExpired
+            | Self::UserDeleted
             // The Kafka protocol has no connection-level error frame.
             | Self::OtherProtocol(_)
             | Self::NativeClient
@@ -178,6 +195,8 @@ impl CloseReason {
             Self::HelloRejected(rejection) | Self::AcksZeroFailure(rejection) => {
                 return Some(rejection.clone());
             }
+            Self::Authentication(error) => return Some(error.for_client()),
+            Self::TooLongBeforeLogin { .. } => ErrorCode::MessageTooLarge,
             Self::BadFrame(FrameError::Crc { .. }) => ErrorCode::CorruptMessage,
             Self::BadFrame(
                 FrameError::MetadataTooLong { .. } | FrameError::PayloadTooLong { .. },
@@ -209,6 +228,7 @@ impl CloseReason {
                 FrameError::Crc { .. } => "crc",
                 _ => "other",
             },
+            Self::TooLongBeforeLogin { .. } => "too_long",
             Self::NotARequest(_) => "not_a_request",
             Self::HelloExpected { .. } => "hello_expected",
             Self::Truncated { .. } => "truncated",
@@ -226,13 +246,16 @@ impl CloseReason {
     }
 
     /// The `reason` label of `corelog_connections_rejected_total`, for connections closed before
-    /// their first request.
+    /// their first request or at the end of their login.
     pub(super) fn rejection_reason(&self) -> Option<&'static str> {
         Some(match self {
             Self::TooManyConnections { .. } => "max_connections",
             Self::TooManyFromAddress { .. } => "max_connections_per_ip",
             Self::ConnectionRate { .. } => "connection_rate",
             Self::NoFileLeft { .. } => "open_files",
+            Self::Authentication(error) => error.rejection_reason(),
+            Self::SessionExpired => "session_expired",
+            Self::UserDeleted => "user_deleted",
             Self::HelloTimedOut(_) => "hello_timed_out",
             Self::HelloRejected(_) => "hello_refused",
             _ => return None,

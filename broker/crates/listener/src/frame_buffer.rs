@@ -69,6 +69,8 @@ pub(super) struct FrameBuffer<F> {
     last_frame: usize,
     /// The next frame is likely to be taken in parts.
     expects_parts: bool,
+    /// The longest frame allowed, until the client has logged in.
+    login_limit: Option<usize>,
 }
 
 impl<F: Framing> FrameBuffer<F> {
@@ -80,6 +82,7 @@ impl<F: Framing> FrameBuffer<F> {
             frame_length: None,
             last_frame: 0,
             expects_parts: false,
+            login_limit: None,
         }
     }
 
@@ -89,6 +92,11 @@ impl<F: Framing> FrameBuffer<F> {
     /// As [`Framing::frame_length`].
     pub(super) fn next_frame(&mut self) -> Result<Option<F::Frame>, CloseReason> {
         self.frame_length = self.framing.frame_length(&self.buffer)?;
+        if let Some((length, max)) = self.frame_length.zip(self.login_limit)
+            && length > max
+        {
+            return Err(CloseReason::TooLongBeforeLogin { length, max });
+        }
         match self.frame_length {
             Some(length) if length <= self.buffer.len() => {
                 let frame = self.buffer.split_to(length).freeze();
@@ -104,13 +112,19 @@ impl<F: Framing> FrameBuffer<F> {
         &mut self.framing
     }
 
+    /// While there is a limit, no frame is taken in parts, so none reaches a log's memory.
+    pub(super) fn set_login_limit(&mut self, limit: Option<usize>) {
+        self.login_limit = limit;
+    }
+
     pub(super) fn expect_parts(&mut self, expects_parts: bool) {
         self.expects_parts = expects_parts;
     }
 
     /// The bytes received of the current frame, if it is at most twice as long as the previous one.
     pub(super) fn begun_frame(&self) -> Option<&[u8]> {
-        (self.frame_length? <= 2 * self.last_frame).then_some(&self.buffer)
+        (self.frame_length? <= 2 * self.last_frame && self.login_limit.is_none())
+            .then_some(&self.buffer)
     }
 
     /// Hands the [current frame](Self::begun_frame) to the caller, which must consume all of it,

@@ -7,6 +7,7 @@
 
 mod access;
 mod audit;
+mod authentication;
 mod close;
 mod configs;
 mod connection_quotas;

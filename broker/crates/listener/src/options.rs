@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_authentication::Verifier;
 use corelog_config::{BrokerConfig, ByteSize};
 use corelog_protocol::native::FrameLimits;
 
@@ -23,6 +24,8 @@ pub struct ListenerOptions {
     pub quota_buckets: Arc<QuotaBuckets>,
     /// `audit.file`, once it is open.
     pub audit_file: Option<Arc<AuditFile>>,
+    /// Shared by all listeners of a broker.
+    pub verifier: Arc<Verifier>,
     /// Caps the connection limit, static or dynamic.
     pub file_budget: Option<FileBudget>,
     /// Per connection. At the limit the socket is not read until a response is sent.
@@ -85,6 +88,7 @@ impl From<&BrokerConfig> for ListenerOptions {
             max_connections: config.max_connections,
             quota_buckets: Arc::default(),
             audit_file: None,
+            verifier: Arc::default(),
             file_budget: None,
             max_in_flight_requests: config.connection_requests_max,
             max_in_flight_bytes: in_memory(config.connection_memory_bytes),

@@ -3,6 +3,8 @@
 use corelog_runtime::canaries;
 
 canaries! {
+    /// A token without a signature is valid.
+    UnsignedTokenAccepted,
     /// An ACL that denies a prefix has no effect.
     PrefixedDenyIgnored,
     /// Cached grants outlive a change of the ACLs.

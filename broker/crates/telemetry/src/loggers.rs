@@ -13,6 +13,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// Each logger whose code lies outside `corelog-broker`, and its target.
 const TARGETS: &[(&str, &str)] = &[
+    ("corelog_broker::authentication", "corelog_authentication"),
     ("corelog_broker::config", "corelog_config"),
     ("corelog_broker::controller", "corelog_controller"),
     ("corelog_broker::group", "corelog_coordinator::group"),

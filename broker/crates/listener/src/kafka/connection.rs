@@ -20,9 +20,11 @@ use super::context::RequestContext;
 use super::framing::KafkaFraming;
 use super::large_produce;
 use super::request;
+use super::sasl;
 use super::sender::{Requests, send_replies};
 use super::server::Server;
 use crate::access::{Access, Throttle};
+use crate::authentication::{Authenticator, Transport};
 use crate::close::{CloseMode, CloseReason};
 use crate::flow::{FlowControl, InFlight};
 use crate::frame_buffer::FrameBuffer;
@@ -36,6 +38,8 @@ pub(super) struct Connection {
     pub(super) server: Rc<Server>,
     pub(super) flow: Rc<FlowControl>,
     pub(super) access: Rc<Access>,
+    pub(super) authenticator: Authenticator,
+    pub(super) api_versions_before_login: Cell<u8>,
     /// Set by a request that exceeded a quota.
     pub(super) throttle: Cell<Option<Throttle>>,
     pub(super) peer: SocketAddr,
@@ -52,10 +56,11 @@ impl ProtocolConnection for Connection {
 
     fn new(server: Rc<Server>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self> {
         let flow = server.new_flow();
-        // The Kafka protocol has no handshake.
-        flow.handshake_done();
+        let access = Access::new(&server.authorizer, "kafka", peer);
         Rc::new(Self {
-            access: Access::new(&server.authorizer, "kafka", peer),
+            authenticator: Authenticator::new(&server, &access),
+            access,
+            api_versions_before_login: Cell::new(0),
             throttle: Cell::default(),
             server,
             flow,
@@ -78,8 +83,19 @@ impl ProtocolConnection for Connection {
             &self.server.options.names,
             &self.server.config,
         );
+        let port = self
+            .server
+            .config
+            .kafka_port_security(self.local_address.listener());
+        self.authenticator
+            .set_transport(Transport::new(&socket, port));
         let framing = KafkaFraming::new(self.server.options.kafka_request_max_bytes);
-        let frames = FrameBuffer::new(bytes_read, framing);
+        let mut frames = FrameBuffer::new(bytes_read, framing);
+        frames.set_login_limit(self.authenticator.frame_limit());
+        // Without SASL, the Kafka protocol has no handshake.
+        if self.authenticator.frame_limit().is_none() {
+            self.flow.handshake_done();
+        }
         let (read_half, write_half) = socket.split();
         let budget = Rc::clone(&self.server.receive_budget);
         let receiver = Receiver::new(Rc::clone(&self.flow), budget, frames, read_half);
@@ -95,6 +111,9 @@ impl ProtocolConnection for Connection {
     }
 
     fn close_if_timed_out(&self, memory_pressure: bool) {
+        if let Err(close) = self.authenticator.check_user_exists() {
+            self.close(close);
+        }
         let timeouts = &self.server.timeouts;
         if let Some(close) = self.flow.expired_timeout(false, memory_pressure, timeouts) {
             self.close(close);
@@ -112,6 +131,14 @@ impl Connection {
         ));
         loop {
             match self.next_call(&mut receiver, &requests).await {
+                Ok(Some((context, in_flight))) if sasl::is_sasl(context.api) => {
+                    // Boxed, so that this path does not enlarge every connection's task.
+                    let handled =
+                        Box::pin(sasl::handle(context, in_flight, &mut receiver, &requests));
+                    if let Err(close) = handled.await {
+                        self.close(close);
+                    }
+                }
                 Ok(Some((context, in_flight))) => {
                     let api = context.api;
                     requests.add(api, request::start(context, in_flight), &self.flow.sender);
@@ -153,6 +180,7 @@ impl Connection {
         };
         let bytes = frame.size();
         let mut context = RequestContext::new(self, frame)?;
+        sasl::admit(self, context.api)?;
         let is_pipelined = context.api == KafkaApi::Produce && requests.are_all_produces();
         if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
             return Ok(None);

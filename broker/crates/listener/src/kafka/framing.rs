@@ -12,12 +12,21 @@ const MIN_REQUEST_BYTES: usize = 10;
 
 #[derive(Debug)]
 pub(super) struct KafkaFraming {
+    min_bytes: usize,
     max_bytes: usize,
 }
 
 impl KafkaFraming {
     pub(super) fn new(max_bytes: usize) -> Self {
-        Self { max_bytes }
+        Self {
+            min_bytes: MIN_REQUEST_BYTES,
+            max_bytes,
+        }
+    }
+
+    /// A raw SASL token may be shorter than any request.
+    pub(super) fn expect_raw_tokens(&mut self, is_raw: bool) {
+        self.min_bytes = if is_raw { 0 } else { MIN_REQUEST_BYTES };
     }
 }
 
@@ -37,7 +46,7 @@ impl Framing for KafkaFraming {
         }
         let claimed = i32::from_be_bytes(*head);
         let length = usize::try_from(claimed).unwrap_or(usize::MAX);
-        if length < MIN_REQUEST_BYTES || length > self.max_bytes {
+        if length < self.min_bytes || length > self.max_bytes {
             return Err(CloseReason::RequestLength {
                 claimed,
                 max: self.max_bytes,

@@ -8,7 +8,7 @@ use super::context::{RequestContext, Response};
 use super::sender::Finished;
 use super::{
     admin, api_versions, features, fetch, groups, list_offsets, metadata, offset_for_leader_epoch,
-    produce, sasl, transactions,
+    produce, transactions,
 };
 use crate::close::CloseReason;
 use crate::flow::InFlight;
@@ -99,8 +99,9 @@ async fn execute(context: RequestContext) -> Result<Response, CloseReason> {
             admin::alter_partition_reassignments(&context).await
         }
         KafkaApi::ListPartitionReassignments => admin::list_partition_reassignments(&context),
-        KafkaApi::SaslHandshake => sasl::handshake(&context),
-        KafkaApi::SaslAuthenticate => sasl::authenticate(&context),
+        KafkaApi::SaslHandshake | KafkaApi::SaslAuthenticate => {
+            unreachable!("handled by the receiver")
+        }
         KafkaApi::Produce | KafkaApi::Fetch => unreachable!("dispatched by `start`"),
         // The test `every_api_has_a_handler` fails if an API ends here.
         _ => Err(CloseReason::UnknownApi {

@@ -15,10 +15,12 @@ use std::rc::Rc;
 use bytes::BytesMut;
 use corelog_peer::PeerAcceptor;
 use corelog_protocol::ShardId;
+use corelog_protocol::native::ApiKey;
 use corelog_protocol::native::messages::GoodbyePush;
 use corelog_runtime::{AcceptedSocket, Connection as Socket, Instant, WriteHalf};
 use corelog_shard::{ConnectionPermit, ListenerKind, MigratedConnection, Reader};
 
+use super::authenticate;
 use super::framing::{Frame, NativeFraming};
 use super::groups;
 use super::hello::{self, Handshake};
@@ -30,6 +32,7 @@ use super::sender::{RequestSet, send_replies};
 use super::server::Server;
 use super::subscribe::Subscriptions;
 use crate::access::Access;
+use crate::authentication::{Authenticator, Transport};
 use crate::close::{CloseMode, CloseReason};
 use crate::flow::FlowControl;
 use crate::frame_buffer::FrameBuffer;
@@ -41,6 +44,7 @@ pub(super) struct Connection {
     pub(super) server: Rc<Server>,
     pub(super) flow: Rc<FlowControl>,
     pub(super) access: Rc<Access>,
+    pub(super) authenticator: Authenticator,
     peer: SocketAddr,
     /// The original accept time, preserved across connection migration.
     pub(super) accepted_at: Instant,
@@ -61,8 +65,10 @@ impl ProtocolConnection for Connection {
     const HAS_RESERVED_CONNECTIONS: bool = true;
 
     fn new(server: Rc<Server>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self> {
+        let access = Access::new(&server.authorizer, "native", peer);
         Rc::new(Self {
-            access: Access::new(&server.authorizer, "native", peer),
+            authenticator: Authenticator::new(&server, &access),
+            access,
             peer,
             accepted_at,
             local_address: LocalAddress::default(),
@@ -90,8 +96,15 @@ impl ProtocolConnection for Connection {
             &self.server.options.names,
             &self.server.config,
         );
+        let port = self
+            .server
+            .config
+            .native_port_security(self.local_address.listener());
+        self.authenticator
+            .set_transport(Transport::new(&socket, port));
         let framing = NativeFraming::new(self.server.options.frame_limits);
-        let frames = FrameBuffer::new(bytes_read, framing);
+        let mut frames = FrameBuffer::new(bytes_read, framing);
+        frames.set_login_limit(self.authenticator.frame_limit());
         let (read_half, mut write_half) = socket.split();
         let budget = Rc::clone(&self.server.receive_budget);
         let mut receiver = Receiver::new(Rc::clone(&self.flow), budget, frames, read_half);
@@ -106,8 +119,8 @@ impl ProtocolConnection for Connection {
                 }
                 return;
             }
-            match hello::handshake(&self, &frame, origin) {
-                Ok(Handshake::Here) => self.flow.handshake_done(),
+            match Box::pin(hello::handshake(&self, &frame, origin)).await {
+                Ok(Handshake::Here) => self.update_login_limits(&mut receiver),
                 Ok(Handshake::MigrateConnection(shard)) => {
                     self.migrate_connection(shard, frame, receiver, write_half, permit)
                         .await;
@@ -132,6 +145,9 @@ impl ProtocolConnection for Connection {
     }
 
     fn close_if_timed_out(&self, memory_pressure: bool) {
+        if let Err(close) = self.authenticator.check_user_exists() {
+            self.close(close);
+        }
         let is_used = !self.subscriptions.is_empty();
         let timeouts = &self.server.timeouts;
         if let Some(close) = self
@@ -220,7 +236,17 @@ impl Connection {
         ));
         while let Some(request) = next_request(self, &mut receiver).await {
             let api = request.header.api_key();
-            if let Some(request) = request::start(self, request) {
+            let header = request.header;
+            let close = |reason| self.close_with_error(reason, header.api, header.correlation_id);
+            if api == Some(ApiKey::Authenticate) {
+                // Boxed, so that this path does not enlarge every connection's task.
+                Box::pin(authenticate::handle(self, request))
+                    .await
+                    .unwrap_or_else(close);
+                self.update_login_limits(&mut receiver);
+            } else if let Err(reason) = self.authenticator.admit_request() {
+                close(reason);
+            } else if let Some(request) = request::start(self, request) {
                 requests.add(api, request, &self.flow.sender);
             }
         }
@@ -237,6 +263,16 @@ impl Connection {
         if corelog_runtime::timeout(limit, sender).await.is_ok() {
             let (_, mut read_half) = receiver.into_parts();
             discard_input(&mut read_half, CLOSE_TIMEOUT).await;
+        }
+    }
+
+    /// The frame limit and the handshake timeout apply until the login is complete.
+    fn update_login_limits(&self, receiver: &mut Receiver<NativeFraming>) {
+        receiver
+            .frames()
+            .set_login_limit(self.authenticator.frame_limit());
+        if self.authenticator.is_logged_in() {
+            self.flow.handshake_done();
         }
     }
 
@@ -259,9 +295,11 @@ impl Connection {
         // End subscriptions first: no push may follow the final frame.
         self.subscriptions.end_all();
         let final_frame = match &reason {
-            CloseReason::Stopping => Some(Reply::Goodbye(GoodbyePush {
-                reason: reason.to_string(),
-            })),
+            CloseReason::Stopping | CloseReason::SessionExpired | CloseReason::UserDeleted => {
+                Some(Reply::Goodbye(GoodbyePush {
+                    reason: reason.to_string(),
+                }))
+            }
             _ => reason.rejection().map(Reply::error),
         };
         if let Some(reply) = final_frame {

@@ -7,22 +7,26 @@ use std::rc::Rc;
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::ShardId;
-use corelog_protocol::native::messages::{HelloFromRack, HelloRequest, HelloResponse};
+use corelog_protocol::native::messages::{
+    HelloFromRack, HelloRequest, HelloResponse, HelloWithToken,
+};
 use corelog_protocol::native::{ApiKey, FrameKind, Message};
 use corelog_types::ApiError;
 
 use super::api_versions::MESSAGE_VERSION;
+use super::authenticate;
 use super::connection::Connection;
 use super::framing::Frame;
 use super::outbox::{Outgoing, Reply};
 use super::request::reject;
 use super::server::Server;
+use crate::authentication::SaslReply;
 use crate::close::CloseReason;
 use crate::server::Origin;
 
 /// The result of the handshake.
 pub(super) enum Handshake {
-    /// This shard serves the connection; the response is queued.
+    /// This shard serves the connection; unless it is closing, the response is queued.
     Here,
     MigrateConnection(ShardId),
 }
@@ -31,7 +35,7 @@ pub(super) enum Handshake {
 ///
 /// # Errors
 /// The frame is not an acceptable Hello, and the connection must close.
-pub(super) fn handshake(
+pub(super) async fn handshake(
     connection: &Rc<Connection>,
     frame: &Frame,
     origin: Origin,
@@ -56,6 +60,16 @@ pub(super) fn handshake(
     }
     connection.set_client_id(hello.client_id);
     connection.set_rack(rack.as_deref());
+    let sasl = match hello.auth_mechanism.as_deref() {
+        None => {
+            connection.authenticator.admit_request()?;
+            Some(SaslReply::default())
+        }
+        mechanism => authenticate::exchange(connection, mechanism, &hello.auth_token).await?,
+    };
+    let Some(sasl) = sasl else {
+        return Ok(Handshake::Here);
+    };
     let limits = server.options.frame_limits;
     let response = HelloResponse {
         version: MESSAGE_VERSION,
@@ -69,13 +83,17 @@ pub(super) fn handshake(
     };
     connection.outbox.push(Outgoing::new(
         (header.api, header.correlation_id),
-        Reply::Hello(response),
+        Reply::Hello(HelloWithToken::new(
+            response,
+            sasl.token,
+            sasl.session_lifetime_ms.into(),
+        )),
         None,
     ));
     Ok(Handshake::Here)
 }
 
-/// Rejects a client that expects another version, cluster or broker, or wants to authenticate.
+/// Rejects a client that expects another version, cluster or broker.
 fn check(server: &Server, hello: HelloRequest) -> Result<HelloRequest, ApiError> {
     if !(hello.min_version..=hello.max_version).contains(&MESSAGE_VERSION) {
         return Err(ApiError::new(
@@ -103,12 +121,6 @@ fn check(server: &Server, hello: HelloRequest) -> Result<HelloRequest, ApiError>
         return Err(ApiError::new(
             ErrorCode::RebootstrapRequired,
             format!("this is broker {broker_id}, not {expected}"),
-        ));
-    }
-    if let Some(mechanism) = &hello.auth_mechanism {
-        return Err(ApiError::new(
-            ErrorCode::UnsupportedSaslMechanism,
-            format!("this broker has no authentication, so not {mechanism:?} either"),
         ));
     }
     Ok(hello)

@@ -9,6 +9,7 @@
 mod acceptor;
 mod alter_topic_configs;
 mod api_versions;
+mod authenticate;
 mod cluster;
 mod connection;
 mod create_partitions;
@@ -37,7 +38,7 @@ mod sender;
 mod server;
 mod subscribe;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod transactions;
 
 pub use acceptor::Acceptor;

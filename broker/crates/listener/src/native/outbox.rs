@@ -6,14 +6,14 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 use corelog_protocol::native::messages::{
     AbortTransactionResponse, AlterAclsResponse, AlterBrokerConfigsResponse, AlterQuotasResponse,
-    AlterTopicConfigsResponse, AlterUsersResponse, ApiVersionsResponse, ChangeVoterResponse,
-    ConsumerGroupHeartbeatResponse, CreatePartitionsResponse, CreateTopicsResponse,
-    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsResponse, DescribeAclsResponse,
-    DescribeClusterResponse, DescribeConfigsResponse, DescribeGroupsResponse,
+    AlterTopicConfigsResponse, AlterUsersResponse, ApiVersionsResponse, AuthenticateResponse,
+    ChangeVoterResponse, ConsumerGroupHeartbeatResponse, CreatePartitionsResponse,
+    CreateTopicsResponse, DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsResponse,
+    DescribeAclsResponse, DescribeClusterResponse, DescribeConfigsResponse, DescribeGroupsResponse,
     DescribeProducersResponse, DescribeQuotasResponse, DescribeTopicsResponse,
     DescribeTransactionsResponse, DescribeUsersResponse, DrainBrokerResponse, ElectLeadersResponse,
     EndTransactionResponse, ErrorResponse, FetchResponse, FinalizeUpgradeResponse,
-    FindCoordinatorResponse, FindTransactionCoordinatorResponse, GoodbyePush, HelloResponse,
+    FindCoordinatorResponse, FindTransactionCoordinatorResponse, GoodbyePush, HelloWithToken,
     InitProducerIdResponse, InitTransactionsResponse, ListGroupsResponse, ListOffsetsResponse,
     ListTransactionsResponse, MetadataResponse, OffsetCommitResponse, OffsetDeleteResponse,
     OffsetFetchResponse, ProduceResponse, ReassignResponse, RemoveBrokerResponse,
@@ -40,7 +40,8 @@ pub(super) type Payload = Vec<FetchedData>;
 
 /// A frame's content.
 pub(super) enum Reply {
-    Hello(HelloResponse),
+    Hello(HelloWithToken),
+    Authenticate(AuthenticateResponse),
     ApiVersions(ApiVersionsResponse),
     Metadata(MetadataResponse),
     CreateTopics(CreateTopicsResponse),
@@ -124,6 +125,7 @@ impl Reply {
         use FrameKind::{Push, Response};
         match self {
             Self::Hello(message) => encoder.frame(Response, id, message, payload, out),
+            Self::Authenticate(message) => encoder.frame(Response, id, message, payload, out),
             Self::ApiVersions(message) => encoder.frame(Response, id, message, payload, out),
             Self::Metadata(message) => encoder.frame(Response, id, message, payload, out),
             Self::CreateTopics(message) => encoder.frame(Response, id, message, payload, out),

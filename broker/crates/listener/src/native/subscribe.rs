@@ -39,6 +39,7 @@ use super::request::{Response, decode};
 use crate::access::{Access, Traffic};
 use crate::flow::FlowControl;
 use crate::partition_reads::topic_partition;
+use crate::server::ProtocolConnection;
 
 /// Partitions that all subscriptions of one connection may have. Each holds a waiting fetch.
 const MAX_PARTITIONS: usize = 16 * 1024;
@@ -316,6 +317,10 @@ impl Pusher {
             mut outcome,
         } = arrival;
         connection.outbox.wait_for_push_capacity().await;
+        if let Err(close) = connection.authenticator.admit_request() {
+            connection.close(close);
+            return None;
+        }
         if outcome.result.is_ok()
             && let Err(denial) = self.access.recheck_read(partition.topic_id)
         {

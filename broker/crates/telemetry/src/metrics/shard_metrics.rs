@@ -131,6 +131,8 @@ shard_metrics! {
     gauges {
         /// Connections open now.
         connections;
+        /// Client connections without TLS and without SASL.
+        insecure_connections;
         /// Subscriptions open now.
         subscriptions;
         /// Bytes of frames being received or carried out.
@@ -143,6 +145,10 @@ shard_metrics! {
         connections_rejected by reason;
         /// Operations without a right, also those that the ACL mode `report` lets pass.
         denied by operation;
+        /// Successful logins and re-authentications, by mechanism.
+        logins by mechanism;
+        /// Failed logins and re-authentications, by mechanism.
+        logins_failed by mechanism;
         /// Frames that broke the protocol, by reason.
         bad_frames by reason;
         /// Requests or partitions answered with an error, by Kafka's name of the error.

@@ -1,0 +1,66 @@
+//! Creates the users of `users.initial.file` in a cluster that has none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_authentication::{InitialUsers, Verifier};
+use corelog_metadata::MetadataImage;
+use corelog_metadata::command::{Command, Outcome, SecurityCommand};
+use corelog_protocol::ErrorCode;
+use corelog_runtime::{sleep, spawn, timeout};
+use corelog_shard::Router;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long clients are kept waiting for the users. A rejected client would not try again.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+
+/// Returns when the users exist, or after [`MAX_WAIT`] while a task keeps trying.
+pub(super) async fn create_initial_users(router: Router, verifier: Arc<Verifier>) {
+    let Some(initial) = verifier.initial_users() else {
+        return;
+    };
+    let has_users = |image: &MetadataImage| image.security.has_users();
+    if has_users(&router.image()) {
+        tracing::info!(
+            "users.initial.file is ignored, because the cluster has users: change them with `corelog user`"
+        );
+    } else if initial.users.is_empty() {
+        tracing::error!(
+            "users.initial.file is missing or empty, and the cluster has no users: correct it and restart, or run `corelog --local DIR user create`"
+        );
+    } else {
+        spawn(submit(router.clone(), initial.clone())).detach();
+        let _ = timeout(MAX_WAIT, router.wait_for_image(has_users)).await;
+    }
+}
+
+async fn submit(router: Router, InitialUsers { users, acls }: InitialUsers) {
+    if !router.image().supports_security() {
+        tracing::warn!(
+            "the users of users.initial.file will be created after `corelog cluster upgrade --finalize`"
+        );
+        router
+            .wait_for_image(MetadataImage::supports_security)
+            .await;
+    }
+    let results = loop {
+        let (users, acls) = (users.clone(), acls.clone());
+        let command = Command::Security(SecurityCommand::CreateInitialUsers { users, acls });
+        match router.send_to_controller(command).await {
+            Ok(Outcome::Security(results)) => break results,
+            _ => sleep(RETRY_PAUSE).await,
+        }
+    };
+    match results.into_iter().find_map(Result::err) {
+        None => tracing::info!(
+            count = users.len(),
+            "created the users of users.initial.file"
+        ),
+        // Another broker was first.
+        Some(error) if error.code == ErrorCode::DuplicateResource => {}
+        Some(error) => tracing::error!(
+            "cannot create the users of users.initial.file: {}",
+            error.message
+        ),
+    }
+}

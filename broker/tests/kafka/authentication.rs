@@ -1,0 +1,161 @@
+//! SASL in Kafka's protocol. `tools/conformance/security` runs real clients.
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::messages::alter_user_scram_credentials::ScramCredentialDeletion;
+use corelog_protocol::kafka::messages::{
+    AlterUserScramCredentialsRequest, ApiVersionsRequest, SaslAuthenticateRequest,
+    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
+use corelog_protocol::native::ApiKey;
+use corelog_protocol::sasl::plain_message;
+use tempfile::TempDir;
+
+use super::client::{KafkaClient, frame, metadata_of};
+use crate::authentication::{PASSWORD, assert_no_secret, plain, start};
+use crate::harness::until;
+
+const PLAIN: SaslHandshakeRequest<'_> = SaslHandshakeRequest { mechanism: "PLAIN" };
+
+/// Returns the error code and the session's lifetime. A Metadata request is sent before the
+/// response is read, and must be served exactly if the login succeeds.
+fn log_in(client: &mut KafkaClient, user: &str, password: &str) -> (i16, i64) {
+    client.ask(KafkaApi::SaslHandshake, 1, &PLAIN);
+    let auth_bytes = &plain_message(user, password);
+    let asked = client.send(
+        KafkaApi::SaslAuthenticate,
+        2,
+        &SaslAuthenticateRequest { auth_bytes },
+    );
+    client.send(KafkaApi::Metadata, 12, &metadata_of("topic"));
+    let body = client.response_to(asked, KafkaApi::SaslAuthenticate, 2);
+    let response = SaslAuthenticateResponse::decode(&body, 2).unwrap();
+    assert_eq!(client.receive().is_some(), response.error_code == 0);
+    (response.error_code, response.session_lifetime_ms)
+}
+
+#[test]
+fn what_precedes_a_login_is_bounded_in_kind_size_number_and_time() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(
+        dir.path(),
+        "SASL_PLAINTEXT",
+        &["connection.hello.timeout.ms=1000"],
+    );
+    let connect = || KafkaClient::connect(broker.kafka());
+    let mut silent = connect();
+    silent.ask(KafkaApi::SaslHandshake, 1, &PLAIN);
+
+    let open = [
+        KafkaApi::ApiVersions,
+        KafkaApi::SaslHandshake,
+        KafkaApi::SaslAuthenticate,
+    ];
+    for api in KafkaApi::ALL.iter().filter(|api| !open.contains(api)) {
+        let mut client = connect();
+        client.send_raw(&frame(api.key(), *api.versions().end(), 1, &[]));
+        client.assert_closed();
+    }
+    let failed = broker.metrics().total("corelog_logins_failed_total");
+    assert_eq!(failed as usize, KafkaApi::ALL.len() - open.len());
+
+    let mut client = connect();
+    client.send_raw(&(64_i32 << 10).to_be_bytes());
+    client.assert_closed();
+    assert_eq!(
+        broker
+            .metrics()
+            .sum("corelog_bad_frames_total", "reason=\"too_long\""),
+        1.0
+    );
+
+    let mut client = connect();
+    for count in 1..=9 {
+        client.send(KafkaApi::ApiVersions, 0, &ApiVersionsRequest::default());
+        assert_eq!(client.receive().is_some(), count <= 8);
+    }
+
+    let mut client = connect();
+    let body = client.ask(
+        KafkaApi::SaslHandshake,
+        1,
+        &SaslHandshakeRequest {
+            mechanism: "SCRAM-SHA-256",
+        },
+    );
+    let mut response = SaslHandshakeResponse::decode(&body, 1).unwrap();
+    response.mechanisms.sort_unstable();
+    assert_eq!(
+        response.error_code,
+        ErrorCode::UnsupportedSaslMechanism.code()
+    );
+    assert_eq!(response.mechanisms, ["PLAIN", "SCRAM-SHA-512"]);
+    client.assert_closed();
+    silent.assert_closed();
+}
+
+#[test]
+fn a_failed_or_expired_login_does_not_fall_back_to_anonymous() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(
+        dir.path(),
+        "PLAINTEXT,SASL_PLAINTEXT",
+        &["connections.max.reauth.ms=1000"],
+    );
+    let [mut wrong, mut idle, mut busy] = [(); 3].map(|()| KafkaClient::connect(broker.kafka()));
+    let failed = (ErrorCode::SaslAuthenticationFailed.code(), 0);
+    assert_eq!(log_in(&mut wrong, "alice", "wrong-horse"), failed);
+    assert_eq!(log_in(&mut idle, "alice", PASSWORD), (0, 1000));
+    assert_eq!(log_in(&mut busy, "alice", PASSWORD), (0, 1000));
+    until(|| {
+        busy.send(KafkaApi::Metadata, 12, &metadata_of("topic"));
+        busy.receive().is_none()
+    });
+    assert_eq!(log_in(&mut idle, "alice", PASSWORD), (0, 1000));
+    assert_eq!(log_in(&mut idle, "admin", PASSWORD), failed);
+    drop((wrong, idle, busy));
+    assert_no_secret(&broker.stop_with_stderr().1, &[PASSWORD, "wrong-horse"]);
+}
+
+#[test]
+fn deleting_a_user_closes_its_idle_connections_in_both_protocols() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path(), "SASL_PLAINTEXT", &[]);
+    let [mut admin, mut alice] = [(); 2].map(|()| KafkaClient::connect(broker.kafka()));
+    assert_eq!(log_in(&mut admin, "admin", PASSWORD), (0, 0));
+    assert_eq!(log_in(&mut alice, "alice", PASSWORD), (0, 0));
+    let mut native = plain(&broker, "alice", PASSWORD).unwrap();
+    let mut request = AlterUserScramCredentialsRequest::default();
+    for mechanism in [1, 2] {
+        let mut deletion = ScramCredentialDeletion::default();
+        (deletion.name, deletion.mechanism) = ("alice", mechanism);
+        request.deletions = vec![deletion];
+        admin.ask(KafkaApi::AlterUserScramCredentials, 0, &request);
+    }
+    alice.assert_closed();
+    assert_eq!(
+        native.receive().unwrap().header.api_key(),
+        Some(ApiKey::Goodbye)
+    );
+    assert!(plain(&broker, "alice", PASSWORD).is_err());
+    admin.topic("topic");
+}
+
+#[test]
+fn raw_tokens_follow_a_handshake_of_version_0() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path(), "SASL_PLAINTEXT", &[]);
+    let send_token = |password| {
+        let mut client = KafkaClient::connect(broker.kafka());
+        client.ask(KafkaApi::SaslHandshake, 0, &PLAIN);
+        let token = plain_message("admin", password);
+        client.send_raw(&[&(token.len() as u32).to_be_bytes()[..], &token].concat());
+        client
+    };
+    let mut client = send_token(PASSWORD);
+    assert_eq!(client.receive_frame().unwrap().len(), 0);
+    client.topic("topic");
+    // Shorter than any request.
+    send_token("x").assert_closed();
+    assert_eq!(broker.metrics().total("corelog_logins_failed_total"), 1.0);
+}
