@@ -6,6 +6,7 @@
 
 mod adding_partitions;
 mod authentication;
+mod authorization;
 mod bad_input;
 mod cluster;
 mod command_line;

@@ -1,0 +1,10 @@
+//! ACLs, quotas and the audit log. The clients under test are anonymous, and the user `local` sets
+//! their rights.
+
+mod audit_log;
+mod every_api;
+mod fixture;
+mod kafka_apis;
+mod native_apis;
+mod quotas;
+mod visibility;

@@ -1,0 +1,407 @@
+//! The rights of each native API, with a request that needs them. One table, hence its length.
+
+use std::fmt::Debug;
+
+use corelog_metadata::FeatureLevels;
+use corelog_protocol::native::*;
+use corelog_protocol::security::Operation::*;
+use corelog_protocol::security::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use corelog_protocol::{
+    Acks, BrokerId, ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicId, TransactionOutcome,
+};
+
+use super::every_api::{
+    Case, GROUP, JOINED_GROUP, NEW_TOPIC, Right, Scene, TOPIC, TRANSACTIONAL_ID,
+};
+use crate::harness::{Connection, NewTopicBuilder, batch_of};
+
+/// `None` for an API that needs no rights.
+pub(super) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
+    let Scene {
+        topic_id,
+        producer_id,
+        producer_epoch,
+        ..
+    } = *scene;
+    let (partition, timeout_ms) = (PartitionIndex::new(0), 10_000);
+    let isolation = IsolationLevel::ReadUncommitted;
+    let topics = Some(vec![TopicSelector::Name(TOPIC.into())]);
+    let partitions = vec![TopicPartitions {
+        topic_id,
+        partitions: vec![partition],
+    }];
+    let transactional_ids = vec![TRANSACTIONAL_ID.to_owned()];
+    let offset_fetch = OffsetFetchRequest {
+        group: GROUP.into(),
+        member: None,
+        topics: Some(partitions.clone()),
+    };
+    Some(match api {
+        ApiKey::Hello
+        | ApiKey::Authenticate
+        | ApiKey::ApiVersions
+        | ApiKey::Goodbye
+        | ApiKey::SubscribeCredit
+        | ApiKey::Unsubscribe => return None,
+        ApiKey::Produce => Case::new(&[(Write, TransactionalId), (Write, Topic)], move |_| {
+            let (mut client, batch) = (scene.fixture.broker.connect(), batch_of(["value"]));
+            let partitions = &[ProducePartition {
+                topic_id,
+                partition,
+                leader_epoch: None,
+                length: batch.len().try_into().unwrap(),
+            }];
+            let request = ProduceRequest {
+                acks: Acks::All,
+                timeout_ms,
+                transactional_id: Some(TRANSACTIONAL_ID),
+                partitions,
+            };
+            client.send(&request, &batch);
+            receive::<ProduceResponse>(&mut client)
+        }),
+        ApiKey::Subscribe => Case::new(&[(Read, Topic)], move |_| {
+            let mut client = scene.fixture.broker.connect();
+            let _: SubscribeResponse = client.ask(&SubscribeRequest {
+                credit_bytes: 1 << 20,
+                max_push_bytes: 1 << 20,
+                isolation,
+                partitions: fetch(&[topic_id]).partitions,
+            });
+            receive::<FetchResponse>(&mut client)
+        }),
+        ApiKey::Metadata => {
+            scene.needs::<MetadataResponse>(&[(Describe, Topic)], MetadataRequest { topics })
+        }
+        ApiKey::DescribeTopics => scene.needs::<DescribeTopicsResponse>(
+            &[(Describe, Topic)],
+            DescribeTopicsRequest { topics },
+        ),
+        ApiKey::DescribeReplicas => scene.needs::<DescribeReplicasResponse>(
+            &[(Describe, Topic)],
+            DescribeReplicasRequest {
+                topics,
+                with_logs: true,
+            },
+        ),
+        ApiKey::Fetch => scene.needs::<FetchResponse>(&[(Read, Topic)], fetch(&[topic_id])),
+        ApiKey::ListOffsets => scene.needs::<ListOffsetsResponse>(
+            &[(Describe, Topic)],
+            ListOffsetsRequest {
+                isolation,
+                partitions: vec![ListOffsetsPartition {
+                    topic_id,
+                    partition,
+                    leader_epoch: None,
+                    query: OffsetQuery::Latest,
+                }],
+            },
+        ),
+        ApiKey::DeleteRecords => scene.needs::<DeleteRecordsResponse>(
+            &[(Delete, Topic)],
+            DeleteRecordsRequest {
+                timeout_ms,
+                partitions: vec![DeleteRecordsPartition {
+                    topic_id,
+                    partition,
+                    leader_epoch: None,
+                    until: DeleteUntil::HighWatermark,
+                }],
+            },
+        ),
+        ApiKey::DescribeProducers => scene.needs::<DescribeProducersResponse>(
+            &[(Read, Topic)],
+            DescribeProducersRequest { topics: partitions },
+        ),
+        ApiKey::CreateTopics => scene.needs::<CreateTopicsResponse>(
+            &[(Create, Topic)],
+            CreateTopicsRequest {
+                topics: vec![NewTopicBuilder::new(NEW_TOPIC, 1).build()],
+                ..Default::default()
+            },
+        ),
+        ApiKey::DeleteTopics => scene.needs::<DeleteTopicsResponse>(
+            &[(Delete, Topic)],
+            DeleteTopicsRequest {
+                timeout_ms,
+                topics: vec![TopicSelector::Name(NEW_TOPIC.into())],
+            },
+        ),
+        ApiKey::CreatePartitions => scene.needs::<CreatePartitionsResponse>(
+            &[(Alter, Topic)],
+            CreatePartitionsRequest {
+                topics: vec![MorePartitions {
+                    name: TOPIC.into(),
+                    count: 2,
+                }],
+                ..Default::default()
+            },
+        ),
+        ApiKey::AlterTopicConfigs => scene.needs::<AlterTopicConfigsResponse>(
+            &[(AlterConfigs, Topic)],
+            AlterTopicConfigsRequest {
+                topics: vec![AlterTopic {
+                    name: TOPIC.into(),
+                    changes: Vec::new(),
+                }],
+                ..Default::default()
+            },
+        ),
+        ApiKey::DescribeConfigs => scene.needs::<DescribeConfigsResponse>(
+            &[(DescribeConfigs, Topic), (DescribeConfigs, Cluster)],
+            DescribeConfigsRequest {
+                resources: [
+                    (ConfigResourceKind::Topic, TOPIC),
+                    (ConfigResourceKind::Broker, ""),
+                ]
+                .map(|(kind, name)| ConfigResource {
+                    kind,
+                    name: name.into(),
+                    keys: None,
+                })
+                .into(),
+            },
+        ),
+        ApiKey::AlterBrokerConfigs => scene.needs::<AlterBrokerConfigsResponse>(
+            &[(AlterConfigs, Cluster)],
+            AlterBrokerConfigsRequest::default(),
+        ),
+        ApiKey::InitProducerId => scene.needs::<InitProducerIdResponse>(
+            &[(IdempotentWrite, Cluster)],
+            InitProducerIdRequest::default(),
+        ),
+        ApiKey::FindCoordinator => scene.needs::<FindCoordinatorResponse>(
+            &[(Describe, Group)],
+            FindCoordinatorRequest {
+                groups: vec![GROUP.into()],
+            },
+        ),
+        ApiKey::ConsumerGroupHeartbeat => scene.needs::<ConsumerGroupHeartbeatResponse>(
+            &[(Read, Group), (Describe, Topic)],
+            ConsumerGroupHeartbeatRequest {
+                topic_names: Some(vec![TOPIC.into()]),
+                ..join()
+            },
+        ),
+        ApiKey::OffsetCommit => scene
+            .needs::<OffsetCommitResponse>(&[(Read, Group), (Read, Topic)], commit(&[topic_id])),
+        ApiKey::OffsetFetch => scene
+            .needs::<OffsetFetchResponse>(&[(Describe, Group), (Describe, Topic)], offset_fetch),
+        ApiKey::StableOffsetFetch => scene.needs::<StableOffsetFetchResponse>(
+            &[(Describe, Group), (Describe, Topic)],
+            StableOffsetFetchRequest(offset_fetch),
+        ),
+        ApiKey::OffsetDelete => scene.needs::<OffsetDeleteResponse>(
+            &[(Delete, Group), (Read, Topic)],
+            OffsetDeleteRequest {
+                group: GROUP.into(),
+                topics: vec![OffsetDeleteTopic {
+                    name: TOPIC.into(),
+                    partitions: vec![partition],
+                }],
+            },
+        ),
+        ApiKey::ListGroups => scene
+            .needs::<ListGroupsResponse>(&[(Describe, Group)], ListGroupsRequest::default())
+            .listing(GROUP),
+        ApiKey::DescribeGroups => scene.needs::<DescribeGroupsResponse>(
+            &[(Describe, Group), (Describe, Topic)],
+            DescribeGroupsRequest {
+                groups: vec![JOINED_GROUP.into()],
+            },
+        ),
+        ApiKey::DeleteGroups => scene.needs::<DeleteGroupsResponse>(
+            &[(Delete, Group)],
+            DeleteGroupsRequest {
+                groups: vec![GROUP.into()],
+            },
+        ),
+        ApiKey::FindTransactionCoordinator => scene.needs::<FindTransactionCoordinatorResponse>(
+            &[(Describe, TransactionalId)],
+            FindTransactionCoordinatorRequest { transactional_ids },
+        ),
+        ApiKey::InitTransactions => scene
+            .needs::<InitTransactionsResponse>(&[(Write, TransactionalId)], init_transactions()),
+        ApiKey::EndTransaction => scene.needs::<EndTransactionResponse>(
+            &[(Write, TransactionalId)],
+            EndTransactionRequest {
+                transactional_id: TRANSACTIONAL_ID.into(),
+                producer_id,
+                producer_epoch,
+                outcome: TransactionOutcome::Abort,
+            },
+        ),
+        ApiKey::TransactionOffsetCommit => scene.needs::<TransactionOffsetCommitResponse>(
+            &[(Write, TransactionalId), (Read, Group), (Read, Topic)],
+            TransactionOffsetCommitRequest {
+                transactional_id: TRANSACTIONAL_ID.into(),
+                producer_id,
+                producer_epoch,
+                group: GROUP.into(),
+                member: None,
+                topics: commit(&[topic_id]).topics,
+            },
+        ),
+        ApiKey::ListTransactions => scene
+            .needs::<ListTransactionsResponse>(
+                &[(Describe, TransactionalId)],
+                ListTransactionsRequest::default(),
+            )
+            .listing(TRANSACTIONAL_ID),
+        ApiKey::DescribeTransactions => scene.needs::<DescribeTransactionsResponse>(
+            &[(Describe, TransactionalId)],
+            DescribeTransactionsRequest { transactional_ids },
+        ),
+        ApiKey::AbortTransaction => scene
+            .needs::<AbortTransactionResponse>(
+                &[(Alter, Cluster)],
+                AbortTransactionRequest {
+                    topic_id,
+                    partition,
+                    producer_id,
+                    producer_epoch,
+                    coordinator_epoch: None,
+                },
+            )
+            .ending_in(ErrorCode::InvalidTxnState),
+        ApiKey::DescribeCluster => scene.needs::<DescribeClusterResponse>(
+            &[(Describe, Cluster)],
+            DescribeClusterRequest::default(),
+        ),
+        ApiKey::ChangeVoter => scene.needs::<ChangeVoterResponse>(
+            &[(Alter, Cluster)],
+            ChangeVoterRequest {
+                id: BrokerId::new(1),
+                votes: true,
+            },
+        ),
+        ApiKey::RemoveBroker => scene
+            .needs::<RemoveBrokerResponse>(
+                &[(Alter, Cluster)],
+                RemoveBrokerRequest {
+                    id: BrokerId::new(9),
+                    abandon_partitions: false,
+                },
+            )
+            .ending_in(ErrorCode::BrokerIdNotRegistered),
+        ApiKey::ElectLeaders => {
+            scene.needs::<ElectLeadersResponse>(&[(Alter, Cluster)], ElectLeadersRequest::default())
+        }
+        ApiKey::Reassign => {
+            scene.needs::<ReassignResponse>(&[(Alter, Cluster)], ReassignRequest::default())
+        }
+        ApiKey::DrainBroker => scene.needs::<DrainBrokerResponse>(
+            &[(Alter, Cluster)],
+            DrainBrokerRequest {
+                id: BrokerId::new(1),
+                draining: false,
+                replicas: false,
+                validate_only: false,
+            },
+        ),
+        ApiKey::FinalizeUpgrade => scene.needs::<FinalizeUpgradeResponse>(
+            &[(Alter, Cluster)],
+            FinalizeUpgradeRequest {
+                level: FeatureLevels::OWN.highest,
+                validate_only: false,
+            },
+        ),
+        ApiKey::DescribeUsers => scene.needs::<DescribeUsersResponse>(
+            &[(Describe, Cluster)],
+            DescribeUsersRequest::default(),
+        ),
+        ApiKey::AlterUsers => {
+            scene.needs::<AlterUsersResponse>(&[(Alter, Cluster)], AlterUsersRequest::default())
+        }
+        ApiKey::DescribeAcls => scene
+            .needs::<DescribeAclsResponse>(&[(Describe, Cluster)], DescribeAclsRequest::default()),
+        ApiKey::AlterAcls => {
+            scene.needs::<AlterAclsResponse>(&[(Alter, Cluster)], AlterAclsRequest::default())
+        }
+        ApiKey::DescribeQuotas => scene.needs::<DescribeQuotasResponse>(
+            &[(DescribeConfigs, Cluster)],
+            DescribeQuotasRequest::default(),
+        ),
+        ApiKey::AlterQuotas => scene.needs::<AlterQuotasResponse>(
+            &[(AlterConfigs, Cluster)],
+            AlterQuotasRequest::default(),
+        ),
+        _ => panic!("{api:?} has no entry here: decide which rights it needs"),
+    })
+}
+
+impl Scene {
+    fn needs<R: Message + Debug>(
+        &self,
+        rights: &'static [Right],
+        request: impl EncodeMessage + 'static,
+    ) -> Case<'_> {
+        Case::new(rights, move |_| {
+            let mut client = self.fixture.broker.connect();
+            client.send(&request, &[]);
+            receive::<R>(&mut client)
+        })
+    }
+}
+
+fn receive<R: Message + Debug>(client: &mut Connection) -> String {
+    let frame = client.receive().unwrap();
+    match frame.header.kind {
+        FrameKind::Error => format!("{:?}", ErrorResponse::decode(&frame.metadata).unwrap()),
+        _ => format!("{:?}", R::decode(&frame.metadata).unwrap()),
+    }
+}
+
+pub(super) fn init_transactions() -> InitTransactionsRequest {
+    InitTransactionsRequest {
+        transactional_id: TRANSACTIONAL_ID.into(),
+        timeout_ms: 60_000,
+        current: None,
+    }
+}
+
+/// Subscribes to nothing yet.
+pub(super) fn join() -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest {
+        group: JOINED_GROUP.into(),
+        member_id: "member".into(),
+        rebalance_timeout_ms: Some(30_000),
+        owned: Some(Vec::new()),
+        ..Default::default()
+    }
+}
+
+pub(super) fn commit(topics: &[TopicId]) -> OffsetCommitRequest {
+    let topics = topics.iter().map(|&topic_id| OffsetCommitTopic {
+        topic_id,
+        partitions: vec![OffsetCommitPartition {
+            partition: PartitionIndex::new(0),
+            offset: Offset::ZERO,
+            leader_epoch: None,
+            metadata: String::new(),
+        }],
+    });
+    OffsetCommitRequest {
+        group: GROUP.into(),
+        member: None,
+        topics: topics.collect(),
+    }
+}
+
+pub(super) fn fetch(topics: &[TopicId]) -> FetchRequest {
+    let partitions = topics.iter().map(|&topic_id| FetchPartition {
+        topic_id,
+        partition: PartitionIndex::new(0),
+        leader_epoch: None,
+        last_fetched_epoch: None,
+        fetch_offset: Offset::ZERO,
+        max_bytes: 1 << 20,
+    });
+    FetchRequest {
+        max_wait_ms: 0,
+        min_bytes: 1,
+        max_bytes: 1 << 20,
+        isolation: IsolationLevel::ReadUncommitted,
+        partitions: partitions.collect(),
+    }
+}
