@@ -40,6 +40,8 @@
 //! 5. **Stop the HTTP thread,** remove `ports.json`, and unlock the data directory.
 
 // The hidden modules are public for `corelog-simulation` alone, and may change.
+mod certificates;
+mod exposure;
 mod health_probes;
 mod import;
 mod initial_users;
@@ -71,10 +73,14 @@ use corelog_runtime::{
     Finding, MeshSender, Progress, Severity, probe_machine, raise_open_files_limit, remote,
 };
 use corelog_shard::{ShardMessage, metadata_mesh_index};
-use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
+use corelog_telemetry::metrics::{
+    ClusterSnapshot, FollowerLags, PortStats, ShardSnapshot, ShardStats,
+};
 
 use crate::data_dir::{DataDir, DataDirError, Ports, read_properties};
 use crate::http::{HttpServer, StatsSource};
+use certificates::Certificates;
+use exposure::Exposure;
 use node::NodeParts;
 #[doc(inline)]
 pub use resources::ResourceError;
@@ -124,6 +130,9 @@ pub enum StartError {
     Machine(String),
     #[error(transparent)]
     DataDir(#[from] DataDirError),
+    /// The `ssl.` settings or their files cannot be used.
+    #[error("{0}")]
+    Tls(String),
     #[error("cannot listen on {address}: {source}")]
     Listen { address: String, source: io::Error },
     #[error("cannot start the executor of shard {shard}: {source}")]
@@ -195,6 +204,7 @@ impl Broker {
         if config.needs_machine_name() {
             config.machine_name = machine_name();
         }
+        let certificates = Certificates::load(&config)?;
         let sockets = Sockets::bind(&config, shards)?;
         let http = bind_http(&config)?;
         let addresses = sockets
@@ -212,6 +222,7 @@ impl Broker {
             directory: data_dir.directory(),
             cluster_id: named.or(config.cluster_id.as_deref()).map(str::to_owned),
             incarnation: Incarnation::draw(),
+            tls: certificates.as_ref().map(Certificates::context),
             sockets,
             progress: progress.clone(),
         };
@@ -220,7 +231,10 @@ impl Broker {
         if let Some(path) = &config.audit_file {
             node.audit_to(path)?;
         }
+        let exposure = node.exposure.clone();
         let ask = MeshStatsSource {
+            certificates,
+            exposure: exposure.clone(),
             mesh: node.lifecycle.mesh(),
             metadata_mesh_index: metadata_mesh_index(shards),
         };
@@ -249,6 +263,7 @@ impl Broker {
         {
             tracing::warn!("cannot remove the files of unused shards: {error}");
         }
+        exposure.warn();
         progress.end();
         let ports = Ports {
             native: addresses.native,
@@ -320,6 +335,8 @@ impl Drop for Broker {
 
 /// Queries the shards and the metadata thread over the mesh, for the HTTP thread.
 struct MeshStatsSource {
+    certificates: Option<Certificates>,
+    exposure: Exposure,
     mesh: MeshSender<ShardMessage>,
     metadata_mesh_index: usize,
 }
@@ -354,6 +371,26 @@ impl StatsSource for MeshStatsSource {
         self.ask(shard.get().into(), |reply| ShardMessage::FollowerLags {
             reply,
         })
+    }
+
+    fn ports(&self) -> Option<PortStats> {
+        let certificates = self.certificates.as_ref();
+        Some(PortStats {
+            open: self.exposure.open_ports().len() as u64,
+            cleartext_peer_connections: self.exposure.peer_acceptor.cleartext_connections() as u64,
+            handshakes: certificates
+                .iter()
+                .flat_map(|it| it.context().handshakes())
+                .collect(),
+            certificate_expiry_seconds: certificates.map(Certificates::expiry_seconds),
+        })
+    }
+
+    fn certificate_troubles(&self) -> Vec<String> {
+        self.certificates
+            .iter()
+            .flat_map(Certificates::troubles)
+            .collect()
     }
 
     fn cluster(&self) -> Option<remote::ReplyReceiver<ClusterSnapshot>> {

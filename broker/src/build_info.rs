@@ -9,7 +9,7 @@ const BUILT_VERSION: &str = env!("BUILT_VERSION");
 /// The text that `/metrics` serves. Most metrics have the label `shard`. A shard that did not
 /// respond is only reported as down.
 pub fn encode(page: Page) -> String {
-    encode_with_cluster(page, None, FollowerLags::default(), revision())
+    encode_with_cluster(page, None, None, FollowerLags::default(), revision())
 }
 
 /// The commit and its date; empty if unknown.

@@ -44,5 +44,6 @@ mod startup_failures;
 mod stopping;
 mod subscribe;
 mod timestamps;
+mod tls;
 mod transaction_requests;
 mod transactions;

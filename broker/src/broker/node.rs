@@ -17,12 +17,14 @@ use corelog_metadata::{
     topic_defaults_of,
 };
 use corelog_protocol::ShardId;
+use corelog_runtime::tls::TlsContext;
 use corelog_runtime::{Mesh, MeshSender, Progress, latest, remote};
 use corelog_shard::{ShardMessage, StopPhase, metadata_mesh_index};
 use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
 
+use super::exposure::Exposure;
 use super::metadata_thread::{self, MetadataSetup};
 use super::resources::Files;
 use super::shard_thread::{FirstShard, ShardSetup, StartupRole};
@@ -46,6 +48,8 @@ pub struct NodeParts {
     /// `None` adopts the id of the cluster in `cluster.nodes`.
     pub cluster_id: Option<String>,
     pub incarnation: Incarnation,
+    /// Required if a port has TLS.
+    pub tls: Option<TlsContext>,
     pub sockets: Sockets,
     pub progress: Progress,
 }
@@ -55,6 +59,7 @@ pub struct AssembledNode {
     pub metadata: MetadataSetup,
     pub shards: Vec<ShardSetup>,
     pub lifecycle: Lifecycle,
+    pub(super) exposure: Exposure,
 }
 
 /// Drives the threads through startup and shutdown. Works on any executor.
@@ -101,6 +106,7 @@ impl NodeParts {
             .expect("the HTTP thread has a mesh port")
             .sender();
         let (peer_acceptor, endpoints) = corelog_peer::peer_acceptor(shards);
+        let peer_acceptor = peer_acceptor.with_tls(&config, self.tls.clone());
         let empty = MetadataImage::empty(BrokerDefaults::from(&*config));
         let (publisher, images) = latest::channel(Arc::new(empty));
         let (metadata_sender, known) = remote::channel();
@@ -149,6 +155,8 @@ impl NodeParts {
                 data_dir: self.data_dir.clone(),
                 mesh,
                 arrivals,
+                peer_acceptor: peer_acceptor.clone(),
+                tls: self.tls.clone(),
                 images: images.clone(),
                 kafka_nodes: Arc::clone(&kafka_nodes),
                 quota_buckets: Arc::clone(&quota_buckets),
@@ -168,6 +176,11 @@ impl NodeParts {
         let (proceed, proceed_receiver) = remote::channel();
         let (started, metadata_start) = remote::channel();
         Ok(AssembledNode {
+            exposure: Exposure {
+                config: Arc::clone(&config),
+                images,
+                peer_acceptor: peer_acceptor.clone(),
+            },
             metadata: MetadataSetup {
                 local_node: LocalNode {
                     config,
@@ -176,6 +189,7 @@ impl NodeParts {
                     address,
                     shards,
                     progress: self.progress,
+                    tls: self.tls,
                 },
                 mesh: metadata_port,
                 start: metadata_thread::Start {

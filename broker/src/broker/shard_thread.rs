@@ -24,6 +24,7 @@ use corelog_peer::{IncomingConnections, PeerAcceptor};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_replica::replication::{Throttles, receive_budget_of};
 use corelog_runtime::latest::Subscriber;
+use corelog_runtime::tls::TlsContext;
 use corelog_runtime::{
     BufferPool, ListeningSocket, MeshPort, Progress, Storage, now, remote, spawn,
 };
@@ -54,6 +55,8 @@ pub struct ShardSetup {
     pub(super) mesh: MeshPort<ShardMessage>,
     /// Incoming peer connections.
     pub(super) arrivals: IncomingConnections,
+    pub(super) peer_acceptor: PeerAcceptor,
+    pub(super) tls: Option<TlsContext>,
     pub(super) images: Subscriber<MetadataImage>,
     pub(super) kafka_nodes: Arc<Nodes>,
     pub(super) quota_buckets: Arc<QuotaBuckets>,
@@ -149,6 +152,8 @@ async fn run_unboxed(
         data_dir,
         mesh,
         arrivals,
+        peer_acceptor,
+        tls,
         images,
         kafka_nodes,
         quota_buckets,
@@ -162,6 +167,7 @@ async fn run_unboxed(
         restart,
     } = setup;
     let mut options = ListenerOptions::from(&*config);
+    options.tls.clone_from(&tls);
     options.names = listener_names;
     files.bound(&mut options);
     options.quota_buckets = quota_buckets;
@@ -239,7 +245,7 @@ async fn run_unboxed(
         }
     };
     let mut stops = shard.serve();
-    shard.serve_peer_connections(&config, arrivals);
+    shard.serve_peer_connections(&config, tls, arrivals);
     shard.replicate(&config, throttles);
     shard.follow(images);
     if config.log_cleaner_enable {
@@ -257,6 +263,7 @@ async fn run_unboxed(
         ),
         kafka: KafkaListener::start(router, options, config, budget, kafka_nodes),
     };
+    listeners.native.pass_nodes_to(peer_acceptor);
     // Keeps accepting peers until the thread exits.
     let _acceptor = first.map(|first| {
         let acceptor = Rc::new(first.acceptor);

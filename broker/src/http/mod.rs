@@ -140,7 +140,7 @@ async fn metrics(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoRespo
         snapshots.lags(),
     )
     .await;
-    let text = encode_with_cluster(page, cluster, lags, revision());
+    let text = encode_with_cluster(page, cluster, snapshots.ports(), lags, revision());
     ([(CONTENT_TYPE, OPENMETRICS)], text)
 }
 

@@ -7,7 +7,7 @@ use corelog_protocol::ShardId;
 use corelog_runtime::Progress;
 use corelog_runtime::remote::ReplyReceiver;
 use corelog_telemetry::metrics::{
-    ClusterSnapshot, FollowerLags, Page, ShardSnapshot, ShardStats, Times,
+    ClusterSnapshot, FollowerLags, Page, PortStats, ShardSnapshot, ShardStats, Times,
 };
 use futures_util::future::{join, join_all};
 
@@ -25,6 +25,14 @@ pub(crate) trait StatsSource: Send + Sync + 'static {
 
     /// Queries the metadata thread.
     fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>>;
+
+    fn ports(&self) -> Option<PortStats> {
+        None
+    }
+
+    fn certificate_troubles(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 pub(super) struct StatsCollector {
@@ -94,7 +102,14 @@ impl StatsCollector {
             return None;
         }
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask.cluster()?);
-        response.await.ok()?.ok()
+        let mut cluster = response.await.ok()?.ok()?;
+        cluster.troubles.extend(self.ask.certificate_troubles());
+        Some(cluster)
+    }
+
+    /// `None` during startup, when the ACL mode is not known.
+    pub(super) fn ports(&self) -> Option<PortStats> {
+        self.ask.ports().filter(|_| self.start.is_over())
     }
 
     /// Follower lag, aggregated over the shards that respond in time.

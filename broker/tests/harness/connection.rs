@@ -17,12 +17,14 @@ use corelog_protocol::native::{
     TopicMetadata, TopicSelector, decode_frame, encode_frame,
 };
 use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset, PartitionIndex, ShardId, TopicId};
+use rustls::{ClientConnection, Stream};
 
 /// Response timeout, long enough that reaching it is a real failure.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Connection {
     stream: TcpStream,
+    tls: Option<ClientConnection>,
     received: BytesMut,
     next_correlation_id: u32,
     pub(crate) hello: HelloResponse,
@@ -30,11 +32,20 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn open(native: SocketAddr, shard: Option<u16>) -> Self {
+        Self::open_with_tls(native, shard, None)
+    }
+
+    pub(crate) fn open_with_tls(
+        native: SocketAddr,
+        shard: Option<u16>,
+        tls: Option<ClientConnection>,
+    ) -> Self {
         let stream = TcpStream::connect(native).unwrap();
         stream.set_nodelay(true).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut connection = Self {
             stream,
+            tls,
             received: BytesMut::new(),
             next_correlation_id: 1,
             hello: HelloResponse {
@@ -100,8 +111,12 @@ impl Connection {
         self.next_correlation_id += 1;
         let frame =
             encode_frame(FrameKind::Request, correlation_id, request, payload.len()).unwrap();
-        self.stream.write_all(&frame).unwrap();
-        self.stream.write_all(payload).unwrap();
+        for bytes in [&frame[..], payload] {
+            match &mut self.tls {
+                Some(tls) => Stream::new(tls, &mut self.stream).write_all(bytes).unwrap(),
+                None => self.stream.write_all(bytes).unwrap(),
+            }
+        }
         correlation_id
     }
 
@@ -113,7 +128,11 @@ impl Connection {
                 return Some(frame);
             }
             let mut buffer = [0; 64 << 10];
-            let count = match self.stream.read(&mut buffer) {
+            let read = match &mut self.tls {
+                Some(tls) => Stream::new(tls, &mut self.stream).read(&mut buffer),
+                None => self.stream.read(&mut buffer),
+            };
+            let count = match read {
                 // A signal of a broker that runs in this process.
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 read => read.unwrap(),

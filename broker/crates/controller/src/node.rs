@@ -14,6 +14,7 @@ use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::{BrokerDefaults, DirectoryId, FeatureLevels, Incarnation};
 use corelog_peer::{Call, IncomingConnections, LinkError, Peers, Reply, Request};
 use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_runtime::tls::TlsContext;
 use corelog_runtime::{Event, Instant, Progress, Storage, now, sleep, spawn, timeout};
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -49,6 +50,13 @@ pub struct LocalNode {
     /// Zero on a dedicated controller.
     pub shards: u16,
     pub progress: Progress,
+    pub tls: Option<TlsContext>,
+}
+
+impl LocalNode {
+    fn new_peers(&self) -> Rc<Peers> {
+        Peers::with_tls(&self.config, self.tls.clone())
+    }
 }
 
 /// Why a node could not join its cluster.
@@ -79,7 +87,7 @@ pub struct Node {
 impl Node {
     pub fn new(local_node: LocalNode) -> Rc<Self> {
         Rc::new(Self {
-            peers: Peers::new(&local_node.config),
+            peers: local_node.new_peers(),
             listed: RefCell::new(local_node.config.cluster_nodes.clone()),
             local_node: Rc::new(local_node),
             cluster_id: RefCell::default(),
@@ -139,7 +147,7 @@ impl Node {
 
         // This client sends no cluster id unless `cluster.id` is set, so nodes of any cluster
         // respond.
-        let probe_client = Peers::new(config);
+        let probe_client = self.local_node.new_peers();
         // Otherwise a slow lookup would make a running node look absent to the checks below.
         join_all([probe_client.resolve_listed(), self.peers.resolve_listed()]).await;
         let store = match opened {

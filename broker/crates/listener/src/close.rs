@@ -10,6 +10,7 @@ use corelog_protocol::native::{FrameError, FrameKind};
 use corelog_types::ApiError;
 
 use super::authentication::AuthenticationError;
+use super::negotiation::NegotiationError;
 use super::wrong_port::KafkaRequestPrefix;
 
 /// Why a connection closes. The first reason reported wins.
@@ -19,6 +20,13 @@ pub(super) enum CloseReason {
     PeerClosed,
     #[error("the connection failed: {0}")]
     SocketFailed(#[source] io::Error),
+    #[error(transparent)]
+    Negotiation(Box<NegotiationError>),
+    #[error(
+        "this port has no TLS, and the other side uses it: change the client's security.protocol, or \
+         this node's security.protocols"
+    )]
+    TlsClient,
     #[error("the peer closed the connection inside a frame, after {received} of its bytes")]
     Truncated { received: usize },
     #[error(transparent)]
@@ -29,7 +37,7 @@ pub(super) enum CloseReason {
     HelloExpected { api: u16 },
     #[error("Hello was rejected: {}", .0.message)]
     HelloRejected(ApiError),
-    #[error("no Hello came within {0:?}")]
+    #[error("no Hello came within {0:?}, or the login did not end (connection.hello.timeout.ms)")]
     HelloTimedOut(Duration),
     #[error("a partial frame stalled for {0:?}")]
     FrameTimedOut(Duration),
@@ -68,8 +76,8 @@ pub(super) enum CloseReason {
         "the client did not re-authenticate before its token or connections.max.reauth.ms expired"
     )]
     SessionExpired,
-    #[error("the client's user was deleted")]
-    UserDeleted,
+    #[error("the client's user was deleted: {0:?}")]
+    UserDeleted(Box<str>),
     #[error("the broker is stopping")]
     Stopping,
     #[error("expected a Kafka request, but received {0}")]
@@ -133,11 +141,13 @@ impl CloseReason {
         match self {
             // The peer may have closed only its sending half and still be reading.
             Self::PeerClosed => CloseMode::Drain,
-            Self::Stopping | Self::SessionExpired | Self::UserDeleted => CloseMode::DrainWrites,
-            Self::SocketFailed(_) | Self::SendTimedOut(_) | Self::HeldMemory(_) => {
-                CloseMode::Abandon
-            }
+            Self::Stopping | Self::SessionExpired | Self::UserDeleted(_) => CloseMode::DrainWrites,
+            Self::SocketFailed(_)
+            | Self::Negotiation(_)
+            | Self::SendTimedOut(_)
+            | Self::HeldMemory(_) => CloseMode::Abandon,
             Self::Truncated { .. }
+            | Self::TlsClient
             | Self::BadFrame(_)
             | Self::NotARequest(_)
             | Self::HelloExpected { .. }
@@ -172,13 +182,14 @@ impl CloseReason {
         let code = match self {
             Self::PeerClosed
             | Self::SocketFailed(_)
+            | Self::Negotiation(_)
             | Self::Truncated { .. }
             | Self::SendTimedOut(_)
             | Self::HeldMemory(_)
             | Self::Idle(_)
             | Self::Stopping
             | Self::SessionExpired
-            | Self::UserDeleted
+            | Self::UserDeleted(_)
             // The Kafka protocol has no connection-level error frame.
             | Self::OtherProtocol(_)
             | Self::NativeClient
@@ -197,6 +208,7 @@ impl CloseReason {
             }
             Self::Authentication(error) => return Some(error.for_client()),
             Self::TooLongBeforeLogin { .. } => ErrorCode::MessageTooLarge,
+            Self::TlsClient => ErrorCode::InvalidRequest,
             Self::BadFrame(FrameError::Crc { .. }) => ErrorCode::CorruptMessage,
             Self::BadFrame(
                 FrameError::MetadataTooLong { .. } | FrameError::PayloadTooLong { .. },
@@ -233,7 +245,10 @@ impl CloseReason {
             Self::HelloExpected { .. } => "hello_expected",
             Self::Truncated { .. } => "truncated",
             Self::FrameTimedOut(_) => "timed_out",
-            Self::OtherProtocol(_) | Self::NativeClient | Self::KafkaClient(_) => "other_protocol",
+            Self::OtherProtocol(_)
+            | Self::NativeClient
+            | Self::KafkaClient(_)
+            | Self::TlsClient => "other_protocol",
             Self::RequestLength { .. } => "length",
             Self::BadRequestHeader(_) => "header",
             Self::UnknownApi { .. } => "unknown_api",
@@ -249,13 +264,14 @@ impl CloseReason {
     /// their first request or at the end of their login.
     pub(super) fn rejection_reason(&self) -> Option<&'static str> {
         Some(match self {
+            Self::Negotiation(error) => error.reason(),
             Self::TooManyConnections { .. } => "max_connections",
             Self::TooManyFromAddress { .. } => "max_connections_per_ip",
             Self::ConnectionRate { .. } => "connection_rate",
             Self::NoFileLeft { .. } => "open_files",
             Self::Authentication(error) => error.rejection_reason(),
             Self::SessionExpired => "session_expired",
-            Self::UserDeleted => "user_deleted",
+            Self::UserDeleted(_) => "user_deleted",
             Self::HelloTimedOut(_) => "hello_timed_out",
             Self::HelloRejected(_) => "hello_refused",
             _ => return None,

@@ -39,6 +39,8 @@ pub(super) struct FlowControl {
     /// Wakes the receiver when in-flight capacity frees up. Separate from `end`, so that a response
     /// does not wake a receiver that waits for the socket.
     capacity_freed: WakeSlot,
+    /// Wakes [`FlowControl::until_handshake_done`].
+    handshake: WakeSlot,
     /// Wakes the sender for a response or on close.
     pub(super) sender: WakeSlot,
     metrics: Rc<ShardMetrics>,
@@ -63,6 +65,7 @@ impl FlowControl {
             close: OnceCell::new(),
             end: WakeSlot::default(),
             capacity_freed: WakeSlot::default(),
+            handshake: WakeSlot::default(),
             sender: WakeSlot::default(),
             metrics,
         })
@@ -71,6 +74,18 @@ impl FlowControl {
     /// Switches from the handshake timeout to the frame and idle timeouts.
     pub(super) fn handshake_done(&self) {
         self.watch.handshake_done(self.clock.get());
+        self.handshake.wake();
+    }
+
+    pub(super) async fn until_handshake_done(&self) {
+        poll_fn(|context| {
+            if self.watch.is_handshake_done() {
+                return Poll::Ready(());
+            }
+            self.handshake.park(context);
+            Poll::Pending
+        })
+        .await;
     }
 
     /// Counts a read until the guard is dropped.

@@ -18,6 +18,7 @@ mod groups;
 pub mod kafka;
 mod local_address;
 pub mod native;
+mod negotiation;
 mod options;
 mod partition_reads;
 mod produce_slot;

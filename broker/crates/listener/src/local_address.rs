@@ -20,7 +20,7 @@ impl ListenerNames {
         self.0.extend(bound.iter().map(|it| (*it, name.into())));
     }
 
-    fn of(&self, local: SocketAddr) -> Option<&Arc<str>> {
+    pub(super) fn of(&self, local: SocketAddr) -> Option<&Arc<str>> {
         let found = self.0.iter().find(|(bound, _)| {
             let covers = bound.ip().is_unspecified() && bound.is_ipv4() == local.is_ipv4();
             bound.port() == local.port() && (covers || bound.ip() == local.ip())

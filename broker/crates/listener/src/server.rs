@@ -27,6 +27,7 @@ use super::access::Authorizer;
 use super::close::CloseReason;
 use super::connection_quotas::ConnectionQuotas;
 use super::flow::FlowControl;
+use super::negotiation::{Negotiator, NewConnection};
 use super::options::{ListenerOptions, max_pending_rejections};
 use super::receive_budget::ReceiveBudget;
 use super::watch::{Tick, Timeouts};
@@ -52,6 +53,8 @@ pub(super) trait ProtocolConnection: Sized + 'static {
     /// Protocol-specific state shared by a shard's connections.
     type Shared;
 
+    const KIND: ListenerKind;
+
     /// Whether an operator on the broker's host may connect beyond the dynamic limits.
     const HAS_RESERVED_CONNECTIONS: bool = false;
 
@@ -69,6 +72,8 @@ pub(super) trait ProtocolConnection: Sized + 'static {
         permit: ConnectionPermit,
         origin: Origin,
     ) -> impl Future<Output = ()>;
+
+    fn flow(&self) -> &FlowControl;
 
     /// Starts closing the connection, unless it already is.
     fn close(&self, reason: CloseReason);
@@ -88,6 +93,7 @@ pub(super) struct Server<C: ProtocolConnection> {
     pub(super) receive_budget: Rc<ReceiveBudget>,
     pub(super) shared: C::Shared,
     quotas: ConnectionQuotas,
+    negotiator: Option<Rc<Negotiator>>,
     /// In arrival order, so that simulations are deterministic.
     connections: RefCell<BTreeMap<u64, Rc<C>>>,
     next_id: Cell<u64>,
@@ -112,6 +118,7 @@ impl<C: ProtocolConnection> Server<C> {
             authorizer: Authorizer::new(&router, &config, &options),
             timeouts: Timeouts::new(&options),
             quotas: ConnectionQuotas::new(&config, &options),
+            negotiator: Negotiator::new(C::KIND, &config, &options, router.shards()),
             receive_budget,
             next_shard: Cell::new(router.shard_id().get()),
             router,
@@ -278,14 +285,36 @@ impl<C: ProtocolConnection> Server<C> {
             if let Err(error) = socket.set_keepalive(server.options.keepalive) {
                 tracing::debug!(%error, "no keepalive");
             }
-            let connection = C::new(Rc::clone(&server), socket.peer_addr(), permit.accepted_at());
+            let mut new = NewConnection {
+                socket,
+                bytes_read,
+                permit,
+                origin,
+            };
+            let negotiator = server.negotiator.as_ref();
+            if let Some(negotiator) = negotiator {
+                let negotiated = Box::pin(negotiator.negotiate(&server, new, rejection.is_some()));
+                match select(negotiated, pin!(server.stopping.wait())).await {
+                    Either::Left((Some(negotiated), _)) => new = negotiated,
+                    Either::Left((None, _)) | Either::Right(_) => return,
+                }
+            }
+            let connection = C::new(
+                Rc::clone(&server),
+                new.socket.peer_addr(),
+                new.permit.accepted_at(),
+            );
+            let _supervised =
+                negotiator.and_then(|it| it.supervise(&server.options, &connection, &new));
             let _registered = server.register(&connection);
             if let Some(rejection) = rejection {
                 connection.close(rejection);
             } else if server.stopping.triggered() {
                 connection.close(CloseReason::Stopping);
             }
-            connection.run(socket, bytes_read, permit, origin).await;
+            connection
+                .run(new.socket, new.bytes_read, new.permit, new.origin)
+                .await;
         };
         corelog_runtime::spawn(serve).detach();
     }
@@ -383,17 +412,14 @@ pub(super) async fn enforce_timeouts<C: ProtocolConnection>(server: Rc<Server<C>
 }
 
 /// Serves one protocol's connections that migrate here from other shards.
-pub(super) async fn adopt<C: ProtocolConnection>(
-    server: Rc<Server<C>>,
-    listener_kind: ListenerKind,
-) {
+pub(super) async fn adopt<C: ProtocolConnection>(server: Rc<Server<C>>) {
     loop {
         let MigratedConnection {
             socket,
             bytes_read,
             permit,
             ..
-        } = server.router.next_migrated_connection(listener_kind).await;
+        } = server.router.next_migrated_connection(C::KIND).await;
         server.serve(socket, bytes_read, permit, Origin::MigratedConnection, None);
     }
 }

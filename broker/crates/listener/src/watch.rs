@@ -57,6 +57,10 @@ impl TimeoutTracker {
         self.since.set(now);
     }
 
+    pub(super) fn is_handshake_done(&self) -> bool {
+        self.phase.get() != ReceiverState::AwaitingHello
+    }
+
     /// Enters `phase`. Ignored during the handshake, whose timeout never restarts.
     pub(super) fn enter(&self, phase: ReceiverState, now: Tick) {
         if self.phase.get() != ReceiverState::AwaitingHello {

@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use corelog_config::ListenAddress;
-use corelog_protocol::BrokerId;
-use corelog_runtime::{Connection, WriteHalf};
+use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_runtime::tls::HandshakeError as TlsError;
+use corelog_runtime::{Connection, WriteHalf, timeout};
 use futures_util::future::{Either, select};
 
 use super::call::{Endpoint, LinkError};
-use super::handshake::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError};
+use super::canary::{Canary, is_planted};
+use super::handshake::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError, SAME_PROTOCOL};
 use super::node::Node;
 use super::wire::{self, Reader};
 
@@ -84,49 +86,100 @@ impl Dialer {
         }
     }
 
+    async fn open_cleartext(
+        &self,
+        address: &ListenAddress,
+        found: SocketAddr,
+    ) -> Result<Connection, LinkError> {
+        match timeout(CONNECT_TIMEOUT, self.connect(address, found)).await {
+            Ok(Ok(socket)) => Ok(socket),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                Err(LinkError::Refused(address.clone()))
+            }
+            Ok(Err(error)) => Err(LinkError::NotSent(format!("cannot connect: {error}"))),
+            Err(_) => Err(LinkError::NotSent(format!(
+                "no connection within {CONNECT_TIMEOUT:?}"
+            ))),
+        }
+    }
+
+    /// Falls back to cleartext, where that is allowed, only if the other node has no TLS at all. A
+    /// failed handshake is never `Refused`, which the controller takes for the end of a process.
+    async fn open(
+        &self,
+        address: &ListenAddress,
+        found: SocketAddr,
+    ) -> Result<Connection, LinkError> {
+        let Node { protocols, tls, .. } = &*self.node;
+        let mut socket = self.open_cleartext(address, found).await?;
+        if !protocols.has_tls() {
+            return Ok(socket);
+        }
+        let tls = tls
+            .as_ref()
+            .expect("a node with TLS has loaded its certificate");
+        let reason = match timeout(HANDSHAKE_TIMEOUT, socket.connect_tls(tls, address.host())).await
+        {
+            Ok(Ok(())) => return Ok(socket),
+            Ok(Err(error))
+                if protocols.has_cleartext()
+                    && (matches!(error, TlsError::NotTls)
+                        || is_planted(Canary::CertificateErrorIgnored)) =>
+            {
+                return self.open_cleartext(address, found).await;
+            }
+            Ok(Err(error @ TlsError::NotTls)) => {
+                format!("{error}: unless it has just stopped, {SAME_PROTOCOL}")
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no TLS handshake within {HANDSHAKE_TIMEOUT:?}"),
+        };
+        self.node.warn(format!("no link to {address}: {reason}"));
+        Err(LinkError::NotSent(reason))
+    }
+
+    /// Tries the current secret, then the previous one.
     async fn dial_at(
         &self,
         address: &ListenAddress,
         found: SocketAddr,
     ) -> Result<(Reader, WriteHalf), LinkError> {
-        let socket = match corelog_runtime::timeout(CONNECT_TIMEOUT, self.connect(address, found))
-            .await
-        {
-            Ok(Ok(socket)) => socket,
-            Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                return Err(LinkError::Refused(address.clone()));
+        let mut rejections = Vec::new();
+        for secret in &self.node.secrets {
+            let socket = self.open(address, found).await?;
+            let (mut reader, mut writer) = wire::split(socket, BytesMut::new());
+            let handshake = Handshake {
+                node: &self.node,
+                reader: &mut reader,
+                writer: &mut writer,
+            };
+            let initiated = handshake.initiate(self.to, self.endpoint, secret.as_ref());
+            match timeout(HANDSHAKE_TIMEOUT, initiated).await {
+                Ok(Ok(())) => return Ok((reader, writer)),
+                Ok(Err(HandshakeError::Rejected(why)))
+                    if why.code == ErrorCode::ClusterAuthorizationFailed =>
+                {
+                    rejections.push(why.message);
+                }
+                Ok(Err(HandshakeError::Rejected(why))) => {
+                    rejections = vec![why.message];
+                    break;
+                }
+                Ok(Err(HandshakeError::ConnectionError(broken))) => {
+                    return Err(LinkError::NotSent(format!(
+                        "handshake failed, perhaps because this is not the port of `listen` or `peer.listen`: {broken}"
+                    )));
+                }
+                Err(_) => {
+                    return Err(LinkError::NotSent(format!(
+                        "no handshake within {HANDSHAKE_TIMEOUT:?}"
+                    )));
+                }
             }
-            Ok(Err(error)) => return Err(LinkError::NotSent(format!("cannot connect: {error}"))),
-            Err(_) => {
-                return Err(LinkError::NotSent(format!(
-                    "no connection within {CONNECT_TIMEOUT:?}"
-                )));
-            }
-        };
-        let (mut reader, mut writer) = wire::split(socket, BytesMut::new());
-        let handshake = Handshake {
-            node: &self.node,
-            reader: &mut reader,
-            writer: &mut writer,
-        };
-        match corelog_runtime::timeout(
-            HANDSHAKE_TIMEOUT,
-            handshake.initiate(self.to, self.endpoint),
-        )
-        .await
-        {
-            Ok(Ok(())) => Ok((reader, writer)),
-            Ok(Err(HandshakeError::Rejected(why))) => {
-                self.node
-                    .warn(format!("no link to {address}: {}", why.message));
-                Err(LinkError::Rejected(why.message))
-            }
-            Ok(Err(HandshakeError::ConnectionError(broken))) => Err(LinkError::NotSent(format!(
-                "handshake failed, perhaps because this is not the port of `listen` or `peer.listen`: {broken}"
-            ))),
-            Err(_) => Err(LinkError::NotSent(format!(
-                "no handshake within {HANDSHAKE_TIMEOUT:?}"
-            ))),
         }
+        rejections.dedup();
+        let reason = rejections.join("; with `cluster.secret.previous`: ");
+        self.node.warn(format!("no link to {address}: {reason}"));
+        Err(LinkError::Rejected(reason))
     }
 }

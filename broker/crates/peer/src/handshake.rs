@@ -29,6 +29,8 @@ const VERSION: u16 = 1;
 
 const CALLER: &[u8] = b"corelog caller";
 const CALLED: &[u8] = b"corelog called";
+pub(super) const SAME_PROTOCOL: &str =
+    "give the nodes a common protocol in `peer.security.protocols`";
 const SAME_SECRET: &str = "give every node the same `cluster.secret`";
 
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +62,7 @@ impl Handshake<'_> {
         mut self,
         to: Option<BrokerId>,
         endpoint: Endpoint,
+        secret: Option<&Secret>,
     ) -> Result<(), HandshakeError> {
         let hello = PeerHello {
             min_version: VERSION,
@@ -74,10 +77,10 @@ impl Handshake<'_> {
         let challenge = self.receive().await?;
         wire::response::<PeerChallenge>(&challenge)?.map_err(HandshakeError::Rejected)?;
         let transcript = Transcript(hello.encode().into(), challenge.metadata);
-        self.send(FrameKind::Request, &transcript.proof(self.node, CALLER))
+        self.send(FrameKind::Request, &transcript.proof(secret, CALLER))
             .await?;
         let theirs = wire::response(&self.receive().await?)?.map_err(HandshakeError::Rejected)?;
-        match &self.node.secret {
+        match secret {
             Some(secret) if !transcript.verify_proof(secret, CALLED, &theirs) => {
                 Err(unauthorized(format!(
                     "the remote process does not know the secret of node {}: {SAME_SECRET}",
@@ -89,9 +92,13 @@ impl Handshake<'_> {
     }
 
     /// Runs the acceptor's side and returns the caller. A rejected caller is sent the reason.
-    pub(super) async fn answer(mut self, endpoint: Endpoint) -> Result<Caller, HandshakeError> {
+    pub(super) async fn answer(
+        mut self,
+        endpoint: Endpoint,
+        is_tls: bool,
+    ) -> Result<Caller, HandshakeError> {
         let mut last = (PeerHello::API, 0);
-        let authenticated = self.authenticate(endpoint, &mut last).await;
+        let authenticated = self.authenticate(endpoint, is_tls, &mut last).await;
         if let Err(HandshakeError::Rejected(why)) = &authenticated {
             // Best effort: the connection is rejected either way.
             let frame = wire::error_frame(last.0, last.1, why.clone());
@@ -104,6 +111,7 @@ impl Handshake<'_> {
     async fn authenticate(
         &mut self,
         endpoint: Endpoint,
+        is_tls: bool,
         last: &mut (u16, u32),
     ) -> Result<Caller, HandshakeError> {
         let first = self.receive().await?;
@@ -118,6 +126,12 @@ impl Handshake<'_> {
         }
         let hello: PeerHello = wire::message(&first, FrameKind::Request)?;
         check_version(self.node, &hello)?;
+        if !is_tls && !self.node.protocols.has_cleartext() {
+            return Err(unauthorized(format!(
+                "node {} accepts other nodes only with TLS, and node {} uses none: {SAME_PROTOCOL}",
+                self.node.id, hello.from
+            )));
+        }
         let challenge = PeerChallenge {
             version: VERSION,
             nonce: nonce(),
@@ -127,12 +141,12 @@ impl Handshake<'_> {
         let theirs = wire::message(&self.receive().await?, FrameKind::Request)?;
         last.0 = PeerProof::API;
         let source = self.writer.peer_addr().ip().to_canonical();
-        check_proof(self.node, hello.from, &transcript, &theirs)?;
-        if self.node.secret.is_none() && !self.is_open_to_unlisted_nodes() {
+        let secret = check_proof(self.node, hello.from, &transcript, &theirs)?;
+        if secret.is_none() && !self.is_open_to_unlisted_nodes() {
             check_source(self.node, hello.from, source, endpoint).await?;
         }
         check_destination(self.node, &hello, endpoint)?;
-        self.send(FrameKind::Response, &transcript.proof(self.node, CALLED))
+        self.send(FrameKind::Response, &transcript.proof(secret, CALLED))
             .await?;
         Ok(Caller {
             id: hello.from,
@@ -170,16 +184,25 @@ fn check_version(node: &Node, hello: &PeerHello) -> Result<(), HandshakeError> {
     Err(rejected(ErrorCode::UnsupportedVersion, reason))
 }
 
-fn check_proof(
-    node: &Node,
+/// Returns the secret that the caller has proved, or `None` if its address must be checked.
+fn check_proof<'a>(
+    node: &'a Node,
     from: BrokerId,
     transcript: &Transcript,
     theirs: &PeerProof,
-) -> Result<(), HandshakeError> {
+) -> Result<Option<&'a Secret>, HandshakeError> {
+    let is_proved = |secret: &Option<&Secret>| match secret {
+        Some(secret) => transcript.verify_proof(secret, CALLER, theirs),
+        None => theirs.proof.is_empty() && !node.requires_secret,
+    };
+    if let Some(secret) = node.secrets.iter().map(Option::as_ref).find(is_proved) {
+        return Ok(secret);
+    }
     let id = node.id;
-    let what = match (&node.secret, theirs.proof.is_empty()) {
-        (None, true) => return Ok(()),
-        (Some(secret), false) if transcript.verify_proof(secret, CALLER, theirs) => return Ok(()),
+    let what = match (&node.secrets[0], theirs.proof.is_empty()) {
+        (None, true) => {
+            format!("node {id} restricts its clients, so it accepts no node without a secret")
+        }
         (Some(_), false) => format!("nodes {id} and {from} have different secrets"),
         (Some(_), true) => format!("node {id} has a secret, and node {from} has none"),
         (None, false) => format!("node {from} has a secret, and node {id} has none"),
@@ -208,7 +231,11 @@ async fn check_source(
              with which a node joins from any address"
         )));
     }
-    if !source.is_loopback() && endpoint == Endpoint::Metadata && !node.has_warned.replace(true) {
+    if node.secrets == [None]
+        && !source.is_loopback()
+        && endpoint == Endpoint::Metadata
+        && !node.has_warned.replace(true)
+    {
         tracing::warn!(
             "`cluster.secret` is not set, so every program on this machine and on those of the other \
              nodes can speak as a node: {SAME_SECRET}"
@@ -250,10 +277,10 @@ fn unauthorized(reason: String) -> HandshakeError {
 struct Transcript(Bytes, Bytes);
 
 impl Transcript {
-    fn proof(&self, node: &Node, side: &[u8]) -> PeerProof {
+    fn proof(&self, secret: Option<&Secret>, side: &[u8]) -> PeerProof {
         let hash = |secret| self.hash(secret, side).finalize().into_bytes().to_vec();
         PeerProof {
-            proof: node.secret.as_ref().map(hash).unwrap_or_default(),
+            proof: secret.map(hash).unwrap_or_default(),
         }
     }
 

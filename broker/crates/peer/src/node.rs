@@ -4,9 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use corelog_config::{BrokerConfig, Secret};
+use corelog_config::{BrokerConfig, Secret, SecurityProtocols};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
+use corelog_runtime::tls::TlsContext;
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 
 use super::addresses::Addresses;
@@ -19,7 +20,12 @@ const REPEAT_AFTER: Duration = Duration::from_secs(60);
 /// The state shared by all peer connections of one thread.
 pub(super) struct Node {
     pub(super) id: BrokerId,
-    pub(super) secret: Option<Secret>,
+    /// The current secret, then any previous one. `None` is the check by address.
+    pub(super) secrets: Vec<Option<Secret>>,
+    /// The check by address does not suffice.
+    pub(super) requires_secret: bool,
+    pub(super) protocols: SecurityProtocols,
+    pub(super) tls: Option<TlsContext>,
     pub(super) cluster_id: RefCell<Option<String>>,
     pub(super) addresses: Addresses,
     /// The local port at which a caller's address is not checked.
@@ -32,10 +38,13 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(config: &BrokerConfig, resolver: Resolver) -> Self {
+    pub(super) fn new(config: &BrokerConfig, tls: Option<TlsContext>, resolver: Resolver) -> Self {
         Self {
             id: config.broker_id,
-            secret: config.cluster_secret.clone(),
+            secrets: config.cluster_secrets(),
+            requires_secret: config.requires_cluster_secret(),
+            protocols: config.peer_protocols(),
+            tls,
             cluster_id: RefCell::new(config.cluster_id.clone()),
             addresses: Addresses::new(config.cluster_nodes.clone(), resolver),
             port_for_unlisted_nodes: config.port_for_unlisted_nodes(),

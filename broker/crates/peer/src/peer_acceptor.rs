@@ -1,15 +1,18 @@
 //! Routes an incoming peer connection from the accepting thread to the endpoint that its first
 //! frame names.
 
-use std::io;
+use std::cell::RefCell;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, mem};
 
 use bytes::BytesMut;
+use corelog_config::{BrokerConfig, ClientAuth};
 use corelog_protocol::ShardId;
 use corelog_protocol::native::peers::{PeerHello, PeerMessage};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader};
+use corelog_runtime::tls::{ClientCertificate, TlsContext, is_client_hello};
 use corelog_runtime::{AcceptedSocket, Connection, Listener};
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 use futures_util::future::{Either, LocalBoxFuture, select};
@@ -29,12 +32,22 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The buffer size for reading a first frame.
 const READ_BYTES: usize = 256;
 
+thread_local! {
+    static HANDSHAKE_WARNINGS: RefCell<LogRateLimiter> = RefCell::default();
+}
+
 /// Sends connections to any endpoint of this node, from any thread.
 #[derive(Clone, Debug)]
 pub struct PeerAcceptor {
     metadata: mpsc::Sender<Incoming>,
     shards: Arc<[mpsc::Sender<Incoming>]>,
+    tls: Option<(TlsContext, ClientCertificate)>,
+    cleartext: Arc<CleartextCount>,
 }
+
+/// Each connection without TLS holds a clone of the `Arc`.
+#[derive(Debug, Default)]
+struct CleartextCount(Arc<()>);
 
 /// The receiving ends of a [`PeerAcceptor`].
 pub struct EndpointQueues {
@@ -53,6 +66,7 @@ pub struct Incoming {
     pub(super) socket: AcceptedSocket,
     pub(super) bytes_read: BytesMut,
     pub(super) endpoint: Endpoint,
+    pub(super) cleartext: Option<Arc<()>>,
 }
 
 /// Creates the acceptor and the endpoint queues of a node with `shards` shards.
@@ -66,6 +80,8 @@ pub fn peer_acceptor(shards: u16) -> (PeerAcceptor, EndpointQueues) {
     let peer_acceptor = PeerAcceptor {
         metadata: to_metadata,
         shards: to_shards.into(),
+        tls: None,
+        cleartext: Arc::default(),
     };
     (peer_acceptor, EndpointQueues { metadata, shards })
 }
@@ -78,6 +94,22 @@ impl IncomingConnections {
 }
 
 impl PeerAcceptor {
+    /// Lets [`PeerAcceptor::sort`] perform TLS handshakes, which may turn out to be clients'.
+    pub fn with_tls(mut self, config: &BrokerConfig, tls: Option<TlsContext>) -> Self {
+        let mut ports = config.native_ports();
+        let wanted = match ports.all(|(_, it)| it.handshake_auth == ClientAuth::None) {
+            true => ClientCertificate::NotRequested,
+            false => ClientCertificate::Requested,
+        };
+        self.tls = tls.map(|context| (context, wanted));
+        self
+    }
+
+    /// The open connections from other nodes that have no TLS.
+    pub fn cleartext_connections(&self) -> usize {
+        Arc::strong_count(&self.cleartext.0) - 1
+    }
+
     /// Whether a first frame with this header starts a peer connection.
     pub fn is_for(header: &FrameHeader) -> bool {
         header.api == PeerHello::API
@@ -100,6 +132,7 @@ impl PeerAcceptor {
             .and_then(to_shard)
             .unwrap_or((Endpoint::Metadata, &self.metadata));
         let incoming = Incoming {
+            cleartext: (!socket.is_tls()).then(|| Arc::clone(&self.cleartext.0)),
             socket,
             bytes_read,
             endpoint,
@@ -113,7 +146,7 @@ impl PeerAcceptor {
     }
 
     /// Reads the first frame, until `give_up` resolves, and routes a peer connection. Returns any
-    /// other open connection with the bytes read.
+    /// other open connection with the bytes read, perhaps in the middle of its TLS handshake.
     pub async fn sort(
         &self,
         socket: AcceptedSocket,
@@ -122,7 +155,10 @@ impl PeerAcceptor {
         let mut socket = socket.into_connection().ok()?;
         let mut bytes_read = BytesMut::new();
         let is_node = {
-            let reading = pin!(read_first_frame(&mut socket, &mut bytes_read));
+            let reading = pin!(async {
+                self.negotiate(&mut socket, &mut bytes_read).await?;
+                read_first_frame(&mut socket, &mut bytes_read).await
+            });
             match select(reading, pin!(give_up)).await {
                 Either::Left((is_node, _)) => is_node.ok()?,
                 Either::Right(_) => false,
@@ -134,6 +170,32 @@ impl PeerAcceptor {
             return None;
         }
         Some((socket, bytes_read))
+    }
+
+    /// Performs the TLS handshake, if the other side begins one.
+    async fn negotiate(
+        &self,
+        socket: &mut Connection,
+        bytes_read: &mut BytesMut,
+    ) -> io::Result<()> {
+        let Some((context, wanted)) = &self.tls else {
+            return Ok(());
+        };
+        if !socket.detect_tls(bytes_read).await? {
+            return Ok(());
+        }
+        let peer = socket.peer_addr();
+        let handshake = async {
+            socket.accept_tls(context, *wanted, &mem::take(bytes_read))?;
+            socket.complete_handshake().await
+        };
+        handshake.await.map_err(|error| {
+            let allowed = HANDSHAKE_WARNINGS.with_borrow_mut(|it| it.allow(corelog_runtime::now()));
+            if let Some(suppressed) = allowed {
+                tracing::warn!(%peer, %error, suppressed, "connection rejected");
+            }
+            io::Error::other(error)
+        })
     }
 }
 
@@ -160,14 +222,18 @@ fn parse_first_frame(bytes: &[u8]) -> FirstFrame<'_> {
 /// Returns whether this is a peer connection.
 async fn read_first_frame(socket: &mut Connection, bytes: &mut BytesMut) -> io::Result<bool> {
     loop {
-        bytes.reserve(READ_BYTES);
-        if socket.read_buf(bytes).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
         match parse_first_frame(bytes) {
             FirstFrame::Unfinished => {}
             FirstFrame::Node(_) => return Ok(true),
+            // Closed at once, so that a node which may use cleartext calls again without delay.
+            FirstFrame::Other if is_client_hello(bytes) == Some(true) => {
+                return Err(io::ErrorKind::Unsupported.into());
+            }
             FirstFrame::Other => return Ok(false),
+        }
+        bytes.reserve(READ_BYTES);
+        if socket.read_buf(bytes).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
 }

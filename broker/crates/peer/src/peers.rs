@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_protocol::{BrokerId, ShardId};
+use corelog_runtime::tls::TlsContext;
 use futures_util::future::LocalBoxFuture;
 
 use super::call::{self, Call, Endpoint, LinkError};
@@ -27,12 +28,21 @@ pub struct Peers {
 impl Peers {
     /// Starts with the addresses in `cluster.nodes`, and connects lazily.
     pub fn new(config: &BrokerConfig) -> Rc<Self> {
-        Self::with_resolver(config, Resolver::system())
+        Self::with_tls(config, None)
     }
 
-    pub(super) fn with_resolver(config: &BrokerConfig, resolver: Resolver) -> Rc<Self> {
+    /// `tls` is required if `config` has TLS between nodes.
+    pub fn with_tls(config: &BrokerConfig, tls: Option<TlsContext>) -> Rc<Self> {
+        Self::with_resolver(config, tls, Resolver::system())
+    }
+
+    pub(super) fn with_resolver(
+        config: &BrokerConfig,
+        tls: Option<TlsContext>,
+        resolver: Resolver,
+    ) -> Rc<Self> {
         Rc::new(Self {
-            node: Rc::new(Node::new(config, resolver)),
+            node: Rc::new(Node::new(config, tls, resolver)),
             inbound: InboundLimits::default(),
             links: RefCell::default(),
         })

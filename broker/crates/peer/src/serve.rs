@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use corelog_protocol::native::peers::{PeerAnswer, PeerCall, PeerMessage};
@@ -96,13 +97,14 @@ pub async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
     Some(caller.id)
 }
 
-/// Returns the caller, the connection, and its permit under the connection limit.
+/// Returns the caller, the connection, and what counts it while it is open.
 async fn accept_handshake(
     peers: &Peers,
     incoming: Incoming,
-) -> Option<(Caller, (Reader, WriteHalf), Permit)> {
+) -> Option<(Caller, (Reader, WriteHalf), (Permit, Option<Arc<()>>))> {
     let source = incoming.socket.peer_addr().ip().to_canonical();
     let socket = incoming.socket.into_connection().ok()?;
+    let is_tls = socket.is_tls();
     let (mut reader, mut writer) = wire::split(socket, incoming.bytes_read);
     let counted = peers.inbound.authenticated.try_acquire(1)?;
     let handshake = Handshake {
@@ -110,8 +112,10 @@ async fn accept_handshake(
         reader: &mut reader,
         writer: &mut writer,
     };
-    let authenticated =
-        corelog_runtime::timeout(HANDSHAKE_TIMEOUT, handshake.answer(incoming.endpoint));
+    let authenticated = corelog_runtime::timeout(
+        HANDSHAKE_TIMEOUT,
+        handshake.answer(incoming.endpoint, is_tls),
+    );
     let slot = peers.inbound.unauthenticated.enter(PENDING_HANDSHAKES_MAX);
     let caller = match slot.during(authenticated).await?.ok()? {
         Ok(caller) => caller,
@@ -135,7 +139,7 @@ async fn accept_handshake(
             return None;
         }
     };
-    Some((caller, (reader, writer), counted))
+    Some((caller, (reader, writer), (counted, incoming.cleartext)))
 }
 
 async fn serve_calls<F: Future<Output = Reply> + 'static>(

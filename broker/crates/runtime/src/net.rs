@@ -211,6 +211,11 @@ impl AcceptedSocket {
             }
     }
 
+    #[doc(hidden)]
+    pub fn is_tls(&self) -> bool {
+        self.session.is_some()
+    }
+
     /// Binds the socket to this thread's executor.
     pub fn into_connection(self) -> io::Result<Connection> {
         let stream = match self.socket {

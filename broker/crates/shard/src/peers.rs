@@ -14,6 +14,7 @@ use corelog_protocol::{BrokerId, RouteHint};
 use corelog_replica::partition::Leader;
 use corelog_replica::replication::{Replication, ReplicationParts, Throttles, receive_budget_of};
 use corelog_runtime::spawn;
+use corelog_runtime::tls::TlsContext;
 use corelog_types::TopicPartition;
 
 use super::isr_changes::propose_changes;
@@ -37,8 +38,8 @@ impl PeerBrokers {
         &self.replication
     }
 
-    fn enable(&self, config: &BrokerConfig) {
-        self.client.get_or_init(|| Peers::new(config));
+    fn enable(&self, config: &BrokerConfig, tls: Option<TlsContext>) {
+        self.client.get_or_init(|| Peers::with_tls(config, tls));
     }
 
     fn set_image(&self, image: &Arc<MetadataImage>) {
@@ -70,9 +71,14 @@ impl PeerBrokers {
 
 impl Shard {
     /// Enables calls to other brokers, and starts serving their connections.
-    pub fn serve_peer_connections(&self, config: &BrokerConfig, mut arrivals: IncomingConnections) {
+    pub fn serve_peer_connections(
+        &self,
+        config: &BrokerConfig,
+        tls: Option<TlsContext>,
+        mut arrivals: IncomingConnections,
+    ) {
         let router = self.router();
-        router.shard.peers.enable(config);
+        router.shard.peers.enable(config, tls);
         let accept_loop = async move {
             while let Some(incoming) = arrivals.next().await
                 && let Some(peers) = router.shard.peer_client()

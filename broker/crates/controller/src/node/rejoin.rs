@@ -37,7 +37,7 @@ impl Node {
                 controller.close().await?;
                 let empty = self.replacement(storage, "the cluster has replaced this copy of it");
                 let cluster_id = self.cluster_id.borrow().clone();
-                let probe_client = Peers::new(&self.local_node.config);
+                let probe_client = self.local_node.new_peers();
                 let store = self.form(&probe_client, empty, cluster_id).await?;
                 self.start_quorum(store, probe_client).await?;
             }

@@ -24,6 +24,7 @@ pub async fn start(storage: &Storage, shards: u16) -> Option<(Rc<Node>, Controll
         ..BrokerRegistration::new(config.broker_id, "simulated", 1, shards)
     };
     let node = Node::new(LocalNode {
+        tls: None,
         config,
         directory: registration.directory,
         incarnation: registration.incarnation,

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use bytes::BytesMut;
 use corelog_protocol::kafka::KafkaApi;
 use corelog_runtime::{Connection as Socket, Instant, WriteHalf};
-use corelog_shard::ConnectionPermit;
+use corelog_shard::{ConnectionPermit, ListenerKind};
 use corelog_telemetry::metrics::RequestKind;
 
 use super::context::RequestContext;
@@ -52,6 +52,7 @@ pub(super) struct Connection {
 impl ProtocolConnection for Connection {
     type Shared = super::server::Shared;
 
+    const KIND: ListenerKind = ListenerKind::Kafka;
     const IS_DELAYED_BY_RATE: bool = true;
 
     fn new(server: Rc<Server>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self> {
@@ -101,6 +102,10 @@ impl ProtocolConnection for Connection {
         let receiver = Receiver::new(Rc::clone(&self.flow), budget, frames, read_half);
         self.serve(receiver, write_half).await;
         drop(permit);
+    }
+
+    fn flow(&self) -> &FlowControl {
+        &self.flow
     }
 
     fn close(&self, reason: CloseReason) {

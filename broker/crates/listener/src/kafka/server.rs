@@ -53,7 +53,7 @@ impl KafkaListener {
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
             corelog_runtime::spawn(enforce_timeouts(Rc::clone(&server))),
-            corelog_runtime::spawn(adopt(Rc::clone(&server), ListenerKind::Kafka)),
+            corelog_runtime::spawn(adopt(Rc::clone(&server))),
         ];
         Self {
             server,

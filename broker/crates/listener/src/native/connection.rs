@@ -62,6 +62,7 @@ pub(super) struct Connection {
 impl ProtocolConnection for Connection {
     type Shared = super::server::Shared;
 
+    const KIND: ListenerKind = ListenerKind::Native;
     const HAS_RESERVED_CONNECTIONS: bool = true;
 
     fn new(server: Rc<Server>, peer: SocketAddr, accepted_at: Instant) -> Rc<Self> {
@@ -138,6 +139,10 @@ impl ProtocolConnection for Connection {
         self.serve(receiver, write_half).await;
         self.drop_unsent();
         drop(permit);
+    }
+
+    fn flow(&self) -> &FlowControl {
+        &self.flow
     }
 
     fn close(&self, reason: CloseReason) {

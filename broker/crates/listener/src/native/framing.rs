@@ -71,10 +71,13 @@ impl Framing for NativeFraming {
     type Frame = Frame;
 
     fn frame_length(&mut self, bytes: &[u8]) -> Result<Option<usize>, CloseReason> {
-        if !is_native(bytes)
-            && let Some(request) = KafkaRequestPrefix::read(bytes)
-        {
-            return Err(CloseReason::KafkaClient(request));
+        if !is_native(bytes) {
+            if let Some(request) = KafkaRequestPrefix::read(bytes) {
+                return Err(CloseReason::KafkaClient(request));
+            }
+            if corelog_runtime::tls::is_client_hello(bytes) == Some(true) {
+                return Err(CloseReason::TlsClient);
+            }
         }
         let Some((head, body)) = bytes.split_first_chunk::<FRAME_HEADER_BYTES>() else {
             return Ok(None);

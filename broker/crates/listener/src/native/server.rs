@@ -8,7 +8,7 @@ use corelog_config::BrokerConfig;
 use corelog_peer::PeerAcceptor;
 use corelog_protocol::native::Encoder;
 use corelog_runtime::Task;
-use corelog_shard::{ConnectionLimit, ListenerKind, Router};
+use corelog_shard::{ConnectionLimit, Router};
 use futures_util::future::LocalBoxFuture;
 
 use super::acceptor::Acceptor;
@@ -23,7 +23,7 @@ pub(super) type Server = server::Server<Connection>;
 pub(super) struct Shared {
     /// Shared, so that idle connections hold no table builder.
     pub(super) encoder: RefCell<Encoder>,
-    /// Takes inter-broker connections. Set only on the accepting shard.
+    /// Takes inter-broker connections.
     pub(super) peer_acceptor: OnceCell<PeerAcceptor>,
 }
 
@@ -50,12 +50,20 @@ impl NativeListener {
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [
             corelog_runtime::spawn(enforce_timeouts(Rc::clone(&server))),
-            corelog_runtime::spawn(adopt(Rc::clone(&server), ListenerKind::Native)),
+            corelog_runtime::spawn(adopt(Rc::clone(&server))),
         ];
         Self {
             server,
             _tasks: Rc::new(tasks),
         }
+    }
+
+    /// A node's TLS connection shows its first frame to whichever shard made the handshake.
+    pub fn pass_nodes_to(&self, peer_acceptor: PeerAcceptor) {
+        self.server
+            .shared
+            .peer_acceptor
+            .get_or_init(|| peer_acceptor);
     }
 
     /// Serves the acceptor's waiting and future clients until [`NativeListener::stop`]. Called on

@@ -5,6 +5,7 @@
 mod handshakes;
 mod links;
 mod names;
+mod security;
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -15,6 +16,7 @@ use bytes::Bytes;
 use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::sim::{Machine, World};
+use corelog_runtime::tls::TlsContext;
 use corelog_runtime::{Listener, sleep, spawn};
 use serde::{Deserialize, Serialize};
 
@@ -73,6 +75,7 @@ fn config(id: i32) -> BrokerConfig {
 #[derive(Default)]
 struct Seen {
     connections: Cell<usize>,
+    is_last_cleartext: Cell<bool>,
     calls: Cell<usize>,
     /// The peers whose connections have closed.
     ended: RefCell<Vec<Option<BrokerId>>>,
@@ -80,10 +83,19 @@ struct Seen {
 
 /// Starts a node of two shards that echoes.
 async fn start(machine: &Machine, config: BrokerConfig) -> (Rc<Peers>, Rc<Seen>) {
+    start_with_tls(machine, config, None).await
+}
+
+async fn start_with_tls(
+    machine: &Machine,
+    config: BrokerConfig,
+    tls: Option<TlsContext>,
+) -> (Rc<Peers>, Rc<Seen>) {
     let socket = SocketAddr::new(machine.address(), 9190);
     let start = async move {
-        let (peers, seen) = (Peers::new(&config), Rc::<Seen>::default());
+        let (peers, seen) = (Peers::with_tls(&config, tls.clone()), Rc::<Seen>::default());
         let (peer_acceptor, peer_acceptor::EndpointQueues { metadata, shards }) = peer_acceptor(2);
+        let peer_acceptor = peer_acceptor.with_tls(&config, tls);
         spawn(accept(Listener::bind(socket).unwrap(), peer_acceptor)).detach();
         for arrivals in shards.into_iter().chain([metadata]) {
             spawn(welcome(arrivals, Rc::clone(&peers), Rc::clone(&seen))).detach();
@@ -95,6 +107,7 @@ async fn start(machine: &Machine, config: BrokerConfig) -> (Rc<Peers>, Rc<Seen>)
 
 async fn welcome(mut arrivals: IncomingConnections, peers: Rc<Peers>, seen: Rc<Seen>) {
     while let Some(incoming) = arrivals.next().await {
+        seen.is_last_cleartext.set(incoming.cleartext.is_some());
         seen.connections.update(|count| count + 1);
         let (peers, seen, endpoint) = (Rc::clone(&peers), Rc::clone(&seen), incoming.endpoint);
         let serving = async move {

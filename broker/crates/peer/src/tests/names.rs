@@ -41,7 +41,7 @@ fn run(scenario: impl AsyncFnOnce(Pair, Rc<NameServer>) + 'static) {
             cluster_nodes: "1@one:9190,2@10.0.0.2:9190,3@three:9190".parse().unwrap(),
             ..config(2)
         };
-        pair.peers = Peers::with_resolver(&config, resolver);
+        pair.peers = Peers::with_resolver(&config, None, resolver);
         scenario(pair, names).await;
     });
 }

@@ -14,7 +14,8 @@ use prometheus_client::registry::Registry;
 use super::named_series::NamedSeries;
 use super::shard_metrics::LabeledSnapshot;
 use super::{
-    ClusterSnapshot, FollowerLags, HistogramSnapshot, RequestKind, ShardSnapshot, ShardStats,
+    ClusterSnapshot, FollowerLags, HistogramSnapshot, PortStats, RequestKind, ShardSnapshot,
+    ShardStats,
 };
 
 const PREFIX: &str = "corelog";
@@ -44,12 +45,16 @@ pub struct Page {
 pub fn encode_with_cluster(
     page: Page,
     cluster: Option<ClusterSnapshot>,
+    ports: Option<PortStats>,
     lags: FollowerLags,
     revision: &'static str,
 ) -> String {
     let mut registry = Registry::with_prefix(PREFIX);
     if let Some(cluster) = cluster {
         registry.register_collector(Box::new(cluster));
+    }
+    if let Some(ports) = ports {
+        registry.register_collector(Box::new(ports));
     }
     registry.register_collector(Box::new(lags));
     registry.register_collector(Box::new(Process {
@@ -297,7 +302,7 @@ mod tests {
             silent: vec![ShardId::new(2)],
             ..Page::default()
         };
-        let text = encode_with_cluster(page, None, FollowerLags::default(), "debug build");
+        let text = encode_with_cluster(page, None, None, FollowerLags::default(), "debug build");
 
         for line in [
             "corelog_uptime_seconds 90.0",

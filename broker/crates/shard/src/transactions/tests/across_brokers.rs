@@ -55,7 +55,7 @@ impl Node {
             spawn(corelog_peer::accept(listener, peer_acceptor)).detach();
             broker
                 .shard
-                .serve_peer_connections(&config, endpoints.shards.remove(0));
+                .serve_peer_connections(&config, None, endpoints.shards.remove(0));
             Rc::new(broker)
         };
         let broker = machine.run(start).await.unwrap();

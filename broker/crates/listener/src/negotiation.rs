@@ -1,0 +1,262 @@
+//! What a connection to a secured port goes through before its protocol serves it: the choice
+//! between TLS and cleartext, and the TLS handshake. Also bounds the time and the number of
+//! connections that have not authenticated. A broker without TLS and SASL runs none of this.
+
+use std::mem;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use corelog_config::{BrokerConfig, ClientAuth, SecurityProtocols};
+use corelog_peer::PendingConnections;
+use corelog_runtime::tls::{ClientCertificate, HandshakeError};
+use corelog_runtime::{Connection as Socket, Instant, Task, spawn, timeout};
+use corelog_shard::{ConnectionPermit, ListenerKind, MigratedConnection};
+
+use super::close::CloseReason;
+use super::options::ListenerOptions;
+use super::server::{Origin, ProtocolConnection, Server};
+
+/// One in this many of `max.connections` may be unauthenticated.
+const UNAUTHENTICATED_SHARE: usize = 10;
+/// A shard allows at least this many, or half of `max.connections`, so that a burst fits.
+const MIN_UNAUTHENTICATED: usize = 128;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NegotiationError {
+    #[error("this port accepts {0}, and the client does not use TLS: change its security.protocol")]
+    TlsExpected(SecurityProtocols),
+    #[error(transparent)]
+    Handshake(HandshakeError),
+    #[error(
+        "the client did not complete its handshake and authentication within {0:?} \
+         (connection.hello.timeout.ms)"
+    )]
+    TimedOut(Duration),
+    #[error(
+        "it was the longest silent of {0} unauthenticated connections to one shard: raise \
+         max.connections if so many clients connect at once"
+    )]
+    Evicted(usize),
+    #[error("the authority of the client's certificate has left ssl.truststore.location")]
+    Distrusted,
+    #[error("the connection belongs to no listener")]
+    UnknownListener,
+}
+
+impl NegotiationError {
+    /// The `reason` label of `corelog_connections_rejected_total`.
+    pub(super) fn reason(&self) -> &'static str {
+        match self {
+            Self::TlsExpected(_) | Self::UnknownListener => "other_protocol",
+            Self::Handshake(_) | Self::Distrusted => "tls",
+            Self::TimedOut(_) => "hello_timed_out",
+            Self::Evicted(_) => "too_many_unauthenticated",
+        }
+    }
+}
+
+impl From<NegotiationError> for CloseReason {
+    fn from(error: NegotiationError) -> Self {
+        Self::Negotiation(Box::new(error))
+    }
+}
+
+impl From<HandshakeError> for CloseReason {
+    fn from(error: HandshakeError) -> Self {
+        NegotiationError::Handshake(error).into()
+    }
+}
+
+/// One protocol's ports and unauthenticated connections on one shard.
+pub(super) struct Negotiator {
+    ports: Vec<Port>,
+    unauthenticated: PendingConnections,
+    limit: usize,
+    timeout: Duration,
+}
+
+struct Port {
+    listener: Option<String>,
+    protocols: SecurityProtocols,
+    /// `None` if neither clients nor nodes use TLS here.
+    tls: Option<ClientCertificate>,
+}
+
+/// A connection that its protocol has not seen yet.
+pub(super) struct NewConnection {
+    pub(super) socket: Socket,
+    pub(super) bytes_read: BytesMut,
+    pub(super) permit: ConnectionPermit,
+    pub(super) origin: Origin,
+}
+
+impl Negotiator {
+    /// `None` if no port of the broker is secured.
+    pub(super) fn new(
+        kind: ListenerKind,
+        config: &BrokerConfig,
+        options: &ListenerOptions,
+        shards: u16,
+    ) -> Option<Rc<Self>> {
+        let is_native = matches!(kind, ListenerKind::Native);
+        let port = |name: Option<&str>| {
+            let security = match is_native {
+                true => config.native_port_security(name),
+                false => config.kafka_port_security(name),
+            };
+            let has_tls =
+                security.protocols.has_tls() || (is_native && config.peer_protocols().has_tls());
+            Port {
+                listener: name.map(str::to_owned),
+                protocols: security.protocols,
+                tls: has_tls.then_some(match security.handshake_auth {
+                    ClientAuth::None => ClientCertificate::NotRequested,
+                    ClientAuth::Requested => ClientCertificate::Requested,
+                    _ => ClientCertificate::Required,
+                }),
+            }
+        };
+        let listeners = match is_native {
+            true => config.listeners_for_native(),
+            false => config.listeners_for_kafka(),
+        };
+        let share = options.max_connections / UNAUTHENTICATED_SHARE / usize::from(shards);
+        config.is_secured().then(|| {
+            Rc::new(Self {
+                ports: listeners.iter().map(|it| port(it.name)).collect(),
+                unauthenticated: PendingConnections::default(),
+                limit: share.max(MIN_UNAUTHENTICATED.min(options.max_connections.div_ceil(2))),
+                timeout: options.hello_timeout,
+            })
+        })
+    }
+
+    /// Returns the connection once its protocol can read from it, or `None` if it has closed or
+    /// migrated. One that `is_rejected` stays on this shard, which has its error.
+    pub(super) async fn negotiate<C: ProtocolConnection>(
+        &self,
+        server: &Server<C>,
+        mut new: NewConnection,
+        is_rejected: bool,
+    ) -> Option<NewConnection> {
+        let is_native = matches!(C::KIND, ListenerKind::Native);
+        // Kafka's protocol has no error to send.
+        if is_rejected && !is_native {
+            return Some(new);
+        }
+        let (router, peer) = (&server.router, new.socket.peer_addr());
+        let record = |close| server.record_close(peer, &close);
+        let detected = self.detect(&server.options, &mut new, is_native).await;
+        detected.map_err(record).ok()?;
+        if !new.socket.is_handshaking() {
+            return Some(new);
+        }
+        // Spread the handshakes. Kafka connections were spread when they were accepted.
+        if is_native && !is_rejected && new.origin == Origin::Accepted {
+            let shard = server.choose_shard(None);
+            if shard != router.shard_id() {
+                let socket = new
+                    .socket
+                    .into_accepted()
+                    .map_err(CloseReason::SocketFailed);
+                let migrated = MigratedConnection {
+                    listener_kind: C::KIND,
+                    socket: socket.map_err(record).ok()?,
+                    bytes_read: new.bytes_read,
+                    permit: new.permit,
+                };
+                router.migrate_connection(shard, migrated).await;
+                return None;
+            }
+        }
+        self.handshake(&mut new).await.map_err(record).ok()?;
+        // Its Hello has yet to choose a shard.
+        new.origin = Origin::Accepted;
+        Some(new)
+    }
+
+    /// Begins TLS if the client does. Cleartext passes on every native port: it may be a node's or
+    /// the local user's, and any other gets an error for its Hello.
+    async fn detect(
+        &self,
+        options: &ListenerOptions,
+        new: &mut NewConnection,
+        is_native: bool,
+    ) -> Result<(), CloseReason> {
+        let port = self
+            .port(options, &new.socket)
+            .ok_or(NegotiationError::UnknownListener)?;
+        let Some(wanted) = port.tls.filter(|_| !new.socket.is_tls()) else {
+            return Ok(());
+        };
+        let detecting = new.socket.detect_tls(&mut new.bytes_read);
+        let is_tls = self.bounded(new.permit.accepted_at(), detecting).await?;
+        if is_tls.map_err(CloseReason::SocketFailed)? {
+            let context = options.tls.as_ref();
+            let context = context.expect("a broker with TLS has loaded its certificate");
+            new.socket
+                .accept_tls(context, wanted, &mem::take(&mut new.bytes_read))?;
+        } else if !is_native && !port.protocols.has_cleartext() {
+            return Err(NegotiationError::TlsExpected(port.protocols).into());
+        }
+        Ok(())
+    }
+
+    async fn handshake(&self, new: &mut NewConnection) -> Result<(), CloseReason> {
+        while new.socket.is_handshaking() {
+            let step = new.socket.continue_handshake();
+            self.bounded(new.permit.accepted_at(), step).await??;
+        }
+        Ok(())
+    }
+
+    /// Until the task is dropped, closes a secured port's connection if it does not authenticate
+    /// within the bounds, or if its certificate is no longer trusted.
+    pub(super) fn supervise<C: ProtocolConnection>(
+        self: &Rc<Self>,
+        options: &ListenerOptions,
+        connection: &Rc<C>,
+        new: &NewConnection,
+    ) -> Option<Task<()>> {
+        self.port(options, &new.socket)
+            .filter(|port| port.protocols.is_secured())?;
+        let (negotiator, connection) = (Rc::clone(self), Rc::clone(connection));
+        let accepted_at = new.permit.accepted_at();
+        let distrusted = new.socket.client_distrusted().map(Box::pin);
+        Some(spawn(async move {
+            let authenticated = connection.flow().until_handshake_done();
+            // Boxed, so that an idle connection does not keep its memory.
+            if let Err(error) = Box::pin(negotiator.bounded(accepted_at, authenticated)).await {
+                connection.close(error.into());
+            } else if let Some(distrusted) = distrusted {
+                distrusted.await;
+                connection.close(NegotiationError::Distrusted.into());
+            }
+        }))
+    }
+
+    /// Awaits one step towards authentication. Each step takes a new slot, so the connection that
+    /// is evicted is the one that has made no progress for longest.
+    async fn bounded<T>(
+        &self,
+        accepted_at: Instant,
+        step: impl Future<Output = T>,
+    ) -> Result<T, NegotiationError> {
+        let timed_out = || NegotiationError::TimedOut(self.timeout);
+        let left = self
+            .timeout
+            .checked_sub(accepted_at.elapsed())
+            .ok_or_else(timed_out)?;
+        let slot = self.unauthenticated.enter(self.limit);
+        let done = timeout(left, slot.during(step))
+            .await
+            .map_err(|_| timed_out())?;
+        done.ok_or(NegotiationError::Evicted(self.limit))
+    }
+
+    fn port(&self, options: &ListenerOptions, socket: &Socket) -> Option<&Port> {
+        let name = options.names.of(socket.local_addr()?).map(|it| &**it);
+        self.ports.iter().find(|it| it.listener.as_deref() == name)
+    }
+}

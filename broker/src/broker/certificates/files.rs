@@ -1,0 +1,163 @@
+//! Reads the files of the `ssl.` settings, and makes TLS credentials of them.
+
+use std::fmt::Display;
+use std::fs::File;
+use std::io::Read;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use corelog_config::BrokerConfig;
+use corelog_protocol::tls;
+use corelog_runtime::tls::Credentials;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::CertificateDer;
+use rustls::version::{TLS12, TLS13};
+use rustls::{RootCertStore, SupportedCipherSuite};
+use x509_cert::Certificate;
+use x509_cert::der::Decode;
+
+/// Many times a system's whole bundle of authorities.
+const MAX_FILE_BYTES: u64 = 4 << 20;
+
+/// The files' contents at one moment.
+#[derive(Clone, PartialEq)]
+pub(super) struct KeyFiles {
+    keystore: KeyFile,
+    key: Option<KeyFile>,
+    truststore: Option<KeyFile>,
+}
+
+#[derive(Clone, PartialEq)]
+struct KeyFile {
+    setting: &'static str,
+    path: PathBuf,
+    bytes: Vec<u8>,
+}
+
+/// This node's certificate, without its chain.
+#[derive(PartialEq)]
+pub(super) struct OwnCertificate {
+    pub(super) der: CertificateDer<'static>,
+    /// In Unix seconds.
+    pub(super) validity: RangeInclusive<i64>,
+}
+
+impl KeyFiles {
+    pub(super) fn read(config: &BrokerConfig) -> Result<Self, String> {
+        let read = |setting, path: &Option<PathBuf>| {
+            path.as_deref()
+                .map(|path| KeyFile::read(setting, path))
+                .transpose()
+        };
+        Ok(Self {
+            keystore: read("ssl.keystore.location", &config.ssl_keystore_location)?
+                .expect("validation requires a keystore for TLS"),
+            key: read("ssl.key.location", &config.ssl_key_location)?,
+            truststore: read("ssl.truststore.location", &config.ssl_truststore_location)?,
+        })
+    }
+
+    pub(super) fn parse(
+        &self,
+        config: &BrokerConfig,
+    ) -> Result<(Credentials, OwnCertificate), String> {
+        let keystore = &self.keystore;
+        let chain = keystore.parse(tls::certificates)?;
+        let key = self
+            .key
+            .as_ref()
+            .unwrap_or(keystore)
+            .parse(tls::private_key)?;
+        let key = tls::certified_key(chain, key).map_err(|it| keystore.error(it))?;
+        let roots = match &self.truststore {
+            Some(truststore) => truststore.parse(tls::authorities)?,
+            None => RootCertStore::empty(),
+        };
+        let der = key.cert[0].clone();
+        let parsed = Certificate::from_der(&der)
+            .map_err(|it| keystore.error(tls::KeyFileError::InvalidCertificate(it.to_string())))?;
+        let validity = parsed.tbs_certificate().validity();
+        let [from, until] = [validity.not_before, validity.not_after]
+            .map(|it| it.to_unix_duration().as_secs().cast_signed());
+
+        let mut versions = vec![&TLS13, &TLS12];
+        versions.retain(|it| {
+            is_listed(
+                &config.ssl_enabled_protocols,
+                &format!("{:?}", it.version).replace('_', "."),
+            )
+        });
+        let mut provider = CryptoProvider::clone(&tls::provider());
+        let supported = Vec::from_iter(provider.cipher_suites.iter().map(iana_name)).join(", ");
+        provider
+            .cipher_suites
+            .retain(|it| is_listed(&config.ssl_cipher_suites, &iana_name(it)));
+        // A client that offers a version without a suite would fail instead of using the other.
+        versions.retain(|version| {
+            let mut suites = provider.cipher_suites.iter();
+            suites.any(|it| {
+                it.version() == *version && it.usable_for_signature_algorithm(key.key.algorithm())
+            })
+        });
+        let credentials = Credentials::new(key, roots, &Arc::new(provider), &versions).map_err(|_| {
+            format!(
+                "`ssl.enabled.protocols` and `ssl.cipher.suites` leave no cipher suite for this key: choose \
+                 among TLSv1.2 and TLSv1.3, and among {supported}"
+            )
+        })?;
+        Ok((
+            credentials,
+            OwnCertificate {
+                der,
+                validity: from..=until,
+            },
+        ))
+    }
+}
+
+/// A list that is not set has every name.
+fn is_listed(list: &Option<String>, name: &str) -> bool {
+    list.as_ref().is_none_or(|list| {
+        list.split(',')
+            .any(|it| it.trim().eq_ignore_ascii_case(name))
+    })
+}
+
+fn iana_name(suite: &SupportedCipherSuite) -> String {
+    format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
+}
+
+impl KeyFile {
+    fn read(setting: &'static str, path: &Path) -> Result<Self, String> {
+        if path.to_string_lossy().contains("-----BEGIN") {
+            return Err(format!(
+                "`{setting}` holds PEM text: write that to a file, and name the file"
+            ));
+        }
+        let mut file = Self {
+            setting,
+            path: path.to_owned(),
+            bytes: Vec::new(),
+        };
+        match File::open(path).and_then(|it| it.take(MAX_FILE_BYTES).read_to_end(&mut file.bytes)) {
+            Ok(length) if (length as u64) < MAX_FILE_BYTES => Ok(file),
+            Ok(_) => Err(file.error("it is too large: name a PEM file")),
+            Err(error) => Err(file.error(format!(
+                "{error}: name a file that the broker's user may read"
+            ))),
+        }
+    }
+
+    fn parse<T>(&self, parse: fn(&[u8]) -> Result<T, tls::KeyFileError>) -> Result<T, String> {
+        parse(&self.bytes).map_err(|it| self.error(it))
+    }
+
+    fn error(&self, reason: impl Display) -> String {
+        format!(
+            "cannot use {} (`{}`): {reason}",
+            self.path.display(),
+            self.setting
+        )
+    }
+}

@@ -1,0 +1,106 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+use tempfile::TempDir;
+
+use super::*;
+
+fn keystore(last_year: i32) -> String {
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    params.not_after = date_time_ymd(last_year, 1, 1);
+    key.serialize_pem() + &params.self_signed(&key).unwrap().pem()
+}
+
+fn started() -> (TempDir, Reloader) {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("own");
+    fs::write(&path, keystore(3000)).unwrap();
+    let config = BrokerConfig {
+        security_protocols: "SSL".parse().ok(),
+        ssl_keystore_location: Some(path),
+        ..BrokerConfig::default()
+    };
+    (directory, Reloader::new(config).unwrap())
+}
+
+/// Polls twice, and returns whether the certificate has changed.
+fn reloads(reloader: &mut Reloader) -> bool {
+    let before = reloader.state.status().certificate.der.clone();
+    reloader.poll();
+    assert_eq!(reloader.state.status().certificate.der, before);
+    reloader.poll();
+    reloader.state.status().certificate.der != before
+}
+
+#[test]
+fn a_certificate_is_renewed_in_place_by_rename_and_by_link() {
+    let (directory, mut reloader) = started();
+    let [own, new, link] = ["own", "new", "link"].map(|it| directory.path().join(it));
+    assert!(!reloads(&mut reloader));
+    fs::write(&own, keystore(3000)).unwrap();
+    assert!(reloads(&mut reloader));
+    fs::write(&new, keystore(3000)).unwrap();
+    fs::rename(&new, &own).unwrap();
+    assert!(reloads(&mut reloader));
+    fs::write(&new, keystore(3000)).unwrap();
+    symlink(&new, &link).unwrap();
+    fs::rename(&link, &own).unwrap();
+    assert!(reloads(&mut reloader));
+}
+
+#[test]
+fn an_unusable_file_changes_nothing_and_is_reported_until_it_is_mended() {
+    let (directory, mut reloader) = started();
+    let (own, good) = (directory.path().join("own"), keystore(3000));
+    for (contents, words) in [
+        ("", "no certificate"),
+        (&good[..400], "incomplete"),
+        (&keystore(2001), "has expired"),
+    ] {
+        fs::write(&own, contents).unwrap();
+        assert!(!reloads(&mut reloader));
+        let rejection = reloader.state.status().rejection.clone().unwrap();
+        assert!(rejection.contains(words), "{rejection}");
+    }
+    fs::write(&own, good).unwrap();
+    assert!(reloads(&mut reloader));
+    assert_eq!(reloader.state.status().rejection, None);
+}
+
+#[test]
+fn missing_names_and_the_last_week_are_reported() {
+    let (_directory, mut reloader) = started();
+    let certificate = &reloader.state.status().certificate;
+    reloader.config.kafka_advertised_host = Some("other".to_owned());
+    assert_eq!(
+        Vec::from_iter(missing_names(certificate, &reloader.config)),
+        ["other"]
+    );
+    let warning = |left: i64| validity_warning(certificate, certificate.validity.end() - left);
+    assert_eq!(warning(EXPIRY_WARNING_SECONDS), None);
+    assert!(warning(4000).unwrap().contains("within 2 h"));
+    assert!(warning(-1).unwrap().contains("has expired"));
+}
+
+#[test]
+fn versions_and_suites_must_leave_one_for_the_key() {
+    let (_directory, Reloader { mut config, .. }) = started();
+    for (versions, suites, is_usable) in [
+        ("TLSv1.3", "TLS_AES_256_GCM_SHA384", true),
+        (
+            "TLSv1.2, TLSv1.1",
+            "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+            true,
+        ),
+        ("TLSv1.2", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", false),
+        ("TLSv1.2", "TLS_AES_256_GCM_SHA384", false),
+    ] {
+        config.ssl_enabled_protocols = Some(versions.to_owned());
+        config.ssl_cipher_suites = Some(suites.to_owned());
+        assert_eq!(Reloader::new(config.clone()).is_ok(), is_usable, "{suites}");
+    }
+}

@@ -1,0 +1,219 @@
+//! TLS on the ports of a real broker: versions, client certificates, renewal and bounds.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+use std::time::Duration;
+
+use corelog_protocol::{ErrorCode, tls};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
+};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, ClientConnection, StreamOwned, SupportedProtocolVersion};
+use tempfile::TempDir;
+
+use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, until};
+
+const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0];
+const MUTUAL: &str = "security.protocols = 'SSL'\nssl.client.auth = 'required'";
+
+struct Authority(CertifiedIssuer<'static, KeyPair>);
+
+impl Authority {
+    fn new(name: &str) -> Self {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+    }
+
+    /// A key and its certificate, as PEM.
+    fn issue(&self, last_year: i32) -> String {
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        params.not_after = date_time_ymd(last_year, 1, 1);
+        key.serialize_pem() + &params.signed_by(&key, &self.0).unwrap().pem()
+    }
+
+    /// A client that trusts this authority.
+    fn client(
+        &self,
+        version: &'static SupportedProtocolVersion,
+        own: Option<&str>,
+    ) -> ClientConnection {
+        let builder = ClientConfig::builder_with_provider(tls::provider())
+            .with_protocol_versions(&[version])
+            .unwrap()
+            .with_root_certificates(tls::authorities(self.0.pem().as_bytes()).unwrap());
+        let config = match own.map(str::as_bytes) {
+            None => builder.with_no_client_auth(),
+            Some(pem) => builder
+                .with_client_auth_cert(
+                    tls::certificates(pem).unwrap(),
+                    tls::private_key(pem).unwrap(),
+                )
+                .unwrap(),
+        };
+        ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap()
+    }
+
+    fn start_broker(&self, cores: usize, settings: &str) -> (TempDir, BrokerProcess) {
+        let dir = TempDir::new().unwrap();
+        let [own, trusted] = ["own.pem", "ca.pem"].map(|it| dir.path().join(it));
+        fs::write(&own, self.issue(3000)).unwrap();
+        fs::write(&trusted, self.0.pem()).unwrap();
+        let settings = format!(
+            "{settings}\nssl.keystore.location = {own:?}\nssl.truststore.location = {trusted:?}"
+        );
+        let broker = BrokerProcess::start_with(dir.path(), cores, &settings);
+        (dir, broker)
+    }
+}
+
+fn connect(address: SocketAddr) -> TcpStream {
+    let socket = TcpStream::connect(address).unwrap();
+    socket
+        .set_read_timeout(Some(Duration::from_secs(30)))
+        .unwrap();
+    socket
+}
+
+fn kafka(
+    broker: &BrokerProcess,
+    client: ClientConnection,
+) -> StreamOwned<ClientConnection, TcpStream> {
+    StreamOwned::new(client, connect(broker.kafka()))
+}
+
+fn ask_versions(stream: &mut (impl Read + Write)) -> io::Result<()> {
+    stream.write_all(&API_VERSIONS)?;
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])
+}
+
+#[test]
+fn one_port_serves_cleartext_and_both_tls_versions_on_every_shard() {
+    let authority = Authority::new("ca");
+    let (_dir, broker) = authority.start_broker(2, "security.protocols = 'PLAINTEXT,SSL'");
+    let topic = broker
+        .connect()
+        .create_topic(NewTopicBuilder::new("large", 1));
+    ask_versions(&mut connect(broker.kafka())).unwrap();
+    let value: String = (0..50_000).map(|it| format!("{it} ")).collect();
+    // Handshakes alternate between the shards, so two of these move after theirs.
+    for (shard, version) in [(0, &TLS13), (0, &TLS12), (1, &TLS13), (1, &TLS12)] {
+        let client = || authority.client(version, None);
+        ask_versions(&mut kafka(&broker, client())).unwrap();
+        let mut connection =
+            Connection::open_with_tls(broker.native(), Some(shard), Some(client()));
+        assert_eq!(connection.hello.shard.get(), shard);
+        for _ in 0..3 {
+            assert_eq!(
+                connection.produce(topic, 0, &batch_of([&*value])).error,
+                ErrorCode::None
+            );
+        }
+        let records = connection.read_all(topic, 0);
+        assert!(records.len() >= 3 && records.iter().all(|(_, it)| *it == value));
+    }
+    until(|| broker.metrics().total("corelog_berths_adopted_total") > 0.0);
+    assert_eq!(
+        broker
+            .metrics()
+            .sum("corelog_tls_handshakes_total", "outcome=\"success\""),
+        8.0
+    );
+    assert!(broker.stop().success());
+}
+
+#[test]
+fn a_rejected_client_gets_its_alert_and_the_log_names_the_remedy() {
+    let (authority, stranger) = (Authority::new("ca"), Authority::new("other"));
+    let (_dir, broker) = authority.start_broker(1, MUTUAL);
+    for (trusted, own, alert, remedy) in [
+        (
+            &authority,
+            None,
+            "CertificateRequired",
+            "give the client a certificate",
+        ),
+        (
+            &authority,
+            Some(stranger.issue(3000)),
+            "UnknownCA",
+            "add the authority",
+        ),
+        (
+            &authority,
+            Some(authority.issue(2001)),
+            "CertificateExpired",
+            "renew the other side's",
+        ),
+        (&stranger, None, "UnknownIssuer", "must trust the authority"),
+    ] {
+        until(|| {
+            let client = trusted.client(&TLS13, own.as_deref());
+            let error = ask_versions(&mut kafka(&broker, client))
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(alert), "{error}");
+            broker.stderr_text().contains(remedy)
+        });
+    }
+    ask_versions(&mut connect(broker.kafka())).unwrap_err();
+    assert_eq!(
+        broker.metrics().sum(
+            "corelog_connections_rejected_total",
+            "reason=\"other_protocol\""
+        ),
+        1.0
+    );
+}
+
+#[test]
+fn the_authority_changes_without_a_restart_and_only_its_clients_are_closed() {
+    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let (dir, broker) = old.start_broker(2, MUTUAL);
+    let write = |name, text: String| fs::write(dir.path().join(name), text).unwrap();
+    let client_of = |it: &Authority| kafka(&broker, it.client(&TLS13, Some(&it.issue(3000))));
+    let mut of_old = client_of(&old);
+    ask_versions(&mut of_old).unwrap();
+
+    write("ca.pem", old.0.pem() + &new.0.pem());
+    write("own.pem", new.issue(3000));
+    until(|| ask_versions(&mut client_of(&new)).is_ok());
+    let mut of_new = client_of(&new);
+    ask_versions(&mut of_new).unwrap();
+    ask_versions(&mut of_old).unwrap();
+
+    write("ca.pem", new.0.pem());
+    until(|| ask_versions(&mut of_old).is_err());
+    ask_versions(&mut of_new).unwrap();
+}
+
+#[test]
+fn stalled_handshakes_are_bounded_in_number_and_time_and_lock_nobody_out() {
+    let authority = Authority::new("ca");
+    let settings =
+        "security.protocols = 'SSL'\nmax.connections = 40\nconnection.hello.timeout.ms = 2000";
+    let (_dir, broker) = authority.start_broker(1, settings);
+    let stalled = [(); 25].map(|()| {
+        let mut client = RawClient::connect(broker.kafka());
+        client.send(&[0x16, 3, 1, 1, 0, 1]);
+        client
+    });
+    let mut served = kafka(&broker, authority.client(&TLS13, None));
+    ask_versions(&mut served).unwrap();
+    let rejected = |label| {
+        broker
+            .metrics()
+            .sum_or_zero("corelog_connections_rejected_total", label)
+    };
+    until(|| rejected("") == stalled.len() as f64);
+    assert!(rejected("reason=\"too_many_unauthenticated\"") >= 5.0);
+    assert!(rejected("reason=\"hello_timed_out\"") > 0.0);
+    ask_versions(&mut served).unwrap();
+}
