@@ -200,6 +200,10 @@ impl Plan {
             "Lost: what the cluster decided after that. Topics created since are gone with their records, topics"
         )?;
         writeln!(out, "deleted since come back empty, and settings go back.")?;
+        writeln!(
+            out,
+            "Deleted users, old passwords and withdrawn ACLs may come back too: check them afterwards."
+        )?;
         if !self.other_members.is_empty() {
             writeln!(
                 out,

@@ -136,6 +136,15 @@ impl Storage {
         .map_err(|error| at("create directory", path, &error))
     }
 
+    /// Sets a directory's mode to 0700. The simulator has no permissions.
+    pub async fn make_private(&self, path: &Path) -> io::Result<()> {
+        match &self.root {
+            Root::Real(root) => root.make_private(path).await,
+            Root::Simulated(_) => Ok(()),
+        }
+        .map_err(|error| at("restrict access to", path, &error))
+    }
+
     /// Fsyncs a directory, which makes earlier creations, renames and removals in it durable.
     pub async fn sync_dir(&self, path: &Path) -> io::Result<()> {
         match &self.root {

@@ -47,7 +47,7 @@ pub(crate) struct Entry {
     pub kind: EntryKind,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum EntryKind {
     /// Encoded metadata records.
     Records {
@@ -68,6 +68,21 @@ impl Vote {
             term,
             node: RaftNodeId::NONE,
             is_committed: false,
+        }
+    }
+}
+
+/// Omits the records, which may hold credentials: openraft logs entries.
+impl fmt::Debug for EntryKind {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Records {
+                first_offset,
+                count,
+                ..
+            } => write!(formatter, "{count} records from offset {first_offset}"),
+            Self::Blank => formatter.write_str("Blank"),
+            Self::Members(members) => write!(formatter, "{members:?}"),
         }
     }
 }

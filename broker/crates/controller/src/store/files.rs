@@ -95,8 +95,17 @@ pub(super) async fn quarantine(storage: &Storage) -> io::Result<()> {
     storage.sync_dir(quarantine).await?;
     storage.sync_dir(root).await?;
     tracing::error!(path = %to.display(), "the old metadata is in quarantine: delete it once this node serves");
-    storage.create_dir_all(folder).await?;
-    storage.sync_dir(root).await
+    create_directory(storage).await
+}
+
+/// Creates `metadata` unless it exists. It is private, because passwords can be guessed from it.
+pub(super) async fn create_directory(storage: &Storage) -> io::Result<()> {
+    storage.create_dir_all(Path::new(METADATA_DIR)).await?;
+    // Some volumes belong to another user, or have no modes.
+    if let Err(error) = storage.make_private(Path::new(METADATA_DIR)).await {
+        tracing::warn!(%error, "the metadata holds password hashes: let only the broker's user read it");
+    }
+    storage.sync_dir(Path::new("")).await
 }
 
 /// Removes the logs that the current snapshot does not reference.

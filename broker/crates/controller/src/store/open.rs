@@ -35,8 +35,7 @@ impl MetadataStore {
         defaults: BrokerDefaults,
         snapshot_interval: ByteSize,
     ) -> Result<Opened, MetadataError> {
-        storage.create_dir_all(Path::new(METADATA_DIR)).await?;
-        storage.sync_dir(Path::new("")).await?;
+        files::create_directory(&storage).await?;
         let mut empty = EmptyStore::new(storage.clone(), this, defaults.clone(), snapshot_interval);
         if !storage.exists(Path::new(SNAPSHOT)).await? {
             files::reject_used_directory(&storage).await?;

@@ -7,7 +7,7 @@ mod caches;
 
 use std::fs;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, CWD, RenameFlags, access, renameat_with};
@@ -77,6 +77,11 @@ impl Directory {
     pub(crate) async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         let path = self.path(path);
         blocking(move || fs::create_dir_all(path)).await
+    }
+
+    pub(crate) async fn make_private(&self, path: &Path) -> io::Result<()> {
+        let path = self.path(path);
+        blocking(move || fs::set_permissions(path, fs::Permissions::from_mode(0o700))).await
     }
 
     pub(crate) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
