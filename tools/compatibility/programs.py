@@ -87,6 +87,7 @@ class Programs:
             self._read_topics()
             self._read_settings()
             self._read_transactions()
+            self._read_accounts()
             self._read_groups(http)
             self._read_http(http)
             self._json("corelog topic delete-records", "events --before 1 --partition 0")
@@ -121,6 +122,21 @@ class Programs:
             for names in re.findall(r"(?:[\w.]+, ){3,}[\w.]*\w", error):
                 for name in names.split(", "):
                     self.found["settings"].add(f"{role} {name}")
+
+    def _read_accounts(self) -> None:
+        self._json("corelog user create", "alice", stdin="first\n")
+        self._json("corelog user password", "alice", stdin="second\n")
+        self._json("corelog user list")
+        self._json("corelog user delete", "alice")
+        acl = "User:alice read topic events"
+        self._json("corelog acl add", acl)
+        self._json("corelog acl list")
+        self._json("corelog acl explain", acl)
+        self._json("corelog acl remove", acl)
+        self._json("corelog acl mode")
+        self._json("corelog quota set", "--user alice producer_byte_rate=1MiB")
+        self._json("corelog quota list")
+        self._json("corelog quota remove", "--user alice")
 
     def _read_transactions(self) -> None:
         listed = json.loads(self._json("corelog transaction list"))

@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use corelog_client::{ClientConfig, DeleteUntil, Offset};
 
+use crate::acl::arguments::AclCommand;
 use crate::broker::BrokerCommand;
 use crate::cert::CertCommand;
 use crate::cluster::ClusterCommand;
@@ -16,9 +17,11 @@ use crate::group::arguments::GroupCommand;
 use crate::log::arguments::LogCommand;
 use crate::moment::Moment;
 use crate::produce::arguments::ProduceArguments;
+use crate::quota::QuotaCommand;
 use crate::streams::StreamsCommand;
 use crate::topic::{ElectArguments, ReassignArguments};
 use crate::transaction::arguments::TransactionCommand;
+use crate::user::UserCommand;
 
 /// Manage a Corelog cluster, and write and read its topics.
 #[derive(Debug, Parser)]
@@ -141,6 +144,21 @@ pub(crate) enum Command {
     Transaction {
         #[command(subcommand)]
         command: TransactionCommand,
+    },
+    /// Create, list and delete users, and change their passwords.
+    User {
+        #[command(subcommand)]
+        command: UserCommand,
+    },
+    /// Add, remove and explain ACLs, and choose whether they are enforced.
+    Acl {
+        #[command(subcommand)]
+        command: AclCommand,
+    },
+    /// Limit how fast users and client ids produce and consume.
+    Quota {
+        #[command(subcommand)]
+        command: QuotaCommand,
     },
     /// Write the lines of stdin to a topic, one record per line.
     ///

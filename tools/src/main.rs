@@ -4,6 +4,7 @@
 //! command line is wrong.
 
 mod acknowledgements;
+mod acl;
 mod admin;
 mod args;
 mod broker;
@@ -26,11 +27,13 @@ mod moment;
 mod notices;
 mod output;
 mod produce;
+mod quota;
 mod replicas;
 mod streams;
 mod table;
 mod topic;
 mod transaction;
+mod user;
 
 use std::process::ExitCode;
 
@@ -106,6 +109,9 @@ fn run(cli: &mut Cli) -> anyhow::Result<ExitCode> {
             Command::Group { command } => group::run(command, &cli.global).await,
             Command::Streams { command } => streams::run(command, &cli.global).await,
             Command::Transaction { command } => transaction::run(command, &cli.global).await,
+            Command::User { command } => user::run(command, &cli.global).await,
+            Command::Acl { command } => acl::run(command, &cli.global).await,
+            Command::Quota { command } => quota::run(command, &cli.global).await,
             Command::Produce(arguments) => produce::run(arguments, &cli.global).await,
             Command::Consume(arguments) => consume::run(arguments, &cli.global).await,
             Command::Doctor(_)

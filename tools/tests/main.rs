@@ -3,6 +3,7 @@
 //! One binary, so that the dependencies are linked once and not once per file.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod accounts;
 mod broker_configs;
 mod cluster;
 mod cluster_recover;
