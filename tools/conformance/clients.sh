@@ -8,6 +8,8 @@ compiled=(franz-go sarama sarama-1.43 kafka-go java-4 java-3 java-2 kafka-tools 
     exchange-with-kafka rdkafka)
 # Clients that install and run quickly.
 quick=(confluent-kafka kafkajs franz-go sarama sarama-1.43 kafka-go)
+# Clients that `--security` checks.
+secured=(kcat confluent-kafka kafka-python-3 kafkajs franz-go java-4 kafka-tools)
 # Timeout for one client.
 client_seconds=900
 
@@ -94,7 +96,7 @@ install_go() {
         nice -n 10 go build -modfile="$modules" -o "$clients/go/$client" "./$program" || cat "$work/install-$client" >&3
     )
 }
-install_franz-go() { install_go franz-go franz; }
+install_franz-go() { if [ "$security" ]; then install_go franz-go-login login; else install_go franz-go franz; fi; }
 install_sarama() { install_go sarama sarama; }
 install_sarama-1.43() { install_go sarama-1.43 sarama sarama-1.43.mod; }
 install_kafka-go() { install_go kafka-go segmentio; }
@@ -114,10 +116,10 @@ install_java() {
     nice -n 10 javac -nowarn -d "$clients/$client" -cp "$jars/*" -sourcepath "$here/java" "${sources[@]/#/$here/java/}" ||
         cat "$work/install-$client" >&3
 }
-install_java-4() { install_java java-4 kafka-4 Client4.java; }
+install_java-4() { install_java java-4 kafka-4 Client4.java Login.java; }
 install_java-3() { install_java java-3 client-3 Client3.java; }
 install_java-2() { install_java java-2 client-2 Client2.java; }
-install_kafka-tools() { install_java kafka-tools kafka-4 Tools.java KafkaBroker.java; }
+install_kafka-tools() { install_java kafka-tools kafka-4 Tools.java KafkaBroker.java Login.java; }
 install_kafka-streams() { install_java kafka-streams kafka-4 Streams.java; }
 install_kafka-connect() { install_java kafka-connect connect Connect.java; }
 install_spring-kafka() { install_java spring-kafka spring Spring.java; }
@@ -183,6 +185,11 @@ run_kafka-streams() { java_program kafka-4 Streams "$@"; }
 run_kafka-connect() { java_program connect Connect "$@"; }
 run_spring-kafka() { java_program spring Spring "$@"; }
 run_exchange-with-kafka() { java_program kafka-4 Migration "$@"; }
+
+run_security() {
+    [ ! -d "$clients/node" ] || cp "$here/node/login.mjs" "$clients/node"
+    CLIENTS=$clients python3 "$here/security" "$@"
+}
 
 run_real-lines() {
     if installed kcat; then

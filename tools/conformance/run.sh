@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
 # Has real Kafka clients do their ordinary work with a fresh broker, and checks what comes out.
 #
-#   run.sh [--only CLIENT]... [--quick] [--checks NAMES] [--brokers N] [--clients DIR] [--table] [DIR]
+#   run.sh [--only CLIENT]... [--quick] [--security] [--checks NAMES] [--brokers N] [--clients DIR] [--table] [DIR]
 #
 #   DIR            folder of the binaries corelog-broker and corelog, or the broker itself with corelog
 #                  beside it (default: $CORELOG_BROKER, then target/release)
 #   --only CLIENT  only this client (see `all` in clients.sh); may be repeated
 #   --quick        only the clients that take little time
+#   --security     checks TLS, logins and ACLs instead, with the clients `secured` of clients.sh
 #   --checks NAMES only the checks whose names begin with one of these, separated by |, such as `transactions`
 #   --brokers N    a cluster of so many brokers in the place of one, with up to three replicas (default: 1)
 #   --clients DIR  keep the installed clients there, for the next run (default: a temporary folder)
@@ -37,7 +38,7 @@ usage() {
 
 . "$here/clients.sh"
 
-only=() brokers=1 checks='' clients='' table='' binaries=${CORELOG_BROKER:-$here/../../target/release}
+only=() brokers=1 checks='' clients='' table='' security='' binaries=${CORELOG_BROKER:-$here/../../target/release}
 # The broker would parse this variable as a setting.
 unset CORELOG_BROKER
 while [ $# -gt 0 ]; do
@@ -59,6 +60,7 @@ while [ $# -gt 0 ]; do
         brokers=$2 && shift
         ;;
     --quick) only+=("${quick[@]}") ;;
+    --security) security=yes ;;
     --table) table=yes ;;
     -*) usage ;;
     *) binaries=$1 ;;
@@ -66,7 +68,13 @@ while [ $# -gt 0 ]; do
     shift
 done
 # The table needs a full run against a single broker.
-[[ ! $table || (${#only[@]} = 0 && ! $checks && $brokers = 1) ]] || usage
+[[ ! $table || (${#only[@]} = 0 && ! $checks && ! $security && $brokers = 1) ]] || usage
+if [ "$security" ]; then
+    all=("${secured[@]}")
+    for client in "${only[@]}"; do
+        [[ " ${all[*]} " == *" $client "* ]] || usage
+    done
+fi
 [ ${#only[@]} -gt 0 ] || only=("${all[@]}")
 
 # Intersects two lists of name prefixes.
@@ -221,6 +229,37 @@ check_installed() {
     check_all "${ready[@]}"
 }
 
+tell_skipped() {
+    for client in "${only[@]}"; do
+        installed "$client" || tell "SKIPPED $client ($(cat "$work/skipped/$client"))"
+    done
+    if ! grep -qv '^SKIPPED ' "$lines"; then
+        echo "no client could be installed" >&2
+        exit 3
+    fi
+}
+
+summarize() {
+    printf '%s checks: %s ok, %s failed, %s skipped; %s clients not installed\n' \
+        "$(grep -cE '^(ok|FAIL|skip) ' "$lines")" "$(grep -c '^ok ' "$lines")" "$(grep -c '^FAIL ' "$lines")" \
+        "$(grep -c '^skip ' "$lines")" "$(grep -c '^SKIPPED ' "$lines")"
+    ! grep -q '^FAIL ' "$lines"
+}
+
+if [ "$security" ]; then
+    ready=()
+    for client in "${only[@]}"; do
+        ! install "$client" || ready+=("$client")
+    done
+    if [ ${#ready[@]} -gt 0 ]; then
+        { run_security "${ready[@]}" || echo "FAIL broker security-checks"; } | tee -a "$lines" &
+        wait
+    fi
+    tell_skipped
+    summarize
+    exit
+fi
+
 # Compiled clients run last, so that they do not delay the others.
 at_once=() later=()
 for client in "${all[@]}"; do
@@ -243,20 +282,11 @@ check_installed "${at_once[@]}"
 wait "$compiling" ${real_lines:-}
 check_installed "${later[@]}"
 
-for client in "${only[@]}"; do
-    installed "$client" || tell "SKIPPED $client ($(cat "$work/skipped/$client"))"
-done
-if ! grep -qv '^SKIPPED ' "$lines"; then
-    echo "no client could be installed" >&2
-    exit 3
-fi
+tell_skipped
 stop_broker broker
 stop_broker broker+shards
 
 if [ "$table" ]; then
     python3 "$here/python/table.py" "$lines" "$here/README.md" || exit 1
 fi
-printf '%s checks: %s ok, %s failed, %s skipped; %s clients not installed\n' \
-    "$(grep -cE '^(ok|FAIL|skip) ' "$lines")" "$(grep -c '^ok ' "$lines")" "$(grep -c '^FAIL ' "$lines")" \
-    "$(grep -c '^skip ' "$lines")" "$(grep -c '^SKIPPED ' "$lines")"
-! grep -q '^FAIL ' "$lines"
+summarize
