@@ -18,6 +18,7 @@ mod log_repair;
 mod log_transactions;
 mod log_verify;
 mod records;
+mod security_page;
 mod streams;
 mod transactions;
 mod transactions_fixture;
