@@ -72,6 +72,7 @@ class Programs:
         data.mkdir()
         subprocess.run(["tar", "-xzmf", FIXTURE, "-C", data], check=True)
         self._json("corelog doctor", codes=(0, 1))
+        self._json("corelog cert create", "certificates")
         self._json("corelog log verify", "one")
         for kind in ("log", "index", "timeindex", "journal", "checkpoint"):
             files = [str(it.relative_to(self._folder)) for it in data.glob(f"*/**/*.{kind}")]

@@ -2,6 +2,7 @@
 
 mod moves;
 mod replicas_fixture;
+mod secure;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

@@ -415,15 +415,22 @@ fn hello(frame: &Frame, session: &mut Session, outlet: &Outlet, shared: &Shared)
         return;
     }
     session.shard = request.shard.unwrap_or(ShardId::new(0));
-    let response = HelloResponse {
+    let mut response = hello_response(session.shard);
+    if let Some(max_payload) = state.script.max_payload {
+        response.max_frame_payload = max_payload;
+    }
+    outlet.reply(frame, &response, Bytes::new());
+}
+
+pub(crate) fn hello_response(shard: ShardId) -> HelloResponse {
+    HelloResponse {
         version: 1,
         features: 0,
         cluster_id: "fake".to_owned(),
         broker_id: BROKER,
-        shard: session.shard,
+        shard,
         shards: SHARDS,
         max_frame_metadata: 1 << 20,
-        max_frame_payload: state.script.max_payload.unwrap_or(100 << 20),
-    };
-    outlet.reply(frame, &response, Bytes::new());
+        max_frame_payload: 100 << 20,
+    }
 }

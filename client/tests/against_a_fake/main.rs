@@ -14,6 +14,7 @@ mod group_admin;
 mod group_members;
 mod idempotence;
 mod log;
+mod logging_in;
 mod offsets_in_transactions;
 mod producing;
 mod responses;

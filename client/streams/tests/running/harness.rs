@@ -36,9 +36,17 @@ impl Cluster {
 
     /// The options last until the broker restarts.
     pub(super) async fn with_broker_options(topics: &[(&str, i32)], options: &[&str]) -> Self {
+        Self::with_options(topics, options, ClientConfig::new()).await
+    }
+
+    pub(super) async fn with_options(
+        topics: &[(&str, i32)],
+        options: &[&str],
+        client: ClientConfig,
+    ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let broker = start_broker(dir.path(), "127.0.0.1:0", options);
-        let connection = ClientConfig::new()
+        let connection = client
             .set("bootstrap.servers", broker.native())
             .set("retry.backoff.ms", 10);
         let admin = Admin::new(&connection).await.unwrap();

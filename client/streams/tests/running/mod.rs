@@ -4,6 +4,7 @@ mod bad_input;
 mod exactly_once;
 mod harness;
 mod limits;
+mod logging_in;
 mod out_of_range;
 mod queries;
 mod restoring;
