@@ -292,3 +292,6 @@ fn rules_of_client<'a>(
     let rules = of(principal.as_str()).iter().chain(of(WILDCARD_PRINCIPAL));
     rules.filter(move |rule| rule.address == address || rule.acl.host == WILDCARD)
 }
+
+#[cfg(test)]
+mod tests;
