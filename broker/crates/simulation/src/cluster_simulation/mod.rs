@@ -157,6 +157,35 @@ fn nothing_stands_still() {
     run_seeds(4, Plan::progress, 1, &expected);
 }
 
+#[test]
+fn a_withdrawn_right_serves_nobody() {
+    let expected = [
+        "requests allowed",
+        "requests denied",
+        "snapshots installed",
+        "users deleted",
+    ];
+    run_seeds_with(1, &run_security, 2, &expected);
+}
+
+#[test]
+fn grants_that_outlive_their_acl_are_caught() {
+    use corelog_security::canary::{Canary, plant};
+    catch(
+        plant,
+        Canary::GrantsKeptAfterChange,
+        "it has withdrawn",
+        CANARY_SEEDS,
+        &run_security,
+    );
+}
+
+fn run_security(seed: u64) -> Result<RunReport, String> {
+    runner::run_scenario(seed, Plan::security, |cluster| {
+        Box::pin(clients::security::run(cluster))
+    })
+}
+
 fn run_seeds(usual: u64, plan: fn() -> Plan, times: usize, expected: &[&str]) {
     run_seeds_with(usual, &|seed| runner::run(seed, plan), times, expected);
 }

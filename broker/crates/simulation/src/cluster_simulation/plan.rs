@@ -1,5 +1,6 @@
 //! The cluster topology, workload and broker configuration of a run, drawn from the seed.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::time::Duration;
@@ -24,6 +25,14 @@ pub(super) fn node_of(broker: BrokerId) -> Node {
 
 pub(super) fn rack_of(node: Node) -> String {
     format!("rack-{}", node % 3)
+}
+
+/// The steps of a change of `cluster.secret`.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Secrets {
+    Old,
+    NewAndPrevious,
+    New,
 }
 
 #[derive(Debug)]
@@ -56,6 +65,10 @@ pub(super) struct Plan {
     /// `shard.memory.bytes`
     pub(super) memory: ByteSize,
     has_secret: bool,
+    /// For the processes that start from now on.
+    pub(super) secrets: Cell<Secrets>,
+    /// Clients may log in with SCRAM.
+    has_sasl: bool,
     pub(super) session_ms: u64,
     lag_ms: u64,
     /// How long a starting voter waits for absent ones. With a bad disk, it must exceed every
@@ -87,6 +100,8 @@ impl Plan {
             memory: ByteSize::mib(256),
             // Without `cluster.nodes`, a broker can authenticate peers only by the secret.
             has_secret: grows || once_in(2),
+            secrets: Cell::new(Secrets::Old),
+            has_sasl: false,
             session_ms: pick(&[1_000, 1_000, 3_000]),
             lag_ms: pick(&[300, 300, 1_500]),
             restart_ms: pick(&[0, 300, 300, 2_000]),
@@ -94,6 +109,19 @@ impl Plan {
             has_racks: once_in(3),
             rebalances_leaders: once_in(3),
             snapshot_interval: ByteSize::kib(pick(&[16, 64, 1_024])),
+        }
+    }
+
+    /// For [`super::clients::security`].
+    pub(super) fn security() -> Self {
+        Self {
+            grows: false,
+            has_early_faults: false,
+            loses_a_disk: false,
+            has_secret: true,
+            has_sasl: true,
+            length: Duration::from_millis(draw(1_000..2_000)),
+            ..Self::cluster()
         }
     }
 
@@ -240,10 +268,20 @@ impl Plan {
             settings.push(("cluster.nodes", listed.collect::<Vec<_>>().join(",")));
         }
         if self.has_secret {
-            settings.push((
-                "cluster.secret",
-                "what every node of the story knows".into(),
-            ));
+            let (old, new) = (
+                "what every node of the story knows",
+                "what they all learn later",
+            );
+            let (secret, previous) = match self.secrets.get() {
+                Secrets::Old => (old, None),
+                Secrets::NewAndPrevious => (new, Some(old)),
+                Secrets::New => (new, None),
+            };
+            settings.push(("cluster.secret", secret.into()));
+            settings.extend(previous.map(|it| ("cluster.secret.previous", it.into())));
+        }
+        if self.has_sasl {
+            settings.push(("security.protocols", "PLAINTEXT,SASL_PLAINTEXT".into()));
         }
         if self.dedicated.contains(&node) {
             settings.push(("process.roles", "controller".into()));

@@ -16,6 +16,7 @@ mod pipeline;
 pub(super) mod producer;
 pub(super) mod reader;
 mod scrubber;
+pub(super) mod security;
 pub(super) mod topics;
 mod transactions;
 
