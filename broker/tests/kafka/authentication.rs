@@ -1,10 +1,12 @@
 //! SASL in Kafka's protocol. `tools/conformance/security` runs real clients.
 
 use corelog_protocol::ErrorCode;
-use corelog_protocol::kafka::messages::alter_user_scram_credentials::ScramCredentialDeletion;
+use corelog_protocol::kafka::messages::alter_user_scram_credentials::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
 use corelog_protocol::kafka::messages::{
-    AlterUserScramCredentialsRequest, ApiVersionsRequest, SaslAuthenticateRequest,
-    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ApiVersionsRequest,
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::native::ApiKey;
@@ -139,6 +141,33 @@ fn deleting_a_user_closes_its_idle_connections_in_both_protocols() {
     );
     assert!(plain(&broker, "alice", PASSWORD).is_err());
     admin.topic("topic");
+}
+
+#[test]
+fn an_administrator_cannot_take_over_a_super_user() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(
+        dir.path(),
+        "SASL_PLAINTEXT",
+        &["super.users=User:alice;User:root"],
+    );
+    let mut request = AlterUserScramCredentialsRequest::default();
+    for name in ["alice", "bob", "root"] {
+        let mut upsertion = ScramCredentialUpsertion::default();
+        (upsertion.name, upsertion.mechanism, upsertion.iterations) = (name, 2, 4096);
+        upsertion.salt = b"salt";
+        upsertion.salted_password = &[1; 64];
+        request.upsertions.push(upsertion);
+    }
+    let denied = ErrorCode::ClusterAuthorizationFailed.code();
+    for (user, expected) in [("admin", [denied, 0, denied]), ("alice", [0; 3])] {
+        let mut client = KafkaClient::connect(broker.kafka());
+        assert_eq!(log_in(&mut client, user, PASSWORD), (0, 0));
+        let body = client.ask(KafkaApi::AlterUserScramCredentials, 0, &request);
+        let response = AlterUserScramCredentialsResponse::decode(&body, 0).unwrap();
+        let codes: Vec<i16> = response.results.iter().map(|it| it.error_code).collect();
+        assert_eq!(codes, expected, "{user}");
+    }
 }
 
 #[test]
