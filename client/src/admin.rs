@@ -10,6 +10,7 @@ mod moves;
 mod partitions;
 mod replicas;
 mod security;
+mod shards;
 mod transactions;
 
 use std::collections::HashMap;
@@ -24,8 +25,9 @@ use corelog_protocol::{ErrorCode, IsolationLevel, Offset};
 pub use cluster::{ClusterDescription, ClusterStatus};
 pub use corelog_protocol::native::{
     BrokerInfo, BrokerStanding, ConfigChange, ConfigDescription, ConfigEntry, ConfigResource,
-    ConfigResourceKind, ConfigSource, ConfigType, CreatedTopic, DeleteUntil, Election, GroupKind,
-    GroupState, ListedGroup, ListedTransaction, MorePartitions, NewTopic, OffsetQuery,
+    ConfigResourceKind, ConfigSource, ConfigType, CreatedTopic, DeleteUntil,
+    DescribeShardResponse as ShardDescription, Election, GroupKind, GroupState, HistogramBucket,
+    ListedGroup, ListedTransaction, Metric, MetricHistogram, MorePartitions, NewTopic, OffsetQuery,
     PartitionDamage, PartitionDescription, PartitionReplicas, ProducerDescription, Quarantine,
     QuorumMember, Reassignment, RegisteredBroker, ReplicaLog, TopicDescription, TopicReplicas,
     TopicSelector,

@@ -171,11 +171,11 @@ pub use admin::{
     Admin, BrokerInfo, BrokerStanding, ClusterDescription, ClusterStatus, ConfigChange,
     ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind, ConfigSource, ConfigType,
     CreatedTopic, DeleteUntil, Disk, Drain, Election, ElectionKind, GroupDescription, GroupKind,
-    GroupMember, GroupState, ListedGroup, ListedTransaction, MorePartitions, MoveResult, NewTopic,
-    OffsetQuery, PartitionDamage, PartitionDescription, PartitionReplicas, ProducerDescription,
-    Quarantine, QuorumMember, Reassignment, RegisteredBroker, ReplicaLog, Replicas,
-    TopicDescription, TopicListing, TopicReplicas, TopicSelector, TransactionDescription,
-    TransactionFilter,
+    GroupMember, GroupState, HistogramBucket, ListedGroup, ListedTransaction, Metric,
+    MetricHistogram, MorePartitions, MoveResult, NewTopic, OffsetQuery, PartitionDamage,
+    PartitionDescription, PartitionReplicas, ProducerDescription, Quarantine, QuorumMember,
+    Reassignment, RegisteredBroker, ReplicaLog, Replicas, ShardDescription, TopicDescription,
+    TopicListing, TopicReplicas, TopicSelector, TransactionDescription, TransactionFilter,
 };
 #[doc(hidden)]
 pub use config::ConfigReader;

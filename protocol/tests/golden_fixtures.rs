@@ -408,6 +408,16 @@ fn frames_of_transactions_keep_their_bytes() {
 }
 
 #[test]
+fn frames_of_a_login_keep_their_bytes() {
+    let hello = HelloWithToken::new(samples::hello_response(), b"first".to_vec(), 2000);
+    golden("hello_with_token.bin", FrameKind::Response, hello);
+    let request = AuthenticateRequest::new(Some("PLAIN".to_owned()), b"second".to_vec());
+    golden("authenticate_request.bin", FrameKind::Request, request);
+    let response = AuthenticateResponse::new(b"third".to_vec(), 2000);
+    golden("authenticate_response.bin", FrameKind::Response, response);
+}
+
+#[test]
 fn frames_about_users_acls_and_quotas_keep_their_bytes() {
     use FrameKind::{Request, Response};
     golden(
@@ -470,6 +480,14 @@ fn frames_about_users_acls_and_quotas_keep_their_bytes() {
         Response,
         AlterQuotasResponse::default(),
     );
+}
+
+#[test]
+fn frames_of_shard_metrics_keep_their_bytes() {
+    let request = DescribeShardRequest::default();
+    golden("describe_shard_request.bin", FrameKind::Request, request);
+    let response = samples::describe_shard_response();
+    golden("describe_shard_response.bin", FrameKind::Response, response);
 }
 
 #[test]

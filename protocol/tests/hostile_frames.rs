@@ -154,6 +154,8 @@ const DECODERS: &[fn(&[u8])] = &[
     attempt::<DescribeQuotasResponse>,
     attempt::<AlterQuotasRequest>,
     attempt::<AlterQuotasResponse>,
+    attempt::<DescribeShardRequest>,
+    attempt::<DescribeShardResponse>,
 ];
 
 fn all_metadata() -> Vec<Vec<u8>> {
@@ -254,6 +256,8 @@ fn all_metadata() -> Vec<Vec<u8>> {
         metadata_of(&samples::describe_quotas_response()),
         metadata_of(&samples::alter_quotas_request()),
         metadata_of(&AlterQuotasResponse::default()),
+        metadata_of(&DescribeShardRequest::default()),
+        metadata_of(&samples::describe_shard_response()),
     ]
 }
 

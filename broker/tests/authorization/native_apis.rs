@@ -326,6 +326,10 @@ pub(super) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
             &[(AlterConfigs, Cluster)],
             AlterQuotasRequest::default(),
         ),
+        ApiKey::DescribeShard => scene.needs::<DescribeShardResponse>(
+            &[(Describe, Cluster)],
+            DescribeShardRequest::default(),
+        ),
         _ => panic!("{api:?} has no entry here: decide which rights it needs"),
     })
 }

@@ -93,12 +93,23 @@ impl<R: Request> Destination<R> for OneBroker {
             broker: self.0,
             shard: ShardId::default(),
         };
+        node.ask(cluster, request, sent).await
+    }
+}
+
+impl<R: Request> Destination<R> for Node {
+    async fn ask(
+        &self,
+        cluster: &Cluster,
+        request: &R,
+        sent: &mut bool,
+    ) -> Result<R::Response, RequestError> {
         let asking = async {
-            let connection = cluster.reach(node).await?;
+            let connection = cluster.reach(*self).await?;
             *sent = true;
             connection.call(request).await
         };
-        cluster.while_live(self.0, asking).await
+        cluster.while_live(self.broker, asking).await
     }
 }
 

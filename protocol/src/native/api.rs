@@ -129,6 +129,8 @@ api_keys! {
     DescribeQuotas = 61,
     /// Sets and removes client quotas.
     AlterQuotas = 62,
+    /// The metrics of the shard that serves the connection.
+    DescribeShard = 63,
 }
 
 impl ApiKey {

@@ -217,3 +217,21 @@ pub(crate) fn alter_broker_configs_response() -> AlterBrokerConfigsResponse {
         error_message: Some("`listen` does not change while brokers run".to_owned()),
     }
 }
+
+pub(crate) fn describe_shard_response() -> DescribeShardResponse {
+    let mut flushes = MetricHistogram::default();
+    flushes.name = "journal_flush_seconds".to_owned();
+    flushes.sum_us = 900;
+    flushes.buckets = vec![
+        HistogramBucket::new(25, 3),
+        HistogramBucket::new(u64::MAX, 1),
+    ];
+    let mut response = DescribeShardResponse::default();
+    response.cpu_time_us = 1_500_000;
+    response.disk_full = true;
+    response.failure = Some("fsync failed".to_owned());
+    response.counters = vec![Metric::new("produce_bytes", 1 << 60)];
+    response.gauges = vec![Metric::new("connections", 7)];
+    response.histograms = vec![flushes];
+    response
+}

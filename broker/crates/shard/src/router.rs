@@ -16,7 +16,7 @@ use corelog_replica::partition::{
     not_leader,
 };
 use corelog_runtime::{FreeSpace, Instant, now};
-use corelog_telemetry::metrics::ShardMetrics;
+use corelog_telemetry::metrics::{ShardMetrics, ShardSnapshot};
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 use futures_util::future::LocalBoxFuture;
 
@@ -77,6 +77,11 @@ impl Router {
     #[inline]
     pub fn metrics(&self) -> &Rc<ShardMetrics> {
         &self.shard.metrics
+    }
+
+    /// The current values of this shard's metrics, including those of its log.
+    pub fn snapshot(&self) -> ShardSnapshot {
+        self.shard.snapshot()
     }
 
     /// Whether other work is waiting for memory that this shard's fetches hold.

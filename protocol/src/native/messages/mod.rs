@@ -21,6 +21,7 @@ mod describe_configs;
 mod describe_groups;
 mod describe_producers;
 mod describe_replicas;
+mod describe_shard;
 mod describe_topics;
 mod describe_transactions;
 mod end_transaction;
@@ -65,6 +66,7 @@ pub use describe_configs::*;
 pub use describe_groups::*;
 pub use describe_producers::*;
 pub use describe_replicas::*;
+pub use describe_shard::*;
 pub use describe_topics::*;
 pub use describe_transactions::*;
 pub use end_transaction::*;
@@ -150,4 +152,5 @@ messages! {
     AlterAcls: AlterAclsRequest, AlterAclsResponse;
     DescribeQuotas: DescribeQuotasRequest, DescribeQuotasResponse;
     AlterQuotas: AlterQuotasRequest, AlterQuotasResponse;
+    DescribeShard: DescribeShardRequest, DescribeShardResponse;
 }

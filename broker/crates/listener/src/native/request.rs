@@ -20,8 +20,8 @@ use super::reply_order::ResponseSequence;
 use super::server::Server;
 use super::{
     alter_topic_configs, api_versions, cluster, create_partitions, create_topics, delete_records,
-    delete_topics, describe_configs, describe_replicas, describe_topics, fetch, groups,
-    init_producer_id, list_offsets, metadata, produce, reassignments, security, subscribe,
+    delete_topics, describe_configs, describe_replicas, describe_shard, describe_topics, fetch,
+    groups, init_producer_id, list_offsets, metadata, produce, reassignments, security, subscribe,
     transactions,
 };
 use crate::access::Traffic;
@@ -358,6 +358,11 @@ fn begin(
         ApiKey::AlterBrokerConfigs => {
             let response = cluster::alter_broker_configs(access, decode(request)?);
             change(server, response, Reply::AlterBrokerConfigs)
+        }
+        ApiKey::DescribeShard => {
+            let response = describe_shard::handle(&connection.access, decode(request)?)?;
+            let reply = Reply::DescribeShard(response);
+            return Ok(Dispatched::Done(Response::Reply(reply)));
         }
         ApiKey::DescribeUsers => {
             let reply =
