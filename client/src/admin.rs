@@ -8,6 +8,7 @@ mod group_offsets;
 mod groups;
 mod moves;
 mod partitions;
+mod records;
 mod replicas;
 mod security;
 mod shards;
@@ -34,6 +35,7 @@ pub use corelog_protocol::native::{
 };
 pub use groups::{GroupDescription, GroupMember};
 pub use moves::{Drain, ElectionKind, MoveResult};
+pub use records::FetchedBatches;
 pub use replicas::{Disk, Replicas};
 pub use transactions::{TransactionDescription, TransactionFilter};
 
@@ -41,7 +43,7 @@ use crate::cluster::Cluster;
 use crate::config::{AdminSettings, ClientConfig};
 use crate::delete_records;
 use crate::error::{AdminError, ConnectError, ConsumeError, message_or_default};
-use crate::offsets::{self, ListedOffset};
+use crate::offsets::ListedOffset;
 use crate::record::TopicPartition;
 use by_topic::ByTopic;
 use calls::RetrySafety;
@@ -272,13 +274,8 @@ impl Admin {
         &self,
         queries: &[(TopicPartition, OffsetQuery)],
     ) -> HashMap<TopicPartition, Result<Option<ListedOffset>, ConsumeError>> {
-        offsets::list_offsets_each(
-            &self.cluster,
-            queries,
-            IsolationLevel::ReadUncommitted,
-            self.settings.api_timeout,
-        )
-        .await
+        self.list_offsets_with_isolation(queries, IsolationLevel::ReadUncommitted)
+            .await
     }
 
     /// Deletes the oldest records of partitions. Each result is the new log start offset, returned

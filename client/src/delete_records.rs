@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use corelog_protocol::Offset;
 use corelog_protocol::native::{
-    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteUntil,
+    DecodeError, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsResponse, DeleteUntil,
 };
 
 use crate::cluster::Cluster;
@@ -45,7 +46,10 @@ impl LeaderOperation for Deletion {
         }
     }
 
-    fn partition_results(response: DeleteRecordsResponse) -> Vec<PartitionResult<Offset>> {
+    fn partition_results(
+        response: DeleteRecordsResponse,
+        _payload: &Bytes,
+    ) -> Result<Vec<PartitionResult<Offset>>, DecodeError> {
         let answered = response
             .partitions
             .into_iter()
@@ -57,6 +61,6 @@ impl LeaderOperation for Deletion {
                 // Always present on success.
                 found: reply.log_start_offset.unwrap_or(Offset::ZERO),
             });
-        answered.collect()
+        Ok(answered.collect())
     }
 }

@@ -4,6 +4,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use bytes::Bytes;
+use corelog_protocol::native::{DecodeError, EncodeMessage};
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -32,7 +34,8 @@ pub(crate) trait LeaderOperation {
     /// Extracts the per-partition results.
     fn partition_results(
         response: <Self::Request as Request>::Response,
-    ) -> Vec<PartitionResult<Self::Found>>;
+        payload: &Bytes,
+    ) -> Result<Vec<PartitionResult<Self::Found>>, DecodeError>;
 }
 
 /// One partition's entry in a request.
@@ -239,9 +242,14 @@ async fn ask_leader<I: LeaderOperation>(
         .map(|asked| (asked.topic_id, asked.partition))
         .collect();
     let request = operation.request(asked);
-    let asking = async { cluster.node(node).await?.call(&request).await };
-    let response = match cluster.while_live(node.broker, asking).await {
-        Ok(response) => response,
+    let asking = async {
+        let (connection, api) = (cluster.node(node).await?, I::Request::API);
+        let reply = connection.send(&request, Vec::new())?.wait().await?;
+        I::partition_results(connection.decode(api, &reply.metadata)?, &reply.payload)
+            .map_err(|error| connection.malformed(api, error).into())
+    };
+    let results = match cluster.while_live(node.broker, asking).await {
+        Ok(results) => results,
         Err(error) => {
             return names
                 .into_iter()
@@ -256,11 +264,10 @@ async fn ask_leader<I: LeaderOperation>(
                 .collect();
         }
     };
-    let mut answers: HashMap<(TopicId, PartitionIndex), PartitionResult<I::Found>> =
-        I::partition_results(response)
-            .into_iter()
-            .map(|reply| ((reply.topic_id, reply.partition), reply))
-            .collect();
+    let mut answers: HashMap<(TopicId, PartitionIndex), PartitionResult<I::Found>> = results
+        .into_iter()
+        .map(|reply| ((reply.topic_id, reply.partition), reply))
+        .collect();
     names
         .into_iter()
         .zip(ids)

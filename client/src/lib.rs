@@ -170,12 +170,13 @@ mod transform;
 pub use admin::{
     Admin, BrokerInfo, BrokerStanding, ClusterDescription, ClusterStatus, ConfigChange,
     ConfigDescription, ConfigEntry, ConfigResource, ConfigResourceKind, ConfigSource, ConfigType,
-    CreatedTopic, DeleteUntil, Disk, Drain, Election, ElectionKind, GroupDescription, GroupKind,
-    GroupMember, GroupState, HistogramBucket, ListedGroup, ListedTransaction, Metric,
-    MetricHistogram, MorePartitions, MoveResult, NewTopic, OffsetQuery, PartitionDamage,
-    PartitionDescription, PartitionReplicas, ProducerDescription, Quarantine, QuorumMember,
-    Reassignment, RegisteredBroker, ReplicaLog, Replicas, ShardDescription, TopicDescription,
-    TopicListing, TopicReplicas, TopicSelector, TransactionDescription, TransactionFilter,
+    CreatedTopic, DeleteUntil, Disk, Drain, Election, ElectionKind, FetchedBatches,
+    GroupDescription, GroupKind, GroupMember, GroupState, HistogramBucket, ListedGroup,
+    ListedTransaction, Metric, MetricHistogram, MorePartitions, MoveResult, NewTopic, OffsetQuery,
+    PartitionDamage, PartitionDescription, PartitionReplicas, ProducerDescription, Quarantine,
+    QuorumMember, Reassignment, RegisteredBroker, ReplicaLog, Replicas, ShardDescription,
+    TopicDescription, TopicListing, TopicReplicas, TopicSelector, TransactionDescription,
+    TransactionFilter,
 };
 #[doc(hidden)]
 pub use config::ConfigReader;

@@ -3,8 +3,9 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use corelog_protocol::native::{
-    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, OffsetQuery,
+    DecodeError, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, OffsetQuery,
 };
 use corelog_protocol::{IsolationLevel, LeaderEpoch, Offset, Timestamp};
 
@@ -89,7 +90,10 @@ impl LeaderOperation for OffsetsAt {
         }
     }
 
-    fn partition_results(response: ListOffsetsResponse) -> Vec<PartitionResult<Self::Found>> {
+    fn partition_results(
+        response: ListOffsetsResponse,
+        _payload: &Bytes,
+    ) -> Result<Vec<PartitionResult<Self::Found>>, DecodeError> {
         let answered = response
             .partitions
             .into_iter()
@@ -103,7 +107,7 @@ impl LeaderOperation for OffsetsAt {
                     (ListedOffset { offset, timestamp }, reply.leader_epoch)
                 }),
             });
-        answered.collect()
+        Ok(answered.collect())
     }
 }
 

@@ -9,7 +9,7 @@ use corelog_protocol::record::BatchView;
 
 /// Must see the batches of one fetch response in order. Each response lists all aborted
 /// transactions that overlap it, so no state carries over.
-pub(super) struct BatchFilter {
+pub(crate) struct BatchFilter {
     /// Aborted transactions that start after the batches seen so far, earliest last.
     ahead: Vec<AbortedTransaction>,
     /// The producers whose aborted transaction has begun, and whose marker is still to come.
@@ -17,7 +17,7 @@ pub(super) struct BatchFilter {
 }
 
 impl BatchFilter {
-    pub(super) fn new(mut aborted: Vec<AbortedTransaction>) -> Self {
+    pub(crate) fn new(mut aborted: Vec<AbortedTransaction>) -> Self {
         aborted.sort_unstable_by_key(|transaction| Reverse(transaction.first_offset));
         Self {
             ahead: aborted,
@@ -26,7 +26,7 @@ impl BatchFilter {
     }
 
     /// Whether to skip the next batch. Idempotent for the same batch.
-    pub(super) fn skips(&mut self, batch: &BatchView<'_>) -> bool {
+    pub(crate) fn skips(&mut self, batch: &BatchView<'_>) -> bool {
         let producer = batch.producer_id().filter(|_| batch.is_transactional());
         let Some(producer) = producer else {
             return batch.is_control();

@@ -364,15 +364,15 @@ fn as_signed(bytes: u64) -> i64 {
 }
 
 /// The valid prefix of a partition's fetched bytes.
-struct ValidatedBatches {
-    bytes: usize,
-    next_offset: Offset,
+pub(crate) struct ValidatedBatches {
+    pub(crate) bytes: usize,
+    pub(crate) next_offset: Offset,
     epoch: Option<LeaderEpoch>,
-    corruption: Option<String>,
+    pub(crate) corruption: Option<String>,
 }
 
 /// Validates batch headers, offset order and, optionally, CRCs.
-fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> ValidatedBatches {
+pub(crate) fn check_batches(bytes: &Bytes, from: Offset, check_crcs: bool) -> ValidatedBatches {
     let mut checked = ValidatedBatches {
         bytes: 0,
         next_offset: from,

@@ -26,6 +26,8 @@ use tokio::time::Instant;
 pub use assignment::SeekTo;
 pub(crate) use assignment::{Beginning, Progress};
 pub use batch::ConsumerBatch;
+pub(crate) use batch_filter::BatchFilter;
+pub(crate) use fetcher::check_batches;
 
 use crate::cluster::Cluster;
 use crate::config::{ClientConfig, ConsumerSettings};
