@@ -100,15 +100,18 @@ impl Admin {
     /// No broker responds within `default.api.timeout.ms`.
     pub async fn answering_brokers(&self) -> Result<Vec<BrokerId>, AdminError> {
         let brokers = self.describe_cluster().await?.brokers;
-        let asking = brokers
-            .iter()
-            .map(|broker| self.cluster.is_responsive(broker.id));
+        let asking = brokers.iter().map(|broker| self.is_responsive(broker.id));
         let responses = join_all(asking).await;
         let answering = brokers
             .iter()
             .zip(responses)
             .filter(|(_, responses)| *responses);
         Ok(answering.map(|(broker, _)| broker.id).collect())
+    }
+
+    pub(super) async fn is_responsive(&self, broker: BrokerId) -> bool {
+        let probe = self.cluster.is_responsive(broker);
+        tokio::time::timeout(self.settings.api_timeout, probe).await == Ok(true)
     }
 
     /// Promotes a node that has joined the cluster to a voter.

@@ -127,7 +127,17 @@ impl Admin {
             with_logs: true,
         };
         let live = replicas.brokers.iter().filter(|it| !it.fenced);
-        let live: Vec<BrokerId> = live.map(|it| it.id).collect();
+        let mut live: Vec<BrokerId> = live.map(|it| it.id).collect();
+        // The response omits the brokers without Describe on the cluster.
+        if replicas.brokers.is_empty() {
+            live.extend(
+                self.describe_cluster()
+                    .await?
+                    .brokers
+                    .iter()
+                    .map(|it| it.id),
+            );
+        }
         self.cluster.discover_brokers(live.clone()).await;
         let responses = join_all(live.iter().map(|id| self.ask_for_replicas(*id, &request))).await;
         let places = replicas.topics.iter().enumerate();
@@ -169,13 +179,17 @@ impl Admin {
         broker: BrokerId,
         request: &DescribeReplicasRequest,
     ) -> Option<ReplicasWithDamage> {
-        if !self.cluster.is_responsive(broker).await {
+        if !self.is_responsive(broker).await {
             return None;
         }
-        let answer = OneBroker(broker)
-            .ask(&self.cluster, request, &mut false)
-            .await;
-        answer
+        let asking = async {
+            OneBroker(broker)
+                .ask(&self.cluster, request, &mut false)
+                .await
+        };
+        tokio::time::timeout(self.settings.api_timeout, asking)
+            .await
+            .ok()?
             .inspect_err(|error| debug!(%broker, %error, "a broker does not describe its replicas"))
             .ok()
     }
