@@ -59,7 +59,7 @@ async fn carry_out(
 }
 
 #[derive(Serialize)]
-struct Setting {
+pub(crate) struct Setting {
     name: String,
     value: String,
     source: &'static str,

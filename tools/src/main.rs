@@ -29,6 +29,7 @@ mod output;
 mod produce;
 mod quota;
 mod replicas;
+mod shell;
 mod streams;
 mod table;
 mod topic;

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
-use corelog_client::{Admin, BrokerId, PartitionReplicas, ReplicaLog, Replicas};
+use corelog_client::{Admin, BrokerId, Offset, PartitionReplicas, ReplicaLog, Replicas};
 use indicatif::HumanBytes;
 
 use crate::output;
@@ -163,6 +163,11 @@ pub(crate) fn named<'a>(partitions: impl IntoIterator<Item = Partition<'a>>) -> 
     }
 }
 
+/// Zero if `end` is lower, as it may be when it was read first.
+pub(crate) fn records_between(start: Offset, end: Offset) -> u64 {
+    u64::try_from(end.get().saturating_sub(start.get())).unwrap_or(0)
+}
+
 pub(crate) fn ids(brokers: &[BrokerId]) -> Vec<i32> {
     brokers.iter().map(|broker| broker.get()).collect()
 }
@@ -226,6 +231,14 @@ impl<'a> Partition<'a> {
 
     pub(crate) fn log_of(self, broker: BrokerId) -> Option<&'a ReplicaLog> {
         self.state.logs.iter().find(|log| log.broker == broker)
+    }
+
+    /// The committed records that a replica lacks: all of them, if it has reported no log.
+    pub(crate) fn lag_of(self, broker: BrokerId) -> Option<u64> {
+        let leader = self.log_of(self.state.leader?)?;
+        let start = leader.log_start_offset;
+        let end = self.log_of(broker).map_or(start, |own| own.log_end_offset);
+        Some(records_between(end.max(start), leader.high_watermark))
     }
 
     /// The bytes that a new replica must copy.

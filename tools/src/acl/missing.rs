@@ -17,6 +17,7 @@ use serde_json::Value;
 use super::arguments::check_effective;
 use crate::args::Format;
 use crate::output;
+use crate::shell::{is_quotable, quoted};
 
 /// A longer line is no audit event.
 const LINE_BYTES_MAX: u64 = 64 << 10;
@@ -117,8 +118,8 @@ fn command(acl: &Acl, denied_by: Option<&str>) -> String {
         return format!("# `{}` overrides: {shown}", Printable(denial));
     }
     // The audit log ends a name that it has cut short with an ellipsis.
-    let is_ordinary = shown == acl.to_string()
-        && !shown.contains(['*', '\'', '\\', '…'])
+    let is_ordinary = is_quotable(&acl.to_string())
+        && !shown.contains(['*', '…'])
         && check_effective(acl).is_ok()
         && SecurityChange::CreateAcl(acl.clone()).validate().is_ok();
     if !is_ordinary {
@@ -134,17 +135,6 @@ fn command(acl: &Acl, denied_by: Option<&str>) -> String {
         quoted(principal),
         acl.operation
     )
-}
-
-/// `word` has no quote or backslash, on which shells disagree.
-fn quoted(word: &str) -> String {
-    match word
-        .chars()
-        .all(|it| it.is_ascii_alphanumeric() || "-_.:".contains(it))
-    {
-        true => word.to_owned(),
-        false => format!("'{word}'"),
-    }
 }
 
 #[cfg(test)]

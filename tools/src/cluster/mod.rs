@@ -1,7 +1,7 @@
 //! `corelog cluster`: runs a local cluster, describes a cluster, changes its quorum and finalizes
 //! upgrades.
 
-mod describe;
+pub(crate) mod describe;
 mod recover;
 mod start;
 mod upgrade;

@@ -17,6 +17,7 @@ use crate::args::Format;
 use crate::cluster::AWAY;
 use crate::existing;
 use crate::output::{self, TextWriter};
+use crate::replicas::records_between;
 use crate::table::Table;
 
 /// Maximum number of groups queried concurrently.
@@ -182,18 +183,17 @@ impl Progress {
         end: Option<Offset>,
         owner: Option<&str>,
     ) -> Self {
-        let offset = committed.map(|committed| committed.offset.get());
-        let end = end.map(Offset::get);
+        let offset = committed.map(|committed| committed.offset);
         Self {
             topic: partition.topic.to_string(),
             partition: partition.partition.get(),
-            committed: offset,
+            committed: offset.map(Offset::get),
             leader_epoch: committed.and_then(|it| it.leader_epoch).map(|it| it.get()),
             metadata: committed.map(|it| it.metadata.clone()),
-            end,
+            end: end.map(Offset::get),
             lag: offset
                 .zip(end)
-                .map(|(offset, end)| u64::try_from(end - offset).unwrap_or(0)),
+                .map(|(offset, end)| records_between(offset, end)),
             member_id: owner.map(str::to_owned),
         }
     }

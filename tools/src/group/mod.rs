@@ -2,7 +2,7 @@
 
 pub(crate) mod arguments;
 mod describe;
-mod reset;
+pub(crate) mod reset;
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -51,14 +51,14 @@ async fn carry_out(
     }
 }
 
-fn state_name(state: GroupState) -> &'static str {
+pub(crate) fn state_name(state: GroupState) -> &'static str {
     STATES
         .iter()
         .find_map(|(name, named)| (*named == state).then_some(*name))
         .unwrap_or_else(|| unreachable!("every state has a name"))
 }
 
-fn kind_name(kind: GroupKind) -> &'static str {
+pub(crate) fn kind_name(kind: GroupKind) -> &'static str {
     match kind {
         GroupKind::Consumer => "consumer",
         GroupKind::Classic => "classic",
@@ -66,7 +66,7 @@ fn kind_name(kind: GroupKind) -> &'static str {
 }
 
 /// The topic whose leaders are the coordinators.
-const CONSUMER_OFFSETS: &str = "__consumer_offsets";
+pub(crate) const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 
 #[derive(Serialize)]
 struct Listed {

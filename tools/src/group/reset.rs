@@ -29,13 +29,13 @@ struct Plan<'a> {
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Reset {
+pub(crate) struct Reset {
     topic: String,
-    partition: i32,
+    pub(crate) partition: i32,
     /// The current committed offset.
-    committed: Option<i64>,
+    pub(crate) committed: Option<i64>,
     /// The new offset.
-    offset: i64,
+    pub(crate) offset: i64,
     /// Whether the requested offset was outside the log.
     clamped: bool,
 }
@@ -55,30 +55,14 @@ pub(super) async fn run(
             count(members, "member")
         );
     }
-    let committed = admin.group_offsets(group).await?;
-    let partitions = partitions_of(admin, group, &arguments.of, &committed).await?;
-    let target = arguments.to.target();
-    let bounds = Bounds::ask(admin, &partitions, target).await?;
-    let mut offsets = Vec::with_capacity(partitions.len());
-    for partition in &partitions {
-        let committed = committed.get(partition).map(|committed| committed.offset);
-        let wanted = bounds.wanted(partition, target, committed)?;
-        let offset = bounds.clamp(partition, wanted);
-        offsets.push(Reset {
-            topic: partition.topic.to_string(),
-            partition: partition.partition.get(),
-            committed: committed.map(Offset::get),
-            offset: offset.get(),
-            clamped: offset.get() != wanted,
-        });
-    }
+    let mut offsets = plan(admin, group, &arguments.of, arguments.to.target()).await?;
     let mut failures = Vec::new();
     if arguments.execute {
-        let wanted: BTreeMap<TopicPartition, CommittedOffset> = partitions
-            .into_iter()
-            .zip(&offsets)
-            .map(|(partition, reset)| (partition, CommittedOffset::from(Offset::new(reset.offset))))
-            .collect();
+        let wanted = BTreeMap::from_iter(offsets.iter().map(|reset| {
+            let index = PartitionIndex::new(reset.partition);
+            let offset = CommittedOffset::from(Offset::new(reset.offset));
+            (TopicPartition::new(reset.topic.as_str(), index), offset)
+        }));
         let outcomes = admin.alter_group_offsets(group, &wanted).await?;
         // Both are in the order of the partitions.
         let mut done = wanted.keys().map(|partition| match &outcomes[partition] {
@@ -98,6 +82,32 @@ pub(super) async fn run(
     };
     let code = existing::report(admin, &failures, format).await;
     output::finish(plan.print(members.unwrap_or(0), format), code)
+}
+
+/// The offsets that a reset would commit, sorted by partition.
+pub(crate) async fn plan(
+    admin: &Admin,
+    group: &str,
+    scope: &ResetScope,
+    target: Target,
+) -> anyhow::Result<Vec<Reset>> {
+    let committed = admin.group_offsets(group).await?;
+    let partitions = partitions_of(admin, group, scope, &committed).await?;
+    let bounds = Bounds::ask(admin, &partitions, target).await?;
+    let mut offsets = Vec::with_capacity(partitions.len());
+    for partition in &partitions {
+        let committed = committed.get(partition).map(|committed| committed.offset);
+        let wanted = bounds.wanted(partition, target, committed)?;
+        let offset = bounds.clamp(partition, wanted);
+        offsets.push(Reset {
+            topic: partition.topic.to_string(),
+            partition: partition.partition.get(),
+            committed: committed.map(Offset::get),
+            offset: offset.get(),
+            clamped: offset.get() != wanted,
+        });
+    }
+    Ok(offsets)
 }
 
 impl Plan<'_> {
@@ -144,7 +154,7 @@ fn count(number: usize, what: &str) -> String {
 }
 
 /// How many members a group has; `None` if there is no such group.
-async fn members_of(admin: &Admin, group: &str) -> anyhow::Result<Option<usize>> {
+pub(crate) async fn members_of(admin: &Admin, group: &str) -> anyhow::Result<Option<usize>> {
     let described = admin.describe_groups(&[group]).await;
     match described.into_iter().next() {
         Some(Ok(group)) => Ok(Some(group.members.len())),

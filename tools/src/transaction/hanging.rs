@@ -27,22 +27,7 @@ pub(super) async fn run(
         [] => all_partitions(admin).await?,
         scopes => partitions_of(admin, scopes).await?,
     };
-    let (mut open, mut failures) = find(admin, &partitions).await?;
-    open.retain(|(_, producer)| producer.open_since.is_some());
-    let known = known_transactions(admin, &open).await?;
-    open.retain(|found| !known.iter().any(|transaction| will_end(transaction, found)));
-
-    let again: BTreeSet<_> = open
-        .iter()
-        .map(|(partition, _)| partition.clone())
-        .collect();
-    let (now, failed_now) = find(admin, &Vec::from_iter(again)).await?;
-    failures.extend(failed_now);
-    open.retain(|(partition, before)| {
-        let mut there = now.iter().filter(|(of, _)| of == partition);
-        there.any(|(_, producer)| producer.open_since == before.open_since)
-    });
-
+    let (open, failures) = find_hanging(admin, &partitions).await?;
     let code = existing::report(admin, &failures, format).await;
     let rows: Vec<Row> = open.iter().map(Row::from).collect();
     let printed = output::print(format, &rows, |out| {
@@ -66,7 +51,30 @@ pub(super) async fn run(
     output::finish(printed, code)
 }
 
-async fn all_partitions(admin: &Admin) -> Result<Vec<TopicPartition>, AdminError> {
+/// Returns the producers whose transactions hang, and the per-partition errors.
+pub(crate) async fn find_hanging(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+) -> Result<(Vec<PartitionProducer>, Vec<AdminError>), AdminError> {
+    let (mut open, mut failures) = find(admin, partitions).await?;
+    open.retain(|(_, producer)| producer.open_since.is_some());
+    let known = known_transactions(admin, &open).await?;
+    open.retain(|found| !known.iter().any(|transaction| will_end(transaction, found)));
+
+    let again: BTreeSet<_> = open
+        .iter()
+        .map(|(partition, _)| partition.clone())
+        .collect();
+    let (now, failed_now) = find(admin, &Vec::from_iter(again)).await?;
+    failures.extend(failed_now);
+    open.retain(|(partition, before)| {
+        let mut there = now.iter().filter(|(of, _)| of == partition);
+        there.any(|(_, producer)| producer.open_since == before.open_since)
+    });
+    Ok((open, failures))
+}
+
+pub(crate) async fn all_partitions(admin: &Admin) -> Result<Vec<TopicPartition>, AdminError> {
     let mut partitions = Vec::new();
     for topic in admin.list_topics().await? {
         let indexes = (0..).take(topic.partitions).map(PartitionIndex::new);

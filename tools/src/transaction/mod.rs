@@ -2,7 +2,7 @@
 
 mod abort;
 pub(crate) mod arguments;
-mod hanging;
+pub(crate) mod hanging;
 mod producers;
 
 use std::process::ExitCode;
@@ -49,7 +49,7 @@ async fn carry_out(
     }
 }
 
-fn state_name(state: TransactionState) -> &'static str {
+pub(crate) fn state_name(state: TransactionState) -> &'static str {
     STATES
         .iter()
         .find_map(|(name, named)| (*named == state).then_some(*name))

@@ -13,9 +13,19 @@ const NAMED: usize = 8;
 const SILENT_MS: u64 = 3_000;
 
 #[derive(Serialize)]
-pub(super) struct Finding {
-    pub(super) what: String,
-    pub(super) remedy: String,
+pub(crate) struct Finding {
+    #[serde(skip)]
+    pub(crate) severity: Severity,
+    pub(crate) what: String,
+    pub(crate) remedy: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Severity {
+    Problem,
+    /// Planned work, or a state that does no harm yet.
+    Notice,
 }
 
 /// Returns the findings, most severe first.
@@ -70,6 +80,7 @@ fn quorum(overview: &Overview) -> Option<Finding> {
         Some(_) => return None,
     };
     Some(Finding {
+        severity: Severity::Problem,
         what,
         remedy: remedy.to_owned(),
     })
@@ -108,6 +119,7 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
     };
     if broker.state == State::Unreachable {
         return Finding {
+severity: Severity::Problem,
             what: format!("broker {id} does not respond at {address}; {partitions}"),
             remedy: "start it again on its data directory; if it runs, this machine cannot reach that address"
                 .to_owned(),
@@ -122,6 +134,7 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
         }
     };
     Finding {
+        severity: Severity::Problem,
         what: format!("broker {id} at {address} is fenced; {partitions}"),
         remedy: format!(
             "start it again on its data directory; if that is lost, {remove}. If it runs and stays fenced, it cannot rejoin: \
@@ -133,6 +146,7 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
 fn member_fault(member: &Member) -> Option<Finding> {
     let trouble = member.trouble.as_ref()?;
     Some(Finding {
+severity: Severity::Problem,
         what: format!("broker {} runs, but cannot serve: {trouble}", member.id),
         remedy: "look at its log, its `/ready` and its disk; until that is over, a partition takes records only if another replica can lead it"
             .to_owned(),

@@ -11,7 +11,7 @@ use corelog_client::{Admin, OffsetQuery, TopicPartition};
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
-use super::findings::{Finding, is_away};
+use super::findings::{Finding, Severity, is_away};
 use super::{Overview, State, survey};
 use crate::admin::connect;
 use crate::args::Global;
@@ -197,6 +197,7 @@ fn finding(not_served: &[NotServed]) -> Option<Finding> {
         more => format!(" and {more} more"),
     };
     Some(Finding {
+        severity: Severity::Problem,
         what: format!("partitions whose leader does not serve: {named}{more}; the first: {error}"),
         remedy: "`corelog topic describe` names their leaders, whose logs and `/health` say why"
             .to_owned(),

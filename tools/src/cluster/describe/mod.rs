@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use corelog_client::{
-    Admin, AdminError, BrokerId, ClusterStatus, ErrorCode, QuorumMember, RegisteredBroker,
-    Replicas, RequestError, TopicDescription, TopicPartition,
+    Admin, AdminError, BrokerId, ClusterStatus, ErrorCode, PartitionIndex, QuorumMember,
+    RegisteredBroker, Replicas, RequestError, ShardId, TopicDescription, TopicPartition,
 };
 use serde::Serialize;
 
@@ -19,12 +19,13 @@ use crate::admin::{connect, watched};
 use crate::args::{Format, Global};
 use crate::{output, replicas};
 use findings::Finding;
+pub(crate) use findings::Severity;
 
 #[derive(Default, Serialize)]
-struct Overview {
+pub(crate) struct Overview {
     cluster_id: String,
-    controller: Option<i32>,
-    brokers: Vec<Broker>,
+    pub(crate) controller: Option<i32>,
+    pub(crate) brokers: Vec<Broker>,
     topics: usize,
     partitions: usize,
     /// Total size of the leaders' logs.
@@ -35,49 +36,49 @@ struct Overview {
     partitions_below_minimum: usize,
     partitions_on_the_move: usize,
     /// `None` if all brokers are too old to report it.
-    feature_level: Option<u16>,
-    quorum: Quorum,
+    pub(crate) feature_level: Option<u16>,
+    pub(crate) quorum: Quorum,
     /// The partitions that have no leader, or one that cannot be reached or cannot open its log.
     offline: Vec<Offline>,
-    findings: Vec<Finding>,
+    pub(crate) findings: Vec<Finding>,
     /// The partitions that some broker says it leads.
     #[serde(skip)]
     with_leader: Vec<TopicPartition>,
 }
 
 #[derive(Serialize)]
-struct Broker {
-    id: i32,
+pub(crate) struct Broker {
+    pub(crate) id: i32,
     host: String,
     port: u16,
-    state: State,
+    pub(crate) state: State,
     rack: Option<String>,
     version: Option<String>,
     /// Partitions that it leads, and bytes of their logs.
     leaders: usize,
     size_bytes: u64,
-    shards: Vec<Shard>,
+    pub(crate) shards: Vec<Shard>,
     #[serde(flatten)]
-    copies: ReplicaStats,
+    pub(crate) copies: ReplicaStats,
 }
 
 /// Stats of a broker's leader and follower replicas.
 #[derive(Default, Serialize)]
-struct ReplicaStats {
+pub(crate) struct ReplicaStats {
     draining: bool,
     replicas: usize,
     replicas_not_in_sync: usize,
     /// Committed records that its replicas lack, if it answers.
-    lag_records: Option<u64>,
-    disk_bytes: Option<u64>,
-    disk_free_bytes: Option<u64>,
+    pub(crate) lag_records: Option<u64>,
+    pub(crate) disk_bytes: Option<u64>,
+    pub(crate) disk_free_bytes: Option<u64>,
     /// Directories in its `quarantine` that stay until an operator removes them.
     quarantined_folders: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum State {
+pub(crate) enum State {
     Live,
     /// Fenced by the controller.
     Fenced,
@@ -87,24 +88,24 @@ enum State {
 
 /// The partitions led by one shard.
 #[derive(Clone, Default, Serialize)]
-struct Shard {
+pub(crate) struct Shard {
     shard: u16,
     partitions: usize,
     size_bytes: u64,
 }
 
 #[derive(Default, Serialize)]
-struct Quorum {
+pub(crate) struct Quorum {
     seen_by: i32,
     term: u64,
     committed: u64,
-    members: Vec<Member>,
+    pub(crate) members: Vec<Member>,
 }
 
 #[derive(Serialize)]
-struct Member {
-    id: i32,
-    voter: bool,
+pub(crate) struct Member {
+    pub(crate) id: i32,
+    pub(crate) voter: bool,
     address: Option<String>,
     /// Entries of the metadata log.
     holds: Option<u64>,
@@ -118,6 +119,28 @@ struct Offline {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
+}
+
+/// What the overview counts of one partition.
+struct Placement<'a> {
+    topic: &'a str,
+    index: PartitionIndex,
+    /// `None` also if the leader does not respond.
+    leader: Option<(BrokerId, ShardId)>,
+    replicas: &'a [BrokerId],
+    in_sync: usize,
+    size_bytes: u64,
+}
+
+fn placements(topic: &TopicDescription) -> impl Iterator<Item = Placement<'_>> {
+    topic.partitions.iter().map(|it| Placement {
+        topic: &topic.name,
+        index: it.index,
+        leader: it.leader.map(|broker| (broker, it.leader_shard)),
+        replicas: &it.replicas,
+        in_sync: it.in_sync_replicas.len(),
+        size_bytes: it.size_bytes,
+    })
 }
 
 pub(super) async fn run(global: &Global) -> anyhow::Result<ExitCode> {
@@ -141,9 +164,9 @@ async fn survey(admin: &Admin) -> anyhow::Result<Overview> {
         admin.describe_replica_logs(None)
     );
     // Skip topics that were deleted in the meantime.
-    let described = described?.into_iter().flatten();
-    let answering: Vec<i32> = answering?.into_iter().map(|id| id.get()).collect();
-    let mut overview = Overview::new(status, &answering, described);
+    let described: Vec<_> = described?.into_iter().flatten().collect();
+    let partitions = described.iter().flat_map(placements);
+    let mut overview = Overview::new(status, &answering?, described.len(), partitions);
     match replicas {
         Ok(replicas) => overview.add(&replicas),
         Err(AdminError::Request(RequestError::Broker {
@@ -156,12 +179,37 @@ async fn survey(admin: &Admin) -> anyhow::Result<Overview> {
 }
 
 impl Overview {
-    fn new(
+    /// Needs no DescribeTopics, whose response has every setting of every topic. `replicas` names
+    /// no shards, so a broker's partitions all count for its shard 0.
+    pub(crate) fn of_replicas(
         status: ClusterStatus,
-        answering: &[i32],
-        topics: impl Iterator<Item = TopicDescription>,
+        answering: &[BrokerId],
+        replicas: &Replicas,
+    ) -> Self {
+        let partitions = replicas::partitions(replicas).map(|it| {
+            let leader = it.state.leader.filter(|it| answering.contains(it));
+            Placement {
+                topic: it.topic,
+                index: it.state.index,
+                leader: leader.map(|broker| (broker, ShardId::default())),
+                replicas: &it.state.replicas,
+                in_sync: it.state.in_sync.len(),
+                size_bytes: it.size_bytes(),
+            }
+        });
+        let mut overview = Self::new(status, answering, replicas.topics.len(), partitions);
+        overview.add(replicas);
+        overview
+    }
+
+    fn new<'a>(
+        status: ClusterStatus,
+        answering: &[BrokerId],
+        topics: usize,
+        partitions: impl Iterator<Item = Placement<'a>>,
     ) -> Self {
         let mut overview = Self {
+            topics,
             cluster_id: status.cluster_id,
             controller: status.controller.map(|broker| broker.get()),
             quorum: Quorum {
@@ -172,7 +220,7 @@ impl Overview {
             },
             ..Self::default()
         };
-        let mut led = overview.count(topics);
+        let mut led = overview.count(partitions);
         for broker in status.brokers {
             let broker = Broker::new(broker, answering, &overview.quorum, &mut led);
             overview.brokers.push(broker);
@@ -231,34 +279,31 @@ impl Overview {
     }
 
     /// Counts the partitions, and returns the leader counts per broker and shard.
-    fn count(
+    fn count<'a>(
         &mut self,
-        topics: impl Iterator<Item = TopicDescription>,
+        partitions: impl Iterator<Item = Placement<'a>>,
     ) -> BTreeMap<(i32, u16), Shard> {
         let mut led: BTreeMap<(i32, u16), Shard> = BTreeMap::new();
-        for topic in topics {
-            self.topics += 1;
-            for partition in topic.partitions {
-                self.partitions += 1;
-                self.size_bytes += partition.size_bytes;
-                let in_sync = partition.in_sync_replicas.len();
-                self.partitions_not_in_sync += usize::from(in_sync < partition.replicas.len());
-                let Some(leader) = partition.leader else {
-                    self.partitions_without_leader += 1;
-                    self.offline.push(Offline {
-                        topic: topic.name.clone(),
-                        partition: partition.index.get(),
-                        replicas: partition.replicas.iter().map(|it| it.get()).collect(),
-                    });
-                    continue;
-                };
-                let named = TopicPartition::new(topic.name.as_str(), partition.index);
-                self.with_leader.push(named);
-                let place = (leader.get(), partition.leader_shard.get());
-                let shard = led.entry(place).or_default();
-                shard.partitions += 1;
-                shard.size_bytes += partition.size_bytes;
-            }
+        for partition in partitions {
+            self.partitions += 1;
+            self.size_bytes += partition.size_bytes;
+            self.partitions_not_in_sync +=
+                usize::from(partition.in_sync < partition.replicas.len());
+            let Some((leader, shard)) = partition.leader else {
+                self.partitions_without_leader += 1;
+                self.offline.push(Offline {
+                    topic: partition.topic.to_owned(),
+                    partition: partition.index.get(),
+                    replicas: partition.replicas.iter().map(|it| it.get()).collect(),
+                });
+                continue;
+            };
+            let named = TopicPartition::new(partition.topic, partition.index);
+            self.with_leader.push(named);
+            let place = (leader.get(), shard.get());
+            let shard = led.entry(place).or_default();
+            shard.partitions += 1;
+            shard.size_bytes += partition.size_bytes;
         }
         led
     }
@@ -267,7 +312,7 @@ impl Overview {
 impl Broker {
     fn new(
         broker: RegisteredBroker,
-        answering: &[i32],
+        answering: &[BrokerId],
         quorum: &Quorum,
         led: &mut BTreeMap<(i32, u16), Shard>,
     ) -> Self {
@@ -282,7 +327,7 @@ impl Broker {
             id,
             host: broker.host,
             port: broker.port,
-            state: match (broker.fenced, answering.contains(&id)) {
+            state: match (broker.fenced, answering.contains(&broker.id)) {
                 (true, _) => State::Fenced,
                 (false, true) => State::Live,
                 (false, false) => State::Unreachable,
@@ -307,13 +352,7 @@ impl ReplicaStats {
         let behind = held.clone().filter(|it| !it.state.in_sync.contains(&id));
         // Brokers are queried at different times. An ISR member has all committed records, whatever
         // offset it reported.
-        let lags = behind.clone().filter_map(|it| {
-            let leader = it.log_of(it.state.leader?)?;
-            let end = it
-                .log_of(id)
-                .map_or(leader.log_start_offset, |own| own.log_end_offset);
-            u64::try_from(leader.high_watermark.get() - end.max(leader.log_start_offset).get()).ok()
-        });
+        let lags = behind.clone().filter_map(|it| it.lag_of(id));
         let disk = replicas.disks.get(&id);
         Self {
             draining: replicas.brokers.iter().any(|it| it.id == id && it.draining),

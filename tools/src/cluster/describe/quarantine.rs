@@ -2,7 +2,7 @@
 
 use corelog_client::{BrokerId, Quarantine, Replicas};
 
-use super::findings::Finding;
+use super::findings::{Finding, Severity};
 
 /// Maximum number of directories listed in a finding.
 const NAMED: usize = 8;
@@ -20,6 +20,7 @@ fn finding(broker: BrokerId, quarantine: &Quarantine) -> Finding {
         more => format!("{} and {more} more", named.join(", ")),
     };
     Finding {
+        severity: Severity::Problem,
         what: format!(
             "broker {broker} keeps directories in quarantine that may hold the last copy of acknowledged records: {directories}"
         ),
@@ -41,7 +42,7 @@ mod tests {
         quarantine.path = "/data/quarantine".to_owned();
         quarantine.folders = (0..10).map(|it| format!("orders-{it}.1.cut")).collect();
         quarantine.count = 120;
-        let Finding { what, remedy } = finding(BrokerId::new(2), &quarantine);
+        let Finding { what, remedy, .. } = finding(BrokerId::new(2), &quarantine);
         assert!(what.starts_with("broker 2 keeps"), "{what}");
         assert!(what.ends_with("orders-7.1.cut and 112 more"), "{what}");
         assert!(

@@ -2,7 +2,7 @@
 
 use corelog_client::{BrokerId, Replicas};
 
-use super::findings::Finding;
+use super::findings::{Finding, Severity};
 use crate::cluster::listed;
 use crate::replicas::{Partition, moves_left, named, partitions};
 
@@ -100,7 +100,7 @@ pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding>
                 "refuse produces at acks=all while any of their brokers is stopped",
                 remedy.to_owned(),
             )
-        }),
+        }).map(notice),
         about(
             replicas,
             |it| it.state.recovering_since.is_some(),
@@ -119,7 +119,7 @@ pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding>
                 let remedy = "that takes a moment; if it lasts, the successor does not keep up with the leader";
                 ("wait for their leader to hand over", remedy.to_owned())
             },
-        ),
+        ).map(notice),
     ];
     let others = [
         moves(replicas),
@@ -128,6 +128,13 @@ pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding>
         upgrade(replicas),
     ];
     of_partitions.into_iter().chain(others).flatten().collect()
+}
+
+fn notice(finding: Finding) -> Finding {
+    Finding {
+        severity: Severity::Notice,
+        ..finding
+    }
 }
 
 /// Builds a finding for the matching partitions. `explain` returns the problem and the remedy.
@@ -140,7 +147,11 @@ fn about<'a>(
     (!found.is_empty()).then(|| {
         let (what, remedy) = explain(&found);
         let what = format!("partitions that {what}: {}", named(found));
-        Finding { what, remedy }
+        Finding {
+            severity: Severity::Problem,
+            what,
+            remedy,
+        }
     })
 }
 
@@ -183,6 +194,7 @@ fn catch_up(found: &[Partition<'_>], absent: &[BrokerId]) -> String {
 
 fn moves(replicas: &Replicas) -> Option<Finding> {
     Some(Finding {
+severity: Severity::Notice,
         what: moves_left(partitions(replicas))?,
         remedy: "`corelog topic reassign` lists them, with --watch it waits for them, and with --cancel gives them up".to_owned(),
     })
@@ -193,6 +205,7 @@ fn throttle(replicas: &Replicas) -> Option<Finding> {
     let idle = throttled.filter(|topic| topic.partitions.iter().all(|it| it.adding.is_empty()));
     let topics = distinct(idle.map(|topic| &topic.name))?;
     Some(Finding {
+        severity: Severity::Notice,
         what: format!(
             "topics that are throttled although nothing moves, so that their replicas catch up slowly: {topics}"
         ),
@@ -209,6 +222,7 @@ fn drained(replicas: &Replicas) -> Option<Finding> {
             .map(|it| it.id),
     )?;
     Some(Finding {
+        severity: Severity::Notice,
         what: format!("brokers that are drained, and lead only what no other can: {drained}"),
         remedy: "`corelog broker undrain ID` ends that".to_owned(),
     })
@@ -217,6 +231,7 @@ fn drained(replicas: &Replicas) -> Option<Finding> {
 fn upgrade(replicas: &Replicas) -> Option<Finding> {
     let (level, known) = (replicas.feature_level, replicas.highest_feature_level());
     (level < known).then(|| Finding {
+        severity: Severity::Notice,
         what: format!(
             "the cluster is at feature level {level}, and all its brokers know level {known}"
         ),
