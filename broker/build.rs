@@ -78,7 +78,9 @@ fn sources() -> Vec<String> {
         .iter()
         .filter(|name| used.contains(&format!("corelog-{name}.workspace")));
     let used = used.map(|name| format!("../{name}/src"));
+    let page = Path::new("console").exists().then(|| "console".to_owned());
     used.chain(broker_crates())
+        .chain(page)
         .chain(["src".to_owned(), "Cargo.toml".to_owned()])
         .collect()
 }

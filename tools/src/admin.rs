@@ -10,7 +10,7 @@ use corelog_client::{Admin, ConnectError};
 use crate::args::Global;
 use crate::output;
 
-const SETTING: &str = "default.api.timeout.ms";
+pub(crate) const API_TIMEOUT: &str = "default.api.timeout.ms";
 
 /// Timeout for the first connection to a broker.
 const FOUND_WITHIN_MS: u64 = 5_000;
@@ -25,9 +25,9 @@ const DONE_WITHIN: Duration = Duration::from_secs(600);
 
 /// Connects an admin client. Timeouts set on the command line take precedence.
 pub(crate) async fn connect(global: &Global) -> Result<Admin, ConnectError> {
-    let config = global.config(&[(SETTING, FOUND_WITHIN_MS.to_string())]);
+    let config = global.config(&[(API_TIMEOUT, FOUND_WITHIN_MS.to_string())]);
     let admin = Admin::new(&config).await?;
-    Ok(match global.sets(SETTING) {
+    Ok(match global.sets(API_TIMEOUT) {
         true => admin,
         false => admin.with_timeouts(RESPONSE_TIMEOUT, DONE_WITHIN),
     })

@@ -12,6 +12,7 @@ use crate::broker::BrokerCommand;
 use crate::cert::CertCommand;
 use crate::cluster::ClusterCommand;
 use crate::connection::ConnectionArguments;
+use crate::console::ConsoleArguments;
 use crate::consume::arguments::ConsumeArguments;
 use crate::group::arguments::GroupCommand;
 use crate::log::arguments::LogCommand;
@@ -45,7 +46,7 @@ pub(crate) struct UsageError(pub(crate) String);
 #[derive(Debug, Args)]
 pub(crate) struct Global {
     #[command(flatten)]
-    connection: ConnectionArguments,
+    pub(crate) connection: ConnectionArguments,
     /// The settings of `connection`, after [`load`](Self::load).
     #[arg(skip)]
     loaded: ClientConfig,
@@ -171,6 +172,12 @@ pub(crate) enum Command {
     /// Records are ordered within a partition. Ctrl-C exits. With --group, it joins a consumer
     /// group and commits the offsets of the records it has printed.
     Consume(ConsumeArguments),
+    /// Serve a web page that shows the cluster, until Ctrl-C.
+    ///
+    /// The page shows problems, brokers, topics, records, groups, transactions and shards, with the
+    /// rights of this command's user. It changes nothing. Its history begins when this command
+    /// starts.
+    Console(ConsoleArguments),
     /// Dump, verify and repair Corelog or Kafka log files without a broker.
     Log {
         #[command(subcommand)]

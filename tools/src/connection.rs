@@ -37,6 +37,24 @@ pub(crate) struct ConnectionArguments {
 }
 
 impl ConnectionArguments {
+    /// The arguments that connect another command to the same cluster, from any directory.
+    pub(crate) fn words(&self) -> Vec<String> {
+        let absolute = |path: &Option<PathBuf>| {
+            let path = path.as_ref()?;
+            let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+            Some(path.display().to_string())
+        };
+        let options = [
+            ("-b", self.brokers.clone()),
+            ("--client-config", absolute(&self.client_config)),
+            ("--local", absolute(&self.local)),
+        ];
+        let given = options
+            .into_iter()
+            .filter_map(|(name, value)| Some([name.to_owned(), value?]));
+        given.flatten().collect()
+    }
+
     pub(crate) fn load(&self) -> anyhow::Result<ClientConfig> {
         if let Some(data_dir) = &self.local {
             return local(data_dir);

@@ -13,6 +13,7 @@ mod cluster;
 mod config;
 mod confirmation;
 mod connection;
+mod console;
 mod consume;
 mod doctor;
 mod escapes;
@@ -115,6 +116,7 @@ fn run(cli: &mut Cli) -> anyhow::Result<ExitCode> {
             Command::Quota { command } => quota::run(command, &cli.global).await,
             Command::Produce(arguments) => produce::run(arguments, &cli.global).await,
             Command::Consume(arguments) => consume::run(arguments, &cli.global).await,
+            Command::Console(arguments) => console::run(arguments, &cli.global).await,
             Command::Doctor(_)
             | Command::Cert { .. }
             | Command::Log { .. }

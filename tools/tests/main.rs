@@ -8,6 +8,7 @@ mod broker_configs;
 mod cluster;
 mod cluster_recover;
 mod commands;
+mod console;
 mod groups;
 mod harness;
 mod lines_survive_a_kill;

@@ -16,11 +16,11 @@ use crate::harness::corelog;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Cluster {
-    fn admin_file(&self) -> &str {
+    pub(super) fn admin_file(&self) -> &str {
         self.told["client_config"].as_str().unwrap()
     }
 
-    fn config(&self, file: impl AsRef<Path>) -> ClientConfig {
+    pub(super) fn config(&self, file: impl AsRef<Path>) -> ClientConfig {
         let servers = self.told["native"].as_str().unwrap();
         ClientConfig::from_file(file)
             .unwrap()

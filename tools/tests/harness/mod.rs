@@ -6,6 +6,7 @@
 
 #[path = "../../../broker/tests/harness/broker_process.rs"]
 mod broker_process;
+pub(crate) mod console;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -264,6 +264,7 @@ impl Running {
             )?;
             writeln!(out, "the same for Java:    {}", security.file(JAVA_FILE))?;
         }
+        writeln!(out, "then, for a web page: corelog console")?;
         writeln!(out, "Ctrl-C stops them")
     }
 

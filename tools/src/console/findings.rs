@@ -1,0 +1,286 @@
+//! The findings of `corelog cluster describe`, and those that need several samples. No I/O.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use corelog_client::{BrokerId, GroupState, ShardId};
+use indicatif::{HumanCount, HumanDuration};
+use serde::Serialize;
+
+use super::commands::Commands;
+use super::history::{Figure, History, Subject};
+use super::sample::groups::Group;
+use super::sample::reassignments::Reassignments;
+use super::sample::shards::Shard;
+use super::sample::trend::ms_to_zero;
+use super::sample::{DiskUsage, Sample, disk_of};
+use crate::cluster::describe::Severity;
+
+/// Per kind of finding. The screen that it links to lists all.
+const MAX_PER_KIND: usize = 5;
+const FULL_DISK_SHARE: f64 = 0.9;
+const DISK_FULL_WITHIN_MS: u64 = 3_600_000;
+/// A disk's growth is taken over this many samples, so that it includes deletions by retention.
+const DISK_SAMPLES: usize = 180;
+/// How long a disk must be watched, a transaction stay open, or a reassignment stall.
+const LASTING_MS: i64 = 60_000;
+const SLOW_FLUSH_MS: f32 = 100.0;
+const SLOW_FLUSH_SAMPLES: usize = 3;
+
+#[derive(Serialize)]
+pub(super) struct Finding {
+    severity: Severity,
+    what: String,
+    /// The page shows what is in backticks as a command, so no name that a client chose goes here.
+    remedy: String,
+    command: Option<String>,
+    /// The screen with the details, and the group or broker on it.
+    screen: &'static str,
+    subject: Option<String>,
+}
+
+/// Returns the findings, most severe first.
+pub(super) fn of(sample: &Sample, history: &History, commands: &Commands) -> Vec<Finding> {
+    let described = sample.cluster.iter().flat_map(|it| &it.findings);
+    let described = described.map(|it| Finding {
+        severity: it.severity,
+        ..Finding::problem("brokers", it.what.clone(), &it.remedy)
+    });
+    let shards = sample.shards.iter().flatten();
+    let unwritable = shards
+        .clone()
+        .filter_map(|(id, shard)| cannot_write(*id, shard.as_ref().ok()?));
+    let slow = shards.filter_map(|(id, _)| slow_flushes(*id, history));
+    let disks = sample
+        .brokers()
+        .filter_map(|it| filling_disk(BrokerId::new(it.id), disk_of(it)?, history));
+    let mut groups = Vec::from_iter(&sample.groups.by_name);
+    groups.sort_by_key(|(_, it)| (it.state == Some(GroupState::Empty), Reverse(it.lag)));
+    let groups = groups
+        .into_iter()
+        .filter_map(|(name, it)| growing_lag(name, it, sample.at));
+    let transactions = sample.transactions.described.iter();
+    let transactions = transactions.filter_map(|it| {
+        long_transaction(
+            &it.transactional_id,
+            sample.at - it.started?.get(),
+            commands,
+        )
+    });
+    let mut findings: Vec<Finding> = described
+        .chain(unwritable.take(MAX_PER_KIND))
+        .chain(disks.take(MAX_PER_KIND))
+        .chain(stalled_reassignments(&sample.reassignments, sample.at))
+        .chain(slow.take(MAX_PER_KIND))
+        .chain(transactions.take(MAX_PER_KIND))
+        .chain(groups.take(MAX_PER_KIND))
+        .collect();
+    findings.sort_by_key(|it| it.severity);
+    findings
+}
+
+impl Finding {
+    fn problem(screen: &'static str, what: String, remedy: &str) -> Self {
+        Self {
+            severity: Severity::Problem,
+            what,
+            remedy: remedy.to_owned(),
+            command: None,
+            screen,
+            subject: None,
+        }
+    }
+
+    fn about(self, subject: impl ToString) -> Self {
+        let subject = Some(subject.to_string());
+        Self { subject, ..self }
+    }
+}
+
+fn duration(millis: u64) -> HumanDuration {
+    HumanDuration(Duration::from_millis(millis))
+}
+
+const FREE_SPACE: &str = "lower `retention.bytes` or `retention.ms` of the largest topics, enlarge \
+    the disk, or move replicas away with `corelog topic reassign`";
+
+fn cannot_write((broker, id): (BrokerId, ShardId), shard: &Shard) -> Option<Finding> {
+    let (cause, remedy) = match &shard.failure {
+        Some(failure) => (failure.as_str(), "check its disk, then restart the broker"),
+        None if shard.disk_full => ("its disk is full", FREE_SPACE),
+        None => return None,
+    };
+    let what = format!("core {id} of broker {broker} cannot write: {cause}");
+    Some(Finding::problem("shards", what, remedy).about(broker))
+}
+
+fn slow_flushes((broker, id): (BrokerId, ShardId), history: &History) -> Option<Finding> {
+    let subject = Subject::Shard(broker, id);
+    let recent = history.recent(&subject, Figure::FlushP99Ms, SLOW_FLUSH_SAMPLES);
+    let mut slow = recent
+        .iter()
+        .filter_map(|it| it.1)
+        .filter(|it| *it >= SLOW_FLUSH_MS);
+    let p99 = slow.nth(SLOW_FLUSH_SAMPLES - 1)?;
+    let what = format!("core {id} of broker {broker} has slow fsyncs: p99 is {p99:.0} ms");
+    let remedy = "produces at durability sync wait for these fsyncs: look for other load on its \
+        disk, and for a limit on the volume's IOPS";
+    Some(Finding::problem("shards", what, remedy).about(broker))
+}
+
+fn filling_disk(broker: BrokerId, disk: DiskUsage, history: &History) -> Option<Finding> {
+    let used = history.recent(
+        &Subject::Broker(broker),
+        Figure::DiskUsedBytes,
+        DISK_SAMPLES,
+    );
+    let mut free = used
+        .into_iter()
+        .filter_map(|(at, used)| Some((at, (disk.total - f64::from(used?)) as u64)));
+    let full_in = free
+        .next()
+        .zip(free.next_back())
+        .filter(|(first, last)| last.0 - first.0 >= LASTING_MS)
+        .and_then(|(first, last)| ms_to_zero(first, last))
+        .filter(|it| *it <= DISK_FULL_WITHIN_MS);
+    let share = disk.used / disk.total;
+    let forecast = match full_in {
+        Some(millis) => format!(", and fills up in {} at this rate", duration(millis)),
+        None if share >= FULL_DISK_SHARE => String::new(),
+        None => return None,
+    };
+    let percent = share * 100.0;
+    let what = format!("the disk of broker {broker} is {percent:.0} % full{forecast}");
+    Some(Finding::problem("brokers", what, FREE_SPACE).about(broker))
+}
+
+fn stalled_reassignments(reassignments: &Reassignments, now: i64) -> Option<Finding> {
+    let mut stalled = reassignments
+        .iter()
+        .filter(|(_, it)| now - it.progressed_at >= LASTING_MS);
+    let (first, _) = stalled.next()?;
+    let more = match stalled.count() {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let what = format!("reassignments without progress for over a minute: {first}{more}");
+    let remedy = "check that the new replicas' brokers run, and that the throttle is above the \
+        produce rate; `corelog topic reassign --cancel` gives up";
+    Some(Finding::problem("brokers", what, remedy))
+}
+
+fn long_transaction(id: &str, age_ms: i64, commands: &Commands) -> Option<Finding> {
+    let age = (age_ms >= LASTING_MS).then(|| duration(age_ms.unsigned_abs()))?;
+    let what = format!("transaction {id} has been open for {age}");
+    let remedy = "it blocks read_committed consumers until it ends or times out; if its producer \
+        is gone, abort it";
+    Some(Finding {
+        command: commands.abort_transaction(id),
+        ..Finding::problem("transactions", what, remedy)
+    })
+}
+
+fn growing_lag(name: &str, group: &Group, now: i64) -> Option<Finding> {
+    let age = duration(now.abs_diff(group.trend.growing_since()?));
+    let lag = HumanCount(group.lag?);
+    let what =
+        format!("group {name} falls behind: its lag is {lag}, and has grown for at least {age}");
+    let (severity, remedy) = match group.state {
+        Some(GroupState::Empty) => (
+            Severity::Notice,
+            "it has no members: start its consumers, or remove it with `corelog group delete`",
+        ),
+        _ => (
+            Severity::Problem,
+            "if a few partitions lag, check their members; if all do, add members",
+        ),
+    };
+    Some(Finding {
+        severity,
+        ..Finding::problem("group", what, remedy).about(name)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_client::{PartitionIndex, ShardDescription, TopicPartition};
+
+    use super::*;
+
+    const BROKER: BrokerId = BrokerId::new(2);
+    const SHARD: (BrokerId, ShardId) = (BROKER, ShardId::new(0));
+
+    /// One value a minute.
+    fn history(subject: &Subject, figure: Figure, values: &[f64]) -> History {
+        let mut history = History::default();
+        for (minute, value) in (0..).zip(values) {
+            let point = (subject.clone(), vec![(figure, Some(*value))]);
+            history.record(minute * 60_000, vec![point]);
+        }
+        history
+    }
+
+    fn what(finding: Option<Finding>) -> String {
+        finding.map(|it| it.what).unwrap_or_default()
+    }
+
+    #[test]
+    fn a_disk_is_reported_if_it_is_nearly_full_or_soon_will_be() {
+        let found = |before, used| {
+            let past = history(
+                &Subject::Broker(BROKER),
+                Figure::DiskUsedBytes,
+                &[before, used],
+            );
+            what(filling_disk(BROKER, DiskUsage { used, total: 1e3 }, &past))
+        };
+        assert_eq!(found(499.0, 500.0), "");
+        assert!(found(450.0, 500.0).contains("50 % full, and fills up in 10 minutes"));
+        assert!(found(950.0, 920.0).ends_with("92 % full"));
+    }
+
+    #[test]
+    fn only_lasting_slow_flushes_are_reported() {
+        let subject = Subject::Shard(SHARD.0, SHARD.1);
+        let found =
+            |p99s: [f64; 3]| slow_flushes(SHARD, &history(&subject, Figure::FlushP99Ms, &p99s));
+        assert_eq!(what(found([300.0, 2.0, 300.0])), "");
+        assert!(what(found([300.0, 200.0, 150.0])).ends_with("150 ms"));
+    }
+
+    #[test]
+    fn a_shard_that_cannot_write_is_reported_with_the_cause() {
+        let mut shard = Shard::new(ShardDescription::default(), None, 0.0);
+        assert_eq!(what(cannot_write(SHARD, &shard)), "");
+        shard.disk_full = true;
+        assert!(what(cannot_write(SHARD, &shard)).ends_with("disk is full"));
+        shard.failure = Some("EIO".to_owned());
+        assert!(what(cannot_write(SHARD, &shard)).ends_with("EIO"));
+    }
+
+    #[test]
+    fn transactions_and_stalled_reassignments_are_reported_after_a_minute() {
+        let partition = TopicPartition::new("orders", PartitionIndex::ZERO);
+        let moves = Reassignments::from([(partition, Default::default())]);
+        for (age, is_reported) in [(-70_000, false), (59_000, false), (60_000, true)] {
+            let transaction = long_transaction("a", age, &Commands::default());
+            assert_eq!(transaction.is_some(), is_reported);
+            assert_eq!(stalled_reassignments(&moves, age).is_some(), is_reported);
+        }
+    }
+
+    #[test]
+    fn a_group_is_reported_until_it_catches_up() {
+        let mut group = Group::default();
+        (0..=12).for_each(|it| {
+            group
+                .trend
+                .record(it * 10_000, it.unsigned_abs() * 100, true)
+        });
+        group.lag = Some(1200);
+        let found = what(growing_lag("billing", &group, 120_000));
+        assert!(found.ends_with("1,200, and has grown for at least 2 minutes"));
+        group.trend.record(130_000, 0, false);
+        assert_eq!(what(growing_lag("billing", &group, 130_000)), "");
+    }
+}

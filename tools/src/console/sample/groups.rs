@@ -1,0 +1,233 @@
+//! The lag of groups. Each group needs its own OffsetFetch, so in a large cluster they take turns,
+//! and keep their figures in between.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::future::ready;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use corelog_client::{
+    Admin, AdminError, CommittedOffset, GroupKind, GroupState, Offset, TopicPartition,
+};
+use futures_util::{StreamExt, stream};
+
+use super::topics::{self, Topics};
+use super::trend::{PastEnds, Trend};
+use crate::console::CALL_TIMEOUT;
+use crate::console::error::ApiError;
+use crate::group::CONSUMER_OFFSETS;
+use crate::replicas::records_between;
+
+/// On average over an interval.
+const GROUPS_PER_SECOND: f64 = 100.0;
+const CONCURRENT_GROUPS: usize = 16;
+
+#[derive(Default)]
+pub(crate) struct Groups {
+    pub(crate) by_name: BTreeMap<Arc<str>, Group>,
+    /// The groups with offsets in each topic, furthest behind first.
+    pub(crate) by_topic: HashMap<Arc<str>, Vec<Reader>>,
+    /// Why groups may be missing.
+    pub(crate) error: Option<ApiError>,
+}
+
+pub(crate) struct Reader {
+    pub(crate) group: Arc<str>,
+    pub(crate) lag: Option<u64>,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Group {
+    pub(crate) kind: Option<GroupKind>,
+    pub(crate) state: Option<GroupState>,
+    /// Sorted by partition.
+    pub(crate) positions: Arc<[Position]>,
+    /// Over the partitions with a committed offset; `None` if there is none.
+    pub(crate) lag: Option<u64>,
+    pub(crate) trend: Trend,
+    pub(crate) error: Option<String>,
+    fetched_at: Option<Instant>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Position {
+    pub(crate) partition: TopicPartition,
+    pub(crate) committed: Option<Offset>,
+    /// The high watermark in the round that fetched `committed`.
+    pub(crate) end: Option<Offset>,
+    past_ends: PastEnds,
+}
+
+type Committed = Result<BTreeMap<TopicPartition, CommittedOffset>, AdminError>;
+
+pub(super) struct Fetched {
+    groups: Groups,
+    offsets: Vec<(Arc<str>, Committed)>,
+}
+
+pub(super) async fn fetch(admin: &Admin, previous: Option<&Groups>, interval: Duration) -> Fetched {
+    let groups = list(admin, previous).await;
+    let start = Instant::now();
+    let offsets = stream::iter(groups.due(interval))
+        .take_while(|_| ready(start.elapsed() < CALL_TIMEOUT))
+        .map(async |name| (Arc::clone(&name), admin.group_offsets(&name).await))
+        .buffer_unordered(CONCURRENT_GROUPS)
+        .collect()
+        .await;
+    Fetched { groups, offsets }
+}
+
+async fn list(admin: &Admin, previous: Option<&Groups>) -> Groups {
+    let mut known = previous.map(|it| it.by_name.clone()).unwrap_or_default();
+    let mut groups = Groups::default();
+    match admin.list_groups().await {
+        Ok(listed) => {
+            for listed in listed {
+                let mut group = known.remove(listed.group.as_str()).unwrap_or_default();
+                (group.kind, group.state) = (Some(listed.kind), Some(listed.state));
+                groups.by_name.insert(listed.group.into(), group);
+            }
+        }
+        // One silent broker fails the listing, but the other coordinators still respond.
+        Err(error) => {
+            known.values_mut().for_each(|it| it.state = None);
+            (groups.by_name, groups.error) = (known, Some(error.into()));
+        }
+    }
+    groups
+}
+
+impl Fetched {
+    pub(super) fn with_lag(self, topics: &Topics, at: i64) -> Groups {
+        let mut groups = self.groups;
+        for (name, committed) in self.offsets {
+            groups
+                .by_name
+                .entry(name)
+                .or_default()
+                .update(committed, topics, at);
+        }
+        for (name, group) in &groups.by_name {
+            for (topic, lag) in group.lag_by_topic() {
+                let group = Arc::clone(name);
+                let readers = groups.by_topic.entry(Arc::clone(topic)).or_default();
+                readers.push(Reader { group, lag });
+            }
+        }
+        for readers in groups.by_topic.values_mut() {
+            readers.sort_by_key(|it| Reverse(it.lag));
+        }
+        if topics
+            .get(CONSUMER_OFFSETS)
+            .is_some_and(|it| it.offline > 0)
+        {
+            let message = "a group coordinator is offline, so its groups are not listed";
+            groups.error.get_or_insert(ApiError::unavailable(message));
+        }
+        groups
+    }
+}
+
+impl Groups {
+    /// The groups to fetch in one round: those that have waited longest.
+    fn due(&self, interval: Duration) -> Vec<Arc<str>> {
+        let mut due = Vec::from_iter(&self.by_name);
+        due.sort_by_key(|(_, group)| group.fetched_at);
+        due.truncate((GROUPS_PER_SECOND * interval.as_secs_f64()) as usize);
+        due.into_iter().map(|(name, _)| Arc::clone(name)).collect()
+    }
+}
+
+impl Group {
+    fn update(&mut self, committed: Committed, topics: &Topics, at: i64) {
+        self.fetched_at = Some(Instant::now());
+        self.error = committed.as_ref().err().map(ToString::to_string);
+        let mut positions: Vec<Position> = match committed {
+            Ok(committed) => committed
+                .into_iter()
+                .filter_map(|(partition, it)| Position::new(partition, Some(it.offset), topics))
+                .collect(),
+            Err(_) => self
+                .positions
+                .iter()
+                .filter_map(|it| Position::new(it.partition.clone(), None, topics))
+                .collect(),
+        };
+        let mut is_overdue = false;
+        for position in &mut positions {
+            if let Some(before) = self.position(&position.partition) {
+                position.past_ends = before.past_ends;
+            }
+            if let Some((committed, end)) = position.committed.zip(position.end) {
+                position.past_ends.push(end.get());
+                is_overdue |= position.past_ends.is_overdue(committed.get());
+            }
+        }
+        self.positions = positions.into();
+        self.lag = total_lag(&self.positions).filter(|_| !self.positions.is_empty());
+        if let Some(lag) = self.lag {
+            self.trend.record(at, lag, is_overdue);
+        }
+    }
+
+    pub(crate) fn lag_by_topic(&self) -> impl Iterator<Item = (&Arc<str>, Option<u64>)> {
+        self.positions
+            .chunk_by(|one, next| one.partition.topic == next.partition.topic)
+            .map(|positions| (&positions[0].partition.topic, total_lag(positions)))
+    }
+
+    pub(crate) fn position(&self, partition: &TopicPartition) -> Option<&Position> {
+        let found = self
+            .positions
+            .binary_search_by_key(&partition, |it| &it.partition);
+        self.positions.get(found.ok()?)
+    }
+}
+
+fn total_lag(positions: &[Position]) -> Option<u64> {
+    positions
+        .iter()
+        .try_fold(0_u64, |total, it| Some(total.saturating_add(it.lag()?)))
+}
+
+impl Position {
+    /// `None` if the partition was deleted.
+    pub(crate) fn new(
+        partition: TopicPartition,
+        committed: Option<Offset>,
+        topics: &Topics,
+    ) -> Option<Self> {
+        let log = topics::find(topics, &partition)?.log;
+        Some(Self {
+            partition,
+            committed,
+            end: log.map(|it| it.high_watermark),
+            past_ends: PastEnds::default(),
+        })
+    }
+
+    pub(crate) fn lag(&self) -> Option<u64> {
+        Some(records_between(self.committed?, self.end?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_beyond_the_rate_take_turns() {
+        let mut groups = Groups::default();
+        groups
+            .by_name
+            .extend((0..250).map(|it| (it.to_string().into(), Group::default())));
+        for waiting in [150, 50, 0] {
+            let due = groups.due(Duration::from_secs(1)).into_iter();
+            let offsets = due.map(|name| (name, Ok(BTreeMap::new()))).collect();
+            groups = Fetched { groups, offsets }.with_lag(&Topics::new(), 0);
+            let unfetched = groups.by_name.values().filter(|it| it.fetched_at.is_none());
+            assert_eq!(unfetched.count(), waiting);
+        }
+    }
+}

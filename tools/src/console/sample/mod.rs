@@ -1,0 +1,150 @@
+//! The cluster at one moment, with the rates since the previous sample.
+//!
+//! What no broker has reported is `None`, never zero. Only the topics are required: every other
+//! part fails alone, as it does when the user lacks a right.
+
+pub(super) mod groups;
+pub(super) mod reassignments;
+pub(super) mod shards;
+pub(super) mod topics;
+pub(super) mod transactions;
+pub(super) mod trend;
+
+use std::time::{Duration, Instant};
+
+use corelog_client::{Admin, AdminError, BrokerId, Replicas};
+
+use super::error::ApiError;
+use super::history::{Figure, Point, Subject};
+use crate::cluster::describe::{Broker, Overview, State};
+use groups::Groups;
+use reassignments::Reassignments;
+use shards::Shards;
+use topics::Topics;
+use transactions::Transactions;
+
+pub(super) struct Sample {
+    /// Milliseconds since 1970.
+    pub(super) at: i64,
+    instant: Instant,
+    pub(super) replicas: Replicas,
+    pub(super) topics: Topics,
+    pub(super) reassignments: Reassignments,
+    pub(super) groups: Groups,
+    pub(super) cluster: Result<Overview, ApiError>,
+    pub(super) shards: Result<Shards, ApiError>,
+    pub(super) transactions: Transactions,
+}
+
+pub(super) fn now() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
+
+impl Sample {
+    pub(super) async fn take(
+        admin: &Admin,
+        previous: Option<&Self>,
+        interval: Duration,
+    ) -> Result<Self, AdminError> {
+        // Taken first: healthy brokers respond at once, however long a silent one delays the round.
+        let (at, instant) = (now(), Instant::now());
+        let seconds = previous.map_or(0.0, |it| (instant - it.instant).as_secs_f64());
+        let (replicas, cluster, shards, groups, transactions) = tokio::join!(
+            admin.describe_replica_logs(None),
+            async { tokio::try_join!(admin.cluster_status(), admin.answering_brokers()) },
+            admin.describe_shards(),
+            groups::fetch(admin, previous.map(|it| &it.groups), interval),
+            transactions::fetch(admin, previous.map(|it| &it.transactions)),
+        );
+        let replicas = replicas?;
+        let topics = topics::of(&replicas, previous.map(|it| &it.topics), seconds);
+        let cluster =
+            cluster.map(|(status, answering)| Overview::of_replicas(status, &answering, &replicas));
+        let previous_shards = previous.and_then(|it| it.shards.as_ref().ok());
+        Ok(Self {
+            at,
+            instant,
+            reassignments: reassignments::of(&replicas, previous.map(|it| &it.reassignments), at),
+            groups: groups.with_lag(&topics, at),
+            cluster: cluster.map_err(ApiError::from),
+            shards: shards
+                .map_err(ApiError::from)
+                .and_then(|it| shards::of(it, previous_shards, seconds)),
+            transactions,
+            topics,
+            replicas,
+        })
+    }
+
+    /// False while any broker is silent, because the listings ask all of them.
+    pub(super) fn has_all_coordinators(&self) -> bool {
+        self.groups.error.is_none() && self.transactions.error.is_none()
+    }
+
+    pub(super) fn brokers(&self) -> impl Iterator<Item = &Broker> {
+        self.cluster.iter().flat_map(|it| &it.brokers)
+    }
+
+    /// Records per second into all topics except the internal ones.
+    pub(super) fn rate(&self) -> Option<f64> {
+        topics::total_rate(self.external_partitions())
+    }
+
+    /// The part of [`rate`](Self::rate) that a broker leads.
+    pub(super) fn rate_of(&self, broker: &Broker) -> Option<f64> {
+        let leader = Some(BrokerId::new(broker.id));
+        let led = self.external_partitions().filter(|it| it.leader == leader);
+        topics::total_rate(led).filter(|_| broker.state == State::Live)
+    }
+
+    fn external_partitions(&self) -> impl Iterator<Item = &topics::Partition> {
+        let external = self.topics.values().filter(|it| !it.internal);
+        external.flat_map(|it| &it.partitions)
+    }
+
+    /// What the history keeps of this sample.
+    pub(super) fn points(&self) -> Vec<Point> {
+        let float = |value: Option<u64>| value.map(|it| it as f64);
+        let mut points = vec![(Subject::Cluster, vec![(Figure::Rate, self.rate())])];
+        for broker in self.brokers() {
+            let figures = vec![
+                (Figure::Rate, self.rate_of(broker)),
+                (Figure::DiskUsedBytes, disk_of(broker).map(|it| it.used)),
+                (Figure::LagRecords, float(broker.copies.lag_records)),
+            ];
+            points.push((Subject::Broker(BrokerId::new(broker.id)), figures));
+        }
+        for (&(broker, id), shard) in self.shards.iter().flatten() {
+            if let Ok(shard) = shard {
+                points.push((Subject::Shard(broker, id), shard.figures()));
+            }
+        }
+        for (name, topic) in &self.topics {
+            let figures = vec![
+                (Figure::Rate, topic.rate),
+                (Figure::SizeBytes, float(topic.size_bytes)),
+            ];
+            points.push((Subject::Topic(name.clone()), figures));
+        }
+        for (name, group) in &self.groups.by_name {
+            let figures = vec![(Figure::Lag, float(group.lag))];
+            points.push((Subject::Group(name.clone()), figures));
+        }
+        points
+    }
+}
+
+/// In bytes.
+#[derive(Clone, Copy)]
+pub(super) struct DiskUsage {
+    pub(super) used: f64,
+    pub(super) total: f64,
+}
+
+pub(super) fn disk_of(broker: &Broker) -> Option<DiskUsage> {
+    let total = broker.copies.disk_bytes.filter(|it| *it > 0)?;
+    Some(DiskUsage {
+        used: total.saturating_sub(broker.copies.disk_free_bytes?) as f64,
+        total: total as f64,
+    })
+}
