@@ -1,5 +1,5 @@
 //! Serves the page, `tools/console`. Its files are embedded, but a debug build prefers those of the
-//! checkout, or of `CORELOG_CONSOLE_DIR`, so that an edit needs only a reload.
+//! checkout, so that an edit needs only a reload.
 
 use std::path::Path;
 
@@ -18,7 +18,48 @@ macro_rules! assets {
     };
 }
 
-const ASSETS: &[(&str, &[u8])] = assets![];
+const ASSETS: &[(&str, &[u8])] = assets![
+    "api.js",
+    "app.js",
+    "icon.svg",
+    "index.html",
+    "keys.js",
+    "look.css",
+    "parts/chart.js",
+    "parts/controls.js",
+    "parts/numbers.js",
+    "parts/parts.css",
+    "parts/replicas.js",
+    "parts/table.js",
+    "parts/text.js",
+    "parts/time.js",
+    "records/bytes.js",
+    "records/detail.js",
+    "records/list.js",
+    "records/records.css",
+    "records/status.js",
+    "records/stream.js",
+    "records/tab.js",
+    "resources.js",
+    "route.js",
+    "screens/brokers.js",
+    "screens/cores.js",
+    "screens/group.js",
+    "screens/groups.js",
+    "screens/overview.js",
+    "screens/reset.js",
+    "screens/topic.js",
+    "screens/topics.js",
+    "screens/transactions.js",
+    "token.js",
+    "vendor/lit-html/directive-helpers.js",
+    "vendor/lit-html/directive.js",
+    "vendor/lit-html/directives/repeat.js",
+    "vendor/lit-html/lit-html.js",
+    "vendor/uplot/uPlot.iife.min.js",
+    "vendor/uplot/uPlot.min.css",
+    "view.js",
+];
 
 pub(super) async fn serve(uri: Uri) -> Result<impl IntoResponse, ApiError> {
     let name = match uri.path().trim_start_matches('/') {
@@ -55,8 +96,7 @@ fn edited(name: &str) -> Option<Bytes> {
     if !cfg!(debug_assertions) {
         return None;
     }
-    let dir = std::env::var_os("CORELOG_CONSOLE_DIR").unwrap_or_else(|| SOURCE_DIR.into());
-    Some(std::fs::read(Path::new(&dir).join(name)).ok()?.into())
+    Some(std::fs::read(Path::new(SOURCE_DIR).join(name)).ok()?.into())
 }
 
 #[cfg(test)]
