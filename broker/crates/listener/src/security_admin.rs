@@ -115,7 +115,7 @@ impl SecurityAdmin {
         }
         let count = changes.len();
         let validate_only = execution == Execution::ValidateOnly;
-        let audit = (!validate_only).then(|| {
+        let mut audit = (!validate_only).then(|| {
             let descriptions: Vec<String> = changes.iter().map(ToString::to_string).collect();
             self.access.begin_change(descriptions)
         });
@@ -124,15 +124,20 @@ impl SecurityAdmin {
             atomic: execution == Execution::Atomic,
             validate_only,
         });
+        let outcome = self.access.router().send_to_controller(command).await;
+        if let Err(error) = &outcome
+            && let Some(audit) = audit.take()
+        {
+            audit.fail(error);
+        }
         let rejection = |error: TopicError| ApiError::new(error.code, error.message);
-        let results: Vec<ChangeResult> =
-            match self.access.router().send_to_controller(command).await {
-                Ok(Outcome::Security(results)) => results
-                    .into_iter()
-                    .map(|it| it.map_err(rejection))
-                    .collect(),
-                other => vec![Err(wrong_outcome(other)); count],
-            };
+        let results: Vec<ChangeResult> = match outcome {
+            Ok(Outcome::Security(results)) => results
+                .into_iter()
+                .map(|it| it.map_err(rejection))
+                .collect(),
+            other => vec![Err(wrong_outcome(other)); count],
+        };
         if let Some(audit) = audit {
             audit.end(results.iter().map(error_code));
             for acl in results.iter().flatten().flatten() {

@@ -28,6 +28,16 @@ impl PendingChange<'_> {
     pub(crate) fn end_all(self, outcome: ErrorCode) {
         self.end(std::iter::repeat(outcome));
     }
+
+    /// Audits a failure only if nothing can have changed.
+    pub(crate) fn fail(self, error: &ControllerError) {
+        if matches!(
+            error,
+            ControllerError::NoController | ControllerError::Refused { .. }
+        ) {
+            self.end_all(error.code());
+        }
+    }
 }
 
 impl Drop for PendingChange<'_> {
@@ -112,8 +122,7 @@ impl Access {
         match &result {
             Ok(outcome) if is_itemized => pending.end(error_codes(outcome)),
             Ok(_) => pending.end_all(ErrorCode::None),
-            Err(ControllerError::Unanswered) => drop(pending),
-            Err(error) => pending.end_all(error.code()),
+            Err(error) => pending.fail(error),
         }
         result
     }

@@ -50,12 +50,10 @@ impl Access {
         let verb = if change.votes { "add" } else { "remove" };
         let pending = self.begin_change(vec![format!("{verb} voter {}", change.broker)]);
         let result = self.router().change_voters(change).await;
-        pending.end_all(
-            result
-                .as_ref()
-                .err()
-                .map_or(ErrorCode::None, ControllerError::code),
-        );
+        match &result {
+            Ok(()) => pending.end_all(ErrorCode::None),
+            Err(error) => pending.fail(error),
+        }
         result
     }
 
