@@ -53,7 +53,6 @@ fn kafka_metadata(fixture: &Enforcing, name: Option<&str>, topic_id: TopicId) ->
 fn no_response_reveals_a_topic_that_the_client_may_not_describe() {
     let (fixture, mut client, [public, secret]) = two_topics();
     let described: DescribeTopicsResponse = client.ask(&DescribeTopicsRequest::default());
-    assert_eq!(described.topics[0].configs, []);
     let replicas: DescribeReplicasResponse = client.ask(&DescribeReplicasRequest::default());
     assert_eq!((replicas.brokers.len(), replicas.disk_bytes), (0, None));
     let offsets: OffsetFetchResponse = client.ask(&OffsetFetchRequest {
@@ -222,4 +221,15 @@ fn allow_everyone_opens_only_the_resources_without_acls() {
         ErrorCode::None
     );
     assert_eq!(client.topic("secret").error, DENIED);
+}
+
+#[test]
+fn without_describe_configs_only_a_reader_sees_a_config_and_only_that_of_tombstones() {
+    let (fixture, mut client, _) = two_topics();
+    for (operation, expected) in [(Read, &["delete.retention.ms"][..]), (Describe, &[])] {
+        fixture.set_acls(&[allow(operation, Topic, "public")]);
+        let described: DescribeTopicsResponse = client.ask(&DescribeTopicsRequest::default());
+        let names = described.topics[0].configs.iter().map(|it| &*it.name);
+        assert_eq!(Vec::from_iter(names), expected);
+    }
 }

@@ -72,12 +72,19 @@ async fn describe(access: &Access, image: &MetadataImage, topic: &TopicImage) ->
         name: topic.name.to_string(),
         id: topic.id,
         internal: topic.internal,
-        configs: match access.may(Operation::DescribeConfigs, ResourceType::Topic, &topic.name) {
-            true => configs(image, topic),
-            false => Vec::new(),
-        },
+        configs: visible_configs(access, image, topic),
         partitions,
     }
+}
+
+/// A reader learns how long tombstones last: it cannot otherwise tell whether it has missed one.
+fn visible_configs(access: &Access, image: &MetadataImage, topic: &TopicImage) -> Vec<ConfigEntry> {
+    let allowed = access.operations(ResourceType::Topic, &topic.name);
+    let mut configs = configs(image, topic);
+    if !allowed.contains(Operation::DescribeConfigs) {
+        configs.retain(|it| it.name == "delete.retention.ms" && allowed.contains(Operation::Read));
+    }
+    configs
 }
 
 /// Offsets are zero where the partition could not be asked: another broker leads it, it is being
