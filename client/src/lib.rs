@@ -75,7 +75,7 @@
 //! | remedy | when | action |
 //! |---|---|---|
 //! | [`Abort`](Remedy::Abort) | a record was not written, the transaction timed out, or input partitions were reassigned | abort, rewind the consumer, and redo the work |
-//! | [`Discard`](Remedy::Discard) | a record is too large or invalid | abort, and do not resend that record |
+//! | [`Discard`](Remedy::Discard) | a record is too large or invalid, or access is denied | abort, and do not resend that record |
 //! | [`Commit`](Remedy::Commit) | an earlier `commit` has not completed | call `commit` |
 //! | [`GoOn`](Remedy::GoOn) | `abort` found the transaction committed | begin the next one |
 //! | [`Retry`](Remedy::Retry) | no response within `delivery.timeout.ms`; a commit may have succeeded | repeat the call |

@@ -191,13 +191,7 @@ impl RequestError {
     pub(crate) fn is_access_denied(&self) -> bool {
         match self {
             Self::Connection(error) => error.is_access_denied(),
-            Self::Broker { code, .. } => matches!(
-                code,
-                ErrorCode::TopicAuthorizationFailed
-                    | ErrorCode::GroupAuthorizationFailed
-                    | ErrorCode::ClusterAuthorizationFailed
-                    | ErrorCode::TransactionalIdAuthorizationFailed
-            ),
+            Self::Broker { code, .. } => super::is_authorization_failure(*code),
         }
     }
 

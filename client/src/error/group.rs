@@ -99,6 +99,16 @@ pub enum GroupError {
 }
 
 impl GroupError {
+    pub(super) fn is_access_denied(&self) -> bool {
+        match self {
+            Self::Refused { code, .. } | Self::Partition { code, .. } => {
+                super::is_authorization_failure(*code)
+            }
+            Self::Request(error) => error.is_access_denied(),
+            _ => false,
+        }
+    }
+
     /// Whether the same call may succeed later.
     #[must_use]
     pub fn is_retriable(&self) -> bool {

@@ -28,3 +28,13 @@ pub(crate) fn message_or_default(code: ErrorCode, message: Option<impl fmt::Disp
         None => code.message().to_owned(),
     }
 }
+
+fn is_authorization_failure(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed
+    )
+}

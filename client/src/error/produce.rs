@@ -153,6 +153,14 @@ impl ProduceError {
         }
     }
 
+    pub(super) fn is_access_denied(&self) -> bool {
+        match self {
+            Self::AccessDenied { .. } => true,
+            Self::Broker { code, .. } => super::is_authorization_failure(*code),
+            _ => false,
+        }
+    }
+
     /// Whether the record itself is at fault, and would fail in any transaction.
     pub(crate) fn is_caused_by_record(&self) -> bool {
         match self {

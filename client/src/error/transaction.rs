@@ -117,8 +117,9 @@ pub enum Remedy {
     Retry,
     /// Call [`Producer::abort`](crate::Producer::abort), and redo the work in a new transaction.
     Abort,
-    /// A record can never be written as it is: call [`Producer::abort`](crate::Producer::abort),
-    /// and do not send that record again. The producer can go on with other work.
+    /// A record can never be written as it is, or the producer lacks the right to a record or an
+    /// offset: call [`Producer::abort`](crate::Producer::abort), and do not send it again. The
+    /// producer can go on with other work.
     Discard,
     /// A commit has begun and not ended: call [`Producer::commit`](crate::Producer::commit), which
     /// tells its outcome.
@@ -135,7 +136,10 @@ impl TransactionError {
     pub fn remedy(&self) -> Remedy {
         match self {
             Self::Timeout { .. } => Remedy::Retry,
-            Self::NotWritten(cause) if cause.is_caused_by_record() => Remedy::Discard,
+            Self::NotWritten(cause) if cause.is_caused_by_record() || cause.is_access_denied() => {
+                Remedy::Discard
+            }
+            Self::OffsetsRefused(cause) if cause.is_access_denied() => Remedy::Discard,
             Self::NotWritten(_)
             | Self::OffsetsRefused(_)
             | Self::Aborted { .. }
@@ -220,6 +224,36 @@ impl TransformError {
             Self::NoProgress { last, .. } => last.has_transient_cause(),
             Self::Transaction(error) => error.is_retriable(),
             Self::Group(error) => error.is_retriable(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_protocol::PartitionIndex;
+
+    use super::*;
+
+    #[test]
+    fn work_that_an_acl_denies_is_not_redone() {
+        for (code, remedy) in [
+            (ErrorCode::TopicAuthorizationFailed, Remedy::Discard),
+            (ErrorCode::GroupAuthorizationFailed, Remedy::Discard),
+            (ErrorCode::RequestTimedOut, Remedy::Abort),
+        ] {
+            let write = ProduceError::Broker {
+                partition: TopicPartition::new("orders", PartitionIndex::new(0)),
+                code,
+                message: String::new(),
+            };
+            assert_eq!(TransactionError::from(write).remedy(), remedy);
+            let commit = Box::new(GroupError::Refused {
+                group: "billing".to_owned(),
+                action: "commit",
+                code,
+                message: String::new(),
+            });
+            assert_eq!(TransactionError::OffsetsRefused(commit).remedy(), remedy);
         }
     }
 }

@@ -36,13 +36,19 @@ async fn an_application_needs_rights_only_to_its_topics_and_to_names_under_its_i
     let allow = |operation, kind, name| Acl::allow("User:app", operation, kind, name);
     let acls = [
         allow(Operation::Read, ResourceType::Topic, "in"),
-        allow(Operation::Write, ResourceType::Topic, "out"),
+        allow(Operation::Describe, ResourceType::Topic, "out"),
         allow(Operation::All, ResourceType::Topic, "app-").prefixed(),
         allow(Operation::Read, ResourceType::Group, "app"),
         allow(Operation::Write, ResourceType::TransactionalId, "app-").prefixed(),
     ];
     cluster.admin.create_acls(&acls).await.unwrap();
-    let _streams = start(&topology, &config).await;
     cluster.write("in", ["a=x", "a=y"]).await;
+    let denied = failure(&topology, &config).await;
+    assert_mentions(&denied, &["lacks `write` on topic `out`"]);
+    assert!(!denied.contains("in a row"), "{denied}");
+
+    let write = allow(Operation::Write, ResourceType::Topic, "out");
+    cluster.admin.create_acls(&[write]).await.unwrap();
+    let _streams = start(&topology, &config).await;
     assert_eq!(cluster.read("out", 2).await, ["a=1", "a=2"]);
 }
