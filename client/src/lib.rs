@@ -93,7 +93,7 @@
 //! | waiting for buffer memory, topic metadata or a producer id | `max.block.ms` |
 //! | each step of committing or aborting a transaction | `delivery.timeout.ms` |
 //! | everything else: offset commits, offset lookups, admin calls | `default.api.timeout.ms` |
-//! | a single request | `request.timeout.ms` |
+//! | a single request | `request.timeout.ms`, plus up to five minutes while a quota delays it |
 //!
 //! # Stalls
 //!

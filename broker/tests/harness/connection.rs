@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::native::{
-    CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, DeleteRecordsPartition,
+    ApiKey, CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, DeleteRecordsPartition,
     DeleteRecordsPartitionResponse, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, DeleteUntil, EncodeMessage, ErrorResponse,
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchResponse, Frame, FrameKind,
@@ -120,12 +120,15 @@ impl Connection {
         correlation_id
     }
 
-    /// The next frame; `None` when the broker has closed the connection.
+    /// The next frame other than a throttle notice; `None` when the broker has closed the connection.
     pub(crate) fn receive(&mut self) -> Option<Frame> {
         loop {
             let limits = FrameLimits::default();
             if let Some(frame) = decode_frame(&mut self.received, &limits).unwrap() {
-                return Some(frame);
+                match (frame.header.kind, frame.header.api_key()) {
+                    (FrameKind::Push, Some(ApiKey::Produce)) => continue,
+                    _ => return Some(frame),
+                }
             }
             let mut buffer = [0; 64 << 10];
             let read = match &mut self.tls {

@@ -78,6 +78,8 @@ struct InFlightRequests {
     next_correlation_id: u32,
     replies: HashMap<u32, oneshot::Sender<Result<Frame, ConnectionError>>>,
     subscriptions: HashMap<u32, subscription::SubscriptionSender>,
+    /// When the broker last said that a quota delays a request.
+    throttled_at: Option<Instant>,
     closed: Option<ConnectionError>,
 }
 
@@ -106,6 +108,7 @@ impl Connection {
                 next_correlation_id: 1,
                 replies: HashMap::new(),
                 subscriptions: HashMap::new(),
+                throttled_at: None,
                 closed: None,
             }),
             ended: Notify::new(),
@@ -378,6 +381,10 @@ impl Shared {
                 );
                 // Only the first counts.
                 let _ = self.goodbye.set(goodbye.reason);
+                Ok(())
+            }
+            FrameKind::Push if frame.header.api == ApiKey::Produce.code() => {
+                self.waiting().throttled_at = Some(Instant::now());
                 Ok(())
             }
             FrameKind::Push => self.dispatch_push(frame),

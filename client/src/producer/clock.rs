@@ -102,7 +102,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 /// Fails queued batches older than `delivery.timeout.ms`. In-flight batches are checked when their
-/// request completes, within `request.timeout.ms`.
+/// request completes, within `request.timeout.ms` unless a quota delays it.
 fn sweep(shared: &Arc<Shared>, now: Instant) {
     if shared.memory.in_use() == 0 {
         return;

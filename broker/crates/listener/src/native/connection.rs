@@ -8,7 +8,7 @@
 //! A connection closes once, with one [`CloseReason`] reason. [`Connection::close`] stops the receiver
 //! and tells the sender what it may still send.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -45,6 +45,7 @@ pub(super) struct Connection {
     pub(super) flow: Rc<FlowControl>,
     pub(super) access: Rc<Access>,
     pub(super) authenticator: Authenticator,
+    pub(super) next_throttle_notice: Cell<Instant>,
     peer: SocketAddr,
     /// The original accept time, preserved across connection migration.
     pub(super) accepted_at: Instant,
@@ -70,6 +71,7 @@ impl ProtocolConnection for Connection {
         Rc::new(Self {
             authenticator: Authenticator::new(&server, &access),
             access,
+            next_throttle_notice: Cell::new(accepted_at),
             peer,
             accepted_at,
             local_address: LocalAddress::default(),
@@ -300,7 +302,7 @@ impl Connection {
         // End subscriptions first: no push may follow the final frame.
         self.subscriptions.end_all();
         let final_frame = match &reason {
-            CloseReason::Stopping | CloseReason::SessionExpired | CloseReason::UserDeleted => {
+            CloseReason::Stopping | CloseReason::SessionExpired | CloseReason::UserDeleted(_) => {
                 Some(Reply::Goodbye(GoodbyePush {
                     reason: reason.to_string(),
                 }))

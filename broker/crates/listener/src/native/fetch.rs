@@ -17,6 +17,7 @@ use super::outbox::{Payload, Reply};
 use super::receiver::Request;
 use super::reply_order::TouchedPartitions;
 use super::request::{Order, Response, decode};
+use super::throttling;
 use crate::access::{Access, Traffic};
 use crate::partition_reads::{FetchParams, PartitionReads, data_length, topic_partition};
 
@@ -51,14 +52,9 @@ pub(super) fn start(
     let read_guard = connection.flow.read_in_flight();
     let connection = Rc::clone(connection);
     Ok(async move {
-        let Connection {
-            server,
-            access,
-            flow,
-            ..
-        } = &*connection;
+        let Connection { server, access, .. } = &*connection;
         if let Some(throttle) = access.throttle(Traffic::Fetch) {
-            Box::pin(access.wait_out(throttle, flow)).await;
+            Box::pin(throttling::delay(&connection, throttle)).await;
         }
         let mut outcomes = reads.outcomes().await;
         for (partition, outcome) in reads.partitions().iter().zip(&mut outcomes) {

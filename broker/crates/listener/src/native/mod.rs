@@ -40,6 +40,7 @@ mod server;
 mod subscribe;
 #[cfg(test)]
 pub(crate) mod tests;
+mod throttling;
 mod transactions;
 
 pub use acceptor::Acceptor;

@@ -93,6 +93,8 @@ pub(super) enum Reply {
     Unsubscribe(UnsubscribeResponse),
     /// Records for a subscription.
     Push(FetchResponse, Payload),
+    /// A quota delays a produce or a fetch.
+    ThrottleNotice,
     Goodbye(GoodbyePush),
     /// Instead of a response.
     Error(ErrorResponse),
@@ -185,6 +187,10 @@ impl Reply {
             Self::Subscribe(message) => encoder.frame(Response, id, message, payload, out),
             Self::Unsubscribe(message) => encoder.frame(Response, id, message, payload, out),
             Self::Push(message, _) => encoder.frame(Push, id, message, payload, out),
+            Self::ThrottleNotice => {
+                let partitions = Vec::new();
+                encoder.frame(Push, id, &ProduceResponse { partitions }, payload, out)
+            }
             Self::Goodbye(message) => encoder.frame(Push, id, message, payload, out),
             Self::Error(error) => encoder.error_frame(api, id, error, out),
         }

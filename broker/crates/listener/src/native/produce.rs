@@ -23,7 +23,7 @@ use super::receiver::Request;
 use super::reply_order::TouchedPartitions;
 use super::request::{Order, Response, reject};
 use super::server::Server;
-use super::transactions;
+use super::{throttling, transactions};
 use crate::MAX_TIMEOUT;
 use crate::access::Throttle;
 use crate::close::CloseReason;
@@ -108,7 +108,7 @@ pub(super) fn throttled<F: Future<Output = Response>>(
     async move {
         let response = produce.await;
         drop(charge);
-        connection.access.wait_out(throttle, &connection.flow).await;
+        throttling::delay(&connection, throttle).await;
         response
     }
 }

@@ -7,7 +7,7 @@ use corelog_security::{QuotaEntity, QuotaKey, QuotaName, QuotaValue, SecurityRec
 use futures_util::future::join_all;
 
 use super::fixture::{AnyClient, Via, simulate};
-use crate::native::tests::client::batch;
+use crate::native::tests::client::{Client, batch};
 
 const BYTES_PER_SECOND: f64 = 10_000.0;
 const BATCH_BYTES: usize = 8000;
@@ -106,4 +106,26 @@ fn unshared_buckets_are_caught() {
     );
     plant(None);
     assert!(rate > 1.9, "{rate}");
+}
+
+#[test]
+fn a_delayed_native_producer_gets_a_few_notices_a_second_however_much_is_in_flight() {
+    simulate(async |broker| {
+        let quota = SecurityRecord::QuotaChanged {
+            entity: per_user(),
+            key: QuotaKey::ProducerByteRate,
+            value: Some(QuotaValue::new(1000.0)),
+        };
+        broker.apply(quota).await;
+        let mut client = Client::connect().await.unwrap();
+        let batch = batch(&["x".repeat(BATCH_BYTES)]);
+        for _ in 0..5 {
+            client.send_produce(0, &batch).await.unwrap();
+        }
+        for _ in 0..5 {
+            client.receive().await.unwrap();
+        }
+        let notices = client.throttle_notices;
+        assert!((78..=160).contains(&notices), "{notices} in 40 s");
+    });
 }

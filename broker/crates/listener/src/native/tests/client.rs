@@ -24,6 +24,7 @@ pub(crate) struct Client {
     socket: Connection,
     received: BytesMut,
     next_id: u32,
+    pub(crate) throttle_notices: u32,
 }
 
 impl Client {
@@ -33,6 +34,7 @@ impl Client {
             socket: in_time(Connection::connect(address())).await?,
             received: BytesMut::new(),
             next_id: 1,
+            throttle_notices: 0,
         };
         let hello = HelloRequest {
             min_version: 1,
@@ -69,6 +71,12 @@ impl Client {
                 if is_goodbye || frame.header.kind == FrameKind::Error {
                     // The broker's final frame before it closes.
                     return Err(io::ErrorKind::ConnectionAborted.into());
+                }
+                if frame.header.kind == FrameKind::Push
+                    && frame.header.api_key() == Some(ApiKey::Produce)
+                {
+                    self.throttle_notices += 1;
+                    continue;
                 }
                 return Ok(frame);
             }
