@@ -222,7 +222,9 @@ impl Broker {
             directory: data_dir.directory(),
             cluster_id: named.or(config.cluster_id.as_deref()).map(str::to_owned),
             incarnation: Incarnation::draw(),
-            tls: certificates.as_ref().map(Certificates::context),
+            tls: certificates
+                .assign(&config, &sockets)
+                .map_err(listen_error(&config.listen))?,
             sockets,
             progress: progress.clone(),
         };
@@ -335,7 +337,7 @@ impl Drop for Broker {
 
 /// Queries the shards and the metadata thread over the mesh, for the HTTP thread.
 struct MeshStatsSource {
-    certificates: Option<Certificates>,
+    certificates: Certificates,
     exposure: Exposure,
     mesh: MeshSender<ShardMessage>,
     metadata_mesh_index: usize,
@@ -374,23 +376,16 @@ impl StatsSource for MeshStatsSource {
     }
 
     fn ports(&self) -> Option<PortStats> {
-        let certificates = self.certificates.as_ref();
         Some(PortStats {
             open: self.exposure.open_ports().len() as u64,
             cleartext_peer_connections: self.exposure.peer_acceptor.cleartext_connections() as u64,
-            handshakes: certificates
-                .iter()
-                .flat_map(|it| it.context().handshakes())
-                .collect(),
-            certificate_expiry_seconds: certificates.map(Certificates::expiry_seconds),
+            handshakes: self.certificates.handshakes(),
+            certificate_expiry_seconds: self.certificates.expiry_seconds(),
         })
     }
 
     fn certificate_troubles(&self) -> Vec<String> {
-        self.certificates
-            .iter()
-            .flat_map(Certificates::troubles)
-            .collect()
+        self.certificates.troubles()
     }
 
     fn cluster(&self) -> Option<remote::ReplyReceiver<ClusterSnapshot>> {

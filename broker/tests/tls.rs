@@ -195,6 +195,35 @@ fn the_authority_changes_without_a_restart_and_only_its_clients_are_closed() {
 }
 
 #[test]
+fn a_listener_has_its_own_certificate_and_authorities_and_renews_them() {
+    let [shared, own, renewed] = ["shared", "own", "renewed"].map(Authority::new);
+    let files = TempDir::new().unwrap();
+    let [keystore, truststore] = ["own.pem", "ca.pem"].map(|it| files.path().join(it));
+    fs::write(&keystore, own.issue(2999)).unwrap();
+    fs::write(&truststore, own.0.pem()).unwrap();
+    let settings = format!(
+        "{MUTUAL}\nlisteners = 'SSL://127.0.0.1:0'\n\
+         listener.name.ssl.ssl.keystore.location = {keystore:?}\n\
+         listener.name.ssl.ssl.truststore.location = {truststore:?}"
+    );
+    let (_dir, broker) = shared.start_broker(1, &settings);
+    let is_served = |trusted: &Authority, issuer: &Authority| {
+        let client = trusted.client(&TLS13, Some(&issuer.issue(3000)));
+        ask_versions(&mut kafka(&broker, client)).is_ok()
+    };
+    assert!(is_served(&own, &own));
+    assert!(!is_served(&own, &shared));
+    assert!(!is_served(&shared, &own));
+
+    let expiry = || broker.metrics().total("corelog_certificate_expiry_seconds");
+    let before = expiry();
+    fs::write(&keystore, renewed.issue(3000)).unwrap();
+    until(|| is_served(&renewed, &own) && expiry() > before);
+    let client = shared.client(&TLS13, Some(&shared.issue(3000)));
+    Connection::open_with_tls(broker.native(), None, Some(client));
+}
+
+#[test]
 fn stalled_handshakes_are_bounded_in_number_and_time_and_lock_nobody_out() {
     let authority = Authority::new("ca");
     let settings =

@@ -17,7 +17,7 @@ use corelog_metadata::{
     topic_defaults_of,
 };
 use corelog_protocol::ShardId;
-use corelog_runtime::tls::TlsContext;
+use corelog_runtime::tls::NodeTls;
 use corelog_runtime::{Mesh, MeshSender, Progress, latest, remote};
 use corelog_shard::{ShardMessage, StopPhase, metadata_mesh_index};
 use futures_util::StreamExt;
@@ -48,8 +48,7 @@ pub struct NodeParts {
     /// `None` adopts the id of the cluster in `cluster.nodes`.
     pub cluster_id: Option<String>,
     pub incarnation: Incarnation,
-    /// Required if a port has TLS.
-    pub tls: Option<TlsContext>,
+    pub tls: NodeTls,
     pub sockets: Sockets,
     pub progress: Progress,
 }
@@ -106,7 +105,7 @@ impl NodeParts {
             .expect("the HTTP thread has a mesh port")
             .sender();
         let (peer_acceptor, endpoints) = corelog_peer::peer_acceptor(shards);
-        let peer_acceptor = peer_acceptor.with_tls(&config, self.tls.clone());
+        let peer_acceptor = peer_acceptor.with_tls(self.tls.ports.clone());
         let empty = MetadataImage::empty(BrokerDefaults::from(&*config));
         let (publisher, images) = latest::channel(Arc::new(empty));
         let (metadata_sender, known) = remote::channel();
@@ -189,7 +188,7 @@ impl NodeParts {
                     address,
                     shards,
                     progress: self.progress,
-                    tls: self.tls,
+                    tls: self.tls.outgoing,
                 },
                 mesh: metadata_port,
                 start: metadata_thread::Start {

@@ -24,7 +24,7 @@ use corelog_peer::{IncomingConnections, PeerAcceptor};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_replica::replication::{Throttles, receive_budget_of};
 use corelog_runtime::latest::Subscriber;
-use corelog_runtime::tls::TlsContext;
+use corelog_runtime::tls::NodeTls;
 use corelog_runtime::{
     BufferPool, ListeningSocket, MeshPort, Progress, Storage, now, remote, spawn,
 };
@@ -56,7 +56,7 @@ pub struct ShardSetup {
     /// Incoming peer connections.
     pub(super) arrivals: IncomingConnections,
     pub(super) peer_acceptor: PeerAcceptor,
-    pub(super) tls: Option<TlsContext>,
+    pub(super) tls: NodeTls,
     pub(super) images: Subscriber<MetadataImage>,
     pub(super) kafka_nodes: Arc<Nodes>,
     pub(super) quota_buckets: Arc<QuotaBuckets>,
@@ -167,7 +167,7 @@ async fn run_unboxed(
         restart,
     } = setup;
     let mut options = ListenerOptions::from(&*config);
-    options.tls.clone_from(&tls);
+    options.tls = tls.ports;
     options.names = listener_names;
     files.bound(&mut options);
     options.quota_buckets = quota_buckets;
@@ -245,7 +245,7 @@ async fn run_unboxed(
         }
     };
     let mut stops = shard.serve();
-    shard.serve_peer_connections(&config, tls, arrivals);
+    shard.serve_peer_connections(&config, tls.outgoing, arrivals);
     shard.replicate(&config, throttles);
     shard.follow(images);
     if config.log_cleaner_enable {

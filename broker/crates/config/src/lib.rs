@@ -65,7 +65,10 @@ pub use listen_address::ListenAddress;
 pub use listeners::{Listener, PLAINTEXT};
 pub use process_roles::ProcessRoles;
 pub use secret::Secret;
-pub use security::{ClientAuth, PortSecurity, SaslMechanisms, SecurityProtocol, SecurityProtocols};
+pub use security::{
+    ClientAuth, PortSecurity, SaslMechanisms, SecurityProtocol, SecurityProtocols, TlsFile,
+    TlsListener, TlsSettings,
+};
 pub use table::{InvalidValue, Key};
 pub use topic_config::{
     CleanupPolicy, CompressionType, MIN_IN_SYNC, THROTTLED_REPLICAS, TopicConfig, TopicConfigError,

@@ -4,8 +4,10 @@
 mod checks;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod values;
 
+pub use tls::{TlsFile, TlsListener, TlsSettings};
 pub use values::{ClientAuth, SaslMechanisms, SecurityProtocol, SecurityProtocols};
 
 use super::value::ConfigValue;
@@ -14,7 +16,15 @@ use super::{BrokerConfig, Listener, PLAINTEXT, Secret};
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 /// The settings that `listener.name.NAME.` may precede.
-pub(crate) const PER_LISTENER: [&str; 2] = [CLIENT_AUTH, MECHANISMS];
+pub(crate) const PER_LISTENER: [&str; 7] = [
+    CLIENT_AUTH,
+    MECHANISMS,
+    tls::KEYSTORE,
+    tls::KEY,
+    tls::TRUSTSTORE,
+    tls::VERSIONS,
+    tls::CIPHER_SUITES,
+];
 
 /// The value of `cluster.secret.previous` for a cluster that had no secret.
 const NO_SECRET: &[u8] = b"none";
@@ -64,8 +74,7 @@ impl BrokerConfig {
             (Some(name), default) => self.port_security(listener, self.protocols_of(name, default)),
             (None, Some(protocols)) => self.port_security(None, protocols),
             (None, None) => {
-                let followed = self.inter_broker_listener().or(self.controller_listener());
-                let name = followed.and_then(|it| it.name).unwrap_or(PLAINTEXT);
+                let name = self.followed_by_listen().unwrap_or(PLAINTEXT);
                 self.port_security(Some(name), self.protocols_of(name, None))
             }
         }
@@ -142,6 +151,13 @@ impl BrokerConfig {
 }
 
 impl BrokerConfig {
+    /// The listener whose settings apply to `listen`.
+    fn followed_by_listen(&self) -> Option<&str> {
+        let followed = self.inter_broker_listener().or(self.controller_listener());
+        let name = followed.and_then(|it| it.name).unwrap_or(PLAINTEXT);
+        self.security_protocols.is_none().then_some(name)
+    }
+
     fn has_port(&self, is_wanted: impl Fn(&PortSecurity) -> bool) -> bool {
         self.client_ports().iter().any(|(_, port)| is_wanted(port))
     }

@@ -10,22 +10,21 @@ use std::sync::Arc;
 use corelog_config::BrokerConfig;
 use corelog_config::host::{is_loopback, is_wildcard};
 use corelog_metadata::BrokerRegistration;
+use corelog_runtime::ByLocalAddress;
 
 /// The bound addresses of a broker's named listeners.
 #[derive(Clone, Debug, Default)]
-pub struct ListenerNames(Vec<(SocketAddr, Arc<str>)>);
+pub struct ListenerNames(ByLocalAddress<Arc<str>>);
 
 impl ListenerNames {
     pub fn insert(&mut self, name: &str, bound: &[SocketAddr]) {
-        self.0.extend(bound.iter().map(|it| (*it, name.into())));
+        for address in bound {
+            self.0.insert(*address, name.into());
+        }
     }
 
     pub(super) fn of(&self, local: SocketAddr) -> Option<&Arc<str>> {
-        let found = self.0.iter().find(|(bound, _)| {
-            let covers = bound.ip().is_unspecified() && bound.is_ipv4() == local.is_ipv4();
-            bound.port() == local.port() && (covers || bound.ip() == local.ip())
-        });
-        found.map(|(_, name)| name)
+        self.0.get(local)
     }
 }
 

@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use corelog_config::{BrokerConfig, ClientAuth, SecurityProtocols};
+use corelog_config::{BrokerConfig, SecurityProtocols};
 use corelog_peer::PendingConnections;
-use corelog_runtime::tls::{ClientCertificate, HandshakeError};
+use corelog_runtime::tls::HandshakeError;
 use corelog_runtime::{Connection as Socket, Instant, Task, spawn, timeout};
 use corelog_shard::{ConnectionPermit, ListenerKind, MigratedConnection};
 
@@ -79,8 +79,6 @@ pub(super) struct Negotiator {
 struct Port {
     listener: Option<String>,
     protocols: SecurityProtocols,
-    /// `None` if neither clients nor nodes use TLS here.
-    tls: Option<ClientCertificate>,
 }
 
 /// A connection that its protocol has not seen yet.
@@ -105,16 +103,9 @@ impl Negotiator {
                 true => config.native_port_security(name),
                 false => config.kafka_port_security(name),
             };
-            let has_tls =
-                security.protocols.has_tls() || (is_native && config.peer_protocols().has_tls());
             Port {
                 listener: name.map(str::to_owned),
                 protocols: security.protocols,
-                tls: has_tls.then_some(match security.handshake_auth {
-                    ClientAuth::None => ClientCertificate::NotRequested,
-                    ClientAuth::Requested => ClientCertificate::Requested,
-                    _ => ClientCertificate::Required,
-                }),
             }
         };
         let listeners = match is_native {
@@ -187,16 +178,15 @@ impl Negotiator {
         let port = self
             .port(options, &new.socket)
             .ok_or(NegotiationError::UnknownListener)?;
-        let Some(wanted) = port.tls.filter(|_| !new.socket.is_tls()) else {
+        let tls = new.socket.local_addr().and_then(|it| options.tls.get(it));
+        let Some((context, wanted)) = tls.filter(|_| !new.socket.is_tls()) else {
             return Ok(());
         };
         let detecting = new.socket.detect_tls(&mut new.bytes_read);
         let is_tls = self.bounded(new.permit.accepted_at(), detecting).await?;
         if is_tls.map_err(CloseReason::SocketFailed)? {
-            let context = options.tls.as_ref();
-            let context = context.expect("a broker with TLS has loaded its certificate");
             new.socket
-                .accept_tls(context, wanted, &mem::take(&mut new.bytes_read))?;
+                .accept_tls(context, *wanted, &mem::take(&mut new.bytes_read))?;
         } else if !is_native && !port.protocols.has_cleartext() {
             return Err(NegotiationError::TlsExpected(port.protocols).into());
         }
@@ -228,7 +218,11 @@ impl Negotiator {
             let authenticated = connection.flow().until_handshake_done();
             // Boxed, so that an idle connection does not keep its memory.
             if let Err(error) = Box::pin(negotiator.bounded(accepted_at, authenticated)).await {
-                connection.close(error.into());
+                connection.close(match error {
+                    // A native client is told of this one.
+                    NegotiationError::TimedOut(timeout) => CloseReason::HelloTimedOut(timeout),
+                    error => error.into(),
+                });
             } else if let Some(distrusted) = distrusted {
                 distrusted.await;
                 connection.close(NegotiationError::Distrusted.into());

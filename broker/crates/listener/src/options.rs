@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_authentication::Verifier;
 use corelog_config::{BrokerConfig, ByteSize};
 use corelog_protocol::native::FrameLimits;
-use corelog_runtime::tls::TlsContext;
+use corelog_runtime::tls::TlsPorts;
 
 use crate::{AuditFile, ListenerNames, QuotaBuckets};
 
@@ -42,8 +42,7 @@ pub struct ListenerOptions {
     pub max_fetch_bytes: usize,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: usize,
-    /// Required if a port has TLS.
-    pub tls: Option<TlsContext>,
+    pub tls: TlsPorts,
     /// From accept to the last byte of Hello.
     pub hello_timeout: Duration,
     /// The longest pause inside a frame.
@@ -99,7 +98,7 @@ impl From<&BrokerConfig> for ListenerOptions {
             max_subscriptions: config.connection_subscriptions_max,
             max_fetch_bytes: in_memory(config.fetch_max_bytes),
             offset_metadata_max_bytes: config.offset_metadata_max_bytes as usize,
-            tls: None,
+            tls: TlsPorts::default(),
             hello_timeout: config.connection_hello_timeout,
             frame_timeout: config.connection_stall_timeout,
             // Lenient by default: a consumer may not read while it processes records.

@@ -8,11 +8,10 @@ use std::time::Duration;
 use std::{io, mem};
 
 use bytes::BytesMut;
-use corelog_config::{BrokerConfig, ClientAuth};
 use corelog_protocol::ShardId;
 use corelog_protocol::native::peers::{PeerHello, PeerMessage};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader};
-use corelog_runtime::tls::{ClientCertificate, TlsContext, is_client_hello};
+use corelog_runtime::tls::{TlsPorts, is_client_hello};
 use corelog_runtime::{AcceptedSocket, Connection, Listener};
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 use futures_util::future::{Either, LocalBoxFuture, select};
@@ -41,7 +40,7 @@ thread_local! {
 pub struct PeerAcceptor {
     metadata: mpsc::Sender<Incoming>,
     shards: Arc<[mpsc::Sender<Incoming>]>,
-    tls: Option<(TlsContext, ClientCertificate)>,
+    tls: Arc<TlsPorts>,
     cleartext: Arc<CleartextCount>,
 }
 
@@ -80,7 +79,7 @@ pub fn peer_acceptor(shards: u16) -> (PeerAcceptor, EndpointQueues) {
     let peer_acceptor = PeerAcceptor {
         metadata: to_metadata,
         shards: to_shards.into(),
-        tls: None,
+        tls: Arc::default(),
         cleartext: Arc::default(),
     };
     (peer_acceptor, EndpointQueues { metadata, shards })
@@ -95,13 +94,8 @@ impl IncomingConnections {
 
 impl PeerAcceptor {
     /// Lets [`PeerAcceptor::sort`] perform TLS handshakes, which may turn out to be clients'.
-    pub fn with_tls(mut self, config: &BrokerConfig, tls: Option<TlsContext>) -> Self {
-        let mut ports = config.native_ports();
-        let wanted = match ports.all(|(_, it)| it.handshake_auth == ClientAuth::None) {
-            true => ClientCertificate::NotRequested,
-            false => ClientCertificate::Requested,
-        };
-        self.tls = tls.map(|context| (context, wanted));
+    pub fn with_tls(mut self, ports: TlsPorts) -> Self {
+        self.tls = Arc::new(ports);
         self
     }
 
@@ -178,7 +172,7 @@ impl PeerAcceptor {
         socket: &mut Connection,
         bytes_read: &mut BytesMut,
     ) -> io::Result<()> {
-        let Some((context, wanted)) = &self.tls else {
+        let Some((context, wanted)) = socket.local_addr().and_then(|it| self.tls.get(it)) else {
             return Ok(());
         };
         if !socket.detect_tls(bytes_read).await? {

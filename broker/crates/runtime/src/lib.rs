@@ -52,7 +52,9 @@ pub use fs::{
     is_out_of_descriptors, reserve_owner,
 };
 pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
-pub use net::{AcceptedSocket, Connection, Listener, ListeningSocket, ReadHalf, WriteHalf};
+pub use net::{
+    AcceptedSocket, ByLocalAddress, Connection, Listener, ListeningSocket, ReadHalf, WriteHalf,
+};
 pub use probe::{
     Finding, MachineReport, Severity, open_descriptors, probe_machine, raise_open_files_limit,
     use_small_pages,

@@ -7,6 +7,7 @@
 //!
 //! On a simulated executor, the same types use the simulated network.
 
+mod by_local_address;
 mod encryption;
 mod stream;
 
@@ -24,6 +25,7 @@ use super::backend::{self, Backend};
 use super::sim::{SimulatedListener, SimulatedPort, SimulatedSocket, SimulatedStream};
 use super::tls::Session;
 use super::{engine, real, yield_now};
+pub use by_local_address::ByLocalAddress;
 use stream::Stream;
 pub(crate) use stream::Transport;
 

@@ -16,6 +16,18 @@ pub use error::HandshakeError;
 pub(crate) use session::Session;
 pub(crate) use stream::TlsStream;
 
+/// How each port that has TLS performs its handshakes.
+pub type TlsPorts = crate::ByLocalAddress<(TlsContext, ClientCertificate)>;
+
+/// A node's uses of TLS. The default is none.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct NodeTls {
+    pub ports: TlsPorts,
+    /// For calling other nodes.
+    pub outgoing: Option<TlsContext>,
+}
+
 #[doc(hidden)]
 pub mod canary {
     crate::canaries! {

@@ -4,10 +4,9 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::Read;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use corelog_config::BrokerConfig;
+use corelog_config::{TlsFile, TlsSettings};
 use corelog_protocol::tls;
 use corelog_runtime::tls::Credentials;
 use rustls::crypto::CryptoProvider;
@@ -25,42 +24,39 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 pub(super) struct KeyFiles {
     keystore: KeyFile,
     key: Option<KeyFile>,
-    truststore: Option<KeyFile>,
+    truststores: Vec<KeyFile>,
 }
 
 #[derive(Clone, PartialEq)]
 struct KeyFile {
-    setting: &'static str,
-    path: PathBuf,
+    source: TlsFile,
     bytes: Vec<u8>,
 }
 
 /// This node's certificate, without its chain.
 #[derive(PartialEq)]
 pub(super) struct OwnCertificate {
+    /// The setting that names its file.
+    pub(super) setting: String,
     pub(super) der: CertificateDer<'static>,
     /// In Unix seconds.
     pub(super) validity: RangeInclusive<i64>,
 }
 
 impl KeyFiles {
-    pub(super) fn read(config: &BrokerConfig) -> Result<Self, String> {
-        let read = |setting, path: &Option<PathBuf>| {
-            path.as_deref()
-                .map(|path| KeyFile::read(setting, path))
-                .transpose()
-        };
+    pub(super) fn read(settings: &TlsSettings) -> Result<Self, String> {
+        let keystore = settings.keystore.as_ref();
+        let truststores = settings.truststores.iter().map(KeyFile::read);
         Ok(Self {
-            keystore: read("ssl.keystore.location", &config.ssl_keystore_location)?
-                .expect("validation requires a keystore for TLS"),
-            key: read("ssl.key.location", &config.ssl_key_location)?,
-            truststore: read("ssl.truststore.location", &config.ssl_truststore_location)?,
+            keystore: KeyFile::read(keystore.expect("validation requires a keystore for TLS"))?,
+            key: settings.key.as_ref().map(KeyFile::read).transpose()?,
+            truststores: truststores.collect::<Result<_, _>>()?,
         })
     }
 
     pub(super) fn parse(
         &self,
-        config: &BrokerConfig,
+        settings: &TlsSettings,
     ) -> Result<(Credentials, OwnCertificate), String> {
         let keystore = &self.keystore;
         let chain = keystore.parse(tls::certificates)?;
@@ -70,10 +66,10 @@ impl KeyFiles {
             .unwrap_or(keystore)
             .parse(tls::private_key)?;
         let key = tls::certified_key(chain, key).map_err(|it| keystore.error(it))?;
-        let roots = match &self.truststore {
-            Some(truststore) => truststore.parse(tls::authorities)?,
-            None => RootCertStore::empty(),
-        };
+        let mut roots = RootCertStore::empty();
+        for truststore in &self.truststores {
+            roots.extend(truststore.parse(tls::authorities)?.roots);
+        }
         let der = key.cert[0].clone();
         let parsed = Certificate::from_der(&der)
             .map_err(|it| keystore.error(tls::KeyFileError::InvalidCertificate(it.to_string())))?;
@@ -84,7 +80,7 @@ impl KeyFiles {
         let mut versions = vec![&TLS13, &TLS12];
         versions.retain(|it| {
             is_listed(
-                &config.ssl_enabled_protocols,
+                &settings.versions,
                 &format!("{:?}", it.version).replace('_', "."),
             )
         });
@@ -92,7 +88,7 @@ impl KeyFiles {
         let supported = Vec::from_iter(provider.cipher_suites.iter().map(iana_name)).join(", ");
         provider
             .cipher_suites
-            .retain(|it| is_listed(&config.ssl_cipher_suites, &iana_name(it)));
+            .retain(|it| is_listed(&settings.cipher_suites, &iana_name(it)));
         // A client that offers a version without a suite would fail instead of using the other.
         versions.retain(|version| {
             let mut suites = provider.cipher_suites.iter();
@@ -109,6 +105,7 @@ impl KeyFiles {
         Ok((
             credentials,
             OwnCertificate {
+                setting: keystore.source.setting.clone(),
                 der,
                 validity: from..=until,
             },
@@ -129,15 +126,15 @@ fn iana_name(suite: &SupportedCipherSuite) -> String {
 }
 
 impl KeyFile {
-    fn read(setting: &'static str, path: &Path) -> Result<Self, String> {
+    fn read(source: &TlsFile) -> Result<Self, String> {
+        let TlsFile { setting, path, .. } = source;
         if path.to_string_lossy().contains("-----BEGIN") {
             return Err(format!(
                 "`{setting}` holds PEM text: write that to a file, and name the file"
             ));
         }
         let mut file = Self {
-            setting,
-            path: path.to_owned(),
+            source: source.clone(),
             bytes: Vec::new(),
         };
         match File::open(path).and_then(|it| it.take(MAX_FILE_BYTES).read_to_end(&mut file.bytes)) {
@@ -156,8 +153,8 @@ impl KeyFile {
     fn error(&self, reason: impl Display) -> String {
         format!(
             "cannot use {} (`{}`): {reason}",
-            self.path.display(),
-            self.setting
+            self.source.path.display(),
+            self.source.setting
         )
     }
 }

@@ -22,9 +22,11 @@ fn started() -> (TempDir, Reloader) {
     let config = BrokerConfig {
         security_protocols: "SSL".parse().ok(),
         ssl_keystore_location: Some(path),
+        kafka_advertised_host: Some("other".to_owned()),
         ..BrokerConfig::default()
     };
-    (directory, Reloader::new(config).unwrap())
+    let [(settings, hosts)] = distinct_settings(&config).try_into().unwrap();
+    (directory, Reloader::new(settings, hosts).unwrap())
 }
 
 /// Polls twice, and returns whether the certificate has changed.
@@ -73,11 +75,10 @@ fn an_unusable_file_changes_nothing_and_is_reported_until_it_is_mended() {
 
 #[test]
 fn missing_names_and_the_last_week_are_reported() {
-    let (_directory, mut reloader) = started();
+    let (_directory, reloader) = started();
     let certificate = &reloader.state.status().certificate;
-    reloader.config.kafka_advertised_host = Some("other".to_owned());
     assert_eq!(
-        Vec::from_iter(missing_names(certificate, &reloader.config)),
+        Vec::from_iter(missing_names(certificate, &reloader.hosts)),
         ["other"]
     );
     let warning = |left: i64| validity_warning(certificate, certificate.validity.end() - left);
@@ -88,7 +89,7 @@ fn missing_names_and_the_last_week_are_reported() {
 
 #[test]
 fn versions_and_suites_must_leave_one_for_the_key() {
-    let (_directory, Reloader { mut config, .. }) = started();
+    let (_directory, reloader) = started();
     for (versions, suites, is_usable) in [
         ("TLSv1.3", "TLS_AES_256_GCM_SHA384", true),
         (
@@ -99,8 +100,13 @@ fn versions_and_suites_must_leave_one_for_the_key() {
         ("TLSv1.2", "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", false),
         ("TLSv1.2", "TLS_AES_256_GCM_SHA384", false),
     ] {
-        config.ssl_enabled_protocols = Some(versions.to_owned());
-        config.ssl_cipher_suites = Some(suites.to_owned());
-        assert_eq!(Reloader::new(config.clone()).is_ok(), is_usable, "{suites}");
+        let mut settings = reloader.state.settings.clone();
+        settings.versions = Some(versions.to_owned());
+        settings.cipher_suites = Some(suites.to_owned());
+        assert_eq!(
+            Reloader::new(settings, BTreeSet::new()).is_ok(),
+            is_usable,
+            "{suites}"
+        );
     }
 }

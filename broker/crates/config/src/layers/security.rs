@@ -60,9 +60,9 @@ impl ConfigLayers {
         let ports = config.client_ports().into_iter();
         let used: Vec<_> = ports
             .filter(|(_, port)| port.protocols.is_secured())
-            .flat_map(|(it, _)| {
-                PER_LISTENER.map(|key| override_name(it.name.unwrap_or(PLAINTEXT), key))
-            })
+            .map(|(it, _)| it.name.unwrap_or(PLAINTEXT))
+            .chain(config.peer_tls_listeners().flatten())
+            .flat_map(|name| PER_LISTENER.map(|key| override_name(name, key)))
             .collect();
         let unused = config
             .listener_overrides

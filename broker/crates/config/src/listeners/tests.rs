@@ -110,18 +110,18 @@ fn settings_that_cannot_work_are_rejected_with_the_reason() {
         (&*format!("listeners={}", too_many.join(",")), "up to 32"),
         ("listeners=a:1", "NAME://HOST:PORT"),
         ("listeners=A://:1,a://:2", "no name twice"),
-        ("listeners=SSL://:1", "need a certificate"),
+        ("listeners=SSL://:1", "needs a certificate"),
         (
             "native.listeners=A://:1 listener.security.protocol.map=a:sasl_ssl",
-            "need a certificate",
+            "needs a certificate",
         ),
         (
             "controller.listener.names=C listener.security.protocol.map=C:SSL",
-            "need a certificate",
+            "needs a certificate",
         ),
         (
             "listener.security.protocol.map=PLAINTEXT:SSL",
-            "need a certificate",
+            "needs a certificate",
         ),
         (
             "listeners=OUT://:1 listener.security.protocol.map=OUTT:SSL",

@@ -1,6 +1,6 @@
 //! Checks the security settings against each other. Every error includes the remedy.
 
-use super::{CLIENT_AUTH, ClientAuth, SecurityProtocol};
+use super::{CLIENT_AUTH, ClientAuth, SecurityProtocol, TlsSettings};
 use crate::BrokerConfig;
 
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -14,27 +14,21 @@ impl BrokerConfig {
     }
 
     fn check_tls(&self) -> Result<(), String> {
-        if self.uses_tls() && self.ssl_keystore_location.is_none() {
-            return Err(
-                "SSL and SASL_SSL need a certificate: set `ssl.keystore.location` to a PEM file \
-                        with the key and its chain. `corelog cert create` makes one"
-                    .to_owned(),
-            );
+        for ((listener, _), tls) in self.client_ports().iter().zip(self.tls_listeners()) {
+            if let Some(tls) = tls {
+                let verifies = tls.handshake_auth != ClientAuth::None;
+                check_files(
+                    &tls.settings,
+                    verifies,
+                    &format!("on {}", listener.address()),
+                )?;
+            }
         }
-        let verifies = self.has_port(|it| it.handshake_auth != ClientAuth::None)
-            || (self.peer_protocols().has_tls() && self.lists_other_nodes());
-        if verifies && self.ssl_truststore_location.is_none() {
-            return Err(
-                "the certificates of clients or other nodes cannot be verified: set \
-                        `ssl.truststore.location` to a PEM file with their authorities"
-                    .to_owned(),
-            );
+        if let Some(settings) = self.peer_tls() {
+            check_files(&settings, self.lists_other_nodes(), "between nodes")?;
         }
-        let followed = self
-            .inter_broker_listener()
-            .filter(|_| self.security_protocols.is_none());
         for (listener, port) in self.native_ports() {
-            if let Some(name) = listener.name.or(followed.and_then(|it| it.name))
+            if let Some(name) = listener.name.or(self.followed_by_listen())
                 && port.protocols.contains(SecurityProtocol::SaslSsl)
                 && self.overridden(Some(name), CLIENT_AUTH) == Some(ClientAuth::Required)
             {
@@ -119,4 +113,20 @@ impl BrokerConfig {
             _ => Ok(()),
         }
     }
+}
+
+fn check_files(settings: &TlsSettings, verifies: bool, place: &str) -> Result<(), String> {
+    if settings.keystore.is_none() {
+        return Err(format!(
+            "TLS {place} needs a certificate: set `ssl.keystore.location` to a PEM file with the \
+             key and its chain. `corelog cert create` makes one"
+        ));
+    }
+    if verifies && settings.truststores.is_empty() {
+        return Err(format!(
+            "certificates cannot be verified {place}: set `ssl.truststore.location` to a PEM file \
+             with their authorities"
+        ));
+    }
+    Ok(())
 }

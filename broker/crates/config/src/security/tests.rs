@@ -90,6 +90,34 @@ fn a_listener_has_its_own_settings_and_prints_them() {
 }
 
 #[test]
+fn a_listener_has_its_own_files_and_nodes_trust_only_those_that_they_call() {
+    let settings = "listeners=IN://:1,OUT://:2,C://:3 controller.listener.names=C \
+        listener.security.protocol.map=IN:SSL,OUT:SSL,C:SSL ssl.key.location=key \
+        listener.name.in.ssl.keystore.location=in listener.name.c.ssl.keystore.location=c \
+        listener.name.out.ssl.truststore.location=out-ca listener.name.c.ssl.truststore.location=c-ca";
+    let config = configured(settings).unwrap();
+    let listeners = config.tls_listeners().into_iter().flatten();
+    let all = listeners.map(|it| it.settings).chain(config.peer_tls());
+    let paths = all.map(|it| {
+        let files = it.keystore.iter().chain(&it.key).chain(&it.truststores);
+        Vec::from_iter(files.map(|it| it.path.to_str().unwrap())).join(" ")
+    });
+    // IN, OUT, `listen`, C, and between nodes.
+    assert_eq!(
+        Vec::from_iter(paths),
+        ["in t", "k key out-ca", "in t", "c c-ca", "c c-ca t"]
+    );
+
+    let unshared = format!("{settings} ssl.keystore.location=");
+    let error = configured(&unshared).unwrap_err();
+    assert!(error.contains(":2 needs a certificate"), "{error}");
+    configured(&format!(
+        "{unshared} listener.name.out.ssl.keystore.location=out"
+    ))
+    .unwrap();
+}
+
+#[test]
 fn an_unusable_setting_fails_only_a_secured_broker() {
     for (settings, words) in [
         ("ssl.keystore.location=", "corelog cert create"),
@@ -102,7 +130,7 @@ fn an_unusable_setting_fails_only_a_secured_broker() {
         ("sasl.enabled.mechanisms=GSSAPI", "SCRAM-SHA-256"),
         ("sasl.enabled.mechanisms=OAUTHBEARER", "jwks.endpoint.url"),
         (
-            "listener.name.a.ssl.truststore.location=t",
+            "listener.name.a.ssl.principal.mapping.rules=DEFAULT",
             "takes no prefix",
         ),
         ("super.users=alice", "User:alice;User:bob"),

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use corelog_config::{BrokerConfig, ListenAddress};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::sim::{Machine, World};
-use corelog_runtime::tls::TlsContext;
+use corelog_runtime::tls::{ClientCertificate, TlsContext, TlsPorts};
 use corelog_runtime::{Listener, sleep, spawn};
 use serde::{Deserialize, Serialize};
 
@@ -95,7 +95,11 @@ async fn start_with_tls(
     let start = async move {
         let (peers, seen) = (Peers::with_tls(&config, tls.clone()), Rc::<Seen>::default());
         let (peer_acceptor, peer_acceptor::EndpointQueues { metadata, shards }) = peer_acceptor(2);
-        let peer_acceptor = peer_acceptor.with_tls(&config, tls);
+        let mut ports = TlsPorts::default();
+        if let Some(context) = tls {
+            ports.insert(socket, (context, ClientCertificate::NotRequested));
+        }
+        let peer_acceptor = peer_acceptor.with_tls(ports);
         spawn(accept(Listener::bind(socket).unwrap(), peer_acceptor)).detach();
         for arrivals in shards.into_iter().chain([metadata]) {
             spawn(welcome(arrivals, Rc::clone(&peers), Rc::clone(&seen))).detach();

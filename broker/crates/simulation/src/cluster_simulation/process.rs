@@ -47,7 +47,7 @@ impl Process {
             directory: self.directory,
             cluster_id: self.cluster_id,
             incarnation: self.incarnation,
-            tls: None,
+            tls: Default::default(),
             sockets: Sockets {
                 native: vec![
                     ListeningSocket::bind(SocketAddr::new(machine.address(), PORT)).unwrap(),
