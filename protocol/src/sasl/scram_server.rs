@@ -9,6 +9,12 @@ use super::{SaslError, ScramCredential, ScramMechanism};
 /// Bounds what a server keeps between the two steps for a client that has proved nothing.
 const MAX_FIRST_MESSAGE_BYTES: usize = 4096;
 
+#[cfg(test)]
+thread_local! {
+    /// A canary: the nonce of the final message is not checked, as in CVE-2024-56128.
+    pub(super) static NONCE_UNCHECKED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 /// A client's first message. Optional extensions are ignored.
 pub struct ClientFirst {
     user: String,
@@ -85,7 +91,7 @@ impl ClientFirst {
 pub struct ScramServer {
     mechanism: ScramMechanism,
     credential: ScramCredential,
-    pub(super) nonce: String,
+    nonce: String,
     gs2_header: String,
     transcript: String,
 }
@@ -114,7 +120,10 @@ impl ScramServer {
             return Err(SaslError::ChannelBinding);
         }
         // librdkafka before 2.6.1 repeats its own nonce in front.
-        if !attribute(parts.next(), "r=", "nonce")?.ends_with(&self.nonce) {
+        let has_nonce = attribute(parts.next(), "r=", "nonce")?.ends_with(&self.nonce);
+        #[cfg(test)]
+        let has_nonce = has_nonce || NONCE_UNCHECKED.get();
+        if !has_nonce {
             return Err(SaslError::Nonce);
         }
         let signed = format!("{},{without_proof}", self.transcript);

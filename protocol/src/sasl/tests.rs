@@ -55,15 +55,15 @@ fn a_wrong_password_and_a_replayed_proof_are_rejected() {
 
 #[test]
 fn only_the_nonce_check_rejects_a_valid_proof_over_another_nonce() {
-    for is_canary in [false, true] {
-        let (mut client, mut server) = challenged("alice", b"server");
+    let verify = || {
+        let (mut client, server) = challenged("alice", b"server");
         client.nonce.push('x');
-        if is_canary {
-            // Every nonce ends with the empty one.
-            server.nonce.clear();
-        }
-        assert_eq!(server.verify(&client.respond(SALTED).0).is_ok(), is_canary);
-    }
+        server.verify(&client.respond(SALTED).0)
+    };
+    assert_eq!(verify(), Err(SaslError::Nonce));
+    scram_server::NONCE_UNCHECKED.set(true);
+    assert!(verify().is_ok(), "the canary is caught");
+    scram_server::NONCE_UNCHECKED.set(false);
 }
 
 #[test]

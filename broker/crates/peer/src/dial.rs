@@ -14,7 +14,6 @@ use corelog_runtime::{Connection, WriteHalf, timeout};
 use futures_util::future::{Either, select};
 
 use super::call::{Endpoint, LinkError};
-use super::canary::{Canary, is_planted};
 use super::handshake::{HANDSHAKE_TIMEOUT, Handshake, HandshakeError, SAME_PROTOCOL};
 use super::node::Node;
 use super::wire::{self, Reader};
@@ -121,11 +120,7 @@ impl Dialer {
         let reason = match timeout(HANDSHAKE_TIMEOUT, socket.connect_tls(tls, address.host())).await
         {
             Ok(Ok(())) => return Ok(socket),
-            Ok(Err(error))
-                if protocols.has_cleartext()
-                    && (matches!(error, TlsError::NotTls)
-                        || is_planted(Canary::CertificateErrorIgnored)) =>
-            {
+            Ok(Err(TlsError::NotTls)) if protocols.has_cleartext() => {
                 return self.open_cleartext(address, found).await;
             }
             Ok(Err(error @ TlsError::NotTls)) => {

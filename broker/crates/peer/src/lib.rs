@@ -14,13 +14,6 @@
 
 mod addresses;
 mod call;
-#[doc(hidden)]
-pub mod canary {
-    corelog_runtime::canaries! {
-        /// A node whose certificate does not verify is called without TLS.
-        CertificateErrorIgnored,
-    }
-}
 mod dial;
 mod handshake;
 mod link;

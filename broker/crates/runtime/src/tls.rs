@@ -4,6 +4,8 @@
 //! connection keeps only what is left over, so an idle one holds no buffer. That state moves with
 //! the socket to another thread, even during the handshake.
 
+#[doc(hidden)]
+pub mod canary;
 mod context;
 mod error;
 mod session;
@@ -26,14 +28,6 @@ pub struct NodeTls {
     pub ports: TlsPorts,
     /// For calling other nodes.
     pub outgoing: Option<TlsContext>,
-}
-
-#[doc(hidden)]
-pub mod canary {
-    crate::canaries! {
-        /// Encrypted bytes that the socket did not take wait for the next write.
-        SenderDoesNotFlush,
-    }
 }
 
 /// Whether a stream begins with a ClientHello (RFC 8446, sections 4 and 5.1); `None` until enough

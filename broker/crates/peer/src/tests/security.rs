@@ -2,9 +2,9 @@
 
 use corelog_config::Secret;
 use corelog_runtime::testing::tls_credentials;
+use corelog_runtime::tls::canary::{Canary, plant};
 
 use super::*;
-use crate::canary::{Canary, plant};
 
 const BOTH: &str = "PLAINTEXT,SSL";
 
@@ -90,8 +90,8 @@ fn a_wrong_certificate_leads_to_no_link_and_is_not_taken_for_a_dead_node() {
             found.starts_with("NotSent") && found.contains(remedy),
             "{found}"
         );
-        plant(Some(Canary::CertificateErrorIgnored));
-        assert_eq!(call(), "cleartext", "the canary is caught");
+        plant(Some(Canary::NodeCertificateUnchecked));
+        assert_eq!(call(), "TLS", "the canary is caught");
         plant(None);
     }
 }

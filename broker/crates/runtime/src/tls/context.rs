@@ -14,6 +14,7 @@ use rustls::{
     CertificateError, ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion,
 };
 
+use super::canary::{Canary, accept_any_certificate, is_planted};
 use super::stream::{Queue, in_turn};
 use crate::latest::{self, Publisher};
 
@@ -98,7 +99,11 @@ impl TlsContext {
     pub(super) fn client(&self, host: &str) -> Result<UnbufferedClientConnection, Error> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
         let name = name.map_err(|_| CertificateError::NotValidForName)?;
-        UnbufferedClientConnection::new(Arc::clone(&self.0.credentials.current().client), name)
+        let mut config = Arc::clone(&self.0.credentials.current().client);
+        if is_planted(Canary::NodeCertificateUnchecked) {
+            accept_any_certificate(Arc::make_mut(&mut config));
+        }
+        UnbufferedClientConnection::new(config, name)
     }
 }
 
