@@ -14,9 +14,12 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ClientConnection, StreamOwned, SupportedProtocolVersion};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, until};
+use crate::harness::{
+    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, until,
+};
 
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0];
+const METADATA: [u8; 18] = [0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
 const MUTUAL: &str = "security.protocols = 'SSL'\nssl.client.auth = 'required'";
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -88,7 +91,11 @@ fn kafka(
 }
 
 fn ask_versions(stream: &mut (impl Read + Write)) -> io::Result<()> {
-    stream.write_all(&API_VERSIONS)?;
+    ask(stream, &API_VERSIONS)
+}
+
+fn ask(stream: &mut (impl Read + Write), request: &[u8]) -> io::Result<()> {
+    stream.write_all(request)?;
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])
@@ -171,6 +178,28 @@ fn a_rejected_client_gets_its_alert_and_the_log_names_the_remedy() {
         ),
         1.0
     );
+}
+
+#[test]
+fn a_missing_certificate_fails_the_first_request_where_the_handshake_cannot_require_it() {
+    let authority = Authority::new("ca");
+    let (_dir, broker) = authority.start_broker(1, &MUTUAL.replace("SSL", "SSL,SASL_SSL"));
+    for own in [None, Some(authority.issue(3000))] {
+        let mut stream = kafka(&broker, authority.client(&TLS13, own.as_deref()));
+        ask_versions(&mut stream).unwrap();
+        assert_eq!(ask(&mut stream, &METADATA).is_ok(), own.is_some());
+    }
+    let mut native = StreamOwned::new(authority.client(&TLS13, None), connect(broker.native()));
+    native.write_all(&frame(1, &hello(), &[])).unwrap();
+    let mut response = Vec::new();
+    // The broker need not send close_notify.
+    let _ = native.read_to_end(&mut response);
+    let response = String::from_utf8_lossy(&response);
+    assert!(
+        response.contains("requires a client certificate"),
+        "{response}"
+    );
+    assert_eq!(broker.metrics().total("corelog_logins_failed_total"), 2.0);
 }
 
 #[test]

@@ -1,21 +1,23 @@
 //! SASL in Kafka's protocol. `tools/conformance/security` runs real clients.
 
-use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::alter_user_scram_credentials::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
+use corelog_protocol::kafka::messages::describe_configs::DescribeConfigsResource;
 use corelog_protocol::kafka::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, ApiVersionsRequest,
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    DescribeConfigsRequest, DescribeConfigsResponse, SaslAuthenticateRequest,
+    SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
-use corelog_protocol::native::ApiKey;
+use corelog_protocol::native::{self, ApiKey, ConfigResource};
 use corelog_protocol::sasl::plain_message;
+use corelog_protocol::{BrokerId, ErrorCode};
 use tempfile::TempDir;
 
 use super::client::{KafkaClient, frame, metadata_of};
 use crate::authentication::{PASSWORD, assert_no_secret, plain, start};
-use crate::harness::until;
+use crate::harness::{self, until};
 
 const PLAIN: SaslHandshakeRequest<'_> = SaslHandshakeRequest { mechanism: "PLAIN" };
 
@@ -168,6 +170,50 @@ fn an_administrator_cannot_take_over_a_super_user() {
         let codes: Vec<i16> = response.results.iter().map(|it| it.error_code).collect();
         assert_eq!(codes, expected, "{user}");
     }
+}
+
+#[test]
+fn describe_configs_shows_no_secret_in_either_protocol() {
+    let dir = TempDir::new().unwrap();
+    let settings = [
+        "cluster.secret=hunter2-new",
+        "cluster.secret.previous=hunter2-old",
+        "ssl.key.password=hunter2",
+        "listener.name.plaintext.plain.sasl.jaas.config=hunter2",
+    ];
+    let broker = start(dir.path(), "SASL_PLAINTEXT", &settings);
+    let mut client = KafkaClient::connect(broker.kafka());
+    assert_eq!(log_in(&mut client, "admin", PASSWORD), (0, 0));
+    let request = DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource {
+            resource_type: 4,
+            resource_name: "1",
+            configuration_keys: None,
+        }],
+        include_synonyms: true,
+        include_documentation: true,
+    };
+    let body = client.ask(KafkaApi::DescribeConfigs, 4, &request);
+    let response = DescribeConfigsResponse::decode(&body, 4).unwrap();
+    for name in ["cluster.secret", "cluster.secret.previous"] {
+        let mut configs = response.results[0].configs.iter();
+        let config = configs.find(|it| it.name == name).unwrap();
+        assert!(config.is_sensitive && config.value.is_none(), "{name}");
+    }
+
+    let mut admin = plain(&broker, "admin", PASSWORD).unwrap();
+    let resources = vec![ConfigResource::broker(BrokerId::new(1))];
+    admin.send(&harness::frame(
+        2,
+        &native::DescribeConfigsRequest { resources },
+        &[],
+    ));
+    let mut output = String::from_utf8_lossy(&admin.receive().unwrap().metadata).into_owned();
+    assert!(output.contains("cluster.secret.previous"));
+    drop((client, admin));
+    output += &String::from_utf8_lossy(&body);
+    output += &broker.stop_with_stderr().1;
+    assert_no_secret(&output, &["hunter2", PASSWORD]);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A client that speaks the protocol's frames over a network that may fail at any moment.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -30,8 +31,12 @@ pub(crate) struct Client {
 impl Client {
     /// Connects and completes the handshake.
     pub(crate) async fn connect() -> io::Result<Self> {
+        Self::connect_to(address(), HelloRequest::default()).await
+    }
+
+    pub(super) async fn connect_to(address: SocketAddr, hello: HelloRequest) -> io::Result<Self> {
         let mut client = Self {
-            socket: in_time(Connection::connect(address())).await?,
+            socket: in_time(Connection::connect(address)).await?,
             received: BytesMut::new(),
             next_id: 1,
             throttle_notices: 0,
@@ -41,7 +46,7 @@ impl Client {
             max_version: 1,
             client_id: "simulated".to_owned(),
             client_software: "corelog-broker tests".to_owned(),
-            ..HelloRequest::default()
+            ..hello
         };
         let id = client.send(&hello, &[]).await?;
         let frame = client.receive().await?;

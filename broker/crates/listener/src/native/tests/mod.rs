@@ -7,4 +7,5 @@ mod admission;
 mod bad_network;
 pub(crate) mod client;
 pub(crate) mod fixture;
+mod local_user;
 mod model;
