@@ -233,7 +233,7 @@ impl Broker {
         if let Some(path) = &config.audit_file {
             node.audit_to(path)?;
         }
-        let exposure = node.exposure.clone();
+        let exposure = node.watch_exposure();
         let ask = MeshStatsSource {
             certificates,
             exposure: exposure.clone(),

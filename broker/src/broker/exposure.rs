@@ -24,6 +24,33 @@ impl Exposure {
         open_ports(&self.config, mode)
     }
 
+    /// Warns each time ACLs come into force on a node that accepts other nodes by their address.
+    /// That is not refused, because a cluster passes through it on its way from open to closed.
+    pub(super) async fn watch_acl_mode(mut self) {
+        if !accepts_nodes_by_address(&self.config) {
+            return;
+        }
+        let place = match self.config.port_for_unlisted_nodes() {
+            Some(_) => "that reaches the controller listener",
+            None => "on a node's machine",
+        };
+        let mut was_enforced = false;
+        loop {
+            let is_enforced = self.images.latest().security.acl_mode() == Some(AclMode::Enforce);
+            if is_enforced && !was_enforced {
+                tracing::warn!(
+                    "ACLs are enforced, but any program {place} can bypass them by acting as a \
+                     node: give every node the same `cluster.secret`, and then remove \
+                     `cluster.secret.previous` (broker/docs/tls.md)"
+                );
+            }
+            was_enforced = is_enforced;
+            if self.images.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     pub(super) fn warn(&self) {
         let config = &*self.config;
         for address in self.open_ports() {
@@ -54,6 +81,10 @@ impl Exposure {
     }
 }
 
+fn accepts_nodes_by_address(config: &BrokerConfig) -> bool {
+    config.cluster_secrets().contains(&None) && !config.requires_cluster_secret()
+}
+
 fn open_ports(config: &BrokerConfig, mode: Option<AclMode>) -> Vec<ListenAddress> {
     let is_enforced = mode.map_or(config.enforces_acls_by_default(), |it| {
         it == AclMode::Enforce
@@ -77,7 +108,31 @@ fn reachable(
 
 #[cfg(test)]
 mod tests {
+    use corelog_config::Secret;
+
     use super::*;
+
+    #[test]
+    fn nodes_are_accepted_by_address_until_all_of_them_need_a_secret() {
+        for (protocols, secret, previous, expected) in [
+            ("PLAINTEXT", None, None, true),
+            ("PLAINTEXT", Some("new"), Some("none"), true),
+            ("PLAINTEXT", Some("new"), Some("old"), false),
+            ("SASL_SSL", None, None, false),
+        ] {
+            let config = BrokerConfig {
+                security_protocols: protocols.parse().ok(),
+                cluster_secret: secret.map(Secret::new),
+                cluster_secret_previous: previous.map(Secret::new),
+                ..BrokerConfig::default()
+            };
+            assert_eq!(
+                accepts_nodes_by_address(&config),
+                expected,
+                "{protocols} {previous:?}"
+            );
+        }
+    }
 
     #[test]
     fn a_port_is_open_beyond_loopback_if_anonymous_clients_are_not_restricted() {

@@ -58,7 +58,7 @@ pub struct AssembledNode {
     pub metadata: MetadataSetup,
     pub shards: Vec<ShardSetup>,
     pub lifecycle: Lifecycle,
-    pub(super) exposure: Exposure,
+    exposure: Exposure,
 }
 
 /// Drives the threads through startup and shutdown. Works on any executor.
@@ -160,6 +160,7 @@ impl NodeParts {
                 kafka_nodes: Arc::clone(&kafka_nodes),
                 quota_buckets: Arc::clone(&quota_buckets),
                 audit_file: None,
+                exposure: None,
                 verifier: Arc::default(),
                 listener_names: listener_names.clone(),
                 progress: self.progress.clone(),
@@ -231,6 +232,14 @@ impl AssembledNode {
         for shard in &mut self.shards {
             shard.verifier = Arc::clone(&verifier);
         }
+    }
+
+    /// Lets the first shard warn of what a change of the ACL mode leaves unprotected.
+    pub(super) fn watch_exposure(&mut self) -> Exposure {
+        if let Some(first) = self.shards.first_mut() {
+            first.exposure = Some(self.exposure.clone());
+        }
+        self.exposure.clone()
     }
 
     /// Sends the shards' audit events to a file instead of the log.

@@ -35,6 +35,7 @@ use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 
+use super::exposure::Exposure;
 use super::initial_users::create_initial_users;
 use super::metadata_thread::StartupMetadata;
 use super::recovery_time::flush_pace;
@@ -61,6 +62,7 @@ pub struct ShardSetup {
     pub(super) kafka_nodes: Arc<Nodes>,
     pub(super) quota_buckets: Arc<QuotaBuckets>,
     pub(super) audit_file: Option<Arc<AuditFile>>,
+    pub(super) exposure: Option<Exposure>,
     pub(super) verifier: Arc<Verifier>,
     pub(super) listener_names: ListenerNames,
     pub(super) progress: Progress,
@@ -158,6 +160,7 @@ async fn run_unboxed(
         kafka_nodes,
         quota_buckets,
         audit_file,
+        exposure,
         verifier,
         listener_names,
         progress,
@@ -248,6 +251,7 @@ async fn run_unboxed(
     shard.serve_peer_connections(&config, tls.outgoing, arrivals);
     shard.replicate(&config, throttles);
     shard.follow(images);
+    let _watching = exposure.map(|it| spawn(it.watch_acl_mode()));
     if config.log_cleaner_enable {
         shard.compact_logs(config.log_cleaner_backoff);
     }

@@ -5,7 +5,7 @@ use corelog_protocol::security::{Acl, AclMode, Operation, ResourceType};
 use serde_json::{Value, json};
 
 use super::fixture::{ANONYMOUS, Enforcing};
-use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of};
+use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, until};
 
 #[test]
 fn logins_changes_and_missing_rights_are_audited() {
@@ -66,4 +66,15 @@ fn a_broker_that_cannot_write_its_audit_file_does_not_start() {
     let started = BrokerProcess::try_start(directory.path(), 1, &["--set", &setting]);
     let errors = started.err().expect("the broker must not start").errors;
     assert!(errors.contains("cannot append to audit.file"), "{errors}");
+}
+
+#[test]
+fn enforcing_acls_without_a_cluster_secret_is_warned_of() {
+    let fixture = Enforcing::start("");
+    until(|| {
+        fixture
+            .broker
+            .stderr_text()
+            .contains("can bypass them by acting as a node")
+    });
 }
