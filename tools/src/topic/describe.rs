@@ -95,6 +95,14 @@ impl Described {
             ]);
         }
         table.write(out, "  ")?;
+        // A reader is shown this one config.
+        if self
+            .configs
+            .iter()
+            .all(|it| it.name == "delete.retention.ms")
+        {
+            return writeln!(out, "  its settings need `describe-configs` on the topic");
+        }
         let default = source_name(ConfigSource::Default);
         let mut configs = Vec::from_iter(&self.configs);
         configs.retain(|config| with_defaults || config.source != default);
