@@ -25,6 +25,9 @@ pub use transaction::{Remedy, TransactionError, TransformError};
 pub(crate) fn message_or_default(code: ErrorCode, message: Option<impl fmt::Display>) -> String {
     match message {
         Some(message) => message.to_string(),
+        None if is_authorization_failure(code) => {
+            "the user lacks a right for this; `corelog acl add` grants it".to_owned()
+        }
         None => code.message().to_owned(),
     }
 }

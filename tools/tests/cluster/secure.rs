@@ -146,6 +146,9 @@ async fn running_clients_report_a_missing_acl_and_a_deleted_user() {
         .set("sasl.password", "secret");
     let partitions = [TopicPartition::new("t", PartitionIndex::ZERO)];
 
+    let denied = Admin::new(&ann).await.unwrap();
+    let mut topics = denied.list_partitions(&["t"]).await.unwrap();
+    assert_fails(topics.remove(0), "corelog acl add");
     let producer = Producer::new(&ann).await.unwrap();
     assert_denied(&producer, "t", "AUTHORIZATION_FAILED").await;
     let earliest = ann.clone().set("auto.offset.reset", "earliest");
