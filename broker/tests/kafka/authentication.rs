@@ -1,5 +1,7 @@
 //! SASL in Kafka's protocol. `tools/conformance/security` runs real clients.
 
+use std::time::{Duration, Instant};
+
 use corelog_protocol::kafka::messages::alter_user_scram_credentials::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -96,6 +98,20 @@ fn what_precedes_a_login_is_bounded_in_kind_size_number_and_time() {
     assert_eq!(response.mechanisms, ["PLAIN", "SCRAM-SHA-512"]);
     client.assert_closed();
     silent.assert_closed();
+}
+
+#[test]
+fn a_client_has_time_to_read_a_login_error_before_the_stream_ends() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path(), "SASL_PLAINTEXT", &[]);
+    let mut client = KafkaClient::connect(broker.kafka());
+    let began = Instant::now();
+    let request = SaslHandshakeRequest {
+        mechanism: "GSSAPI",
+    };
+    client.ask(KafkaApi::SaslHandshake, 1, &request);
+    client.assert_closed();
+    assert!(began.elapsed() >= Duration::from_millis(100));
 }
 
 #[test]

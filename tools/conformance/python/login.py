@@ -67,7 +67,7 @@ def confluent_kafka() -> None:
 def kafka_python() -> None:
     library = import_module("kafka")
     # It reports some causes only in its log.
-    logging.basicConfig(level=logging.ERROR)
+    logging.basicConfig(level=logging.WARNING)
     settings: dict[str, Any] = {"bootstrap_servers": environ["BOOTSTRAP"].split(","), "ssl_cafile": environ["CA"]}
     if MECHANISM == "SSL":
         pem = environ["CERTIFICATE"]

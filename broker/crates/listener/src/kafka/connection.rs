@@ -40,6 +40,7 @@ pub(super) struct Connection {
     pub(super) access: Rc<Access>,
     pub(super) authenticator: Authenticator,
     pub(super) api_versions_before_login: Cell<u8>,
+    pub(super) has_sasl_failed: Cell<bool>,
     /// Set by a request that exceeded a quota.
     pub(super) throttle: Cell<Option<Throttle>>,
     pub(super) peer: SocketAddr,
@@ -62,6 +63,7 @@ impl ProtocolConnection for Connection {
             authenticator: Authenticator::new(&server, &access),
             access,
             api_versions_before_login: Cell::new(0),
+            has_sasl_failed: Cell::new(false),
             throttle: Cell::default(),
             server,
             flow,
@@ -141,6 +143,7 @@ impl Connection {
                     let handled =
                         Box::pin(sasl::handle(context, in_flight, &mut receiver, &requests));
                     if let Err(close) = handled.await {
+                        self.has_sasl_failed.set(true);
                         self.close(close);
                     }
                 }

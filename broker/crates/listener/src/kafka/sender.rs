@@ -7,6 +7,7 @@ use std::io::IoSlice;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use corelog_protocol::kafka::KafkaApi;
 use corelog_replica::partition::FetchedData;
@@ -23,6 +24,10 @@ use crate::produce_slot::ProduceSlot;
 use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, send_slices};
 use crate::wake::WakeSlot;
+
+/// kafka-python discards a response that it reads together with the end of the stream, and would
+/// report a wrong password as a lost connection.
+const CLOSE_DELAY_AFTER_SASL_ERROR: Duration = Duration::from_millis(100);
 
 /// A completed request.
 pub(super) struct Finished {
@@ -119,6 +124,9 @@ pub(super) async fn send_replies(
         }
     }
     batch.clear(&connection);
+    if connection.has_sasl_failed.get() {
+        corelog_runtime::sleep(CLOSE_DELAY_AFTER_SASL_ERROR).await;
+    }
     // An error only means that the peer has already disconnected.
     let _ = socket.shutdown_write();
 }
