@@ -246,6 +246,7 @@ fn a_listener_has_its_own_certificate_and_authorities_and_renews_them() {
 
     let expiry = || broker.metrics().total("corelog_certificate_expiry_seconds");
     let before = expiry();
+    fs::write(&truststore, own.0.pem() + &renewed.0.pem()).unwrap();
     fs::write(&keystore, renewed.issue(3000)).unwrap();
     until(|| is_served(&renewed, &own) && expiry() > before);
     let client = shared.client(&TLS13, Some(&shared.issue(3000)));

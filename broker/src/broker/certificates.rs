@@ -209,9 +209,17 @@ impl Reloader {
         }
         let (credentials, certificate) = files.parse(&self.state.settings)?;
         let mut status = self.state.status();
-        if certificate != status.certificate && !certificate.validity.contains(&unix_seconds()) {
+        let is_new = certificate.der != status.certificate.der;
+        if is_new && !certificate.validity.contains(&unix_seconds()) {
             return Err(format!(
                 "the new certificate of `{}` has expired or is not valid yet: check its dates and the clock",
+                certificate.setting
+            ));
+        }
+        if is_new && status.certificate.is_trusted && !certificate.is_trusted {
+            return Err(format!(
+                "unlike the old certificate of `{}`, the new one does not verify against the truststore: \
+                 append its intermediate certificates. To change the authority, update the truststore or restart",
                 certificate.setting
             ));
         }

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use corelog_config::{TlsFile, TlsSettings};
 use corelog_protocol::tls;
 use corelog_runtime::tls::Credentials;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, SupportedCipherSuite};
 use x509_cert::Certificate;
@@ -34,13 +36,14 @@ struct KeyFile {
 }
 
 /// This node's certificate, without its chain.
-#[derive(PartialEq)]
 pub(super) struct OwnCertificate {
     /// The setting that names its file.
     pub(super) setting: String,
     pub(super) der: CertificateDer<'static>,
     /// In Unix seconds.
     pub(super) validity: RangeInclusive<i64>,
+    /// Whether its chain leads to an authority of the truststore, which may be for clients alone.
+    pub(super) is_trusted: bool,
 }
 
 impl KeyFiles {
@@ -77,6 +80,8 @@ impl KeyFiles {
         let [from, until] = [validity.not_before, validity.not_after]
             .map(|it| it.to_unix_duration().as_secs().cast_signed());
 
+        let is_trusted = verify_chain(&key.cert, &roots).is_ok();
+
         let mut versions = vec![&TLS13, &TLS12];
         versions.retain(|it| {
             is_listed(
@@ -108,9 +113,16 @@ impl KeyFiles {
                 setting: keystore.source.setting.clone(),
                 der,
                 validity: from..=until,
+                is_trusted,
             },
         ))
     }
+}
+
+fn verify_chain(chain: &[CertificateDer<'_>], roots: &RootCertStore) -> Result<(), rustls::Error> {
+    let own = ParsedCertificate::try_from(&chain[0])?;
+    let algorithms = tls::provider().signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], UnixTime::now(), algorithms)
 }
 
 /// A list that is not set has every name.

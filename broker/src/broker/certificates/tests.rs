@@ -2,8 +2,11 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::path::PathBuf;
 
-use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
+};
 use tempfile::TempDir;
 
 use super::*;
@@ -19,14 +22,19 @@ fn started() -> (TempDir, Reloader) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("own");
     fs::write(&path, keystore(3000)).unwrap();
+    (directory, reloader_of(path, None))
+}
+
+fn reloader_of(keystore: PathBuf, truststore: Option<PathBuf>) -> Reloader {
     let config = BrokerConfig {
         security_protocols: "SSL".parse().ok(),
-        ssl_keystore_location: Some(path),
+        ssl_keystore_location: Some(keystore),
+        ssl_truststore_location: truststore,
         kafka_advertised_host: Some("other".to_owned()),
         ..BrokerConfig::default()
     };
     let [(settings, hosts)] = distinct_settings(&config).try_into().unwrap();
-    (directory, Reloader::new(settings, hosts).unwrap())
+    Reloader::new(settings, hosts).unwrap()
 }
 
 /// Polls twice, and returns whether the certificate has changed.
@@ -71,6 +79,35 @@ fn an_unusable_file_changes_nothing_and_is_reported_until_it_is_mended() {
     fs::write(&own, good).unwrap();
     assert!(reloads(&mut reloader));
     assert_eq!(reloader.state.status().rejection, None);
+}
+
+#[test]
+fn a_renewal_that_lacks_its_intermediate_certificate_changes_nothing() {
+    let authority = |name: &str| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params
+    };
+    let key = || KeyPair::generate().unwrap();
+    let root = CertifiedIssuer::self_signed(authority("root"), key()).unwrap();
+    let middle = CertifiedIssuer::signed_by(authority("middle"), key(), &root).unwrap();
+    let [old, new] = [key(), key()].map(|key| {
+        let certificate = CertificateParams::default().signed_by(&key, &middle);
+        key.serialize_pem() + &certificate.unwrap().pem()
+    });
+    let directory = tempfile::tempdir().unwrap();
+    let [own, trusted] = ["own", "trusted"].map(|it| directory.path().join(it));
+    fs::write(&own, old + &middle.pem()).unwrap();
+    fs::write(&trusted, root.pem()).unwrap();
+    let mut reloader = reloader_of(own.clone(), Some(trusted));
+
+    fs::write(&own, &new).unwrap();
+    assert!(!reloads(&mut reloader));
+    let rejection = reloader.state.status().rejection.clone().unwrap();
+    assert!(rejection.contains("intermediate"), "{rejection}");
+    fs::write(&own, new + &middle.pem()).unwrap();
+    assert!(reloads(&mut reloader));
 }
 
 #[test]
