@@ -38,8 +38,10 @@ public final class Login {
 
     private static int produce(Map<String, Object> settings) throws Exception {
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+            // Without a right, this fails once; each send would wait for metadata of its own.
             producer.partitionsFor(TOPIC);
-            long end = System.currentTimeMillis() + 1000 * Long.parseLong(getenv("DURATION"));
+            // A JVM on a busy machine can spend the whole duration on connecting, so count instead.
+            int renewals = getenv("DURATION").equals("0") ? 0 : 4;
             int sent = 0;
             do {
                 var results = new ArrayList<Future<?>>();
@@ -49,9 +51,16 @@ public final class Login {
                 for (var result : results) {
                     result.get();
                 }
-            } while (System.currentTimeMillis() < end);
+            } while (reauthentications(producer) < renewals);
             return sent;
         }
+    }
+
+    private static double reauthentications(KafkaProducer<?, ?> producer) {
+        return producer.metrics().values().stream()
+                .filter(metric -> metric.metricName().name().equals("successful-reauthentication-total"))
+                .mapToDouble(metric -> (double) metric.metricValue())
+                .sum();
     }
 
     private static Map<String, Object> settings() throws Exception {

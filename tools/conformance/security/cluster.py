@@ -61,7 +61,8 @@ class Cluster:
         self.corelog("user", "create", "alice", stdin=PASSWORD)
         self.corelog("acl", "add", "User:alice", "read,write", "topic", "allowed-", "--prefix")
         self.corelog("acl", "add", "User:alice", "read", "group", "*")
-        self.corelog("topic", "create", "forbidden")
+        # Enough partitions for all shards to connect now: later connections count as the clients'.
+        self.corelog("topic", "create", "forbidden", "--partitions=12")
 
     def close(self) -> None:
         self._process.terminate()
