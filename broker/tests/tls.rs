@@ -276,3 +276,20 @@ fn stalled_handshakes_are_bounded_in_number_and_time_and_lock_nobody_out() {
     assert!(rejected("reason=\"hello_timed_out\"") > 0.0);
     ask_versions(&mut served).unwrap();
 }
+
+#[test]
+fn more_clients_than_fit_do_not_evict_the_first_ones() {
+    let authority = Authority::new("ca");
+    let settings =
+        "security.protocols = 'SSL'\nmax.connections = 40\nconnection.hello.timeout.ms = 60000";
+    let (_dir, broker) = authority.start_broker(1, settings);
+    let mut clients = [(); 25].map(|()| kafka(&broker, authority.client(&TLS13, None)));
+    let (name, label) = (
+        "corelog_connections_rejected_total",
+        "reason=\"too_many_unauthenticated\"",
+    );
+    until(|| broker.metrics().sum_or_zero(name, label) == 5.0);
+    for client in &mut clients[..10] {
+        ask_versions(client).unwrap();
+    }
+}

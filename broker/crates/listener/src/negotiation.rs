@@ -34,7 +34,7 @@ pub(super) enum NegotiationError {
     )]
     TimedOut(Duration),
     #[error(
-        "it was the longest silent of {0} unauthenticated connections to one shard: raise \
+        "one shard has {0} unauthenticated connections, and this one made no progress: raise \
          max.connections if so many clients connect at once"
     )]
     Evicted(usize),
@@ -71,7 +71,11 @@ impl From<HandshakeError> for CloseReason {
 /// One protocol's ports and unauthenticated connections on one shard.
 pub(super) struct Negotiator {
     ports: Vec<Port>,
-    unauthenticated: PendingConnections,
+    /// Half of the `limit` of unauthenticated connections. These are never evicted: otherwise more
+    /// clients than fit would evict each other for as long as they retry.
+    protected: PendingConnections,
+    /// The other half, so that silent connections cannot lock a client out.
+    evictable: PendingConnections,
     limit: usize,
     timeout: Duration,
 }
@@ -96,7 +100,7 @@ impl Negotiator {
         config: &BrokerConfig,
         options: &ListenerOptions,
         shards: u16,
-    ) -> Option<Rc<Self>> {
+    ) -> Option<Self> {
         let is_native = matches!(kind, ListenerKind::Native);
         let port = |name: Option<&str>| {
             let security = match is_native {
@@ -113,13 +117,12 @@ impl Negotiator {
             false => config.listeners_for_kafka(),
         };
         let share = options.max_connections / UNAUTHENTICATED_SHARE / usize::from(shards);
-        config.is_secured().then(|| {
-            Rc::new(Self {
-                ports: listeners.iter().map(|it| port(it.name)).collect(),
-                unauthenticated: PendingConnections::default(),
-                limit: share.max(MIN_UNAUTHENTICATED.min(options.max_connections.div_ceil(2))),
-                timeout: options.hello_timeout,
-            })
+        config.is_secured().then(|| Self {
+            ports: listeners.iter().map(|it| port(it.name)).collect(),
+            protected: PendingConnections::default(),
+            evictable: PendingConnections::default(),
+            limit: share.max(MIN_UNAUTHENTICATED.min(options.max_connections.div_ceil(2))),
+            timeout: options.hello_timeout,
         })
     }
 
@@ -204,20 +207,20 @@ impl Negotiator {
     /// Until the task is dropped, closes a secured port's connection if it does not authenticate
     /// within the bounds, or if its certificate is no longer trusted.
     pub(super) fn supervise<C: ProtocolConnection>(
-        self: &Rc<Self>,
+        &self,
         options: &ListenerOptions,
         connection: &Rc<C>,
         new: &NewConnection,
     ) -> Option<Task<()>> {
         self.port(options, &new.socket)
             .filter(|port| port.protocols.is_secured())?;
-        let (negotiator, connection) = (Rc::clone(self), Rc::clone(connection));
-        let accepted_at = new.permit.accepted_at();
+        let (watched, connection) = (Rc::clone(connection), Rc::clone(connection));
+        let authenticated = async move { watched.flow().until_handshake_done().await };
+        // Boxed, so that an idle connection does not keep its memory.
+        let authenticated = Box::pin(self.bounded(new.permit.accepted_at(), authenticated));
         let distrusted = new.socket.client_distrusted().map(Box::pin);
         Some(spawn(async move {
-            let authenticated = connection.flow().until_handshake_done();
-            // Boxed, so that an idle connection does not keep its memory.
-            if let Err(error) = Box::pin(negotiator.bounded(accepted_at, authenticated)).await {
+            if let Err(error) = authenticated.await {
                 connection.close(match error {
                     // A native client is told of this one.
                     NegotiationError::TimedOut(timeout) => CloseReason::HelloTimedOut(timeout),
@@ -231,22 +234,26 @@ impl Negotiator {
     }
 
     /// Awaits one step towards authentication. Each step takes a new slot, so the connection that
-    /// is evicted is the one that has made no progress for longest.
-    async fn bounded<T>(
+    /// is evicted is the one that has made no progress for longest. The slot is taken at the call,
+    /// before another connection can take the protected one of the previous step.
+    fn bounded<F: Future>(
         &self,
         accepted_at: Instant,
-        step: impl Future<Output = T>,
-    ) -> Result<T, NegotiationError> {
-        let timed_out = || NegotiationError::TimedOut(self.timeout);
-        let left = self
-            .timeout
-            .checked_sub(accepted_at.elapsed())
-            .ok_or_else(timed_out)?;
-        let slot = self.unauthenticated.enter(self.limit);
-        let done = timeout(left, slot.during(step))
-            .await
-            .map_err(|_| timed_out())?;
-        done.ok_or(NegotiationError::Evicted(self.limit))
+        step: F,
+    ) -> impl Future<Output = Result<F::Output, NegotiationError>> + use<F> {
+        let (limit, allowed) = (self.limit, self.timeout);
+        let slot = self.protected.try_enter(limit / 2);
+        let slot = slot.unwrap_or_else(|| self.evictable.enter(limit.div_ceil(2)));
+        async move {
+            let timed_out = || NegotiationError::TimedOut(allowed);
+            let left = allowed
+                .checked_sub(accepted_at.elapsed())
+                .ok_or_else(timed_out)?;
+            let done = timeout(left, slot.during(step))
+                .await
+                .map_err(|_| timed_out())?;
+            done.ok_or(NegotiationError::Evicted(limit))
+        }
     }
 
     fn port(&self, options: &ListenerOptions, socket: &Socket) -> Option<&Port> {

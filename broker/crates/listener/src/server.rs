@@ -93,7 +93,7 @@ pub(super) struct Server<C: ProtocolConnection> {
     pub(super) receive_budget: Rc<ReceiveBudget>,
     pub(super) shared: C::Shared,
     quotas: ConnectionQuotas,
-    negotiator: Option<Rc<Negotiator>>,
+    negotiator: Option<Negotiator>,
     /// In arrival order, so that simulations are deterministic.
     connections: RefCell<BTreeMap<u64, Rc<C>>>,
     next_id: Cell<u64>,
@@ -304,8 +304,9 @@ impl<C: ProtocolConnection> Server<C> {
                 new.socket.peer_addr(),
                 new.permit.accepted_at(),
             );
-            let _supervised =
-                negotiator.and_then(|it| it.supervise(&server.options, &connection, &new));
+            let _supervised = negotiator
+                .filter(|_| rejection.is_none())
+                .and_then(|it| it.supervise(&server.options, &connection, &new));
             let _registered = server.register(&connection);
             if let Some(rejection) = rejection {
                 connection.close(rejection);

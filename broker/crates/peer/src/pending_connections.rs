@@ -24,6 +24,12 @@ pub struct PendingSlot {
 }
 
 impl PendingConnections {
+    /// Takes a slot if fewer than `size` are taken.
+    pub fn try_enter(&self, size: usize) -> Option<PendingSlot> {
+        let has_room = self.slots.borrow().len() < size;
+        has_room.then(|| self.enter(size))
+    }
+
     /// Takes a slot, evicting the oldest ones beyond `size`.
     pub fn enter(&self, size: usize) -> PendingSlot {
         let number = self.next.replace(self.next.get() + 1);

@@ -17,6 +17,7 @@ pub use context::{ClientCertificate, Credentials, TlsContext};
 pub use error::HandshakeError;
 pub(crate) use session::Session;
 pub(crate) use stream::TlsStream;
+pub use stream::login_turn;
 
 /// How each port that has TLS performs its handshakes.
 pub type TlsPorts = crate::ByLocalAddress<(TlsContext, ClientCertificate)>;

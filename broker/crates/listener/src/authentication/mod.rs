@@ -203,6 +203,7 @@ impl Authenticator {
 
     /// Evaluates the client's next SASL message. Every failure takes the same time from here.
     pub(crate) async fn evaluate(&self, message: &[u8]) -> Result<SaslReply, CloseReason> {
+        corelog_runtime::tls::login_turn().await;
         let received = now();
         let result = self
             .advance(message)

@@ -16,6 +16,7 @@ use rustls::Error;
 
 use super::HandshakeError;
 use super::session::{MAX_INCOMPLETE_BYTES, Outgoing, Session};
+use crate::backend::{self, Backend};
 use crate::net::Transport;
 use crate::{Semaphore, timeout, yield_now};
 
@@ -35,13 +36,14 @@ thread_local! {
     static CIPHERTEXT: RefCell<Vec<u8>> = RefCell::new(vec![0; MAX_INCOMPLETE_BYTES + READ_BYTES]);
     /// Joins small slices into one record.
     static JOINED: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(RECORD_BYTES));
-    static TURNS: [Semaphore; 2] = [(); 2].map(|()| Semaphore::new(OPERATIONS_PER_TURN));
+    static TURNS: [Semaphore; 3] = [(); 3].map(|()| Semaphore::new(OPERATIONS_PER_TURN));
 }
 
-/// There are two queues, so that a handshake that has begun does not wait behind new ones.
+/// Each stage has a queue, so that a handshake that has begun does not wait behind new ones.
 pub(super) enum Queue {
     New,
     Begun,
+    Login,
 }
 
 /// Runs a public-key operation, after those that came earlier.
@@ -50,6 +52,14 @@ pub(super) async fn in_turn<T>(queue: Queue, operation: impl FnOnce() -> T) -> T
     let result = operation();
     yield_now().await;
     result
+}
+
+/// Waits until a SASL message may be evaluated, so that many logins at once do not stall a shard.
+pub async fn login_turn() {
+    // Simulated brokers share a thread, so a paused one would block the others.
+    if let Backend::Real = backend::expect_current() {
+        in_turn(Queue::Login, || ()).await;
+    }
 }
 
 /// A session and its socket. One task at a time reads, and one writes.
