@@ -70,7 +70,8 @@ use corelog_config::{BrokerConfig, ConfigError};
 use corelog_metadata::Incarnation;
 use corelog_protocol::ShardId;
 use corelog_runtime::{
-    Finding, MeshSender, Progress, Severity, probe_machine, raise_open_files_limit, remote,
+    Finding, MeshSender, Progress, Severity, grow_descriptor_table, probe_machine,
+    raise_open_files_limit, remote,
 };
 use corelog_shard::{ShardMessage, metadata_mesh_index};
 use corelog_telemetry::metrics::{
@@ -435,8 +436,8 @@ fn probe(data_dir: &Path) -> Result<(), StartError> {
     if !blockers.is_empty() {
         return Err(StartError::Machine(blockers.join(" ")));
     }
-    if let Err(error) = raise_open_files_limit() {
-        tracing::warn!(%error, "cannot raise the limit of open files");
+    if let Err(error) = raise_open_files_limit().and_then(grow_descriptor_table) {
+        tracing::warn!(%error, "cannot raise the limit of open files, or grow their table");
     }
     Ok(())
 }

@@ -56,8 +56,8 @@ pub use net::{
     AcceptedSocket, ByLocalAddress, Connection, Listener, ListeningSocket, ReadHalf, WriteHalf,
 };
 pub use probe::{
-    Finding, MachineReport, Severity, open_descriptors, probe_machine, raise_open_files_limit,
-    use_small_pages,
+    Finding, MachineReport, Severity, grow_descriptor_table, open_descriptors, probe_machine,
+    raise_open_files_limit, use_small_pages,
 };
 pub use read_buffer::ReadBuffer;
 pub use resource_limits::ResourceLimits;

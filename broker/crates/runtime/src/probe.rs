@@ -333,6 +333,19 @@ pub fn raise_open_files_limit() -> io::Result<u64> {
     Ok(hard)
 }
 
+/// Grows the kernel's table of this process's descriptors towards `limit`. Otherwise each doubling
+/// blocks the shard that accepts or opens for an RCU grace period, 10 to 20 ms.
+pub fn grow_descriptor_table(limit: u64) -> io::Result<()> {
+    /// They take 512 KiB of kernel memory.
+    const MAX_DESCRIPTORS: u64 = 1 << 16;
+    let highest = limit.clamp(1, MAX_DESCRIPTORS) - 1;
+    drop(rustix::io::fcntl_dupfd_cloexec(
+        io::stderr(),
+        highest as i32,
+    )?);
+    Ok(())
+}
+
 /// Disables transparent huge pages for this process, since partly used ones waste memory.
 pub fn use_small_pages() -> io::Result<()> {
     let (disable, unused): (libc::c_ulong, libc::c_ulong) = (1, 0);

@@ -54,3 +54,11 @@ fn the_limit_of_open_files_is_raised_to_the_hard_one() {
     let raised = raise_open_files_limit().unwrap();
     assert_eq!(limit(libc::RLIMIT_NOFILE).unwrap(), (raised, raised));
 }
+
+#[test]
+fn the_descriptor_table_grows_in_advance() {
+    grow_descriptor_table(1024).unwrap();
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let size = status.lines().find_map(|it| it.strip_prefix("FDSize:"));
+    assert!(size.unwrap().trim().parse::<u64>().unwrap() >= 1024);
+}
