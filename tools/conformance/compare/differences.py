@@ -39,7 +39,6 @@ REASONS = [
     ("^DescribeConfigs 5", rf"Configs\[({OWN_VALUES})\]\.Value$", "addresses, folders, cores and what each broker was started with; `null` where Kafka has the value in hours"),
     ("^DescribeConfigs 5", r"Configs\[controller\.(listener\.names|quorum\.voters)\]\.Value$", "Kafka was started with them; a single Corelog broker needs neither"),
     ("^DescribeConfigs 5", rf"Configs\[({SHORTER_DEFAULTS})\]\.Value$", "shorter defaults for a faster failover: see moving_from_kafka.md"),
-    ("^DescribeConfigs 5", r"Configs\[(ssl\.(key|trust)store\.location|sasl\.oauthbearer\.(expected\.issuer|jwks\.endpoint\.url))\]\.Value$", "an unset text is empty here, and `null` in Kafka"),
     ("^DescribeConfigs 5", r"(ConfigSource|ReadOnly|ConfigType|Synonyms)$", "each broker shows its own configuration"),
     ("^DescribeConfigs 8", "", "each broker has loggers of its own"),
     ("^DescribeConfigs 10", r"Configs\[(share|streams|errors)", "there are no groups of these kinds"),

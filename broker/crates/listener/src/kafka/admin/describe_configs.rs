@@ -160,6 +160,14 @@ fn level<'a>((logger, level): &'a (String, &'static str)) -> DescribeConfigsReso
     }
 }
 
+/// The settings whose default is null in Kafka, and empty here.
+const NULL_IF_UNSET: [&str; 4] = [
+    "ssl.keystore.location",
+    "ssl.truststore.location",
+    "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.jwks.endpoint.url",
+];
+
 fn result(
     setting: &Setting,
     resource_type: i8,
@@ -167,13 +175,14 @@ fn result(
 ) -> DescribeConfigsResourceResult<'_> {
     let is = &setting.is;
     let is_sensitive = corelog_config::BrokerConfig::is_sensitive(is.name);
+    let is_null = is_sensitive || is.value.is_empty() && NULL_IF_UNSET.contains(&is.name);
     DescribeConfigsResourceResult {
         name: is.name,
-        value: (!is_sensitive).then_some(&is.value),
+        value: (!is_null).then_some(&is.value),
         read_only: is.read_only,
         config_source: settings::source(resource_type, is.source),
         is_sensitive,
-        synonyms: match with_synonyms && !is_sensitive {
+        synonyms: match with_synonyms && !is_null {
             true => synonyms(setting, resource_type).collect(),
             false => Vec::new(),
         },
