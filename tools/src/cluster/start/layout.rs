@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{ErrorKind, Read, Seek, SeekFrom};
-use std::net::TcpListener;
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail};
 use corelog_broker::config::{BrokerConfig, ConfigLayers, Cores, ListenAddress};
+use tokio::net::TcpSocket;
 
 use super::StartArguments;
 use crate::args::{Setting, UsageError};
@@ -52,6 +53,8 @@ pub(super) struct Layout {
     has_shard_listeners: bool,
     /// Locked for as long as this command runs.
     _file: File,
+    /// See [`reserve`].
+    _reserved_ports: Vec<TcpSocket>,
 }
 
 pub(super) struct Broker {
@@ -75,9 +78,12 @@ impl Layout {
     pub(super) fn prepare(arguments: &StartArguments) -> anyhow::Result<Self> {
         let folder = arguments.data_dir.clone();
         let path = folder.join(FILE);
+        let mut reserved_ports = Vec::new();
         let (text, is_new) = match std::fs::read_to_string(&path) {
             Ok(text) => (text, false),
-            Err(error) if error.kind() == ErrorKind::NotFound => (new_file(arguments)?, true),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                (new_file(arguments, &mut reserved_ports)?, true)
+            }
             Err(error) => return Err(error).context(format!("cannot read {}", path.display())),
         };
         let config = read(&path, &text, &arguments.settings)?;
@@ -102,6 +108,7 @@ impl Layout {
             settings: arguments.settings.clone(),
             has_shard_listeners: config.kafka_shard_listeners,
             _file: file,
+            _reserved_ports: reserved_ports,
         })
     }
 
@@ -160,18 +167,36 @@ impl Layout {
     }
 }
 
-fn new_file(arguments: &StartArguments) -> anyhow::Result<String> {
+/// Binds a port without listening. A broker can still bind it, since both set `SO_REUSEADDR`, but
+/// the kernel does not pick it for another socket.
+fn reserve(host: &str, port: u16) -> io::Result<TcpSocket> {
+    let mut result = Err(ErrorKind::AddrNotAvailable.into());
+    for address in (host, port).to_socket_addrs()? {
+        result = result.or_else(|_| {
+            let socket = match address.is_ipv4() {
+                true => TcpSocket::new_v4()?,
+                false => TcpSocket::new_v6()?,
+            };
+            socket.set_reuseaddr(true)?;
+            socket.bind(address).map(|()| socket)
+        });
+    }
+    result
+}
+
+fn new_file(
+    arguments: &StartArguments,
+    reserved_ports: &mut Vec<TcpSocket>,
+) -> anyhow::Result<String> {
     let host = arguments.host.as_deref().unwrap_or("127.0.0.1");
     let host = host.trim_matches(['[', ']']);
-    // Keep every port bound until all are chosen, so that the kernel picks none twice.
-    let mut held = Vec::new();
     let mut nodes = Vec::new();
     for place in 0..arguments.count().unwrap_or(BROKERS) {
         let wanted = match arguments.free_ports {
             true => 0,
             false => NATIVE_PORT + 2 * place,
         };
-        let listener = TcpListener::bind((host, wanted)).map_err(|error| {
+        let socket = reserve(host, wanted).map_err(|error| {
             let remedy = match error.kind() {
                 ErrorKind::AddrInUse => "stop what listens there, or use --free-ports",
                 _ => "--host must be an address of this machine",
@@ -179,9 +204,9 @@ fn new_file(arguments: &StartArguments) -> anyhow::Result<String> {
             let address = ListenAddress::new(host, wanted);
             anyhow::anyhow!("cannot listen on {address}: {error}; {remedy}")
         })?;
-        let address = ListenAddress::new(host, listener.local_addr()?.port());
+        let address = ListenAddress::new(host, socket.local_addr()?.port());
         nodes.push(format!("{}@{address}", place + 1));
-        held.push(listener);
+        reserved_ports.push(socket);
     }
     let mut security = String::new();
     if arguments.secure {
