@@ -102,9 +102,7 @@ fn next_of(lines: &mut impl Iterator<Item = Value>, kind: &str) -> Value {
 #[test]
 fn pages_and_searches_equal_what_was_produced() {
     let fixture = Fixture::start("3", &[LONG_TIMEOUT]);
-    // As in Kafka, a lookup by time also finds markers. So record n has a later time: `first + n`.
-    let first = Timestamp::now().get() + 600_000;
-    let numbers = |query: &str| Vec::from_iter(fixture.pages(query).iter().map(|it| it - first));
+    // Record n has timestamp n, so every marker is newer than all records.
     // Of six transactions with twelve records each, the odd ones abort, but the last stays open.
     let mut producers = Vec::new();
     for (number, codec) in (0i32..).zip(["gzip", "snappy", "lz4", "none", "zstd", "none"]) {
@@ -121,7 +119,7 @@ fn pages_and_searches_equal_what_was_produced() {
                 value: Some(trace.as_bytes()),
             }];
             let record = to(n % 3).key(&key).value(&value).headers(&headers);
-            let sending = producer.send(record.timestamp(Timestamp::new(first + i64::from(n))));
+            let sending = producer.send(record.timestamp(Timestamp::new(n.into())));
             drop(fixture.runtime.block_on(sending).unwrap());
         }
         fixture.send(&producer, &[]);
@@ -139,7 +137,7 @@ fn pages_and_searches_equal_what_was_produced() {
         ("header=h%3Dce1", 2, 1),
         ("json=customer.id%3D4", 7, 4),
     ];
-    proptest!(ProptestConfig::with_cases(32), |(
+    proptest!(ProptestConfig::with_cases(64), |(
         filters in prop::sample::subsequence(filters, 0..3),
         time in 0..80i64,
         limit in 1..30,
@@ -150,15 +148,15 @@ fn pages_and_searches_equal_what_was_produced() {
             is_visible && filters.iter().all(|(_, divisor, rest)| n % divisor == *rest)
         }));
         let filters = Vec::from_iter(filters.iter().map(|it| it.0)).join("&");
-        let from = format!("@{}", first + time);
+        let from = format!("1970-01-01T00:00:00.{time:03}Z");
         let query = format!("from={from}&limit={limit}&committed={committed}&{filters}");
         let (before, after) = expected.split_at(expected.partition_point(|n| *n < time));
-        prop_assert_eq!(numbers(&query), after);
-        let mut found = numbers(&format!("{query}&direction=backward"));
+        prop_assert_eq!(fixture.pages(&query), after);
+        let mut found = fixture.pages(&format!("{query}&direction=backward"));
         found.reverse();
         prop_assert_eq!(found, before);
     });
-    assert_eq!(numbers(""), Vec::from_iter((0..72).rev()));
+    assert_eq!(fixture.pages(""), Vec::from_iter((0..72).rev()));
     let ahead = fixture.page("partition=0&from=1000").pop().unwrap();
     assert_eq!(ahead["end"]["next"], "forward~0.1000");
     let start = &fixture.page("key=k3")[0]["start"];
@@ -250,6 +248,11 @@ fn a_live_view_counts_what_it_skips_and_outlasts_a_restart() {
     next_of(&mut lines, "available");
     fixture.produce(&[to(0)]);
     assert_eq!(next_of(&mut lines, "record")["offset"], "503");
+    // The cursor of a partition that was unavailable when the view began.
+    let mut resumed = fixture
+        .console
+        .lines("topics/t/records?follow=true&next=forward~0.t0");
+    assert_eq!(next_of(&mut resumed, "skipped")["offsets"], "304");
     fixture.broker.run(&["topic", "delete", "t"]);
     next_of(&mut lines, "error");
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use corelog_client::{ConsumeError, OffsetQuery, PartitionIndex};
+use corelog_client::{ConsumeError, OffsetQuery, PartitionIndex, Timestamp};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cursor::{Cursor, Direction, Position};
@@ -40,6 +40,7 @@ pub(super) async fn send(
             direction: Direction::Forward,
             ..selection.cursor.clone()
         },
+        started_at: Timestamp::now(),
         unavailable: BTreeSet::new(),
         read_bytes: 0,
         read_at: Instant::now(),
@@ -77,6 +78,7 @@ struct LiveView<'a> {
     limiter: &'a RateLimiter,
     lines: &'a LineSender,
     cursor: Cursor,
+    started_at: Timestamp,
     unavailable: BTreeSet<PartitionIndex>,
     read_bytes: usize,
     /// When the rate limit allows the next fetch.
@@ -90,12 +92,24 @@ impl LiveView<'_> {
             .keys()
             .map(|it| (*it, OffsetQuery::Latest))
             .collect();
+        let ends = self.reader.list_offsets(queries).await;
+        let mut times = Vec::new();
+        for (index, end) in &ends {
+            if let (Position::Time(time), Ok(_)) = (positions[index], end) {
+                times.push((*index, OffsetQuery::Timestamp(Timestamp::new(time))));
+            }
+        }
+        let mut at_times = self.reader.list_offsets(times).await;
         let mut ranges = Ranges::new();
-        for (index, listed) in self.reader.list_offsets(queries).await {
-            let end = listed.map(|it| it.map_or(0, |it| it.offset.get()));
-            let range = end.map(|end| match positions[&index] {
-                Position::Offset(offset) => offset.min(end)..end,
-                Position::Newest | Position::Time(_) => end..end,
+        for (index, end) in ends {
+            let range = end.and_then(|end| {
+                let end = end.map_or(0, |it| it.offset.get());
+                let start = match (positions[&index], at_times.remove(&index).transpose()?) {
+                    (Position::Offset(offset), _) => offset,
+                    (_, Some(Some(at_time))) => at_time.offset.get(),
+                    _ => end,
+                };
+                Ok((start.min(end)..end, None))
             });
             ranges.insert(index, range);
         }
@@ -109,9 +123,9 @@ impl LiveView<'_> {
         let (mut ends, mut failures) = (BTreeMap::new(), BTreeMap::new());
         for (index, range) in ranges {
             match range {
-                Ok(range) => {
+                Ok((range, seek)) => {
                     ends.insert(index, range.end);
-                    scan.add(self.reader.partition(index), range);
+                    scan.add(self.reader.partition(index), range, seek);
                 }
                 Err(error) => drop(failures.insert(index, error)),
             }
@@ -137,6 +151,15 @@ impl LiveView<'_> {
                 self.cursor
                     .positions
                     .insert(index, Position::Offset(ends[&index]));
+            }
+        }
+        // A partition whose end is still unknown continues from the time at which the view began.
+        for (index, position) in &mut self.cursor.positions {
+            if *position == Position::Newest {
+                *position = match ends.get(index) {
+                    Some(end) => Position::Offset(*end),
+                    None => Position::Time(self.started_at.get()),
+                };
             }
         }
         self.report_availability(failures).await?;

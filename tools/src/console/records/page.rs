@@ -31,8 +31,9 @@ pub(super) async fn send(
         let is_newest = selection.cursor.positions[&index] == Position::Newest;
         match range {
             // The cursor keeps an offset or a time that the log has not reached yet.
-            Ok(range) if range.is_empty() && direction == Direction::Forward && !is_newest => {}
-            Ok(range) => scan.add(reader.partition(index), range),
+            Ok((range, _)) if range.is_empty() && direction == Direction::Forward && !is_newest => {
+            }
+            Ok((range, seek)) => scan.add(reader.partition(index), range, seek),
             Err(error) => unavailable.push(Line::unavailable(index, error)?),
         }
     }
@@ -80,7 +81,7 @@ pub(super) async fn send(
         false => EndReason::Limit,
     };
     let may_have_more =
-        direction == Direction::Forward || scan.remaining_offsets() > 0 || !unavailable.is_empty();
+        direction == Direction::Forward || !scan.is_complete() || !unavailable.is_empty();
     let next = may_have_more.then(|| advanced(&selection.cursor, &scan));
     lines.send(&Line::End { reason, next }).await;
     Ok(())
@@ -94,7 +95,9 @@ fn advanced(start: &Cursor, scan: &Scan) -> String {
             Direction::Forward => remaining.start,
             Direction::Backward => remaining.end,
         };
-        cursor.positions.insert(index, Position::Offset(offset));
+        if !scan.is_seeking(index) {
+            cursor.positions.insert(index, Position::Offset(offset));
+        }
     }
     cursor.to_string()
 }

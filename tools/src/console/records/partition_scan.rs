@@ -38,6 +38,34 @@ pub(super) struct PartitionScan {
     reached: Option<i64>,
     window: i64,
     empty_fetches: u32,
+    seek: Option<Seek>,
+}
+
+/// Moves a scan's position forwards to the first record at or after `timestamp`. ListOffsets may
+/// stop earlier: as in Kafka, it also finds aborted records, and markers, which have the time of
+/// the commit.
+#[derive(Clone, Copy)]
+pub(super) struct Seek {
+    pub(super) timestamp: i64,
+    pub(super) log_end: i64,
+}
+
+impl Seek {
+    /// A batch that cannot be decoded counts as a match, so that the scan reports it.
+    fn first_match(self, batch: &BatchView<'_>, from: i64) -> Option<i64> {
+        if batch.max_timestamp().get() < self.timestamp {
+            return None;
+        }
+        let (mut scratch, unreadable) = (Vec::new(), Some(batch.base_offset().get()));
+        let Ok(mut records) = batch.records(&mut scratch, MAX_DECOMPRESSED_BYTES) else {
+            return unreadable;
+        };
+        records.find_map(|record| match record {
+            Ok(it) if it.offset.get() < from || it.timestamp.get() < self.timestamp => None,
+            Ok(it) => Some(it.offset.get()),
+            Err(_) => unreadable,
+        })
+    }
 }
 
 struct Row {
@@ -51,6 +79,7 @@ impl PartitionScan {
     pub(super) fn new(
         partition: TopicPartition,
         range: Range<i64>,
+        seek: Option<Seek>,
         direction: Direction,
         limit: usize,
     ) -> Self {
@@ -63,7 +92,16 @@ impl PartitionScan {
             reached: None,
             window: limit as i64,
             empty_fetches: 0,
+            seek,
         }
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.remaining().is_empty() && (self.direction == Direction::Forward || !self.is_seeking())
+    }
+
+    pub(super) fn is_seeking(&self) -> bool {
+        self.seek.is_some()
     }
 
     /// The offsets that were neither taken nor ruled out.
@@ -111,6 +149,7 @@ impl PartitionScan {
         let Range { start, end } = self.unread;
         let from = match self.direction {
             Direction::Forward => start,
+            Direction::Backward if self.is_seeking() => end,
             Direction::Backward => start.max(end - self.window),
         };
         let (batches, next_offset, bytes) =
@@ -122,10 +161,23 @@ impl PartitionScan {
                 } => (batches, next_offset, bytes),
                 Fetched::Deleted { log_start_offset } => {
                     self.unread.start = log_start_offset.min(end);
+                    self.seek_to(log_start_offset);
                     return Ok(0);
                 }
             };
         self.check_progress(from, next_offset)?;
+        if let Some(seek) = self.seek {
+            let mut found = None;
+            for batch in &batches {
+                found = found.or_else(|| seek.first_match(&view(batch), from));
+                tokio::task::consume_budget().await;
+            }
+            self.seek_to(found.unwrap_or(next_offset).max(from));
+            self.seek.take_if(|_| found.is_some());
+            if found.is_none() || self.direction == Direction::Backward {
+                return Ok(bytes);
+            }
+        }
         let first = batches
             .first()
             .map_or(from, |it| view(it).base_offset().get().min(from));
@@ -136,7 +188,7 @@ impl PartitionScan {
             return Ok(bytes);
         }
         self.window = fitting.min((end - first).saturating_mul(2));
-        let mut range = first.max(start)..next_offset.min(end);
+        let mut range = first.max(self.unread.start)..next_offset.min(end);
         self.reached = None;
         for batch in &batches {
             self.search(&view(batch), filter, limit, &mut range);
@@ -148,6 +200,19 @@ impl PartitionScan {
             Direction::Backward => self.unread.end = range.start,
         }
         Ok(bytes)
+    }
+
+    /// Advances a seek that is under way. At the log's end, a backward scan begins.
+    fn seek_to(&mut self, offset: i64) {
+        let Some(Seek { log_end, .. }) = self.seek else {
+            return;
+        };
+        match self.direction {
+            Direction::Forward => self.unread.start = offset.min(log_end),
+            Direction::Backward => self.unread.end = offset.min(log_end),
+        }
+        self.seek
+            .take_if(|_| self.direction == Direction::Backward && offset >= log_end);
     }
 
     fn check_progress(&mut self, from: i64, next_offset: i64) -> Result<(), ConsumeError> {

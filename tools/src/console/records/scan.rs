@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use super::cursor::Direction;
 use super::filter::Filter;
 use super::lines::Line;
-use super::partition_scan::PartitionScan;
+use super::partition_scan::{PartitionScan, Seek};
 use super::topic_reader::BatchSource;
 
 const CONCURRENT_FETCHES: usize = 8;
@@ -51,10 +51,11 @@ impl Scan {
         }
     }
 
-    pub(super) fn add(&mut self, partition: TopicPartition, range: Range<i64>) {
+    pub(super) fn add(&mut self, partition: TopicPartition, range: Range<i64>, seek: Option<Seek>) {
         self.active.push(PartitionScan::new(
             partition,
             range,
+            seek,
             self.direction,
             self.limit,
         ));
@@ -124,6 +125,16 @@ impl Scan {
             .collect()
     }
 
+    /// Unlike [`is_exhausted`](Self::is_exhausted), this is false if a partition has failed.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_exhausted() && self.stopped.iter().all(PartitionScan::is_exhausted)
+    }
+
+    pub(super) fn is_seeking(&self, index: PartitionIndex) -> bool {
+        let mut scans = self.active.iter().chain(&self.stopped);
+        scans.any(|it| it.partition.partition == index && it.is_seeking())
+    }
+
     pub(super) fn remaining_offsets(&self) -> u128 {
         self.remaining()
             .iter()
@@ -136,7 +147,7 @@ impl Scan {
     }
 
     fn reorder(&mut self) {
-        self.stop(|it| it.remaining().is_empty());
+        self.stop(|it| it.is_exhausted());
         let sign = match self.direction {
             Direction::Forward => 1,
             Direction::Backward => -1,

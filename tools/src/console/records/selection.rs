@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::cursor::{Cursor, Direction, Position};
 use super::lines::Line;
+use super::partition_scan::Seek;
 use super::query::RecordsQuery;
 use super::topic_reader::TopicReader;
 use crate::console::error::ApiError;
@@ -35,7 +36,7 @@ pub(super) enum Narrowing {
 }
 
 /// The offsets to read in each partition.
-pub(super) type Ranges = BTreeMap<PartitionIndex, Result<Range<i64>, ConsumeError>>;
+pub(super) type Ranges = BTreeMap<PartitionIndex, Result<(Range<i64>, Option<Seek>), ConsumeError>>;
 
 impl Selection {
     pub(super) async fn new(reader: &TopicReader, query: &RecordsQuery) -> Result<Self, ApiError> {
@@ -137,10 +138,18 @@ impl Selection {
                 Position::Offset(offset) => offset,
                 Position::Time(_) => at_time?.unwrap_or(end),
             };
-            Ok(match self.cursor.direction {
+            let seek = match position {
+                Position::Time(timestamp) if offset < end => Some(Seek {
+                    timestamp,
+                    log_end: end,
+                }),
+                _ => None,
+            };
+            let range = match self.cursor.direction {
                 Direction::Forward => offset.clamp(start, end)..end,
                 Direction::Backward => start..offset.clamp(start, end),
-            })
+            };
+            Ok((range, seek))
         };
         let positions = self.cursor.positions.iter();
         positions

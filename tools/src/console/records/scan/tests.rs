@@ -89,7 +89,7 @@ impl Logs {
         while ranges.iter().any(|(_, range)| !range.is_empty()) {
             let (mut scan, before) = (Scan::new(direction, limit), found.len());
             for (index, range) in ranges {
-                scan.add(TopicPartition::new("t", index), range);
+                scan.add(TopicPartition::new("t", index), range, None);
             }
             while !scan.is_done() {
                 match scan.take_row() {
@@ -163,7 +163,11 @@ fn large_batches_are_fetched_one_at_a_time() {
         let mut scan = Scan::new(Direction::Forward, 3);
         for index in 0..3 {
             logs.append(index as usize, 0, b"a", 1);
-            scan.add(TopicPartition::new("t", PartitionIndex::new(index)), 0..1);
+            scan.add(
+                TopicPartition::new("t", PartitionIndex::new(index)),
+                0..1,
+                None,
+            );
         }
         for count in fetches {
             let round = scan.read(&logs, &Filter::default()).now_or_never().unwrap();
