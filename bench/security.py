@@ -4,11 +4,12 @@
     cargo build --release
     bench/security.py [--before OLD/corelog-broker] [--only PART] [--rounds 5] [--folder DIR]
 
-The two sides of a round follow each other on new brokers, and take turns to go first. Needs Python alone.
+The two sides of a round follow each other on new brokers, and take turns to go first. The storm needs Go.
 
 The parts:
   unused    this build against --before, both without security
-  tls       one broker with TLS, SCRAM and ACLs: CPU time, throughput, a lone record
+  tls       one broker with TLS, SCRAM and ACLs: CPU time and throughput
+  latency   the same broker: a lone record
   replicas  three brokers with TLS between them too: CPU time, and failover after a kill
   acls      10,000 ACLs, without TLS
   quota     a quota that is not reached, without TLS
@@ -16,16 +17,10 @@ The parts:
 """
 
 import argparse
-import asyncio
-import base64
-import functools
-import hashlib
-import hmac
 import json
 import os
 import re
 import resource
-import ssl
 import statistics
 import struct
 import sys
@@ -33,10 +28,11 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
+from typing import Any
+from unittest.mock import patch
 
 import replicated
 from clusters import Corelog, ask, end_by_signals, until
@@ -44,12 +40,9 @@ from peers import ROOT, START, Failed, run, started
 from results import spread
 
 Figures = dict[str, float]
-Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
-SASL_HANDSHAKE, API_VERSIONS, CREATE_ACLS, SASL_AUTHENTICATE = 17, 18, 30, 36
+CREATE_ACLS = 30
 CLIENT_CONFIG = "CORELOG_CLIENT_CONFIG"
-RECONNECT_BACKOFF_S = 1
-MAX_ATTEMPTS = 30
 RECORD_BYTES = 1024
 
 
@@ -108,21 +101,27 @@ def unused(options: argparse.Namespace, is_on: bool) -> Figures:
         return produce(options, cluster, "16KiB")
 
 
-def tls(options: argparse.Namespace, is_on: bool) -> Figures:
-    """Uses the embedded broker, whose CPU time is known for each load."""
-    figures = {}
+def embedded(options: argparse.Namespace, is_secure: bool, workload: str, durability: str) -> Any:
+    """Returns the report of a load on the embedded broker, whose CPU time is known for each load."""
     output = options.keys / "report.json"
     command = [options.bench, f"--data-dir={options.folder}", f"--duration={options.seconds}", f"--output={output}"]
-    command += [f"--secure={options.keys}"] if is_on else []
-    for workload, durability in (("produce", "written"), ("consume", "written"), ("commit-latency", "sync")):
-        run([*command, f"--workload={workload}", f"--durability={durability}"], 300 + 20 * options.seconds)
-        report = json.loads(output.read_text())
-        for row in report["throughput"]:
+    command += [f"--secure={options.keys}"] if is_secure else []
+    run([*command, f"--workload={workload}", f"--durability={durability}"], 300 + 20 * options.seconds)
+    return json.loads(output.read_text())
+
+
+def latency(options: argparse.Namespace, is_on: bool) -> Figures:
+    (row,) = embedded(options, is_on, "commit-latency", "sync")["latency"]
+    return {"lone record at `sync`, p50, µs": row["p50_us"]}
+
+
+def tls(options: argparse.Namespace, is_on: bool) -> Figures:
+    figures = {}
+    for workload in ("produce", "consume"):
+        for row in embedded(options, is_on, workload, "written")["throughput"]:
             cpu = row["cpu_per_gb"]["broker"]
             figures[f"{row['what']}, MB/s"] = row["mb_per_s"]
             figures[f"{row['what']}, CPU, s/GB"] = cpu["user_s"] + cpu["kernel_s"]
-        for row in report["latency"]:
-            figures["lone record at `sync`, p50, µs"] = row["p50_us"]
     return figures
 
 
@@ -171,87 +170,37 @@ def quota(options: argparse.Namespace, is_on: bool) -> Figures:
         return produce(options, cluster, "16KiB")
 
 
-async def call(connection: Connection, api: int, version: int, body: bytes) -> bytes:
-    """Returns what follows the error code with which the response begins."""
-    request = struct.pack(">hhih", api, version, 0, -1) + body
-    reader, writer = connection
-    writer.write(struct.pack(">i", len(request)) + request)
-    length, _correlation_id, error = struct.unpack(">iih", await reader.readexactly(10))
-    if error:
-        raise Failed(f"Kafka's API {api} returned error {error}")
-    return await reader.readexactly(length - 6)
-
-
-@functools.cache
-def client_key(password: str, salt: str, iterations: str) -> bytes:
-    salted = hashlib.pbkdf2_hmac("sha512", password.encode(), base64.b64decode(salt), int(iterations))
-    return hmac.digest(salted, b"Client Key", "sha512")
-
-
-async def log_in(connection: Connection, password: str) -> None:
-    """RFC 5802, without checking the server's signature."""
-
-    async def authenticate(message: str) -> str:
-        response = await call(connection, SASL_AUTHENTICATE, 0, struct.pack(">i", len(message)) + message.encode())
-        # After an empty error message and a length.
-        return response[6:].decode()
-
-    await call(connection, SASL_HANDSHAKE, 1, string("SCRAM-SHA-512"))
-    first = f"n=admin,r={os.urandom(16).hex()}"
-    challenge = await authenticate(f"n,,{first}")
-    nonce, salt, iterations = (field[2:] for field in challenge.split(","))
-    key, final = client_key(password, salt, iterations), f"c=biws,r={nonce}"
-    signature = hmac.digest(hashlib.sha512(key).digest(), f"{first},{challenge},{final}".encode(), "sha512")
-    proof = bytes(a ^ b for a, b in zip(key, signature, strict=True))
-    await authenticate(f"{final},p={base64.b64encode(proof).decode()}")
-
-
-def yield_to_producer() -> None:
-    """On Linux, both calls affect only this thread."""
-    os.sched_setaffinity(0, {client_core()})
-    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-
-
 def storm(options: argparse.Namespace, is_on: bool) -> Figures:
-    context = ssl.create_default_context(cafile=options.keys / "ca.pem")
+    program = options.keys / "login_storm"
+    run(["go", "build", "-o", program, ROOT / "bench/login_storm.go"], 600)
     (password,) = re.findall("sasl.password=(.*)", (options.keys / "client.properties").read_text())
-
-    async def connect(cluster: Corelog) -> int:
-        """Tries until it has logged in, and returns the failed attempts. The socket stays open."""
-        for failures in range(MAX_ATTEMPTS):
-            try:
-                reader, writer = await asyncio.open_connection(
-                    "127.0.0.1", cluster.kafka[1], ssl=context if is_on else None
-                )
-                try:
-                    await call((reader, writer), API_VERSIONS, 0, b"")
-                    if is_on:
-                        await log_in((reader, writer), password)
-                    cluster.enter_context(writer.get_extra_info("socket").dup())
-                    return failures
-                finally:
-                    writer.transport.abort()
-            except (OSError, EOFError):
-                await asyncio.sleep(RECONNECT_BACKOFF_S)
-        raise Failed(f"a client did not get in with {MAX_ATTEMPTS} attempts")
+    environment = {"PASSWORD": password, "SSL_CERT_FILE": str(options.keys / "ca.pem"), "SSL_CERT_DIR": os.devnull}
 
     def connect_all(cluster: Corelog) -> int:
-        async def all_at_once() -> int:
-            return sum(await asyncio.gather(*(connect(cluster) for _ in range(options.clients))))
+        """Returns the failed attempts. The clients yield their core to the producer, and stay connected."""
+        command = ["chrt", "--idle", "0", "taskset", "-c", str(client_core()), program, f"-secure={is_on}"]
+        command += [f"-address=127.0.0.1:{cluster.kafka[1]}", f"-clients={options.clients}"]
+        output = cluster.folder / "storm"
+        with output.open("w") as log, patch.dict(os.environ, environment):
+            process = cluster.enter_context(started(command, log))
+        # Where the kernel schedules by session, a priority counts only within one.
+        with suppress(FileNotFoundError):
+            Path(f"/proc/{process.pid}/autogroup").write_text("19")
+        return int(until("all clients have logged in", lambda: re.match(r"failures: (\d+)", output.read_text()))[1])
 
-        with ThreadPoolExecutor(1, initializer=yield_to_producer) as thread:
-            return thread.submit(asyncio.run, all_at_once()).result()
+    def p99(since: float, to: float) -> float:
+        waits = [float(back) - float(sent) for sent, back in times if since < float(back) < to]
+        return 1e6 * statistics.quantiles(waits, n=100, method="inclusive")[-1]
 
     with brokers(options, is_secure=is_on) as cluster:
         output = cluster.folder / "probe"
         probe = [options.bench, "--probe", "-b", cluster.servers(), f"--client-cores={client_core()},"]
         with output.open("w") as log, started([*probe, "--duration=600"], log):
-            until("the producer is under way", lambda: output.read_text().count("\n") > 500)
+            until("the producer is under way", lambda: output.read_text().count("\n") > 2000)
             began = time.time()
             failures = connect_all(cluster)
             ended = time.time()
         times = re.findall(r"^corelog-bench-.* (\S+) (\S+)\n", output.read_text(), re.MULTILINE)
-        waits = [float(back) - float(sent) for sent, back in times if began < float(back) < ended]
     # Without a producer, whose records would take memory too.
     with brokers(options, is_secure=is_on) as cluster:
         before = cluster.memory()
@@ -260,12 +209,14 @@ def storm(options: argparse.Namespace, is_on: bool) -> Figures:
     return {
         f"{options.clients:,} clients connect, s": ended - began,
         "attempts per client": 1 + failures / options.clients,
-        "p99 of a producer meanwhile, µs": 1e6 * statistics.quantiles(waits, n=100, method="inclusive")[-1],
+        "p99 of a producer before, µs": p99(0, began),
+        "p99 of a producer meanwhile, µs": p99(began, ended),
         "idle connection, KiB": memory / options.clients / 1024,
     }
 
 
-PARTS = {part.__name__: part for part in (unused, tls, replicas, acls, quota, storm)}
+# Latencies come first: a disk stays slow for a while after large files were deleted.
+PARTS = {part.__name__: part for part in (latency, storm, unused, tls, replicas, acls, quota)}
 
 
 def compare(options: argparse.Namespace, part: str) -> None:
