@@ -56,6 +56,8 @@ function hangingSection() {
   return section("Hanging", content, html`<button @click=${check}>Check all partitions</button>`);
 }
 
+const HIDDEN_BY_ACLS = "With ACLs, a transactional id that you may not describe looks hanging too.";
+
 /** @param {Responses["transactions/hanging"]} result */
 function hangingTransactions({ checked_partitions, errors, hanging: { rows, total } }) {
   const list = table(
@@ -70,6 +72,7 @@ function hangingTransactions({ checked_partitions, errors, hanging: { rows, tota
   );
   return [
     errors.map((error) => callout("warn", sentence(error))),
+    total ? callout("plain", HIDDEN_BY_ACLS) : nothing,
     total ? list : empty(`No transaction hangs in the ${plural(checked_partitions, "partition")} checked.`),
     listAll(total, rows.length, "find-hanging"),
   ];

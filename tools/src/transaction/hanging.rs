@@ -37,6 +37,10 @@ pub(super) async fn run(
         }
         write(&rows, out)?;
         writeln!(out)?;
+        writeln!(
+            out,
+            "With ACLs, a transactional id that you may not describe looks hanging too."
+        )?;
         writeln!(out, "To abort them:")?;
         for row in &rows {
             let (topic, partition) = (&row.topic, row.partition);
