@@ -78,7 +78,7 @@ fn remark(api: KafkaApi) -> &'static str {
         }
         KafkaApi::ConsumerGroupHeartbeat => "KIP-848, with RE2-style regular expressions",
         KafkaApi::SaslHandshake | KafkaApi::SaslAuthenticate => {
-            "Returns ILLEGAL_SASL_STATE: there is no authentication"
+            "SCRAM, PLAIN and OAUTHBEARER. ILLEGAL_SASL_STATE on a listener without SASL"
         }
         KafkaApi::CreateTopics | KafkaApi::CreatePartitions => {
             "Responds when the partitions are served. An assignment chooses brokers, not shards"

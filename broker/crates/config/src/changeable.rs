@@ -80,7 +80,7 @@ fn kept() -> impl Iterator<Item = Kept> {
         name,
         allowed: Allowed::integer(0, i64::MAX),
         default: Some(60_000),
-        why: &["Has no effect: there is no authentication."],
+        why: &["Has no effect: there is no Kerberos."],
     });
     threads.chain(throttles).chain(kerberos)
 }
