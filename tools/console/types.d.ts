@@ -165,6 +165,8 @@ interface Group {
   trend: "growing" | "shrinking" | "steady" | null;
   growing_since: Figure;
   caught_up_in_ms: Figure;
+  max_delay_ms: Figure;
+  uncommitted_partitions: number;
   error: string | null;
 }
 

@@ -3,7 +3,7 @@
 import { checkbox, choice, select } from "../parts/controls.js";
 import { thisHour, timeInput } from "../parts/time.js";
 import { amend, navigate, route } from "../route.js";
-import { field, html, nothing } from "../view.js";
+import { element, field, html, nothing, redraw } from "../view.js";
 import { recordDetail } from "./detail.js";
 import { recordList } from "./list.js";
 import { statusLine, warnings } from "./status.js";
@@ -74,6 +74,14 @@ function restart(changes) {
   navigate({ ...changes, open: null });
 }
 
+/** Otherwise the digits of a time or an offset would act as shortcuts. */
+function selectOriginInput() {
+  const input = element(".records .toolbar input:not([type=search])");
+  if (!(input instanceof HTMLInputElement)) return;
+  input.focus();
+  input.select();
+}
+
 /** @param {string} from */
 function originControls(from) {
   const origins = { Newest: "newest", Oldest: "oldest", Time: thisHour(), Offset: "0", Live: "live" };
@@ -83,7 +91,11 @@ function originControls(from) {
     label,
     chosen: label === mode,
     key: label === "Live" ? "l" : undefined,
-    choose: () => restart({ from: label === mode ? from : value, direction: null }),
+    choose: () => {
+      restart({ from: label === mode ? from : value, direction: null });
+      addEventListener("draw", selectOriginInput, { once: true });
+      redraw();
+    },
   }));
   const direction = select("Direction", "direction", [
     ["", "Forward"],

@@ -14,7 +14,7 @@ import { html, nothing } from "../view.js";
 /** @type {import("../parts/chart.js").Chart[]} */
 const CHARTS = [
   { title: "Records in, as leader", lines: { rate: "" }, format: rate },
-  { title: "Disk used", lines: { disk_used_bytes: "" }, format: size },
+  { title: "Disk used or reserved", lines: { disk_used_bytes: "" }, format: size },
   { title: "Replica lag, in records", lines: { lag_records: "" }, format: compact },
 ];
 

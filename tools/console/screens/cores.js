@@ -65,7 +65,8 @@ function verdict(cores) {
   return callout(
     "good",
     html`<b>None of these cores is at its limit.</b>
-      The highest CPU use is ${highest("busy")}, and the highest share of time in fsync ${highest("flush_busy")}.`,
+      The highest CPU use is ${highest("busy")}, and the highest share of time in fsync ${highest("flush_busy")}.
+      Other processes on the same machine are not counted.`,
   );
 }
 

@@ -42,11 +42,19 @@ export function groupsScreen() {
 }
 
 /** @param {Group} group */
-export function trend({ error, lag, trend, growing_since, caught_up_in_ms }) {
+export function trend(group) {
+  const omitted = group.uncommitted_partitions;
+  if (!omitted) return direction(group);
+  return [direction(group), " ", badge("warn", `omits ${plural(omitted, "partition")} without a commit`)];
+}
+
+/** @param {Group} group */
+function direction({ error, lag, trend, growing_since, caught_up_in_ms, max_delay_ms }) {
   if (error) return quiet(visible(error));
   if (lag === "0") return quiet("caught up");
   if (trend === "growing")
     return badge("warn", growing_since ? `growing since ${time(growing_since)}` : trend);
+  if (max_delay_ms != null) return quiet(`less than ${duration(max_delay_ms)} behind`);
   if (trend === "shrinking")
     return badge("good", caught_up_in_ms ? `catches up in ${duration(caught_up_in_ms)}` : trend);
   return quiet(trend ?? "no trend yet");

@@ -78,7 +78,7 @@ function totals(it) {
   const live = it.brokers == null ? UNKNOWN : `${count(it.live_brokers)} of ${it.brokers}`;
   return tiles([
     ["Live brokers", live, `controller ${count(it.controller)}`],
-    ["Partitions", count(it.partitions), replicationBadges(it) ?? "all in sync"],
+    ["Partitions, internal too", count(it.partitions), replicationBadges(it) ?? "all in sync"],
     ["Records in", rate(it.rate), plural(it.topics, "topic")],
     [
       "Fullest disk",

@@ -47,7 +47,8 @@ export async function testRecords({ url, createTopic }) {
         const first = tab.locator("td.time").first();
         await visit(tab, "topics?name=minutes");
         await press(tab, "Time");
-        await tab.getByLabel("Date and time").fill(`${yesterday} 14:00`);
+        await tab.locator("input:focus").waitFor();
+        await tab.keyboard.type(`${yesterday} 14:00`);
         await tab.keyboard.press("Enter");
         await expectTexts(first, [`${yesterday} 14:00:00.000`]);
         assert.match(decodeURIComponent(tab.url()), /T05:00:00.000Z/);

@@ -68,6 +68,8 @@ fn row(name: &str, group: &Group, history: &History) -> Value {
         "trend": group.lag.and(group.trend.direction()),
         "growing_since": group.lag.and(group.trend.growing_since()),
         "caught_up_in_ms": group.lag.and(group.trend.caught_up_in_ms()),
+        "max_delay_ms": group.lag.and(group.max_delay_ms()),
+        "uncommitted_partitions": group.uncommitted_partitions,
         "error": group.error,
     })
 }

@@ -45,6 +45,8 @@ pub(crate) struct Group {
     pub(crate) positions: Arc<[Position]>,
     /// Over the partitions with a committed offset; `None` if there is none.
     pub(crate) lag: Option<u64>,
+    /// The partitions of the group's topics that have records, but no committed offset.
+    pub(crate) uncommitted_partitions: usize,
     pub(crate) trend: Trend,
     pub(crate) error: Option<String>,
     fetched_at: Option<Instant>,
@@ -166,9 +168,36 @@ impl Group {
         }
         self.positions = positions.into();
         self.lag = total_lag(&self.positions).filter(|_| !self.positions.is_empty());
+        self.uncommitted_partitions = self.count_uncommitted(topics);
         if let Some(lag) = self.lag {
             self.trend.record(at, lag, is_overdue);
         }
+    }
+
+    /// An upper bound of how long ago the oldest uncommitted record was written.
+    pub(crate) fn max_delay_ms(&self) -> Option<i64> {
+        let is_covered = |it: &Position| {
+            it.committed
+                .is_some_and(|offset| it.past_ends.is_covered(offset.get()))
+        };
+        self.trend
+            .window_ms()
+            .filter(|_| self.positions.iter().all(is_covered))
+    }
+
+    fn count_uncommitted(&self, topics: &Topics) -> usize {
+        let has_records = |partition: &&topics::Partition| {
+            partition
+                .log
+                .is_some_and(|it| it.high_watermark > it.log_start_offset)
+        };
+        let subscribed = self.lag_by_topic().filter_map(|(name, _)| topics.get(name));
+        let all = subscribed.flat_map(|it| &it.partitions);
+        let committed = self
+            .positions
+            .iter()
+            .filter_map(|it| topics::find(topics, &it.partition));
+        all.filter(has_records).count() - committed.filter(has_records).count()
     }
 
     pub(crate) fn lag_by_topic(&self) -> impl Iterator<Item = (&Arc<str>, Option<u64>)> {

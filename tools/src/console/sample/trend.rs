@@ -35,18 +35,23 @@ pub(crate) struct Trend {
 
 /// A partition's high watermarks over the window, oldest first.
 #[derive(Clone, Copy, Default)]
-pub(super) struct PastEnds([i64; WINDOW]);
+pub(super) struct PastEnds([Option<i64>; WINDOW]);
 
 impl PastEnds {
     pub(super) fn push(&mut self, end: i64) {
         self.0.rotate_left(1);
-        self.0[WINDOW - 1] = end;
+        self.0[WINDOW - 1] = Some(end);
     }
 
     /// Whether records from before the window are uncommitted. A single one may be a transaction
     /// marker, which consumers need not commit.
     pub(super) fn is_overdue(&self, committed: i64) -> bool {
-        committed < self.0[0] - 1
+        self.0[0].is_some_and(|end| committed < end - 1)
+    }
+
+    /// Whether all records from before the window are known to be committed.
+    pub(super) fn is_covered(&self, committed: i64) -> bool {
+        self.0[0].is_some_and(|end| committed >= end)
     }
 }
 
@@ -55,15 +60,29 @@ impl Trend {
         self.is_overdue = is_overdue;
         push_bounded(&mut self.window, WINDOW, (at, lag));
         let lowest = self.window.iter().rev().min_by_key(|it| it.1).copied();
-        self.growth_start = match self.direction() {
+        self.growth_start = match self.slope() {
             Some(Direction::Growing) => self.growth_start.or(lowest),
-            Some(Direction::Steady) => self.growth_start.filter(|it| it.1 < lag),
+            Some(Direction::Steady) => self.growth_start.filter(|it| is_overdue && it.1 < lag),
             Some(Direction::Shrinking) | None => None,
         };
     }
 
     /// `None` until the window is full.
     pub(crate) fn direction(&self) -> Option<Direction> {
+        let slope = self.slope()?;
+        Some(if self.is_overdue {
+            slope
+        } else {
+            Direction::Steady
+        })
+    }
+
+    /// `None` until the window is full.
+    pub(super) fn window_ms(&self) -> Option<i64> {
+        Some(self.window.get(WINDOW - 1)?.0 - self.window.front()?.0)
+    }
+
+    fn slope(&self) -> Option<Direction> {
         if self.window.len() < WINDOW {
             return None;
         }
@@ -72,9 +91,7 @@ impl Trend {
             let lags = readings.take(WINDOW / 3).map(|it| it.1);
             lags.clone().min()..lags.max()
         });
-        Some(if !self.is_overdue {
-            Direction::Steady
-        } else if new.start > old.end && new.end > middle.end {
+        Some(if new.start > old.end && new.end > middle.end {
             Direction::Growing
         } else if new.end < old.start && new.start < middle.start {
             Direction::Shrinking
@@ -143,6 +160,25 @@ mod tests {
         assert_eq!(trend(35, lag).growing_since(), Some(20));
         assert_eq!(trend(65, lag).growing_since(), None);
         assert_eq!(trend(90, lag).growing_since(), Some(20));
+    }
+
+    #[test]
+    fn growth_is_dated_from_before_the_group_was_a_window_behind() {
+        let mut trend = Trend::default();
+        (0..60).for_each(|at| trend.record(at, at.max(20).unsigned_abs(), false));
+        assert_eq!(trend.growing_since(), None);
+        trend.record(60, 60, true);
+        assert_eq!(trend.growing_since(), Some(20));
+    }
+
+    #[test]
+    fn a_new_partition_is_neither_overdue_nor_covered() {
+        let mut ends = PastEnds::default();
+        for _ in 0..WINDOW {
+            assert!(!ends.is_overdue(0) && !ends.is_covered(0));
+            ends.push(100);
+        }
+        assert!(ends.is_overdue(0) && ends.is_covered(100) && !ends.is_covered(99));
     }
 
     #[test]
