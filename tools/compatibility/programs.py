@@ -125,6 +125,8 @@ class Programs:
                     self.found["settings"].add(f"{role} {name}")
 
     def _read_accounts(self) -> None:
+        # The data directory is of an old release.
+        self._run("corelog cluster upgrade --finalize --yes")
         self._json("corelog user create", "alice", stdin="first\n")
         self._json("corelog user password", "alice", stdin="second\n")
         self._json("corelog user list")
