@@ -52,7 +52,7 @@ pub(crate) struct ConsoleArguments {
     #[arg(long, value_name = "DURATION", value_parser = interval, default_value = "5s")]
     interval: Duration,
     /// The bytes per second that all searches together may read.
-    #[arg(long, value_name = "BYTES", value_parser = byte_rate, default_value = "64MiB")]
+    #[arg(long, value_name = "BYTES", value_parser = byte_rate, default_value = "32MiB")]
     search_rate: u64,
 }
 
