@@ -132,7 +132,9 @@ def replicas(options: argparse.Namespace, is_on: bool) -> Figures:
         figures = produce(options, cluster, "1MiB")
         adopted, copied = (counter(cluster, f"corelog_berths_{how}_total") for how in ("adopted", "copied"))
         figures["large appends without a copy, %"] = 100 * adopted / max(1, adopted + copied)
-        figures["leader killed, ms"] = replicated.outage(options, cluster, cluster.servers(), False, False)
+        # Single outages fall into two groups, 100 ms apart.
+        outages = [replicated.outage(options, cluster, cluster.servers(), False, False) for _ in range(8)]
+        figures["leader killed, mean of 8, ms"] = statistics.mean(outages)
         return figures
 
 
