@@ -63,7 +63,7 @@ pub use paths::{DATA_FOLDER, ShardFile};
 pub use producers::{Producer, Producers, SequenceRange};
 pub use quarantine::quarantine_in;
 pub use reading::{
-    LogSlice, MIN_MEMORY_WAIT, MemoryWait, ReadBatches, ReadLimits, wait_for_memory,
+    LogSlice, MIN_MEMORY_WAIT, MemoryWait, ReadBatches, ReadCursor, ReadLimits, wait_for_memory,
 };
 pub use recovery::{
     AbsenceReason, CheckpointDigest, KnownTopics, LOG_START_CHECKPOINT, LogStarts, Recovered,

@@ -28,6 +28,7 @@ use super::ReadError;
 use super::partition::{LogState, PartitionLog};
 use super::resources::FetchPermit;
 use from_segments::SegmentRead;
+pub use nonblocking::ReadCursor;
 
 /// A piece of the log: memory of the tail, or bytes read from a segment.
 #[derive(Debug, Clone)]

@@ -7,6 +7,12 @@ use super::{Bounds, ReadBatches, ReadLimits, read_tail, tail_position};
 use crate::partition::LogState;
 use crate::{FetchPermit, PartitionLog};
 
+/// Where a reader's last read of the tail ended. It is only a hint, which every read checks, so any
+/// value is valid for any log and offset.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct ReadCursor {}
+
 impl PartitionLog {
     /// What [`PartitionLog::read_portion`] returns, if the tail holds `from` and fetch memory is
     /// free. At `read_committed`, also returns `None` if the batches may include aborted ones.
@@ -17,6 +23,7 @@ impl PartitionLog {
         from: Offset,
         until: Offset,
         isolation: IsolationLevel,
+        _cursor: &mut ReadCursor,
     ) -> Option<ReadBatches> {
         let state = self.state();
         let bounds = Bounds {

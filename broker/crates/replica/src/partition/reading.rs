@@ -5,7 +5,7 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
-use corelog_log::{ReadBatches, ReadError, ReadLimits};
+use corelog_log::{ReadBatches, ReadCursor, ReadError, ReadLimits};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
 use corelog_runtime::{Instant, now, timeout};
@@ -297,10 +297,13 @@ impl PartitionInner {
         if from == until || command.max_bytes == 0 {
             return Poll::Ready(None);
         }
-        match self
-            .log
-            .try_read(limits(command), from, until, command.isolation)
-        {
+        match self.log.try_read(
+            limits(command),
+            from,
+            until,
+            command.isolation,
+            &mut ReadCursor::default(),
+        ) {
             None => Poll::Pending,
             read => Poll::Ready(read),
         }
