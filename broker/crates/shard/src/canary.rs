@@ -11,4 +11,6 @@ canaries! {
     GroupsLoadedShort,
     /// A request is received without waiting for its memory.
     RequestsNotCharged,
+    /// A shard sometimes fails to report a partition's change to the shard where a fetch waits.
+    LostFetchWakeUp,
 }
