@@ -1,18 +1,20 @@
 //! The simulated cluster. Each machine has a service manager that restarts its broker when it
 //! exits.
 
-use std::cell::{Cell, RefCell, RefMut};
+use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::{Rc, Weak};
 
 use corelog_broker::broker::shard_thread::ShardHooks;
 use corelog_metadata::{DirectoryId, Incarnation, PartitionImage};
+use corelog_replica::observer::ObservedEvent as ReplicaEvent;
 use corelog_runtime::sim::{Machine, World};
 use corelog_runtime::{Event, Notify, spawn};
 use corelog_shard::Router;
 
 use super::clients::client::ConnectionPool;
+use super::consumers::LeaderOffsets;
 use super::event_log::EventLog;
 use super::load::Load;
 use super::model::{ExitKind, Model, PartitionId};
@@ -35,6 +37,7 @@ pub(super) struct Cluster {
     /// Enables [`Self::should_inject_fault`].
     pub(super) has_client_faults: Cell<bool>,
     model: RefCell<Model>,
+    leader_offsets: RefCell<LeaderOffsets>,
     pub(super) event_log: EventLog,
     /// The connection pools of all clients.
     pub(super) idle_connections: RefCell<Vec<Weak<ConnectionPool>>>,
@@ -87,6 +90,7 @@ impl Cluster {
         Rc::new(Self {
             servers: (0..plan.nodes).map(server).collect(),
             model: RefCell::new(model),
+            leader_offsets: RefCell::default(),
             load: Cell::new(None),
             overrides: Cell::new(None),
             has_client_faults: Cell::new(false),
@@ -103,6 +107,11 @@ impl Cluster {
 
     pub(super) fn model(&self) -> RefMut<'_, Model> {
         self.model.borrow_mut()
+    }
+
+    /// Empty unless the plan has consumers.
+    pub(super) fn leader_offsets(&self) -> Ref<'_, LeaderOffsets> {
+        self.leader_offsets.borrow()
     }
 
     pub(super) fn machine(&self, node: Node) -> &Machine {
@@ -124,6 +133,12 @@ impl Cluster {
 
     pub(super) fn is_running(&self, node: Node) -> bool {
         self.servers[node].stop.borrow().is_some()
+    }
+
+    /// Whether the node has started, and was not asked to stop.
+    pub(super) fn serves(&self, node: Node) -> bool {
+        let stop = self.servers[node].stop.borrow();
+        stop.as_ref().is_some_and(|it| !it.is_set()) && self.model().process_runs.serves(node)
     }
 
     pub(super) fn have_all_started(&self) -> bool {
@@ -286,6 +301,7 @@ impl Cluster {
         self.log_event(node, message);
         self.model().count(counted);
         self.model().end(node, exit_kind);
+        self.leader_offsets.borrow_mut().forget(node);
         if exit_kind == ExitKind::Kill && server.will_lose_power.get() {
             self.model().process_runs.is_killed_on_a_failing_disk(node);
         }
@@ -317,12 +333,23 @@ impl Cluster {
         let (_, address) = World::here().unwrap();
         let is_here = |it: &Server| it.machine.address() == address;
         let node = self.servers.iter().position(is_here).unwrap();
+        if let ObservedEvent::Replica(event) = &event {
+            self.observe_offsets(node, event);
+        }
         let checked = self.model().observe(node, event);
         if checked == Ok(true) {
             self.last_seen.set(node);
             self.seen.notify_waiters();
         }
         self.check(checked.map(drop));
+    }
+
+    pub(super) fn observe_offsets(&self, node: Node, event: &ReplicaEvent) {
+        if self.plan.has_consumers {
+            self.leader_offsets
+                .borrow_mut()
+                .observe(node, event, self.world.age());
+        }
     }
 
     /// Waits for the next node to apply an image or take on a role, which is when faults do most

@@ -7,6 +7,9 @@ use corelog_config::BrokerConfig;
 /// An upper bound for the bytes of a batch beside the value of its one record.
 pub(super) const BATCH_OVERHEAD: usize = 200;
 
+/// Of the consumers, including those that a broker has not yet found closed.
+const CONSUMER_CONNECTIONS: usize = 8;
+
 /// What `broker/docs/memory.md` allows beside `shard.memory.bytes`.
 const JOURNAL_BYTES_PER_SHARD: usize = 8 << 20;
 const BYTES_PER_PARTITION: usize = 32 << 10;
@@ -52,7 +55,7 @@ impl Load {
             }
             1 => {
                 load.connections = load.partitions;
-                let limit = limits.max_connections - load.connections;
+                let limit = limits.max_connections - load.connections - CONSUMER_CONNECTIONS;
                 load.bystanders = fraction_of(limit, 30);
                 match load.bystanders == limit {
                     true => "loads at max.connections",
@@ -72,6 +75,11 @@ impl Load {
                     false => "loads of large batches",
                 }
             }
+            15..75 => {
+                load.partitions = draw(7..25) as usize;
+                load.value_bytes = draw(20..2_000) as usize;
+                "loads of several partitions for each broker"
+            }
             _ => {
                 load.partitions = draw(1..7) as usize;
                 load.connections = draw(1..7) as usize;
@@ -82,6 +90,11 @@ impl Load {
         // A partition queued behind others on a connection would reach the fault late.
         load.connections = load.connections.max(load.partitions.min(30));
         (kind, load)
+    }
+
+    /// Whether a round may exhaust a shard's memory, so that fetches have to wait for it.
+    pub(super) fn is_heavy(&self) -> bool {
+        self.partitions.max(self.connections) * self.value_bytes.max(BYTES_PER_PARTITION) > 1 << 20
     }
 
     /// The value that fills a request of `socket.request.max.bytes`.

@@ -7,7 +7,7 @@
 //! under a permanent fault, or one of the scripted [`scenarios`] runs. Finally all faults
 //! are healed. The [`model`] checks invariants throughout and at the end;
 //! `broker/docs/testing.md` lists them. [`exactly_once`] is a workload for a cluster of one, with
-//! its own fault schedule and model.
+//! its own fault schedule and model. It and [`progress`] also run [`consumers`] of both protocols.
 //!
 //! A failure prints the timeline of injected faults. `RUST_LOG=info` adds the brokers' logs.
 
@@ -16,6 +16,7 @@
 mod bad_disks;
 mod clients;
 mod cluster;
+mod consumers;
 mod disk_corruption;
 mod event_log;
 mod exactly_once;
@@ -154,7 +155,8 @@ fn nothing_stands_still() {
         "one-way cuts",
         "stalled disks",
     ];
-    run_seeds(4, Plan::progress, 1, &expected);
+    let expected = [&expected, consumers::COVERAGE].concat();
+    run_seeds(4, Plan::progress_with_consumers, 1, &expected);
 }
 
 #[test]

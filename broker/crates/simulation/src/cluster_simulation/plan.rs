@@ -11,6 +11,10 @@ use corelog_protocol::BrokerId;
 use super::random::{draw, once_in, pick};
 
 pub(super) const PORT: u16 = 9190;
+pub(super) const KAFKA_PORT: u16 = 9092;
+
+/// Few shards are more likely, because each one adds to the time that a seed takes.
+const UP_TO_EIGHT_SHARDS: &[u16] = &[1, 1, 1, 2, 2, 2, 2, 2, 2, 3, 3, 4, 5, 6, 7, 8];
 
 /// Nodes are counted from 0, their ids from 1.
 pub(super) type Node = usize;
@@ -62,6 +66,8 @@ pub(super) struct Plan {
     pub(super) length: Duration,
     /// Runs the liveness scenario in [`super::progress`].
     pub(super) checks_progress: bool,
+    /// Runs [`super::consumers`], and opens Kafka's port for them.
+    pub(super) has_consumers: bool,
     /// `shard.memory.bytes`
     pub(super) memory: ByteSize,
     has_secret: bool,
@@ -97,6 +103,7 @@ impl Plan {
             rounds: 0,
             length: Duration::from_millis(draw(1_500..4_000)),
             checks_progress: false,
+            has_consumers: false,
             memory: ByteSize::mib(256),
             // Without `cluster.nodes`, a broker can authenticate peers only by the secret.
             has_secret: grows || once_in(2),
@@ -206,6 +213,14 @@ impl Plan {
         }
     }
 
+    pub(super) fn progress_with_consumers() -> Self {
+        Self {
+            shard_counts: UP_TO_EIGHT_SHARDS,
+            has_consumers: true,
+            ..Self::progress()
+        }
+    }
+
     pub(super) fn least_memory() -> Self {
         Self {
             memory: ByteSize::mib(16),
@@ -225,10 +240,11 @@ impl Plan {
         }
     }
 
-    /// For [`super::exactly_once`]. With two shards, half of all requests cross the mesh.
+    /// For [`super::exactly_once`].
     pub(super) fn exactly_once() -> Self {
         Self {
-            shard_counts: &[2],
+            shard_counts: UP_TO_EIGHT_SHARDS,
+            has_consumers: true,
             session_ms: 3_000,
             lag_ms: 5_000,
             restart_ms: 0,
@@ -247,10 +263,13 @@ impl Plan {
     pub(super) fn config(&self, node: Node, address: IpAddr, list: &[IpAddr]) -> BrokerConfig {
         let listed = list.iter().enumerate();
         let listed = listed.map(|(node, address)| format!("{}@{address}:{PORT}", id_of(node)));
+        let kafka_listen = self
+            .has_consumers
+            .then(|| format!("{address}:{KAFKA_PORT}"));
         let mut settings = vec![
             ("broker.id", id_of(node).to_string()),
             ("listen", format!("{address}:{PORT}")),
-            ("kafka.listen", String::new()),
+            ("kafka.listen", kafka_listen.unwrap_or_default()),
             ("broker.session.timeout.ms", self.session_ms.to_string()),
             (
                 "controller.quorum.restart.timeout.ms",

@@ -17,7 +17,7 @@ use corelog_runtime::sim::Machine;
 use corelog_runtime::{Event, ListeningSocket, Progress, Storage};
 use futures_util::future::{Either, select};
 
-use super::plan::PORT;
+use super::plan::{KAFKA_PORT, PORT};
 
 pub(super) struct Process {
     pub(super) machine: Machine,
@@ -35,6 +35,14 @@ impl Process {
     /// spawn it on the machine.
     pub(super) async fn run(self, has_started: impl FnOnce(), stop: &Event) -> Result<(), String> {
         let machine = self.machine;
+        let bind =
+            |port| vec![ListeningSocket::bind(SocketAddr::new(machine.address(), port)).unwrap()];
+        let kafka = Vec::from_iter(
+            self.config
+                .listeners_for_kafka()
+                .iter()
+                .map(|_| bind(KAFKA_PORT)),
+        );
         let parts = NodeParts {
             shards: if self.config.is_broker() {
                 self.shards
@@ -49,10 +57,8 @@ impl Process {
             incarnation: self.incarnation,
             tls: Default::default(),
             sockets: Sockets {
-                native: vec![
-                    ListeningSocket::bind(SocketAddr::new(machine.address(), PORT)).unwrap(),
-                ],
-                kafka: Vec::new(),
+                native: bind(PORT),
+                kafka,
                 peer: None,
             },
             progress: Progress::default(),

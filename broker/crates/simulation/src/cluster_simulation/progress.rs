@@ -3,7 +3,7 @@
 //! A seed draws a [`Load`] and one [`LastingFault`] of one broker of three. Before the fault and
 //! while it lasts, every partition must acknowledge a batch within three session timeouts, every
 //! request must get its response by its deadline, each broker's heap must stay within its budget,
-//! and a shutdown must end.
+//! and a shutdown must end. [`Consumers`] tail the partitions throughout.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -18,6 +18,7 @@ use super::clients::client::{Client, Target, UNLIMITED_TRIES};
 use super::clients::producer::{self, Batch, Sequences};
 use super::clients::{admin, inspector, reader};
 use super::cluster::Cluster;
+use super::consumers::{self, ConsumedTopic, ConsumerOptions, Consumers};
 use super::load::{BATCH_OVERHEAD, Load};
 use super::plan::{Node, id_of};
 use super::random::{any, draw, once_in, pause, pick};
@@ -55,16 +56,15 @@ pub(super) async fn check_under_permanent_fault(cluster: &Rc<Cluster>) {
     cluster.model().count(kind);
     let mut producers = Producers::start(cluster, load).await;
     let node = any(cluster.nodes()).unwrap();
+    let (kind, faults) = LastingFault::draw(cluster, node);
+    cluster.model().count(kind);
+    let stalled = matches!(faults[..], [LastingFault::StalledDisk]).then_some(node);
+    let consumers = start_consumers(cluster, producers.topic, load, stalled);
     if once_in(2) {
         producers.must_progress().await;
     }
-    let (kind, faults) = LastingFault::draw(cluster, node);
-    cluster.model().count(kind);
     // A fetch's deadline does not bound disk I/O. A hung read must end with the leadership.
-    let timeout_ms = match faults[..] {
-        [LastingFault::StalledDisk] => 3 * cluster.plan.session_ms as u32,
-        _ => 1_500,
-    };
+    let timeout_ms = stalled.map_or(1_500, |_| 3 * cluster.plan.session_ms as u32);
     // The fault may hit batches in flight.
     let harm = async {
         pause(0..pick(&[1, 20])).await;
@@ -96,6 +96,30 @@ pub(super) async fn check_under_permanent_fault(cluster: &Rc<Cluster>) {
         };
         join(load, must_stop(cluster, node)).await;
     }
+    consumers.finish().await;
+}
+
+fn start_consumers(
+    cluster: &Rc<Cluster>,
+    topic: TopicId,
+    load: Load,
+    stalled: Option<Node>,
+) -> Consumers {
+    let max_delay = |node| match load.is_heavy() || stalled == Some(node) {
+        true => Duration::from_millis(3 * cluster.plan.session_ms),
+        false => consumers::MAX_DELAY,
+    };
+    let consumed = ConsumedTopic {
+        name: TOPIC,
+        is_compacted: false,
+    };
+    let checked = Rc::clone(cluster);
+    let options = ConsumerOptions {
+        topics: [(topic, consumed)].into(),
+        max_delays: (0..cluster.plan.nodes).map(max_delay).collect(),
+        check: Box::new(move |delivery| reader::check_delivery(&checked, delivery)),
+    };
+    Consumers::start(cluster, if load.is_heavy() { 2 } else { 4 }, options)
 }
 
 /// Reads from the faulty broker, before and after the cluster has noticed the fault.

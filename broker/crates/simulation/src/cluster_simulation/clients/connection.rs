@@ -1,11 +1,12 @@
-//! One connection to a broker.
+//! One connection to a broker, in the native protocol or in Kafka's.
 
 use std::net::SocketAddr;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use corelog_protocol::kafka::{KafkaApi, KafkaMessage, RequestHeader, Writer};
 use corelog_protocol::native::{
-    EncodeMessage, FrameKind, FrameLimits, HelloFromRack, HelloRequest, HelloResponse, Message,
-    decode_frame, encode_frame,
+    ApiKey, EncodeMessage, Frame, FrameKind, FrameLimits, HelloFromRack, HelloRequest,
+    HelloResponse, Message, decode_frame, encode_frame,
 };
 use corelog_runtime::Connection;
 
@@ -16,7 +17,7 @@ pub(crate) struct ClientConnection {
 }
 
 /// A dyn-compatible [`EncodeMessage`], so that the I/O code is compiled once for all requests.
-pub(super) trait Request {
+pub(crate) trait Request {
     fn encode_head(&self, correlation_id: u32, payload_bytes: usize) -> Bytes;
 }
 
@@ -27,7 +28,7 @@ impl<M: EncodeMessage> Request for M {
 }
 
 impl ClientConnection {
-    pub(super) async fn dial(address: SocketAddr) -> Option<Self> {
+    pub(crate) async fn dial(address: SocketAddr) -> Option<Self> {
         Some(Self {
             socket: Connection::connect(address).await.ok()?,
             received: BytesMut::new(),
@@ -36,7 +37,7 @@ impl ClientConnection {
     }
 
     /// Asks for no particular shard, so that many requests cross the mesh.
-    pub(super) async fn handshake(&mut self, rack: Option<String>) -> Option<()> {
+    pub(crate) async fn handshake(&mut self, rack: Option<String>) -> Option<()> {
         let hello = HelloRequest {
             min_version: 1,
             max_version: 1,
@@ -62,7 +63,7 @@ impl ClientConnection {
     }
 
     /// Returns the request's correlation id.
-    pub(super) async fn send(&mut self, request: &dyn Request, payload: &[u8]) -> Option<u32> {
+    pub(crate) async fn send(&mut self, request: &dyn Request, payload: &[u8]) -> Option<u32> {
         self.last_id += 1;
         let head = request.encode_head(self.last_id, payload.len());
         let frame = [&head[..], payload].concat();
@@ -76,6 +77,13 @@ impl ClientConnection {
 
     /// Reads the next response: its correlation id, encoded message and payload.
     pub(super) async fn receive(&mut self) -> Option<(u32, Bytes, Bytes)> {
+        let frame = self.receive_frame().await?;
+        let is_response = frame.header.kind == FrameKind::Response;
+        is_response.then_some((frame.header.correlation_id, frame.metadata, frame.payload))
+    }
+
+    /// Reads the next response, or the next push of a subscription.
+    pub(crate) async fn receive_frame(&mut self) -> Option<Frame> {
         let limits = FrameLimits {
             max_metadata: FrameLimits::REPLY_METADATA_BYTES,
             ..FrameLimits::default()
@@ -84,12 +92,63 @@ impl ClientConnection {
             if let Some(frame) = decode_frame(&mut self.received, &limits).unwrap() {
                 break frame;
             }
-            self.received.reserve(1 << 10);
-            let read = self.socket.read_buf(&mut self.received).await;
-            read.ok().filter(|count| *count > 0)?;
+            self.read().await?;
         };
-        // Any other frame means that the broker is closing the connection.
-        let is_response = frame.header.kind == FrameKind::Response;
-        is_response.then_some((frame.header.correlation_id, frame.metadata, frame.payload))
+        match (frame.header.kind, frame.header.api_key()) {
+            (FrameKind::Response, _) | (FrameKind::Push, Some(ApiKey::Subscribe)) => Some(frame),
+            // The broker is closing the connection.
+            _ => None,
+        }
+    }
+
+    pub(crate) async fn send_kafka<'a>(
+        &mut self,
+        api: KafkaApi,
+        version: i16,
+        request: &impl KafkaMessage<'a>,
+    ) -> Option<()> {
+        self.last_id += 1;
+        let header = RequestHeader {
+            api_key: api.key(),
+            api_version: version,
+            correlation_id: self.last_id as i32,
+            client_id: Some("simulated"),
+        };
+        let mut writer = Writer::frame();
+        header.encode(&mut writer).unwrap();
+        request.encode(&mut writer, version).unwrap();
+        let frame = writer.finish_frame().unwrap().concat();
+        self.socket.write_all(&frame).await.ok()
+    }
+
+    /// Reads the response to the last request, and returns what follows its header.
+    pub(crate) async fn receive_kafka(&mut self, api: KafkaApi, version: i16) -> Option<Bytes> {
+        self.fill(size_of::<u32>()).await?;
+        let length = self.received.get_u32() as usize;
+        self.fill(length).await?;
+        let mut frame = self.received.split_to(length).freeze();
+        assert_eq!(frame.get_u32(), self.last_id);
+        if api.is_flexible(version) {
+            assert_eq!(frame.get_u8(), 0, "the header has no tagged fields");
+        }
+        Some(frame)
+    }
+
+    /// Waits for the first byte of the next frame. Cancel-safe.
+    pub(crate) async fn readable(&mut self) -> Option<()> {
+        self.fill(1).await
+    }
+
+    async fn fill(&mut self, length: usize) -> Option<()> {
+        while self.received.len() < length {
+            self.read().await?;
+        }
+        Some(())
+    }
+
+    async fn read(&mut self) -> Option<usize> {
+        self.received.reserve(1 << 10);
+        let read = self.socket.read_buf(&mut self.received).await;
+        read.ok().filter(|count| *count > 0)
     }
 }

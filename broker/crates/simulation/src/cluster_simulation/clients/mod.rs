@@ -5,7 +5,7 @@ pub(super) mod admin;
 pub(super) mod auditor;
 pub(super) mod client;
 pub(super) mod committer;
-mod connection;
+pub(super) mod connection;
 pub(super) mod direct;
 pub(super) mod inspector;
 mod log;

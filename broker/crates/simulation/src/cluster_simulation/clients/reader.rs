@@ -11,6 +11,8 @@ use corelog_protocol::{
     DeleteUntil, ErrorCode, FetchPartition, IsolationLevel, Offset, OffsetQuery, TransactionOutcome,
 };
 
+use super::super::cluster::Cluster;
+use super::super::consumers::Delivery;
 use super::super::model::{
     FetchedRecord, Observation, ObservationKind, PartitionId, TransactionStatus,
 };
@@ -104,6 +106,26 @@ pub(super) async fn fetch(
         }
     }
     Some(result.high_watermark)
+}
+
+/// Checks what a tailing consumer got from a topic without transactions or compaction.
+pub(crate) fn check_delivery(cluster: &Cluster, delivery: &Delivery<'_>) {
+    let (partition_id, by) = (delivery.data.partition_id, delivery.by);
+    let mut log = Log::from(delivery.fetch_offset);
+    cluster.check(log.take(partition_id, &delivery.data.batches, false));
+    let durability = cluster.model().partitions.weakest_durability(partition_id);
+    // Kafka's response does not have it.
+    let epoch = cluster.leader_offsets().epoch(by.node, partition_id);
+    for record in &log.records {
+        let observation = Observation {
+            kind: ObservationKind::Read,
+            offset: record.offset,
+            epoch,
+            durability,
+            by,
+        };
+        cluster.verify(|model| model.read(record, observation));
+    }
 }
 
 pub(super) fn request_for(

@@ -1,5 +1,5 @@
-//! Exactly-once semantics on a cluster of one two-shard broker, under power loss, process crashes,
-//! disk errors and a full disk.
+//! Exactly-once semantics on a cluster of one broker, under power loss, process crashes, disk
+//! errors and a full disk. Each start draws one to eight shards.
 //!
 //! Producers of both transaction protocols write to `input` and to the compacted `table`; two of
 //! them compete for one transactional id. Three jobs in one group consume `input`, and commit one
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use corelog_coordinator::{group, transaction};
 use corelog_protocol::ProducerEpoch;
-use corelog_replica::partition;
+use corelog_replica::{observer, partition};
 use corelog_runtime::sim::{Fault, Operation};
 use corelog_runtime::{Task, spawn, timeout};
 use futures_util::future::{join_all, select};
@@ -34,7 +34,7 @@ use super::overrides::Overrides;
 use super::plan::Plan;
 use super::random::{draw, once_in, pause};
 use super::runner::{RunReport, simulate};
-use super::{CANARY_SEEDS, catch, run_seeds_with};
+use super::{CANARY_SEEDS, catch, consumers, run_seeds_with};
 use workload::{BROKER, Workload};
 
 const SEEDS: u64 = 10;
@@ -66,7 +66,8 @@ fn the_same_holds_when_epochs_run_out() {
 }
 
 fn run_seeds(first_epoch: i16) {
-    let totals = run_seeds_with(SEEDS, &|seed| run_seed(seed, first_epoch), 1, COVERAGE);
+    let expected = [COVERAGE, consumers::COVERAGE].concat();
+    let totals = run_seeds_with(SEEDS, &|seed| run_seed(seed, first_epoch), 1, &expected);
     assert_eq!(
         totals.contains_key("exhausted epochs"),
         first_epoch == LATE_EPOCH
@@ -117,6 +118,8 @@ async fn run(cluster: &Rc<Cluster>, first_epoch: i16) -> Result<(), String> {
         }));
         cluster.start(BROKER);
     };
+    let observed = Rc::clone(cluster);
+    let _watching = observer::watch(move |event| observed.observe_offsets(BROKER, &event));
     let disk = cluster.machine(BROKER).disk();
     disk.set_flushes_as_one(cluster.world.seed().is_multiple_of(2));
     start(None);
@@ -132,6 +135,7 @@ async fn run(cluster: &Rc<Cluster>, first_epoch: i16) -> Result<(), String> {
         let uptime = timeout(Duration::from_millis(draw(20..250)), async {
             inject_disk_fault(cluster).await;
             cluster.router(BROKER).await;
+            let _consumers = readers::start_consumers(&workload, 1);
             workload.crash_point().await;
         });
         let _ = uptime.await;
@@ -142,10 +146,12 @@ async fn run(cluster: &Rc<Cluster>, first_epoch: i16) -> Result<(), String> {
 
     start(Some(Duration::from_secs(2)));
     let settled = timeout(SETTLE_TIMEOUT, async {
+        let consumers = readers::start_consumers(&workload, 2);
         readers::all_are_stable(&workload).await;
         let jobs = join_all((0..job::JOBS).map(|number| job::run(&workload, number)));
         select(jobs, pin!(readers::all_inputs_are_consumed(&workload))).await;
         readers::all_are_stable(&workload).await;
+        consumers.finish().await;
     });
     let is_settled = settled.await.is_ok();
     crash(&workload)?;

@@ -6,19 +6,21 @@ use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{Command, MemberIdentity, Response};
 use corelog_log::MemoryWait;
+use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::{EndMarker, split_batches};
 use corelog_protocol::{
     ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerId, TransactionOutcome,
 };
-use corelog_replica::partition::{FetchCommand, PartitionOffsets};
+use corelog_replica::partition::FetchCommand;
 use corelog_runtime::{Task, now, spawn};
 use corelog_types::ApiError;
 use futures_util::future::join;
 
 use super::super::clients::direct::DirectConnection;
+use super::super::consumers::{self, ConsumedTopic, ConsumerOptions, Consumers, Delivery};
 use super::super::random::{draw, once_in, pause_micros, pick};
 use super::member::call_group;
-use super::model::{CommittedRecords, Value};
+use super::model::{CommittedRecords, Model, Value};
 use super::workload::{PARTITIONS, PartitionId, Topic, Workload, all_partitions};
 
 use IsolationLevel::{ReadCommitted, ReadUncommitted};
@@ -27,13 +29,14 @@ use IsolationLevel::{ReadCommitted, ReadUncommitted};
 const WRONGLY_REJECTED: ErrorCode = ErrorCode::UnknownServerError;
 
 /// The result of one fetch.
+#[derive(Default)]
 pub(super) struct Read {
     /// The transactional records visible to the consumer, with their offsets.
     pub(super) records: Vec<(i64, Value)>,
     /// In log order: `true` for each transactional record, `false` for each marker.
     opens: Vec<(ProducerId, bool)>,
     pub(super) next: i64,
-    marks: PartitionOffsets,
+    has_open_transactions: bool,
 }
 
 /// Starts the consumers, which run until dropped.
@@ -49,6 +52,41 @@ pub(super) fn start(workload: &Rc<Workload>) -> Vec<Task<()>> {
         readers.push(spawn(read_again(Rc::clone(workload), partition_id)));
     }
     readers
+}
+
+/// Starts consumers that go through the listeners. They must not outlive the broker's process,
+/// since a crash may lose non-transactional records that they have read.
+pub(super) fn start_consumers(workload: &Rc<Workload>, count: usize) -> Consumers {
+    let topics = Topic::ALL.map(|topic| {
+        let consumed = ConsumedTopic {
+            name: topic.name(),
+            is_compacted: topic == Topic::Table,
+        };
+        (workload.id((topic, 0)).topic_id, consumed)
+    });
+    let checked = Rc::clone(workload);
+    let options = ConsumerOptions {
+        topics: topics.into(),
+        max_delays: vec![consumers::MAX_DELAY],
+        check: Box::new(move |delivery| check_delivery(&checked, delivery)),
+    };
+    Consumers::start(&workload.cluster, count, options)
+}
+
+fn check_delivery(workload: &Workload, delivery: &Delivery<'_>) {
+    let (data, (topic_id, index)) = (delivery.data, delivery.data.partition_id);
+    let topic = Topic::ALL
+        .into_iter()
+        .find(|it| workload.id((*it, 0)).topic_id == topic_id);
+    check_batches(
+        &mut workload.model(),
+        (topic.unwrap(), index.get()),
+        delivery.fetch_offset.get(),
+        delivery.isolation,
+        data.last_stable_offset,
+        &data.batches,
+        data.aborted.clone(),
+    );
 }
 
 /// Tails a partition with `read_committed`.
@@ -127,7 +165,7 @@ async fn watch_offsets(workload: Rc<Workload>) {
     }
 }
 
-/// Fetches once, and filters aborted records as a Kafka consumer does.
+/// Fetches once.
 pub(super) async fn read(
     workload: &Workload,
     connection: &DirectConnection,
@@ -194,16 +232,39 @@ pub(super) async fn read(
         process_run,
         workload.process_run(),
     );
+    let found = check_batches(
+        &mut model,
+        partition_id,
+        from,
+        isolation,
+        stable,
+        &fetched.data,
+        fetched.aborted,
+    );
+    Ok(Read {
+        has_open_transactions: marks.last_stable_offset != marks.high_watermark,
+        ..found
+    })
+}
+
+/// Filters aborted records as a Kafka consumer does, and passes all records to the model.
+fn check_batches(
+    model: &mut Model,
+    partition_id: PartitionId,
+    from: i64,
+    isolation: IsolationLevel,
+    stable: i64,
+    batches: &[u8],
+    mut listed: Vec<AbortedTransaction>,
+) -> Read {
     let mut found = Read {
-        records: Vec::new(),
-        opens: Vec::new(),
         next: from,
-        marks,
+        ..Read::default()
     };
-    let (mut listed, mut aborted) = (fetched.aborted, BTreeSet::new());
+    let mut aborted = BTreeSet::new();
     // Everything up to a stable transactional batch has been fsynced.
     let mut lasting = from;
-    for batch in split_batches(&fetched.data).map(Result::unwrap) {
+    for batch in split_batches(batches).map(Result::unwrap) {
         found.next = batch.next_offset().get();
         if isolation == ReadCommitted && found.next > stable {
             model.fail(format!(
@@ -251,7 +312,7 @@ pub(super) async fn read(
     if isolation == ReadCommitted && partition_id.0 != Topic::Table && lasting > from {
         model.observe_range(partition_id, from..lasting, found.records.len());
     }
-    Ok(found)
+    found
 }
 
 /// The group's committed offset for a partition of `input`; `None` while it is unstable.
@@ -297,7 +358,7 @@ pub(super) async fn all_are_stable(workload: &Rc<Workload>) {
     };
     for partition_id in all_partitions() {
         loop {
-            let marks = read(
+            let found = read(
                 workload,
                 &connection,
                 partition_id,
@@ -307,9 +368,8 @@ pub(super) async fn all_are_stable(workload: &Rc<Workload>) {
                 false,
             )
             .await
-            .unwrap()
-            .marks;
-            if marks.last_stable_offset == marks.high_watermark {
+            .unwrap();
+            if !found.has_open_transactions {
                 break;
             }
             back_off().await;

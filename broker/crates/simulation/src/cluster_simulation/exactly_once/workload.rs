@@ -20,7 +20,7 @@ use super::model::Model;
 
 /// The cluster's only node.
 pub(super) const BROKER: Node = 0;
-/// Partitions per topic: one for each shard.
+/// Partitions per topic.
 pub(super) const PARTITIONS: i32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -142,4 +142,4 @@ macro_rules! ensure {
     };
 }
 
-use ensure;
+pub(super) use ensure;
