@@ -204,8 +204,10 @@ fn damaged(good: &Frame, random: &mut StdRng) -> Vec<u8> {
 
 #[test]
 fn thousands_of_damaged_requests_harm_nobody() {
-    let seed: u64 = rand::random();
-    println!("seed {seed}");
+    corelog_runtime::testing::seeds(1).for_each(send_damaged_requests);
+}
+
+fn send_damaged_requests(seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 2);
