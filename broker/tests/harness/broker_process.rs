@@ -135,7 +135,7 @@ impl BrokerProcess {
             }
         }
         let mut child = command
-            .args(["--cores", &cores.to_string()])
+            .args(["--cores", &cores_argument(cores)])
             .args(arguments)
             .envs(environment.iter().filter_map(|set| set.split_once('=')))
             .stdout(Stdio::piped())
@@ -319,4 +319,14 @@ fn read_lines(
             line.clear();
         }
     })
+}
+
+/// Repeats cores if the machine has fewer than `shards`.
+fn cores_argument(shards: usize) -> String {
+    let available = corelog_broker::runtime::available_cpus();
+    if shards <= available.len() {
+        return shards.to_string();
+    }
+    let cores = available.iter().cycle().take(shards);
+    cores.map(usize::to_string).collect::<Vec<_>>().join(",")
 }

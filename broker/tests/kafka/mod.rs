@@ -8,6 +8,7 @@ mod cluster;
 mod connection_limits;
 mod groups;
 mod large_produces;
+mod many_shards;
 mod nodes;
 mod offsets;
 mod produce_and_fetch;

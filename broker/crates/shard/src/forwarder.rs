@@ -141,12 +141,6 @@ pub(crate) struct Forwarded<T: Send + 'static> {
     response: Option<remote::ReplyReceiver<T>>,
 }
 
-impl<T: Send + 'static> Forwarded<T> {
-    pub(crate) fn forwarder(&self) -> &Rc<Forwarder> {
-        &self.forwarder
-    }
-}
-
 impl<T: Send + 'static> Future for Forwarded<T> {
     type Output = Option<T>;
 

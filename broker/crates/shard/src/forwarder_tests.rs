@@ -9,6 +9,8 @@ use corelog_types::{ApiError, TopicPartition};
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::ShardMessage;
+use super::partition_requests::Describe;
+use super::split_request::ForwardedPart;
 
 /// A forwarder with `capacity` slots to the second of two shards, over mesh queues of `queue`
 /// messages.
@@ -20,32 +22,28 @@ fn forwarder(capacity: usize, queue: usize) -> (Rc<Forwarder>, MeshPort<ShardMes
 }
 
 /// Sends a request for partition `number`, which identifies it to the receiver.
-fn ask(forwarder: &Rc<Forwarder>, number: i32) -> Forwarded<DescribeOutcome> {
-    forwarder.send(|reply| ShardMessage::Describe {
-        topic_partition: TopicPartition {
-            topic_id: TopicId::ZERO,
-            partition: PartitionIndex::new(number),
-        },
-        reply,
-    })
+fn ask(forwarder: &Rc<Forwarder>, number: i32) -> Forwarded<Vec<DescribeOutcome>> {
+    let commands = vec![TopicPartition {
+        topic_id: TopicId::ZERO,
+        partition: PartitionIndex::new(number),
+    }];
+    forwarder.send(|reply| ShardMessage::Describe(Describe, ForwardedPart { commands, reply }))
 }
 
-async fn receive(there: &MeshPort<ShardMessage>) -> (i32, remote::ReplySender<DescribeOutcome>) {
+async fn receive(
+    there: &MeshPort<ShardMessage>,
+) -> (i32, remote::ReplySender<Vec<DescribeOutcome>>) {
     match there.recv().await {
-        (
-            0,
-            ShardMessage::Describe {
-                topic_partition,
-                reply,
-            },
-        ) => (topic_partition.partition.get(), reply),
+        (0, ShardMessage::Describe(_, part)) => (part.commands[0].partition.get(), part.reply),
         other => panic!("unexpected {other:?}"),
     }
 }
 
-fn respond(reply: remote::ReplySender<DescribeOutcome>) {
+fn respond(reply: remote::ReplySender<Vec<DescribeOutcome>>) {
     let rejection = ApiError::new(ErrorCode::NotLeaderOrFollower, "answered");
-    reply.send(Outcome::rejected(rejection, None)).unwrap();
+    reply
+        .send(vec![Outcome::rejected(rejection, None)])
+        .unwrap();
 }
 
 fn simulate<Fut: Future<Output = ()>>(test: impl Fn() -> Fut) {
@@ -68,7 +66,7 @@ fn requests_arrive_in_submission_order_whichever_queue_is_full() {
             assert_eq!(number, expected);
             respond(reply);
             // A slot is freed when its response is polled.
-            let outcome = asked.remove(0).await.unwrap();
+            let outcome = asked.remove(0).await.unwrap().remove(0);
             assert_eq!(outcome.error_code(), ErrorCode::NotLeaderOrFollower);
         }
     });

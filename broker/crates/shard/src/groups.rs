@@ -13,7 +13,7 @@ use corelog_metadata::OFFSETS_TOPIC;
 use corelog_metadata::command::NewTopic;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
 use corelog_types::{ApiError, GroupId, TopicPartition};
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::coordinator::GroupCoordinator;
 use super::coordinator_log::{CoordinatorLocation, KeyPartitioning, compacted_topic};
@@ -263,16 +263,18 @@ impl Router {
     /// Every group of this broker, sorted by group id.
     pub fn list_groups(&self) -> LocalBoxFuture<'_, Result<Vec<ListedGroup>, ApiError>> {
         Box::pin(async move {
-            let mut groups = Vec::new();
-            for shard in (0..self.shards()).map(ShardId::new) {
+            let listings = (0..self.shards()).map(ShardId::new).map(async |shard| {
                 if shard == self.shard_id() {
-                    groups.extend(self.shard.list_groups().await?);
-                    continue;
+                    return self.shard.list_groups().await;
                 }
                 let forwarder = self.shard.mesh.forwarders().query(shard);
                 forwarder.wait_for_capacity().await;
                 let response = forwarder.send(|reply| ShardMessage::ListGroups { reply });
-                groups.extend(response.await.unwrap_or_else(|| Err(stopping()))?);
+                response.await.unwrap_or_else(|| Err(stopping()))
+            });
+            let mut groups = Vec::new();
+            for listing in join_all(listings).await {
+                groups.extend(listing?);
             }
             let mut seen = HashSet::new();
             groups.retain(|group: &ListedGroup| seen.insert(group.group_id.clone()));

@@ -10,9 +10,8 @@ use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command;
 use corelog_protocol::TopicId;
 use corelog_replica::partition::{
-    DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
-    FetchCommand, Fetched, ListOffsetsCommand, ListOffsetsOutcome, Outcome, ProduceCommand,
-    ProduceOutcome, ReadFrom,
+    DeleteRecordsCommand, FetchCommand, Fetched, ListOffsetsCommand, ListedOffset, Outcome,
+    PartitionSize, ProduceCommand, Produced, ProducerDescription, ReadFrom,
 };
 use corelog_runtime::{AcceptedSocket, Instant, remote};
 use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
@@ -21,7 +20,9 @@ use corelog_types::{
 };
 
 use super::connection_limit::ConnectionPermit;
+use super::partition_requests::{DeleteRecords, Describe, DescribeProducers, ListOffsets};
 use super::replica_logs::ReplicaLogs;
+use super::split_request::ForwardedPart;
 use super::transactions::{MarkerFencingToken, TransactionListing};
 
 /// The response to a forwarded fetch. The data is copied, because log buffers never leave their
@@ -31,26 +32,21 @@ pub(crate) type CopiedFetchOutcome = Outcome<Fetched<Bytes>>;
 #[derive(Debug)]
 pub enum ShardMessage {
     Produce {
-        command: ProduceCommand,
+        part: ForwardedPart<ProduceCommand, Produced>,
         txn_producer: Option<TransactionalProducer>,
-        reply: remote::ReplySender<ProduceOutcome>,
     },
     Fetch {
         source: ReadFrom,
         command: FetchCommand,
         reply: remote::ReplySender<CopiedFetchOutcome>,
     },
-    ListOffsets {
-        source: ReadFrom,
-        command: ListOffsetsCommand,
-        /// When the client's request arrived.
-        received_at: Instant,
-        reply: remote::ReplySender<ListOffsetsOutcome>,
-    },
-    DeleteRecords {
-        command: DeleteRecordsCommand,
-        reply: remote::ReplySender<DeleteRecordsOutcome>,
-    },
+    ListOffsets(ListOffsets, ForwardedPart<ListOffsetsCommand, ListedOffset>),
+    DeleteRecords(DeleteRecords, ForwardedPart<DeleteRecordsCommand, ()>),
+    Describe(Describe, ForwardedPart<TopicPartition, PartitionSize>),
+    DescribeProducers(
+        DescribeProducers,
+        ForwardedPart<TopicPartition, Vec<ProducerDescription>>,
+    ),
     /// A command for a group that the receiver coordinates.
     Group {
         partition: TopicPartition,
@@ -69,29 +65,21 @@ pub enum ShardMessage {
     ListGroups {
         reply: remote::ReplySender<Result<Vec<group::coordinator::ListedGroup>, ApiError>>,
     },
-    /// A command about a transactional id that the receiver coordinates.
+    /// Independent commands about a transactional id that the receiver coordinates. The results
+    /// are in the same order.
     Transaction {
         coordinator_log: TopicPartition,
         id: TransactionalId,
-        command: Box<transaction::Command>,
-        reply: remote::ReplySender<Result<transaction::Response, ApiError>>,
+        commands: Vec<transaction::Command>,
+        reply: remote::ReplySender<Vec<Result<transaction::Response, ApiError>>>,
     },
     ListTransactions {
         scope: transaction::ListFilter,
         reply: remote::ReplySender<TransactionListing>,
     },
-    Describe {
-        topic_partition: TopicPartition,
-        reply: remote::ReplySender<DescribeOutcome>,
-    },
     ReplicaLogs {
         topics: Arc<BTreeSet<TopicId>>,
         reply: remote::ReplySender<ReplicaLogs>,
-    },
-    DescribeProducers {
-        source: ReadFrom,
-        topic_partition: TopicPartition,
-        reply: remote::ReplySender<DescribeProducersOutcome>,
     },
     /// To the metadata thread.
     Controller {

@@ -8,22 +8,20 @@ use std::task::{Context, Poll};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::RouteHint;
 use corelog_replica::partition::{FullMailbox, Outcome, ProduceOutcome, SubmittedProduce};
+use corelog_runtime::oneshot;
 use corelog_types::ApiError;
 
-use super::forwarder::{Forwarded, Forwarder};
+use super::forwarder::Forwarder;
 
 /// Resolves to one partition's response. The produce's order was fixed when
-/// [`super::Router::produce`] returned; dropping this does not cancel it.
-#[must_use = "the connection must respond, or at least honour `backpressure`"]
+/// [`super::Router::route_produce`] returned; dropping this does not cancel it.
+#[must_use = "the connection must respond"]
 pub struct PendingProduce(State);
 
 enum State {
     Completed(Option<Box<ProduceOutcome>>),
     Local(SubmittedProduce),
-    Forwarded {
-        response: Forwarded<ProduceOutcome>,
-        hint: RouteHint,
-    },
+    Forwarded(oneshot::Receiver<ProduceOutcome>),
 }
 
 impl PendingProduce {
@@ -39,24 +37,8 @@ impl PendingProduce {
         Self(State::Local(produce))
     }
 
-    pub(super) fn forwarded(response: Forwarded<ProduceOutcome>, hint: RouteHint) -> Self {
-        Self(State::Forwarded { response, hint })
-    }
-
-    /// Returns `Some` if the partition's mailbox or the forwarder is full. The connection must then
-    /// read no further request until [`Backpressure::wait_for_capacity`] resolves. This pushes back
-    /// on the producer and bounds the memory of queued requests.
-    #[inline]
-    pub fn backpressure(&self) -> Option<Backpressure> {
-        match &self.0 {
-            State::Local(produce) => produce
-                .backpressure()
-                .map(|full| Backpressure(Full::Partition(full))),
-            State::Forwarded { response, .. } if response.forwarder().is_full() => Some(
-                Backpressure(Full::Forwarder(Rc::clone(response.forwarder()))),
-            ),
-            State::Completed(_) | State::Forwarded { .. } => None,
-        }
+    pub(super) fn forwarded(response: oneshot::Receiver<ProduceOutcome>) -> Self {
+        Self(State::Forwarded(response))
     }
 }
 
@@ -69,6 +51,14 @@ enum Full {
 }
 
 impl Backpressure {
+    pub(super) fn of_mailbox(mailbox: FullMailbox) -> Self {
+        Self(Full::Partition(mailbox))
+    }
+
+    pub(super) fn of_forwarder(forwarder: Rc<Forwarder>) -> Self {
+        Self(Full::Forwarder(forwarder))
+    }
+
     /// Waits until the queue has capacity again.
     pub async fn wait_for_capacity(&self) {
         match &self.0 {
@@ -87,12 +77,9 @@ impl Future for PendingProduce {
                 Poll::Ready(*outcome.take().expect("polled after it was done"))
             }
             State::Local(produce) => Pin::new(produce).poll(context),
-            State::Forwarded { response, hint } => {
-                let hint = *hint;
-                Pin::new(response)
-                    .poll(context)
-                    .map(|outcome| with_route_hint(outcome, hint))
-            }
+            State::Forwarded(response) => Pin::new(response)
+                .poll(context)
+                .map(|outcome| outcome.unwrap_or_else(|_| Outcome::rejected(shard_gone(), None))),
         }
     }
 }

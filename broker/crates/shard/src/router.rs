@@ -10,19 +10,16 @@ use corelog_metadata::{MetadataImage, shard_of};
 use corelog_protocol::RouteHint;
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
 use corelog_replica::partition::{
-    Batches, CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
-    DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader,
-    ListOffsetsCommand, ListOffsetsOutcome, Outcome, Partition, ProduceCommand, ReadFrom,
-    not_leader,
+    CopiedData, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader, Outcome, Partition,
+    ReadFrom, not_leader,
 };
-use corelog_runtime::{FreeSpace, Instant, now};
+use corelog_runtime::{FreeSpace, now};
 use corelog_telemetry::metrics::{ShardMetrics, ShardSnapshot};
-use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
-use futures_util::future::LocalBoxFuture;
+use corelog_types::{ApiError, TopicPartition};
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::{CopiedFetchOutcome, ListenerKind, MigratedConnection, ShardMessage};
-use super::pending_produce::{PendingProduce, with_route_hint};
+use super::pending_produce::with_route_hint;
 use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
@@ -36,7 +33,7 @@ pub struct Router {
     pub(super) shard: Rc<ShardState>,
 }
 
-enum PartitionLocation {
+pub(super) enum PartitionLocation {
     /// On this shard. The replica handles the request, even as a follower.
     Local(Rc<Partition>),
     OtherShard(ShardId),
@@ -105,46 +102,6 @@ impl Router {
         match self.shard.replicas.get(topic_partition)? {
             PartitionSlot::Open(partition) => partition.reservation(length),
             PartitionSlot::Offline(_) => None,
-        }
-    }
-
-    /// Enqueues a produce for its partition.
-    ///
-    /// Offsets are assigned in call order: the order is fixed when this returns, and the future
-    /// only waits for the response. The caller must honour [`PendingProduce::backpressure`]. `txn_producer` is
-    /// set if the request has a transactional id.
-    pub fn produce(
-        &self,
-        command: ProduceCommand<impl Into<Batches>>,
-        txn_producer: Option<TransactionalProducer>,
-    ) -> PendingProduce {
-        let command = command.map(Into::into);
-        let topic = command.topic_partition.topic_id;
-        if self.shard.coordinators.owns_topic(topic) {
-            return PendingProduce::rejected(ApiError::new(
-                ErrorCode::InvalidTopicException,
-                "clients cannot produce to an internal topic",
-            ));
-        }
-        match self.find(command.topic_partition) {
-            PartitionLocation::Local(partition) => PendingProduce::local(
-                partition.produce_batches(command, self.shard.coordinators.origin(txn_producer)),
-            ),
-            PartitionLocation::OtherShard(owner) => {
-                let command = command.map(Batches::into_bytes);
-                let response = self.forward(self.shard.mesh.forwarders().request(owner), |reply| {
-                    ShardMessage::Produce {
-                        command,
-                        txn_producer,
-                        reply,
-                    }
-                });
-                PendingProduce::forwarded(response, self.hint(owner))
-            }
-            PartitionLocation::NotLeader(leader) => {
-                PendingProduce::completed(not_leader_outcome(leader))
-            }
-            PartitionLocation::Unavailable(rejection) => PendingProduce::rejected(rejection),
         }
     }
 
@@ -229,129 +186,7 @@ impl Router {
         with_route_hint(response, self.hint(owner))
     }
 
-    /// `received_at` is the request's arrival time, so one later leadership confirmation serves all its
-    /// partitions.
-    pub async fn list_offsets(
-        &self,
-        command: ListOffsetsCommand,
-        received_at: Instant,
-    ) -> ListOffsetsOutcome {
-        self.list_offsets_from(ReadFrom::Leader, command, received_at)
-            .await
-    }
-
-    pub async fn list_offsets_from(
-        &self,
-        source: ReadFrom,
-        command: ListOffsetsCommand,
-        received_at: Instant,
-    ) -> ListOffsetsOutcome {
-        match self.find_replica(source, command.topic_partition) {
-            PartitionLocation::Local(partition) => {
-                partition
-                    .list_offsets_from(source, command, received_at)
-                    .await
-            }
-            PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.mesh.forwarders().query(owner);
-                forwarder.wait_for_capacity().await;
-                let response = self
-                    .forward(forwarder, |reply| ShardMessage::ListOffsets {
-                        source,
-                        command,
-                        received_at,
-                        reply,
-                    })
-                    .await;
-                with_route_hint(response, self.hint(owner))
-            }
-            PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
-            PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
-        }
-    }
-
-    /// Deletes the oldest records of a partition, and responds once that is durable.
-    pub fn delete_records(
-        &self,
-        command: DeleteRecordsCommand,
-    ) -> LocalBoxFuture<'_, DeleteRecordsOutcome> {
-        Box::pin(async move {
-            match self.find(command.topic_partition) {
-                PartitionLocation::Local(partition) => partition.delete_records(command).await,
-                PartitionLocation::OtherShard(owner) => {
-                    let forwarder = self.shard.mesh.forwarders().request(owner);
-                    forwarder.wait_for_capacity().await;
-                    let response = self
-                        .forward(forwarder, |reply| ShardMessage::DeleteRecords {
-                            command,
-                            reply,
-                        })
-                        .await;
-                    with_route_hint(response, self.hint(owner))
-                }
-                PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
-                PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
-            }
-        })
-    }
-
-    /// A partition's offsets and size. Topics are described as a whole, so forwarding is expected:
-    /// it is not counted as a mesh hop and yields no shard hint.
-    pub async fn describe(&self, topic_partition: TopicPartition) -> DescribeOutcome {
-        match self.find(topic_partition) {
-            PartitionLocation::Local(partition) => partition.describe(),
-            PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.mesh.forwarders().query(owner);
-                forwarder.wait_for_capacity().await;
-                let response = forwarder
-                    .send(|reply| ShardMessage::Describe {
-                        topic_partition,
-                        reply,
-                    })
-                    .await;
-                let mut outcome = with_route_hint(response, self.hint(owner));
-                outcome.hint.take_if(|hint| hint.broker == self.broker_id());
-                outcome
-            }
-            PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
-            PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
-        }
-    }
-
-    /// The producer state on the partition's leader.
-    pub async fn describe_producers(
-        &self,
-        topic_partition: TopicPartition,
-    ) -> DescribeProducersOutcome {
-        self.describe_producers_from(ReadFrom::Leader, topic_partition)
-            .await
-    }
-
-    pub async fn describe_producers_from(
-        &self,
-        source: ReadFrom,
-        topic_partition: TopicPartition,
-    ) -> DescribeProducersOutcome {
-        match self.find_replica(source, topic_partition) {
-            PartitionLocation::Local(partition) => partition.describe_producers(source),
-            PartitionLocation::OtherShard(owner) => {
-                let forwarder = self.shard.mesh.forwarders().query(owner);
-                forwarder.wait_for_capacity().await;
-                let response = forwarder
-                    .send(|reply| ShardMessage::DescribeProducers {
-                        source,
-                        topic_partition,
-                        reply,
-                    })
-                    .await;
-                with_route_hint(response, self.hint(owner))
-            }
-            PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
-            PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
-        }
-    }
-
-    fn find_replica(&self, source: ReadFrom, id: TopicPartition) -> PartitionLocation {
+    pub(super) fn find_replica(&self, source: ReadFrom, id: TopicPartition) -> PartitionLocation {
         match (self.find(id), source) {
             (original @ PartitionLocation::NotLeader(_), ReadFrom::AnyReplica) => self
                 .other_shard_with_a_replica(id)
@@ -413,14 +248,23 @@ impl Router {
         }
     }
 
-    fn find(&self, topic_partition: TopicPartition) -> PartitionLocation {
+    pub(super) fn find(&self, topic_partition: TopicPartition) -> PartitionLocation {
         let offline = match self.shard.replicas.get(topic_partition) {
             Some(PartitionSlot::Open(partition)) => return PartitionLocation::Local(partition),
             Some(PartitionSlot::Offline(rejection)) => Some(rejection),
             None => None,
         };
+        self.with_image(|image| self.find_in(image, topic_partition, offline))
+    }
+
+    /// Locates a partition that is not open on this shard.
+    fn find_in(
+        &self,
+        image: &MetadataImage,
+        topic_partition: TopicPartition,
+        offline: Option<ApiError>,
+    ) -> PartitionLocation {
         let shard = &self.shard;
-        let image = shard.image();
         let TopicPartition {
             topic_id,
             partition,
@@ -442,7 +286,7 @@ impl Router {
             ));
         };
         match (
-            shard.ownership().leader(&image, topic_partition, state),
+            shard.ownership().leader(image, topic_partition, state),
             offline,
         ) {
             (Leader::Other(leader), _) => return PartitionLocation::NotLeader(Some(leader)),
@@ -462,7 +306,7 @@ impl Router {
     }
 }
 
-fn not_leader_outcome<T>(leader: Option<RouteHint>) -> Outcome<T> {
+pub(super) fn not_leader_outcome<T>(leader: Option<RouteHint>) -> Outcome<T> {
     Outcome {
         hint: leader,
         ..Outcome::rejected(not_leader(leader), None)

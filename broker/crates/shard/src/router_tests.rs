@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use corelog_config::BrokerConfig;
 use corelog_log::{JournalOptions, LogOptions, ShardLog, recover};
 use corelog_metadata::{BrokerDefaults, shard_of};
 use corelog_protocol::{IsolationLevel, OffsetQuery, PartitionIndex, ShardId, TopicId};
-use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec};
+use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec, ReadFrom};
 use corelog_runtime::{BufferPool, Mesh, MeshPort, Progress, Simulator, Storage, now};
 use corelog_types::TopicPartition;
 use futures_util::FutureExt;
@@ -83,10 +84,12 @@ fn list_offsets_is_forwarded_while_unanswered_produces_fill_their_forwarder() {
         let shard = start(storage, ports.remove(0)).await;
         let (router, id) = (shard.router(), other_shards_partition());
 
-        let produce = router.produce(append_of(id, None, Bytes::new()), None);
+        let is_full = Cell::new(false);
+        let command = append_of(id, None, Bytes::new()).map(Into::into);
+        let _produce = router.route_produce(None, |_| is_full.set(true), |it| it.enqueue(command));
         let (_, unanswered) = there.try_recv().unwrap();
         assert!(matches!(unanswered, ShardMessage::Produce { .. }));
-        assert!(produce.backpressure().is_some(), "the forwarder is full");
+        assert!(is_full.get(), "the forwarder is full");
 
         let command = ListOffsetsCommand {
             topic_partition: id,
@@ -94,10 +97,10 @@ fn list_offsets_is_forwarded_while_unanswered_produces_fill_their_forwarder() {
             isolation: IsolationLevel::ReadUncommitted,
             query: OffsetSpec::Listed(OffsetQuery::Latest),
         };
-        let mut listed = Box::pin(router.list_offsets(command, now()));
+        let mut listed = router.list_offsets(ReadFrom::Leader, vec![Ok(command)], now());
         assert!(listed.as_mut().now_or_never().is_none());
         let (_, forwarded) = there.try_recv().expect("it does not wait for the produce");
-        assert!(matches!(forwarded, ShardMessage::ListOffsets { .. }));
+        assert!(matches!(forwarded, ShardMessage::ListOffsets(..)));
         shard.end();
     });
 }

@@ -6,12 +6,14 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::ErrorCode;
 use corelog_replica::partition::{
-    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ProduceReply, ReadFrom,
+    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ReadFrom,
 };
 use corelog_runtime::{queue, spawn};
 use corelog_types::{ApiError, TopicPartition};
 
 use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReply};
+use super::partition_requests::serve_part;
+use super::produce_routing::serve_produce;
 use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
@@ -31,18 +33,8 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
     loop {
         let (_, message) = shard.mesh.recv().await;
         match message {
-            ShardMessage::Produce {
-                command,
-                txn_producer,
-                reply,
-            } => {
-                let reply = ProduceReply::Forwarded(reply);
-                match local_partition(&shard, command.topic_partition) {
-                    Ok(partition) => {
-                        partition.submit(command, shard.coordinators.origin(txn_producer), reply)
-                    }
-                    Err(rejection) => reply.send(Outcome::rejected(rejection, None)),
-                }
+            ShardMessage::Produce { part, txn_producer } => {
+                serve_produce(&shard, part, txn_producer.as_ref())
             }
             ShardMessage::Fetch {
                 source,
@@ -53,37 +45,10 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 spawn(async move { drop(reply.send(fetch_copy(&shard, source, command).await)) })
                     .detach();
             }
-            ShardMessage::ListOffsets {
-                source,
-                command,
-                received_at,
-                reply,
-            } => {
-                let partition = local_partition(&shard, command.topic_partition);
-                spawn(async move {
-                    let outcome = match partition {
-                        Ok(partition) => {
-                            partition
-                                .list_offsets_from(source, command, received_at)
-                                .await
-                        }
-                        Err(rejection) => Outcome::rejected(rejection, None),
-                    };
-                    let _ = reply.send(outcome);
-                })
-                .detach();
-            }
-            ShardMessage::DeleteRecords { command, reply } => {
-                let partition = local_partition(&shard, command.topic_partition);
-                spawn(async move {
-                    let outcome = match partition {
-                        Ok(partition) => partition.delete_records(command).await,
-                        Err(rejection) => Outcome::rejected(rejection, None),
-                    };
-                    let _ = reply.send(outcome);
-                })
-                .detach();
-            }
+            ShardMessage::ListOffsets(request, part) => serve_part(&shard, request, part),
+            ShardMessage::DeleteRecords(request, part) => serve_part(&shard, request, part),
+            ShardMessage::Describe(request, part) => serve_part(&shard, request, part),
+            ShardMessage::DescribeProducers(request, part) => serve_part(&shard, request, part),
             ShardMessage::Group {
                 partition,
                 group_id,
@@ -117,14 +82,14 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             ShardMessage::Transaction {
                 coordinator_log,
                 id,
-                command,
+                commands,
                 reply,
             } => {
                 let shard = Rc::clone(&shard);
                 spawn(async move {
                     let _ = reply.send(
                         shard
-                            .coordinate_transaction(coordinator_log, id, *command)
+                            .coordinate_transaction_all(coordinator_log, id, commands)
                             .await,
                     );
                 })
@@ -135,30 +100,9 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 spawn(async move { drop(reply.send(shard.list_transactions(scope).await)) })
                     .detach();
             }
-            ShardMessage::Describe {
-                topic_partition,
-                reply,
-            } => {
-                let outcome = match local_partition(&shard, topic_partition) {
-                    Ok(partition) => partition.describe(),
-                    Err(rejection) => Outcome::rejected(rejection, None),
-                };
-                let _ = reply.send(outcome);
-            }
             ShardMessage::ReplicaLogs { topics, reply } => {
                 let shard = Rc::clone(&shard);
                 spawn(async move { drop(reply.send(shard.replica_logs(&topics).await)) }).detach();
-            }
-            ShardMessage::DescribeProducers {
-                source,
-                topic_partition,
-                reply,
-            } => {
-                let outcome = match local_partition(&shard, topic_partition) {
-                    Ok(partition) => partition.describe_producers(source),
-                    Err(rejection) => Outcome::rejected(rejection, None),
-                };
-                let _ = reply.send(outcome);
             }
             ShardMessage::Controller { .. }
             | ShardMessage::ViewCluster { .. }

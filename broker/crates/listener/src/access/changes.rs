@@ -78,18 +78,27 @@ impl Access {
 
     pub(crate) async fn delete_records_audited(
         &self,
-        command: DeleteRecordsCommand,
-    ) -> DeleteRecordsOutcome {
-        let partition = self.partition_name(command.topic_partition);
-        let pending = self.begin_change(vec![match command.until {
-            DeleteUntil::Offset(offset) => {
-                format!("delete records of {partition} before offset {offset}")
+        commands: Vec<Result<DeleteRecordsCommand, ApiError>>,
+    ) -> Vec<DeleteRecordsOutcome> {
+        let items = commands.iter().flatten().map(|command| {
+            let partition = self.partition_name(command.topic_partition);
+            match command.until {
+                DeleteUntil::Offset(offset) => {
+                    format!("delete records of {partition} before offset {offset}")
+                }
+                DeleteUntil::HighWatermark => format!("delete records of {partition}"),
             }
-            DeleteUntil::HighWatermark => format!("delete records of {partition}"),
-        }]);
-        let outcome = self.router().delete_records(command).await;
-        pending.end_all(outcome.error_code());
-        outcome
+        });
+        let pending = self.begin_change(items.collect());
+        let attempted: Vec<_> = commands.iter().map(Result::is_ok).collect();
+        let outcomes = self.router().delete_records(commands).await;
+        let codes = outcomes.iter().map(DeleteRecordsOutcome::error_code);
+        pending.end(
+            codes
+                .zip(attempted)
+                .filter_map(|(code, is_attempted)| is_attempted.then_some(code)),
+        );
+        outcomes
     }
 
     pub(crate) async fn abort_transaction_audited(

@@ -8,17 +8,12 @@ use corelog_protocol::kafka::messages::list_offsets::{
 use corelog_protocol::kafka::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex, Timestamp};
 use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec, ReadFrom};
-use corelog_runtime::{Instant, now};
+use corelog_runtime::now;
 use corelog_security::Operation;
 use corelog_types::{ApiError, TopicPartition};
-use futures_util::{StreamExt, stream};
 
 use super::context::{RequestContext, Response};
 use crate::close::CloseReason;
-
-/// How many partitions of one request are queried concurrently. A timestamp lookup may read from
-/// disk.
-const CONCURRENT_PARTITIONS: usize = 32;
 
 /// The replica id with which tools read from followers too.
 pub(super) const DEBUGGING_REPLICA_ID: i32 = -2;
@@ -49,22 +44,26 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
         DEBUGGING_REPLICA_ID => ReadFrom::AnyReplica,
         _ => ReadFrom::Leader,
     };
-    let (image, received_at) = (context.server().router.image(), now());
-    let mut topics = Vec::with_capacity(request.topics.len());
+    let image = context.server().router.image();
+    let mut commands = Vec::new();
     for topic in &request.topics {
         let found = context
             .access()
             .topic_by_name(&image, Operation::Describe, topic.name);
-        let partitions = stream::iter(&topic.partitions)
-            .map(|partition| list(context, source, found, isolation, partition, received_at))
-            .buffered(CONCURRENT_PARTITIONS);
-        topics.push(ListOffsetsTopicResponse {
-            name: topic.name,
-            partitions: partitions.collect().await,
-        });
+        let partitions = topic.partitions.iter();
+        commands.extend(partitions.map(|asked| command(context.version, found, isolation, asked)));
     }
+    let mut outcomes = list(context, source, commands).await;
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut outcomes);
+        let partitions = partitions.map(|(asked, outcome)| response(context, asked, outcome));
+        ListOffsetsTopicResponse {
+            name: topic.name,
+            partitions: partitions.collect(),
+        }
+    });
     Ok(context.reply(&ListOffsetsResponse {
-        topics,
+        topics: topics.collect(),
         ..Default::default()
     }))
 }
@@ -84,24 +83,32 @@ pub(super) fn isolation_level(
     })
 }
 
-async fn list(
+/// Each partition's outcome, in order; `None` for one that has no command.
+pub(super) async fn list(
     context: &RequestContext,
     source: ReadFrom,
-    topic: Result<&TopicImage, ErrorCode>,
-    isolation: IsolationLevel,
+    commands: Vec<Result<Option<ListOffsetsCommand>, ApiError>>,
+) -> impl Iterator<Item = Option<ListOffsetsOutcome>> {
+    let skipped: Vec<_> = commands.iter().map(|it| matches!(it, Ok(None))).collect();
+    let commands = commands.into_iter().filter_map(Result::transpose).collect();
+    let listed = context
+        .server()
+        .router
+        .list_offsets(source, commands, now());
+    let mut outcomes = listed.await.into_iter();
+    skipped.into_iter().map(move |is_skipped| match is_skipped {
+        true => None,
+        false => outcomes.next(),
+    })
+}
+
+fn response(
+    context: &RequestContext,
     asked: &ListOffsetsPartition,
-    received_at: Instant,
+    outcome: Option<ListOffsetsOutcome>,
 ) -> ListOffsetsPartitionResponse {
-    let outcome = match command(context.version, topic, isolation, asked) {
-        Ok(Some(command)) => {
-            context
-                .server()
-                .router
-                .list_offsets_from(source, command, received_at)
-                .await
-        }
-        Ok(None) => return nothing(asked, ErrorCode::None.code()),
-        Err(rejection) => ListOffsetsOutcome::rejected(rejection, None),
+    let Some(outcome) = outcome else {
+        return nothing(asked, ErrorCode::None.code());
     };
     let error = match outcome.error_code() {
         ErrorCode::OffsetNotAvailable if context.version < FIRST_WITH_OFFSET_NOT_AVAILABLE => {

@@ -8,60 +8,53 @@ use corelog_protocol::kafka::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex};
-use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec};
-use corelog_runtime::now;
+use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec, ReadFrom};
 use corelog_security::Operation;
-use corelog_types::TopicPartition;
+use corelog_types::{ApiError, TopicPartition};
 
 use super::context::{RequestContext, Response};
+use super::list_offsets::list;
 use crate::close::CloseReason;
 
 pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: OffsetForLeaderEpochRequest<'_> = context.decode()?;
     let image = context.server().router.image();
-    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut commands = Vec::new();
     for topic in &request.topics {
         let found = context
             .access()
             .topic_by_name(&image, Operation::Describe, topic.topic);
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for asked in &topic.partitions {
-            let end = match end_of_epoch(context, found, asked).await {
-                Ok(end) => end,
-                Err(code) => EpochEndOffset {
-                    error_code: context.record_error(code),
-                    ..Default::default()
-                },
-            };
-            partitions.push(EpochEndOffset {
-                partition: asked.partition,
-                ..end
-            });
-        }
-        topics.push(OffsetForLeaderTopicResult {
-            topic: topic.topic,
-            partitions,
-        });
+        commands.extend(topic.partitions.iter().map(|asked| {
+            command(found, asked).map_err(|code| ApiError::new(code, code.message()))
+        }));
     }
+    let mut outcomes = list(context, ReadFrom::Leader, commands).await;
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut outcomes);
+        let partitions = partitions.map(|(asked, outcome)| response(context, asked, outcome));
+        OffsetForLeaderTopicResult {
+            topic: topic.topic,
+            partitions: partitions.collect(),
+        }
+    });
     Ok(context.reply(&OffsetForLeaderEpochResponse {
-        topics,
+        topics: topics.collect(),
         ..Default::default()
     }))
 }
 
-async fn end_of_epoch(
-    context: &RequestContext,
+fn command(
     topic: Result<&TopicImage, ErrorCode>,
     asked: &OffsetForLeaderPartition,
-) -> Result<EpochEndOffset, ErrorCode> {
+) -> Result<Option<ListOffsetsCommand>, ErrorCode> {
     let topic = topic?;
     let partition = PartitionIndex::try_from(asked.partition)
         .map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
     let Some(epoch) = LeaderEpoch::from_sentinel(asked.leader_epoch) else {
         // An undefined epoch has an undefined end offset.
-        return Ok(EpochEndOffset::default());
+        return Ok(None);
     };
-    let command = ListOffsetsCommand {
+    Ok(Some(ListOffsetsCommand {
         topic_partition: TopicPartition {
             topic_id: topic.id,
             partition,
@@ -69,12 +62,25 @@ async fn end_of_epoch(
         leader_epoch: LeaderEpoch::from_sentinel(asked.current_leader_epoch),
         isolation: IsolationLevel::ReadUncommitted,
         query: OffsetSpec::EpochEnd(epoch),
-    };
-    let outcome = context.server().router.list_offsets(command, now()).await;
-    let found = outcome.result.map_err(|rejection| rejection.code)?;
-    Ok(EpochEndOffset {
-        leader_epoch: LeaderEpoch::to_sentinel(found.leader_epoch),
-        end_offset: Offset::to_sentinel(found.offset),
+    }))
+}
+
+fn response(
+    context: &RequestContext,
+    asked: &OffsetForLeaderPartition,
+    outcome: Option<ListOffsetsOutcome>,
+) -> EpochEndOffset {
+    let mut response = EpochEndOffset {
+        partition: asked.partition,
         ..Default::default()
-    })
+    };
+    match outcome.map(|it| it.result) {
+        Some(Ok(found)) => {
+            response.leader_epoch = LeaderEpoch::to_sentinel(found.leader_epoch);
+            response.end_offset = Offset::to_sentinel(found.offset);
+        }
+        Some(Err(rejection)) => response.error_code = context.record_error(rejection.code),
+        None => {}
+    }
+    response
 }

@@ -13,7 +13,7 @@ use corelog_protocol::kafka::messages::{ProduceRequest, ProduceResponse};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
 use corelog_security::Operation;
-use corelog_shard::PendingProduce;
+use corelog_shard::{PendingProduce, ProduceRouting};
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 use futures_util::future::{Either, MaybeDone};
 
@@ -63,20 +63,28 @@ fn enqueue(
 ) -> Result<(Acks, Vec<Topic>), CloseReason> {
     let request: ProduceRequest<'_> = context.decode()?;
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
+    let router = &context.server().router;
+    let txn_producer = txn_producer(context, &request, acks);
     let produce_context = ProduceContext {
         context,
-        image: &context.server().router.image(),
+        image: &router.image(),
         // An invalid `acks` still gets a response.
         acks: acks.unwrap_or(Acks::All),
         deadlines: Deadlines::new(corelog_runtime::now(), request.timeout_ms),
-        txn_producer: txn_producer(context, &request, acks),
+        is_transactional: txn_producer
+            .as_ref()
+            .map(Option::is_some)
+            .map_err(ApiError::clone),
     };
     let mut partition_batches = partition_batches.into_iter();
-    let topics = request
-        .topic_data
-        .iter()
-        .map(|topic| produce_context.enqueue_topic(topic, &mut partition_batches));
-    Ok((produce_context.acks, topics.collect()))
+    let mute = |backpressure| context.connection.flow.mute_until(backpressure);
+    let topics = router.route_produce(txn_producer.ok().flatten(), mute, |routing| {
+        let topics = request.topic_data.iter();
+        topics
+            .map(|topic| produce_context.enqueue_topic(routing, topic, &mut partition_batches))
+            .collect()
+    });
+    Ok((produce_context.acks, topics))
 }
 
 /// The transactional sender, if the produce has one.
@@ -112,12 +120,14 @@ struct ProduceContext<'a> {
     image: &'a MetadataImage,
     acks: Acks,
     deadlines: Deadlines,
-    txn_producer: Result<Option<TransactionalProducer>, ApiError>,
+    /// An error fails every partition.
+    is_transactional: Result<bool, ApiError>,
 }
 
 impl ProduceContext<'_> {
     fn enqueue_topic(
         &self,
+        routing: &mut ProduceRouting<'_>,
         topic: &TopicProduceData<'_>,
         partition_batches: &mut impl Iterator<Item = Batches>,
     ) -> Topic {
@@ -136,8 +146,8 @@ impl ProduceContext<'_> {
                         let records = partition.records.unwrap_or_default();
                         Batches::Received(self.context.body.slice_ref(records))
                     });
-                    let produce = match self.enqueue(found, partition, batches) {
-                        Ok(pending) => MaybeDone::Future(pending),
+                    let produce = match self.command(found, partition, batches) {
+                        Ok(command) => MaybeDone::Future(routing.enqueue(command)),
                         Err(rejection) => {
                             MaybeDone::Done(ProduceOutcome::rejected(rejection, None))
                         }
@@ -148,24 +158,23 @@ impl ProduceContext<'_> {
         }
     }
 
-    fn enqueue(
+    fn command(
         &self,
         topic: Result<&TopicImage, ErrorCode>,
         partition: &PartitionProduceData<'_>,
         batches: Batches,
-    ) -> Result<PendingProduce, ApiError> {
-        let txn_producer = self.txn_producer.clone()?;
+    ) -> Result<ProduceCommand<Batches>, ApiError> {
+        let is_transactional = self.is_transactional.clone()?;
         let topic = topic.map_err(|code| ApiError::new(code, code.message()))?;
         let index = PartitionIndex::try_from(partition.index).map_err(|error| {
             ApiError::new(ErrorCode::UnknownTopicOrPartition, error.to_string())
         })?;
-        let router = &self.context.server().router;
         // In a transaction, acks=1 waits for the ISR too.
-        let deadline = match self.acks == Acks::All || txn_producer.is_some() {
+        let deadline = match self.acks == Acks::All || is_transactional {
             true => self.deadlines.for_in_sync_replicas(topic.partition(index)),
             false => self.deadlines.for_leader(),
         };
-        let command = ProduceCommand {
+        Ok(ProduceCommand {
             topic_partition: TopicPartition {
                 topic_id: topic.id,
                 partition: index,
@@ -174,12 +183,7 @@ impl ProduceContext<'_> {
             acks: self.acks,
             batches,
             deadline,
-        };
-        let pending = router.produce(command, txn_producer);
-        if let Some(backpressure) = pending.backpressure() {
-            self.context.connection.flow.mute_until(backpressure);
-        }
-        Ok(pending)
+        })
     }
 }
 

@@ -9,14 +9,10 @@ use corelog_protocol::native::messages::{
 use corelog_replica::partition::{DeleteRecordsCommand, DeleteRecordsOutcome};
 use corelog_security::Operation;
 use corelog_types::TopicPartition;
-use futures_util::{StreamExt, stream};
 
 use super::server::Server;
 use crate::MAX_TIMEOUT;
 use crate::access::Access;
-
-/// Partitions are handled concurrently, so that they share journal fsyncs.
-const CONCURRENT_PARTITIONS: usize = 256;
 
 pub(super) async fn handle(
     server: Rc<Server>,
@@ -25,29 +21,27 @@ pub(super) async fn handle(
 ) -> DeleteRecordsResponse {
     let timeout = Duration::from_millis(request.timeout_ms.into()).min(MAX_TIMEOUT);
     let deadline = corelog_runtime::now() + timeout;
-    let (server, access) = (&*server, &*access);
-    let partitions = stream::iter(request.partitions)
-        .map(|partition| async move {
-            let topic_partition = TopicPartition {
-                topic_id: partition.topic_id,
-                partition: partition.partition,
-            };
-            let command = DeleteRecordsCommand {
-                topic_partition,
-                leader_epoch: partition.leader_epoch,
-                until: partition.until,
-                deadline,
-            };
-            let outcome = match access.check_topic_id(Operation::Delete, partition.topic_id) {
-                Ok(()) => access.delete_records_audited(command).await,
-                Err(denial) => DeleteRecordsOutcome::rejected(denial, None),
-            };
-            server.record_error(outcome.error_code());
-            partition_response(topic_partition, outcome)
+    let ids = request.partitions.iter().map(|partition| TopicPartition {
+        topic_id: partition.topic_id,
+        partition: partition.partition,
+    });
+    let commands = ids.clone().zip(&request.partitions).map(|(id, partition)| {
+        access.check_topic_id(Operation::Delete, id.topic_id)?;
+        Ok(DeleteRecordsCommand {
+            topic_partition: id,
+            leader_epoch: partition.leader_epoch,
+            until: partition.until,
+            deadline,
         })
-        .buffered(CONCURRENT_PARTITIONS)
-        .collect()
-        .await;
+    });
+    let outcomes = access.delete_records_audited(commands.collect()).await;
+    let partitions = ids
+        .zip(outcomes)
+        .map(|(id, outcome)| {
+            server.record_error(outcome.error_code());
+            partition_response(id, outcome)
+        })
+        .collect();
     DeleteRecordsResponse { partitions }
 }
 

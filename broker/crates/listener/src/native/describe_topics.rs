@@ -12,14 +12,10 @@ use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
 use corelog_replica::partition::DescribeOutcome;
 use corelog_security::{Operation, ResourceType};
 use corelog_types::TopicPartition;
-use futures_util::{StreamExt, stream};
 
 use super::metadata::{find, leader_shard, name_and_id, names_unknown_topic, visible_topics};
 use crate::access::Access;
 use crate::duplicates;
-
-/// How many of a topic's partitions are queried concurrently.
-const CONCURRENT_PARTITIONS: usize = 64;
 
 pub(super) async fn handle(
     access: Rc<Access>,
@@ -29,43 +25,52 @@ pub(super) async fn handle(
     let is_behind = names_unknown_topic(&access, request.topics.as_deref())
         && !router.catch_up_with_metadata().await;
     let image = router.image();
-    let mut topics = Vec::new();
-    match request.topics {
-        None => {
-            for topic in visible_topics(&access, &image) {
-                topics.push(describe(&access, &image, topic).await);
-            }
-        }
+    let found: Vec<Result<&TopicImage, _>> = match request.topics {
+        None => visible_topics(&access, &image).map(Ok).collect(),
         Some(mut selectors) => {
             duplicates::limit(&mut selectors, TopicSelector::clone);
-            for selector in selectors {
-                topics.push(match find(&access, &image, &selector) {
-                    Ok(topic) => describe(&access, &image, topic).await,
-                    Err(error) => unknown(selector, error, is_behind),
-                });
-            }
+            let find =
+                |selector| find(&access, &image, &selector).map_err(|error| (selector, error));
+            selectors.into_iter().map(find).collect()
         }
+    };
+    let led = found.iter().flatten().flat_map(|topic| {
+        let led = topic
+            .indexed_partitions()
+            .filter(|(_, partition)| is_led(&access, partition));
+        led.map(|(partition, _)| TopicPartition {
+            topic_id: topic.id,
+            partition,
+        })
+    });
+    let mut outcomes = router.describe(led.collect()).await.into_iter();
+    let topics = found.into_iter().map(|topic| match topic {
+        Ok(topic) => describe(&access, &image, topic, &mut outcomes),
+        Err((selector, error)) => unknown(selector, error, is_behind),
+    });
+    DescribeTopicsResponse {
+        topics: topics.collect(),
     }
-    DescribeTopicsResponse { topics }
 }
 
-async fn describe(access: &Access, image: &MetadataImage, topic: &TopicImage) -> TopicDescription {
-    let router = access.router();
-    let partitions = stream::iter(topic.indexed_partitions())
-        .map(|(index, partition)| async move {
-            let topic_partition = TopicPartition {
-                topic_id: topic.id,
-                partition: index,
-            };
-            let outcome = match partition.leader == Some(router.broker_id()) {
-                true => Some(router.describe(topic_partition).await),
-                false => None,
-            };
+fn is_led(access: &Access, partition: &PartitionImage) -> bool {
+    partition.leader == Some(access.router().broker_id())
+}
+
+/// Takes one of `outcomes` for each partition that this broker leads.
+fn describe(
+    access: &Access,
+    image: &MetadataImage,
+    topic: &TopicImage,
+    outcomes: &mut impl Iterator<Item = DescribeOutcome>,
+) -> TopicDescription {
+    let partitions = topic
+        .indexed_partitions()
+        .map(|(index, partition)| {
+            let outcome = is_led(access, partition).then(|| outcomes.next()).flatten();
             describe_partition(image, topic, (index, partition), outcome)
         })
-        .buffered(CONCURRENT_PARTITIONS)
-        .collect()
-        .await;
+        .collect();
     TopicDescription {
         error: ErrorCode::None,
         error_message: None,

@@ -5,48 +5,43 @@ use std::rc::Rc;
 use corelog_protocol::native::messages::{
     ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
-use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec};
+use corelog_replica::partition::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec, ReadFrom};
 use corelog_runtime::now;
 use corelog_security::Operation;
 use corelog_types::TopicPartition;
-use futures_util::{StreamExt, stream};
 
 use super::server::Server;
 use crate::access::Access;
-
-/// How many partitions of one request are queried concurrently. A timestamp lookup may read from
-/// disk.
-const CONCURRENT_PARTITIONS: usize = 32;
 
 pub(super) async fn handle(
     server: Rc<Server>,
     access: Rc<Access>,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
-    let (isolation, asked) = (request.isolation, now());
-    let (server, access) = (&*server, &*access);
-    let partitions = stream::iter(request.partitions)
-        .map(|partition| async move {
-            let topic_partition = TopicPartition {
-                topic_id: partition.topic_id,
-                partition: partition.partition,
-            };
-            let command = ListOffsetsCommand {
-                topic_partition,
-                leader_epoch: partition.leader_epoch,
-                isolation,
-                query: OffsetSpec::Listed(partition.query),
-            };
-            let outcome = match access.check_topic_id(Operation::Describe, partition.topic_id) {
-                Ok(()) => server.router.list_offsets(command, asked).await,
-                Err(denial) => ListOffsetsOutcome::rejected(denial, None),
-            };
-            server.record_error(outcome.error_code());
-            partition_response(topic_partition, outcome)
+    let ids = request.partitions.iter().map(|partition| TopicPartition {
+        topic_id: partition.topic_id,
+        partition: partition.partition,
+    });
+    let commands = ids.clone().zip(&request.partitions).map(|(id, partition)| {
+        access.check_topic_id(Operation::Describe, id.topic_id)?;
+        Ok(ListOffsetsCommand {
+            topic_partition: id,
+            leader_epoch: partition.leader_epoch,
+            isolation: request.isolation,
+            query: OffsetSpec::Listed(partition.query),
         })
-        .buffered(CONCURRENT_PARTITIONS)
-        .collect()
+    });
+    let outcomes = server
+        .router
+        .list_offsets(ReadFrom::Leader, commands.collect(), now())
         .await;
+    let partitions = ids
+        .zip(outcomes)
+        .map(|(id, outcome)| {
+            server.record_error(outcome.error_code());
+            partition_response(id, outcome)
+        })
+        .collect();
     ListOffsetsResponse { partitions }
 }
 

@@ -13,7 +13,7 @@ use corelog_protocol::native::messages::{
 };
 use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
 use corelog_security::Operation;
-use corelog_shard::PendingProduce;
+use corelog_shard::{PendingProduce, ProduceRouting};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::Either;
 
@@ -46,36 +46,38 @@ pub(super) fn start(
     let deadline = corelog_runtime::now() + timeout;
     let router = &connection.server.router;
     let mut pending = Vec::with_capacity(produce.partition_count());
-    let mut enqueue = |entry: ProducePartition, batches: Batches| {
-        let topic_partition = TopicPartition {
-            topic_id: entry.topic_id,
-            partition: entry.partition,
+    let mut enqueue =
+        |routing: &mut ProduceRouting<'_>, entry: ProducePartition, batches: Batches| {
+            let topic_partition = TopicPartition {
+                topic_id: entry.topic_id,
+                partition: entry.partition,
+            };
+            let command = ProduceCommand {
+                topic_partition,
+                leader_epoch: entry.leader_epoch,
+                acks,
+                batches,
+                deadline,
+            };
+            let produce = match access.check_topic_id(Operation::Write, entry.topic_id) {
+                Ok(()) => routing.enqueue(command),
+                Err(denial) => PendingProduce::rejected(denial),
+            };
+            pending.push((topic_partition, produce));
         };
-        let command = ProduceCommand {
-            topic_partition,
-            leader_epoch: entry.leader_epoch,
-            acks,
-            batches,
-            deadline,
-        };
-        let produce = match access.check_topic_id(Operation::Write, entry.topic_id) {
-            Ok(()) => router.produce(command, txn_producer.clone()),
-            Err(denial) => PendingProduce::rejected(denial),
-        };
-        if let Some(backpressure) = produce.backpressure() {
-            connection.flow.mute_until(backpressure);
+    let mute = |backpressure| connection.flow.mute_until(backpressure);
+    router.route_produce(txn_producer, mute, |routing| {
+        if request.partition_batches.is_empty() {
+            let partition_batches = produce.split_payload(&request.payload).map_err(reject)?;
+            partition_batches.for_each(|(entry, batches)| enqueue(routing, entry, batches.into()));
+        } else {
+            let partition_batches = produce
+                .partitions()
+                .zip(request.partition_batches.drain(..));
+            partition_batches.for_each(|(entry, batches)| enqueue(routing, entry, batches));
         }
-        pending.push((topic_partition, produce));
-    };
-    if request.partition_batches.is_empty() {
-        let partition_batches = produce.split_payload(&request.payload).map_err(reject)?;
-        partition_batches.for_each(|(entry, batches)| enqueue(entry, batches.into()));
-    } else {
-        let partition_batches = produce
-            .partitions()
-            .zip(request.partition_batches.drain(..));
-        partition_batches.for_each(|(entry, batches)| enqueue(entry, batches));
-    }
+        Ok::<_, ApiError>(())
+    })?;
     let server = Rc::clone(&connection.server);
     if acks == Acks::None {
         return Ok(Either::Left(watch_acks_zero(server, pending)));

@@ -83,7 +83,7 @@ pub use replication::{
     Divergence, DivergenceCheck, FollowerCommand, FollowerOffsets, FollowerPosition, IsrChange,
     ReplicaBatch,
 };
-pub use reply::ProduceReply;
+use reply::ProduceReply;
 pub use request::{
     CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand,
@@ -299,7 +299,7 @@ impl Partition {
         origin: Origin,
     ) -> SubmittedProduce {
         let (sender, receiver) = oneshot::channel();
-        self.submit(command, origin, ProduceReply::Local(sender));
+        self.submit(command, origin, ProduceReply(sender));
         SubmittedProduce {
             inner: Rc::clone(&self.inner),
             response: receiver,
@@ -307,13 +307,7 @@ impl Partition {
     }
 
     /// Enqueues a produce whose response goes to `reply`.
-    #[doc(hidden)]
-    pub fn submit(
-        &self,
-        command: ProduceCommand<impl Into<Batches>>,
-        origin: Origin,
-        reply: ProduceReply,
-    ) {
+    fn submit(&self, command: ProduceCommand<Batches>, origin: Origin, reply: ProduceReply) {
         if let Err(rejection) = self.inner.check_accepts_produces() {
             return self.inner.reject(reply, rejection);
         }
@@ -323,7 +317,6 @@ impl Partition {
         {
             return self.inner.reject(reply, rejection);
         }
-        let command = command.map(Into::into);
         self.inner.metrics.produce_requests.add(1);
         self.inner.mailbox.push(QueuedProduce {
             command,

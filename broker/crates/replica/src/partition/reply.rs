@@ -1,21 +1,15 @@
-//! The response channel of a produce: to a task on this shard, or back over the mesh.
+//! The response channel of a produce.
 
-use corelog_runtime::{oneshot, remote};
+use corelog_runtime::oneshot;
 
 use super::request::ProduceOutcome;
 
 #[derive(Debug)]
-pub enum ProduceReply {
-    Local(oneshot::Sender<ProduceOutcome>),
-    Forwarded(remote::ReplySender<ProduceOutcome>),
-}
+pub(crate) struct ProduceReply(pub(super) oneshot::Sender<ProduceOutcome>);
 
 impl ProduceReply {
     /// Sends the response, or drops it if the connection has closed.
-    pub fn send(self, outcome: ProduceOutcome) {
-        let _ = match self {
-            Self::Local(sender) => sender.send(outcome),
-            Self::Forwarded(sender) => sender.send(outcome),
-        };
+    pub(crate) fn send(self, outcome: ProduceOutcome) {
+        let _ = self.0.send(outcome);
     }
 }

@@ -15,36 +15,43 @@ use crate::router::Router;
 use crate::serve::local_partition;
 use crate::state::ShardState;
 
-/// Runs forever. Partitions that one produce request adds to a transaction are batched into one
-/// coordinator record.
+/// Runs forever. The partitions of one produce request share a mesh message, and a coordinator
+/// record if they are added.
 pub(crate) async fn serve_verifications(router: Router) {
+    type ByTransaction = BTreeMap<(TransactionalId, ProducerIdAndEpoch), Vec<Verification>>;
     loop {
-        let mut by_transaction: BTreeMap<(TransactionalId, ProducerIdAndEpoch), Vec<Verification>> =
-            BTreeMap::new();
+        let (mut to_verify, mut to_add) = (ByTransaction::new(), ByTransaction::new());
         for request in router.shard.coordinators.verification_queue().take().await {
-            match request.txn_producer.transaction_version {
-                TransactionVersion::V1 => spawn(verify(router.clone(), request)).detach(),
-                TransactionVersion::V2 => {
-                    let id = request.txn_producer.transactional_id.clone();
-                    let requests = by_transaction.entry((id, request.producer)).or_default();
-                    requests.push(request);
-                }
-            }
+            let by_transaction = match request.txn_producer.transaction_version {
+                TransactionVersion::V1 => &mut to_verify,
+                TransactionVersion::V2 => &mut to_add,
+            };
+            let id = request.txn_producer.transactional_id.clone();
+            let requests = by_transaction.entry((id, request.producer)).or_default();
+            requests.push(request);
         }
-        for ((id, producer), requests) in by_transaction {
+        for ((id, producer), requests) in to_verify {
+            spawn(verify(router.clone(), id, producer, requests)).detach();
+        }
+        for ((id, producer), requests) in to_add {
             spawn(add_to_transaction(router.clone(), id, producer, requests)).detach();
         }
     }
 }
 
-/// V1: checks that the producer has already added the partition to its transaction.
-async fn verify(router: Router, request: Verification) {
-    let id = request.txn_producer.transactional_id.clone();
-    let operation = CoordinatorOperation::Verify(request.topic_partition);
-    let response = router
-        .call_coordinator(id, request.producer, operation)
-        .await;
-    request.respond(&response);
+/// V1: checks that the producer has already added each partition to its transaction.
+async fn verify(
+    router: Router,
+    id: TransactionalId,
+    producer: ProducerIdAndEpoch,
+    requests: Vec<Verification>,
+) {
+    let partitions = requests.iter().map(|it| it.topic_partition);
+    let operations = partitions.map(CoordinatorOperation::Verify).collect();
+    let responses = router.call_coordinator_all(id, producer, operations).await;
+    for (request, response) in requests.into_iter().zip(responses) {
+        request.respond(&response);
+    }
 }
 
 async fn add_to_transaction(

@@ -20,7 +20,7 @@ use corelog_runtime::now;
 use corelog_types::{
     ApiError, Marker, ProducerIdAndEpoch, TopicPartition, TransactionVersion, TransactionalId,
 };
-use futures_util::future::{Either, select};
+use futures_util::future::{Either, join_all, select};
 use serde::{Deserialize, Serialize};
 
 use super::marker_fencing::{MarkerFencingToken, partition_image};
@@ -141,24 +141,41 @@ impl Router {
         producer: ProducerIdAndEpoch,
         operation: CoordinatorOperation,
     ) -> Result<(), ApiError> {
-        let location = self.transaction_coordinator(&id).await?;
-        if location.broker == self.broker_id() {
-            let reply = self
-                .transaction_at(location, id, operation.command(producer))
-                .await;
-            return reply.result.map(drop);
-        }
-        let call = CoordinatorRequest {
-            coordinator_log: location.partition,
-            id,
-            producer,
-            operation,
+        let results = self.call_coordinator_all(id, producer, vec![operation]);
+        results.await.remove(0)
+    }
+
+    /// Returns a result for each of the independent `operations`. They share one mesh message.
+    pub(super) async fn call_coordinator_all(
+        &self,
+        id: TransactionalId,
+        producer: ProducerIdAndEpoch,
+        operations: Vec<CoordinatorOperation>,
+    ) -> Vec<Result<(), ApiError>> {
+        let location = match self.transaction_coordinator(&id).await {
+            Ok(location) => location,
+            Err(rejection) => return vec![Err(rejection); operations.len()],
         };
-        // Boxed, so that the remote call does not enlarge every verification's future.
-        let response =
-            Box::pin(self.call_leader(location.route(), &[call.coordinator_log], &call)).await;
-        let response = response.map_err(|error| unreachable_broker(location.route(), &error))?;
-        response.map_err(ApiError::from)
+        if location.broker == self.broker_id() {
+            let commands = operations.into_iter().map(|it| it.command(producer));
+            let results = self.transaction_at(location, id, commands.collect()).await;
+            return results.into_iter().map(|it| it.map(drop)).collect();
+        }
+        let calls = operations.into_iter().map(async |operation| {
+            let call = CoordinatorRequest {
+                coordinator_log: location.partition,
+                id: id.clone(),
+                producer,
+                operation,
+            };
+            let response = self
+                .call_leader(location.route(), &[call.coordinator_log], &call)
+                .await;
+            let response =
+                response.map_err(|error| unreachable_broker(location.route(), &error))?;
+            response.map_err(ApiError::from)
+        });
+        join_all(calls).await
     }
 
     /// Calls the leader of `partitions`. Stops waiting once the metadata shows that it leads none

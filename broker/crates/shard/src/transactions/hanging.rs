@@ -10,7 +10,7 @@ use std::time::Duration;
 use corelog_coordinator::transaction::TransactionSummary;
 use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
-use corelog_replica::partition::Partition;
+use corelog_replica::partition::{Partition, ReadFrom};
 use corelog_runtime::unix_millis;
 use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, TopicPartition};
 use futures_util::future::LocalBoxFuture;
@@ -113,7 +113,8 @@ impl Router {
         partition: TopicPartition,
         producer: ProducerIdAndEpoch,
     ) -> Result<Offset, ApiError> {
-        let producers = self.describe_producers(partition).await.result?;
+        let described = self.describe_producers(ReadFrom::Leader, vec![Ok(partition)]);
+        let producers = described.await.remove(0).result?;
         let known = producers.iter().find(|known| known.id == producer.id);
         match known.and_then(|known| Some((known.epoch, known.open_since?))) {
             Some((epoch, since)) if epoch == producer.epoch => Ok(since),

@@ -41,7 +41,7 @@ use corelog_protocol::{LeaderEpoch, RouteHint, TopicId};
 use corelog_replica::partition::Partition;
 use corelog_runtime::{Instant, Semaphore, now, unix_millis};
 use corelog_types::{ApiError, TopicPartition, TransactionalId};
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all};
 
 pub(super) use add_to_transaction::serve_verifications;
 pub(super) use calls::handle_call;
@@ -156,7 +156,7 @@ impl TransactionCoordinators {
     /// Stops all coordinators, before their partitions close.
     pub(super) async fn close(&self) {
         let all = self.registry.all();
-        futures_util::future::join_all(all.iter().map(|it| it.event_queue.close())).await;
+        join_all(all.iter().map(|it| it.event_queue.close())).await;
     }
 
     fn new_topic(&self) -> NewTopic {
@@ -231,6 +231,17 @@ impl ShardState {
         coordinator.event_queue.ask(request).await
     }
 
+    /// Executes independent commands concurrently.
+    pub(super) async fn coordinate_transaction_all(
+        &self,
+        coordinator_log: TopicPartition,
+        id: TransactionalId,
+        commands: Vec<Command>,
+    ) -> Vec<Result<Response, ApiError>> {
+        let execute = |command| self.coordinate_transaction(coordinator_log, id.clone(), command);
+        join_all(commands.into_iter().map(execute)).await
+    }
+
     /// The number of coordinators on this shard if its broker led every `__transaction_state`
     /// partition.
     fn max_transaction_coordinators(&self, image: &MetadataImage) -> usize {
@@ -275,7 +286,11 @@ impl Router {
         Box::pin(async move {
             let (rejection, hint) = match self.transaction_coordinator(&id).await {
                 Ok(location) if location.broker == self.broker_id() => {
-                    return self.transaction_at(location, id, command).await;
+                    let mut results = self.transaction_at(location, id, vec![command]).await;
+                    return TransactionReply {
+                        result: results.remove(0),
+                        hint: (location.shard != self.shard_id()).then(|| location.route()),
+                    };
                 }
                 Ok(location) => (location.not_here(), Some(location.route())),
                 Err(rejection) => (rejection, None),
@@ -285,38 +300,34 @@ impl Router {
         })
     }
 
-    /// `location` must be on this broker.
+    /// Returns a result for each of the independent `commands`. `location` must be on this broker.
     async fn transaction_at(
         &self,
         location: CoordinatorLocation,
         id: TransactionalId,
-        command: Command,
-    ) -> TransactionReply {
+        commands: Vec<Command>,
+    ) -> Vec<Result<Response, ApiError>> {
         assert!(
             location.broker == self.broker_id(),
             "the coordinator is on this broker"
         );
-        let here = |result| TransactionReply { result, hint: None };
-        let coordinator_log = location.partition;
+        let (coordinator_log, count) = (location.partition, commands.len());
         if location.shard == self.shard_id() {
-            return here(
-                self.shard
-                    .coordinate_transaction(coordinator_log, id, command)
-                    .await,
-            );
+            return self
+                .shard
+                .coordinate_transaction_all(coordinator_log, id, commands)
+                .await;
         }
         // Unbounded, because produces that wait for this response may hold all the regular slots.
         let forwarder = self.shard.mesh.forwarders().unbounded(location.shard);
         let response = self.forward(forwarder, |reply| ShardMessage::Transaction {
             coordinator_log,
             id,
-            command: Box::new(command),
+            commands,
             reply,
         });
-        TransactionReply {
-            result: response.await.unwrap_or_else(|| Err(stopping())),
-            hint: Some(self.hint(location.shard)),
-        }
+        let stopped = || (0..count).map(|_| Err(stopping())).collect();
+        response.await.unwrap_or_else(stopped)
     }
 
     /// Finds a transactional id's coordinator, creating `__transaction_state` on first use.

@@ -7,17 +7,14 @@ use corelog_protocol::kafka::messages::delete_records::{
 };
 use corelog_protocol::kafka::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
-use corelog_replica::partition::DeleteRecordsCommand;
+use corelog_replica::partition::{DeleteRecordsCommand, DeleteRecordsOutcome};
 use corelog_security::Operation;
-use corelog_types::TopicPartition;
-use futures_util::{StreamExt, stream};
+use corelog_types::{ApiError, TopicPartition};
 
 use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::deadlines::Deadlines;
 
-/// Partitions are handled concurrently, so that they share journal fsyncs.
-const CONCURRENT_PARTITIONS: usize = 256;
 /// Delete up to the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
@@ -25,43 +22,39 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     let request: DeleteRecordsRequest<'_> = context.decode()?;
     let deadlines = Deadlines::new(corelog_runtime::now(), request.timeout_ms);
     let image = context.server().router.image();
-    let mut topics = Vec::with_capacity(request.topics.len());
+    let mut commands = Vec::new();
     for topic in &request.topics {
         let found = context
             .access()
             .topic_by_name(&image, Operation::Delete, topic.name);
-        let partitions = stream::iter(&topic.partitions)
-            .map(|partition| async move {
-                let deleted = delete(context, found, partition, deadlines).await;
-                let (low_watermark, code) = match deleted {
-                    Ok(start) => (start.get(), ErrorCode::None),
-                    Err(code) => (-1, code),
-                };
-                DeleteRecordsPartitionResult {
-                    partition_index: partition.partition_index,
-                    low_watermark,
-                    error_code: context.record_error(code),
-                }
-            })
-            .buffered(CONCURRENT_PARTITIONS);
-        topics.push(DeleteRecordsTopicResult {
-            name: topic.name,
-            partitions: partitions.collect().await,
-        });
+        commands.extend(topic.partitions.iter().map(|asked| {
+            command(found, asked, deadlines).map_err(|code| ApiError::new(code, code.message()))
+        }));
     }
+    let mut outcomes = context
+        .access()
+        .delete_records_audited(commands)
+        .await
+        .into_iter();
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut outcomes);
+        let partitions = partitions.map(|(asked, outcome)| response(context, asked, outcome));
+        DeleteRecordsTopicResult {
+            name: topic.name,
+            partitions: partitions.collect(),
+        }
+    });
     Ok(context.reply(&DeleteRecordsResponse {
-        topics,
+        topics: topics.collect(),
         ..Default::default()
     }))
 }
 
-/// Returns the new log start offset.
-async fn delete(
-    context: &RequestContext,
+fn command(
     topic: Result<&TopicImage, ErrorCode>,
     asked: &DeleteRecordsPartition,
     deadlines: Deadlines,
-) -> Result<Offset, ErrorCode> {
+) -> Result<DeleteRecordsCommand, ErrorCode> {
     let topic = topic?;
     let partition = PartitionIndex::try_from(asked.partition_index)
         .map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
@@ -71,7 +64,7 @@ async fn delete(
             .map(DeleteUntil::Offset)
             .map_err(|_| ErrorCode::OffsetOutOfRange)?,
     };
-    let command = DeleteRecordsCommand {
+    Ok(DeleteRecordsCommand {
         topic_partition: TopicPartition {
             topic_id: topic.id,
             partition,
@@ -79,9 +72,22 @@ async fn delete(
         leader_epoch: None,
         until,
         deadline: deadlines.for_in_sync_replicas(topic.partition(partition)),
+    })
+}
+
+fn response(
+    context: &RequestContext,
+    asked: &DeleteRecordsPartition,
+    outcome: DeleteRecordsOutcome,
+) -> DeleteRecordsPartitionResult {
+    let (low_watermark, code) = match (outcome.result, outcome.marks) {
+        (Ok(()), Some(marks)) => (marks.log_start_offset.get(), ErrorCode::None),
+        (Ok(()), None) => (-1, ErrorCode::NotLeaderOrFollower),
+        (Err(rejection), _) => (-1, rejection.code),
     };
-    let outcome = context.access().delete_records_audited(command).await;
-    outcome.result.map_err(|rejection| rejection.code)?;
-    let marks = outcome.marks.ok_or(ErrorCode::NotLeaderOrFollower)?;
-    Ok(marks.log_start_offset)
+    DeleteRecordsPartitionResult {
+        partition_index: asked.partition_index,
+        low_watermark,
+        error_code: context.record_error(code),
+    }
 }

@@ -18,15 +18,15 @@ use crate::kafka::context::{RequestContext, Response};
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeProducersRequest<'_> = context.decode()?;
     let image = context.server().router.image();
-    let mut described = Vec::new();
+    let mut partitions = Vec::new();
     let mut seen = HashSet::new();
     for topic in &request.topics {
         let found = context
             .access()
             .topic_by_name(&image, Operation::Read, topic.name);
         for &partition in &topic.partition_indexes {
-            described.push(match seen.insert((topic.name, partition)) {
-                true => describe(context, found, partition).await,
+            partitions.push(match seen.insert((topic.name, partition)) {
+                true => topic_partition(found, partition),
                 false => Err(ApiError::new(
                     ErrorCode::InvalidRequest,
                     "the request names the partition twice",
@@ -34,7 +34,12 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
             });
         }
     }
-    let mut described = described.iter();
+    // `kafka-transactions.sh --broker-id` queries followers too.
+    let router = &context.server().router;
+    let outcomes = router
+        .describe_producers(ReadFrom::AnyReplica, partitions)
+        .await;
+    let mut described = outcomes.iter().map(|outcome| &outcome.result);
     let topics = request.topics.iter().map(|topic| TopicResponse {
         name: topic.name,
         partitions: topic
@@ -50,11 +55,10 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     }))
 }
 
-async fn describe(
-    context: &RequestContext,
+fn topic_partition(
     topic: Result<&TopicImage, ErrorCode>,
     partition: i32,
-) -> Result<Vec<ProducerDescription>, ApiError> {
+) -> Result<TopicPartition, ApiError> {
     let unknown = || {
         ApiError::new(
             ErrorCode::UnknownTopicOrPartition,
@@ -62,14 +66,10 @@ async fn describe(
         )
     };
     let topic = topic.map_err(|code| ApiError::new(code, code.message()))?;
-    let topic_partition = TopicPartition {
+    Ok(TopicPartition {
         topic_id: topic.id,
         partition: PartitionIndex::try_from(partition).map_err(|_| unknown())?,
-    };
-    // `kafka-transactions.sh --broker-id` queries followers too.
-    let router = &context.server().router;
-    let outcome = router.describe_producers_from(ReadFrom::AnyReplica, topic_partition);
-    outcome.await.result
+    })
 }
 
 fn response<'a>(

@@ -7,7 +7,7 @@ use corelog_protocol::native::messages::{
     DescribeProducersRequest, DescribeProducersResponse, PartitionProducers, ProducerDescription,
 };
 use corelog_protocol::{ErrorCode, Timestamp};
-use corelog_replica::partition;
+use corelog_replica::partition::{self, ReadFrom};
 use corelog_security::Operation;
 use corelog_types::{ApiError, TopicPartition};
 
@@ -20,35 +20,39 @@ pub(in crate::native) async fn handle(
     access: Rc<Access>,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
-    let mut partitions = Vec::new();
+    let ids = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|&partition| TopicPartition {
+            topic_id: topic.topic_id,
+            partition,
+        })
+    });
     let mut seen = HashSet::new();
-    for topic in request.topics {
-        let topic_id = topic.topic_id;
-        for partition in topic.partitions {
-            let id = TopicPartition {
-                topic_id,
-                partition,
-            };
-            let outcome = match seen.insert(id) {
-                true => match access.check_topic_id(Operation::Read, topic_id) {
-                    Ok(()) => server.router.describe_producers(id).await.result,
-                    Err(denial) => Err(denial),
-                },
-                false => Err(ApiError::new(
-                    ErrorCode::InvalidRequest,
-                    "the request names the partition twice",
-                )),
-            };
-            let (producers, error, error_message) = parts(&server, outcome);
-            partitions.push(PartitionProducers {
-                topic_id,
-                partition,
+    let checked = ids.clone().map(|id| match seen.insert(id) {
+        true => access
+            .check_topic_id(Operation::Read, id.topic_id)
+            .map(|()| id),
+        false => Err(ApiError::new(
+            ErrorCode::InvalidRequest,
+            "the request names the partition twice",
+        )),
+    });
+    let outcomes = server
+        .router
+        .describe_producers(ReadFrom::Leader, checked.collect())
+        .await;
+    let partitions = ids
+        .zip(outcomes)
+        .map(|(id, outcome)| {
+            let (producers, error, error_message) = parts(&server, outcome.result);
+            PartitionProducers {
+                topic_id: id.topic_id,
+                partition: id.partition,
                 error,
                 error_message,
                 producers: producers.into_iter().flatten().map(described).collect(),
-            });
-        }
-    }
+            }
+        })
+        .collect();
     DescribeProducersResponse { partitions }
 }
 

@@ -4,6 +4,7 @@ use corelog_metadata::{
     BrokerRegistration, Incarnation, MetadataRecord, PartitionChange, shard_of,
 };
 use corelog_protocol::{BrokerId, RouteHint};
+use corelog_replica::partition::ReadFrom;
 use corelog_runtime::{SimulatedDisk, spawn};
 use corelog_types::TopicPartition;
 
@@ -73,7 +74,7 @@ fn a_fenced_broker_keeps_its_records_and_reloads_them() {
             committed(&router, 0).await.unwrap_err().code,
             ErrorCode::CoordinatorNotAvailable
         );
-        let rejected = router.describe(FIRST).await;
+        let rejected = router.describe(vec![FIRST]).await.remove(0);
         assert_eq!(
             (rejected.error_code(), rejected.hint),
             (ErrorCode::NotLeaderOrFollower, None)
@@ -105,7 +106,7 @@ fn a_shard_leads_only_while_its_incarnation_is_registered() {
     };
     simulate(async |broker, _| {
         broker.apply(&[registered(Incarnation::new(8))]).await;
-        let rejected = broker.router().describe(FIRST).await;
+        let rejected = broker.router().describe(vec![FIRST]).await.remove(0);
         assert_eq!(rejected.error_code(), ErrorCode::NotLeaderOrFollower);
         assert!(committed(&broker.router(), 0).await.is_err());
         broker.apply(&[registered(INCARNATION)]).await;
@@ -168,7 +169,11 @@ fn files_go_with_the_replica_and_clients_to_the_leaders_shard() {
         broker.apply(&[other_registers()]).await;
         for (replicas, has_files) in [(&[BROKER, OTHER][..], true), (&[OTHER], false)] {
             broker.apply(&[changed(Some(OTHER), replicas)]).await;
-            let rejected = broker.router().describe_producers(FIRST).await;
+            let rejected = broker
+                .router()
+                .describe_producers(ReadFrom::Leader, vec![Ok(FIRST)])
+                .await
+                .remove(0);
             assert_eq!(rejected.error_code(), ErrorCode::NotLeaderOrFollower);
             assert_eq!(
                 rejected.hint,

@@ -1,0 +1,262 @@
+//! Routes and executes the requests over many partitions whose order does not matter: all but
+//! produces and fetches. The owning shards work concurrently.
+
+use std::rc::Rc;
+
+use corelog_protocol::ShardId;
+use corelog_replica::partition::{
+    DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
+    ListOffsetsCommand, ListOffsetsOutcome, ListedOffset, Outcome, Partition, PartitionSize,
+    ProducerDescription, ReadFrom,
+};
+use corelog_runtime::{Instant, spawn};
+use corelog_types::{ApiError, TopicPartition};
+use futures_util::future::{LocalBoxFuture, join, join_all};
+use futures_util::{StreamExt, stream};
+
+use super::forwarder::Forwarder;
+use super::forwarders::Forwarders;
+use super::message::ShardMessage;
+use super::router::{PartitionLocation, Router, not_leader_outcome};
+use super::serve::local_partition;
+use super::split_request::{ForwardedPart, SplitRequest};
+use super::state::ShardState;
+
+/// Each method returns an outcome for each partition, in order. A partition that the caller has
+/// already rejected is passed as its error, and keeps it.
+impl Router {
+    /// `received_at` is the request's arrival time, so one later leadership confirmation serves all
+    /// its partitions.
+    pub fn list_offsets(
+        &self,
+        source: ReadFrom,
+        commands: Vec<Result<ListOffsetsCommand, ApiError>>,
+        received_at: Instant,
+    ) -> LocalBoxFuture<'_, Vec<ListOffsetsOutcome>> {
+        let request = ListOffsets {
+            source,
+            received_at,
+        };
+        Box::pin(self.route(request, commands))
+    }
+
+    /// Deletes the partitions' oldest records, and responds once that is durable.
+    pub fn delete_records(
+        &self,
+        commands: Vec<Result<DeleteRecordsCommand, ApiError>>,
+    ) -> LocalBoxFuture<'_, Vec<DeleteRecordsOutcome>> {
+        Box::pin(self.route(DeleteRecords, commands))
+    }
+
+    /// The partitions' offsets and sizes.
+    pub fn describe(
+        &self,
+        partitions: Vec<TopicPartition>,
+    ) -> LocalBoxFuture<'_, Vec<DescribeOutcome>> {
+        Box::pin(self.route(Describe, partitions.into_iter().map(Ok).collect()))
+    }
+
+    pub fn describe_producers(
+        &self,
+        source: ReadFrom,
+        partitions: Vec<Result<TopicPartition, ApiError>>,
+    ) -> LocalBoxFuture<'_, Vec<DescribeProducersOutcome>> {
+        Box::pin(self.route(DescribeProducers(source), partitions))
+    }
+
+    async fn route<R: PartitionRequest>(
+        &self,
+        request: R,
+        commands: Vec<Result<R::Command, ApiError>>,
+    ) -> Vec<Outcome<R::Output>> {
+        let mut outcomes = Vec::with_capacity(commands.len());
+        let (mut local, mut local_indexes) = (Vec::new(), Vec::new());
+        let mut others = SplitRequest::new();
+        for (index, command) in commands.into_iter().enumerate() {
+            match command.map(|it| (self.find_replica(request.source(), R::partition(&it)), it)) {
+                Ok((PartitionLocation::Local(_), command)) => {
+                    local.push(command);
+                    local_indexes.push(index);
+                }
+                Ok((PartitionLocation::OtherShard(owner), command)) => {
+                    self.shard.metrics.mesh_hops.add(R::COUNTS_HOPS.into());
+                    others.push(owner, command, index);
+                }
+                Ok((PartitionLocation::NotLeader(leader), _)) => {
+                    outcomes.push((index, not_leader_outcome(leader)));
+                }
+                Ok((PartitionLocation::Unavailable(rejection), _)) | Err(rejection) => {
+                    outcomes.push((index, Outcome::rejected(rejection, None)));
+                }
+            }
+        }
+        let forwarded = others.into_parts().map(|(owner, part)| async move {
+            let forwarder = R::forwarder(self.shard.mesh.forwarders(), owner);
+            forwarder.wait_for_capacity().await;
+            let sent = part.send(forwarder, self.hint(owner), |part| request.message(part));
+            sent.outcomes().await
+        });
+        let local = execute_all(&self.shard, request, local);
+        let (forwarded, local) = join(join_all(forwarded), local).await;
+        outcomes.extend(local_indexes.into_iter().zip(local));
+        outcomes.extend(forwarded.into_iter().flatten());
+        outcomes.sort_unstable_by_key(|(index, _)| *index);
+        outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+    }
+}
+
+/// Executes the part of a request that another shard has forwarded.
+pub(super) fn serve_part<R: PartitionRequest>(
+    shard: &Rc<ShardState>,
+    request: R,
+    ForwardedPart { commands, reply }: ForwardedPart<R::Command, R::Output>,
+) {
+    let shard = Rc::clone(shard);
+    spawn(async move { drop(reply.send(execute_all(&shard, request, commands).await)) }).detach();
+}
+
+async fn execute_all<R: PartitionRequest>(
+    shard: &ShardState,
+    request: R,
+    commands: Vec<R::Command>,
+) -> Vec<Outcome<R::Output>> {
+    let outcomes = stream::iter(commands).map(|command| async move {
+        match local_partition(shard, R::partition(&command)) {
+            Ok(partition) => request.execute(&partition, command).await,
+            Err(rejection) => Outcome::rejected(rejection, None),
+        }
+    });
+    outcomes.buffered(R::CONCURRENT_PARTITIONS).collect().await
+}
+
+/// A kind of request, with the fields that all its partitions share.
+pub(super) trait PartitionRequest: Copy + 'static {
+    type Command;
+    type Output: Send;
+
+    /// On each shard. Limited, because a timestamp lookup may read from disk.
+    const CONCURRENT_PARTITIONS: usize = 32;
+    /// False where even a shard-aware client sends all partitions to one shard.
+    const COUNTS_HOPS: bool;
+
+    fn partition(command: &Self::Command) -> TopicPartition;
+
+    fn source(self) -> ReadFrom {
+        ReadFrom::Leader
+    }
+
+    fn forwarder(forwarders: &Forwarders, to: ShardId) -> &Rc<Forwarder> {
+        forwarders.query(to)
+    }
+
+    fn message(self, part: ForwardedPart<Self::Command, Self::Output>) -> ShardMessage;
+
+    async fn execute(self, partition: &Partition, command: Self::Command) -> Outcome<Self::Output>;
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ListOffsets {
+    source: ReadFrom,
+    received_at: Instant,
+}
+
+impl PartitionRequest for ListOffsets {
+    type Command = ListOffsetsCommand;
+    type Output = ListedOffset;
+
+    const COUNTS_HOPS: bool = true;
+
+    fn partition(command: &Self::Command) -> TopicPartition {
+        command.topic_partition
+    }
+
+    fn source(self) -> ReadFrom {
+        self.source
+    }
+
+    fn message(self, part: ForwardedPart<Self::Command, Self::Output>) -> ShardMessage {
+        ShardMessage::ListOffsets(self, part)
+    }
+
+    async fn execute(self, partition: &Partition, command: Self::Command) -> ListOffsetsOutcome {
+        partition
+            .list_offsets_from(self.source, command, self.received_at)
+            .await
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct DeleteRecords;
+
+impl PartitionRequest for DeleteRecords {
+    type Command = DeleteRecordsCommand;
+    type Output = ();
+
+    /// Many, so that they share journal fsyncs.
+    const CONCURRENT_PARTITIONS: usize = 256;
+    const COUNTS_HOPS: bool = true;
+
+    fn partition(command: &Self::Command) -> TopicPartition {
+        command.topic_partition
+    }
+
+    fn forwarder(forwarders: &Forwarders, to: ShardId) -> &Rc<Forwarder> {
+        forwarders.request(to)
+    }
+
+    fn message(self, part: ForwardedPart<Self::Command, Self::Output>) -> ShardMessage {
+        ShardMessage::DeleteRecords(self, part)
+    }
+
+    async fn execute(self, partition: &Partition, command: Self::Command) -> DeleteRecordsOutcome {
+        partition.delete_records(command).await
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Describe;
+
+impl PartitionRequest for Describe {
+    type Command = TopicPartition;
+    type Output = PartitionSize;
+
+    const COUNTS_HOPS: bool = false;
+
+    fn partition(command: &Self::Command) -> TopicPartition {
+        *command
+    }
+
+    fn message(self, part: ForwardedPart<Self::Command, Self::Output>) -> ShardMessage {
+        ShardMessage::Describe(self, part)
+    }
+
+    async fn execute(self, partition: &Partition, _: Self::Command) -> DescribeOutcome {
+        partition.describe()
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct DescribeProducers(ReadFrom);
+
+impl PartitionRequest for DescribeProducers {
+    type Command = TopicPartition;
+    type Output = Vec<ProducerDescription>;
+
+    const COUNTS_HOPS: bool = false;
+
+    fn partition(command: &Self::Command) -> TopicPartition {
+        *command
+    }
+
+    fn source(self) -> ReadFrom {
+        self.0
+    }
+
+    fn message(self, part: ForwardedPart<Self::Command, Self::Output>) -> ShardMessage {
+        ShardMessage::DescribeProducers(self, part)
+    }
+
+    async fn execute(self, partition: &Partition, _: Self::Command) -> DescribeProducersOutcome {
+        partition.describe_producers(self.0)
+    }
+}
