@@ -94,6 +94,28 @@ fn states(connection: &mut Connection) -> Vec<(String, GroupKind, GroupState)> {
 }
 
 #[test]
+fn queued_offset_commits_share_fsyncs_and_the_last_wins() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
+    let topic_id = broker
+        .connect()
+        .create_topic(NewTopicBuilder::new("orders", 1));
+    let fsyncs = || broker.metrics().total("corelog_journal_flushes_total");
+    // The first commits also wait for `__consumer_offsets` to be created.
+    for (shard, last) in [(0, 1000), (1, 2000)] {
+        let mut connection = broker.connect_to_shard(shard);
+        let commits = (last - 399..=last).map(|it| commit_of("billing", topic_id, &[(0, it)]));
+        let before = fsyncs();
+        let responses: Vec<OffsetCommitResponse> =
+            connection.ask_at_once(&commits.collect::<Vec<_>>());
+        assert!(responses.iter().all(|it| it.error == ErrorCode::None));
+        let taken = fsyncs() - before;
+        assert!(taken <= 20.0, "{taken} fsyncs");
+        assert_eq!(committed(&mut connection, "billing")[0].1, last);
+    }
+}
+
+#[test]
 fn committed_offsets_are_there_after_a_kill() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 2);

@@ -105,6 +105,20 @@ impl Connection {
         (R::decode(&frame.metadata).unwrap(), frame.payload)
     }
 
+    /// Sends requests without payloads in one write. Their responses may come in any order.
+    pub(crate) fn ask_at_once<Q: EncodeMessage, R: Message>(&mut self, requests: &[Q]) -> Vec<R> {
+        let mut frames = Vec::new();
+        for request in requests {
+            frames.extend(
+                encode_frame(FrameKind::Request, self.next_correlation_id, request, 0).unwrap(),
+            );
+            self.next_correlation_id += 1;
+        }
+        self.stream.write_all(&frames).unwrap();
+        let response = |_| R::decode(&self.receive().unwrap().metadata).unwrap();
+        requests.iter().map(response).collect()
+    }
+
     /// Sends a request and returns its correlation id.
     pub(crate) fn send<Q: EncodeMessage>(&mut self, request: &Q, payload: &[u8]) -> u32 {
         let correlation_id = self.next_correlation_id;

@@ -132,8 +132,8 @@ fn leave(client: &mut KafkaClient, member_id: &str) -> (i16, i16) {
     (response.error_code, response.members[0].error_code)
 }
 
-fn commit(client: &mut KafkaClient, member: Option<&Joined>, offset: i64) -> ErrorCode {
-    let request = OffsetCommitRequest {
+fn commit_of(member: Option<&Joined>, offset: i64) -> OffsetCommitRequest<'_> {
+    OffsetCommitRequest {
         group_id: GROUP,
         generation_id_or_member_epoch: member.map_or(-1, |it| it.generation),
         member_id: member.map_or("", |it| &it.member),
@@ -147,8 +147,16 @@ fn commit(client: &mut KafkaClient, member: Option<&Joined>, offset: i64) -> Err
             ..Default::default()
         }],
         ..Default::default()
-    };
-    let body = client.ask(KafkaApi::OffsetCommit, 8, &request);
+    }
+}
+
+fn commit(client: &mut KafkaClient, member: Option<&Joined>, offset: i64) -> ErrorCode {
+    let asked = client.send(KafkaApi::OffsetCommit, 8, &commit_of(member, offset));
+    commit_error(client, asked)
+}
+
+fn commit_error(client: &mut KafkaClient, asked: i32) -> ErrorCode {
+    let body = client.response_to(asked, KafkaApi::OffsetCommit, 8);
     let response = OffsetCommitResponse::decode(&body, 8).unwrap();
     ErrorCode::from_code(response.topics[0].partitions[0].error_code).unwrap()
 }
@@ -378,6 +386,30 @@ fn a_broker_that_stops_waits_for_nobody_who_waits_for_others() {
     let mut client = KafkaClient::connect(broker.kafka());
     until(|| join(&mut client, &drawn.member, None).error == ErrorCode::UnknownMemberId);
     assert_eq!(join_anew(&mut client).error, ErrorCode::None);
+}
+
+#[test]
+fn queued_offset_commits_share_fsyncs_and_the_last_wins() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(&dir);
+    let fsyncs = || broker.metrics().total("corelog_journal_flushes_total");
+    // One on each shard.
+    for mut client in [(); 2].map(|()| KafkaClient::connect(broker.kafka())) {
+        client.topic("orders");
+        assert_eq!(commit(&mut client, None, 0), ErrorCode::None);
+        let before = fsyncs();
+        let frames = (1..=400).flat_map(|id| {
+            let body = commit_of(None, id.into()).to_bytes(8).unwrap();
+            super::client::frame(KafkaApi::OffsetCommit.key(), 8, id, &body)
+        });
+        client.send_raw(&frames.collect::<Vec<_>>());
+        for id in 1..=400 {
+            assert_eq!(commit_error(&mut client, id), ErrorCode::None);
+        }
+        let taken = fsyncs() - before;
+        assert!(taken <= 20.0, "{taken} fsyncs");
+        assert_eq!(committed(&mut client).0, 400);
+    }
 }
 
 #[test]

@@ -197,7 +197,15 @@ pub(super) async fn send(
     if let Err(denial) = authorize(access, &group, &command) {
         return (Err(denial), None);
     }
-    let outcome = access.router().group(group, command, max_wait).await;
+    let router = access.router();
+    let outcome = match command {
+        // A connection first polls its requests in arrival order, and none waits before this.
+        Command::CommitOffsets { .. } => {
+            let order = access.commit_order.acquire(1).await;
+            router.commit_in_order(group, command, order).await
+        }
+        _ => router.group(group, command, max_wait).await,
+    };
     (outcome.result, outcome.hint)
 }
 

@@ -12,6 +12,7 @@ use corelog_coordinator::group::coordinator::{Command, CoordinatorConfig, Listed
 use corelog_metadata::OFFSETS_TOPIC;
 use corelog_metadata::command::NewTopic;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
+use corelog_runtime::Permit;
 use corelog_types::{ApiError, GroupId, TopicPartition};
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -21,6 +22,7 @@ use super::coordinators::Coordinators;
 use super::group_topics::GroupTopics;
 use super::message::ShardMessage;
 use super::router::Router;
+use super::started_task::spawn_started;
 use super::state::ShardState;
 
 /// Settings for auto-creating `__consumer_offsets`.
@@ -194,7 +196,18 @@ impl Router {
         command: Command,
         max_wait: Duration,
     ) -> LocalBoxFuture<'_, GroupOutcome> {
-        Box::pin(self.group_unboxed(group_id, command, max_wait))
+        Box::pin(self.group_unboxed(group_id, command, max_wait, None))
+    }
+
+    /// Like [`Router::group`], for an offset commit. Releases `order` as soon as no later commit can
+    /// overtake this one.
+    pub fn commit_in_order(
+        &self,
+        group_id: GroupId,
+        command: Command,
+        order: Permit,
+    ) -> LocalBoxFuture<'_, GroupOutcome> {
+        Box::pin(self.group_unboxed(group_id, command, Duration::ZERO, Some(order)))
     }
 
     async fn group_unboxed(
@@ -202,6 +215,7 @@ impl Router {
         group_id: GroupId,
         command: Command,
         max_wait: Duration,
+        order: Option<Permit>,
     ) -> GroupOutcome {
         let location = match self.coordinator(&group_id).await {
             Ok(location) => location,
@@ -220,10 +234,20 @@ impl Router {
         }
         let partition = location.partition;
         if location.shard == self.shard_id() {
-            let response = self
-                .shard
-                .coordinate(partition, group_id, command, max_wait);
-            let result = response.await;
+            let is_commit = matches!(command, Command::CommitOffsets { .. });
+            let shard = Rc::clone(&self.shard);
+            let response = async move {
+                shard
+                    .coordinate(partition, group_id, command, max_wait)
+                    .await
+            };
+            let result = if is_commit {
+                let task = spawn_started(response);
+                drop(order);
+                task.await
+            } else {
+                response.await
+            };
             return GroupOutcome { result, hint: None };
         }
         let forwarder = match command.waits_for_others() {
@@ -237,6 +261,7 @@ impl Router {
             command: Box::new(command),
             reply,
         });
+        drop(order);
         GroupOutcome {
             result: response.await.unwrap_or_else(|| Err(stopping())),
             hint: Some(self.hint(location.shard)),

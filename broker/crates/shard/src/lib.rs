@@ -63,6 +63,7 @@ mod sent;
 mod serve;
 mod snapshot;
 mod split_request;
+mod started_task;
 mod state;
 mod stats;
 mod storage;

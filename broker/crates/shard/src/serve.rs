@@ -15,6 +15,7 @@ use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReply};
 use super::partition_requests::serve_part;
 use super::produce_routing::serve_produce;
 use super::replicas::PartitionSlot;
+use super::started_task::spawn_started;
 use super::state::ShardState;
 
 /// Size limit of a forwarded fetch, because the copy is allocated outside both shards' buffer
@@ -56,7 +57,8 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
                 reply,
             } => {
                 let shard = Rc::clone(&shard);
-                spawn(async move {
+                // Offset commits must reach the coordinator in order.
+                spawn_started(async move {
                     // Do not park a forwarded heartbeat: it would occupy a forwarder slot.
                     let max_wait = Duration::ZERO;
                     let response = shard.coordinate(partition, group_id, *command, max_wait);

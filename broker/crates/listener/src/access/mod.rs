@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_protocol::ErrorCode;
+use corelog_runtime::Semaphore;
 use corelog_security::{AclMode, Grants, Principal, Requester};
 use corelog_shard::Router;
 
@@ -78,6 +79,8 @@ pub(crate) struct Access {
     client_id: RefCell<String>,
     quotas: RefCell<throttle::ResolvedQuotas>,
     has_waited_to_fetch: Cell<bool>,
+    /// Held by an offset commit until its place in the coordinator's queue is fixed.
+    pub(crate) commit_order: Semaphore,
 }
 
 impl Access {
@@ -94,6 +97,7 @@ impl Access {
             client_id: RefCell::default(),
             quotas: RefCell::default(),
             has_waited_to_fetch: Cell::new(false),
+            commit_order: Semaphore::new(1),
         })
     }
 

@@ -1,8 +1,8 @@
 //! One Kafka client connection.
 //!
 //! As in Kafka, requests run one at a time and responses keep their order; clients rely on both.
-//! The exception is consecutive produces, which are queued on their partitions at once so that they
-//! share a group commit. Their responses still keep the order.
+//! The exceptions are consecutive produces and consecutive offset commits, which are queued at once
+//! and in order, so that they share an fsync. Their responses still keep the order.
 //!
 //! As in Kafka, an error that the response cannot express closes the connection.
 
@@ -189,7 +189,7 @@ impl Connection {
         let bytes = frame.size();
         let mut context = RequestContext::new(self, frame)?;
         sasl::admit(self, context.api)?;
-        let is_pipelined = context.api == KafkaApi::Produce && requests.are_all_produces();
+        let is_pipelined = requests.can_pipeline(context.api);
         if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
             return Ok(None);
         }

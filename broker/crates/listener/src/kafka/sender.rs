@@ -44,7 +44,8 @@ pub(super) struct Requests {
     /// Requests that finished before `first`.
     finished: RefCell<VecDeque<Finished>>,
     pending: RefCell<FuturesOrdered<LocalBoxFuture<'static, Finished>>>,
-    others_than_produces: Cell<bool>,
+    /// The API of all these requests.
+    api: Cell<Option<KafkaApi>>,
 }
 
 impl Requests {
@@ -56,10 +57,10 @@ impl Requests {
         sender: &WakeSlot,
     ) {
         debug_assert!(
-            api == KafkaApi::Produce || self.len() == 0,
-            "only produces are pipelined"
+            self.can_pipeline(api) || self.len() == 0,
+            "other requests run alone"
         );
-        self.others_than_produces.set(api != KafkaApi::Produce);
+        self.api.set(Some(api));
         if api == KafkaApi::Produce && self.len() == 0 {
             self.first.insert(request, sender);
         } else {
@@ -68,9 +69,10 @@ impl Requests {
         }
     }
 
-    /// Whether only produces are in flight. Any other request runs alone.
-    pub(super) fn are_all_produces(&self) -> bool {
-        self.len() == 0 || !self.others_than_produces.get()
+    /// Whether a request may start before the responses to those in flight are sent.
+    pub(super) fn can_pipeline(&self, api: KafkaApi) -> bool {
+        matches!(api, KafkaApi::Produce | KafkaApi::OffsetCommit)
+            && (self.api.get() == Some(api) || self.len() == 0)
     }
 
     /// Drops all in-flight requests.

@@ -34,6 +34,7 @@ use corelog_coordinator::group::coordinator::{
 };
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::Partition;
+use corelog_runtime::Semaphore;
 use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::{ApiError, GroupId, Marker, TopicPartition};
 
@@ -47,6 +48,8 @@ use stale_connections::NewestConnections;
 /// The handle to a group coordinator's task.
 pub(super) struct GroupCoordinator {
     event_queue: EventQueue<Request>,
+    /// Held by an offset commit while it waits for the lease or for room in the queue.
+    commit_order: Semaphore,
     partition: Rc<Partition>,
     stats: Rc<CoordinatorStats>,
 }
@@ -87,6 +90,7 @@ impl GroupCoordinator {
         };
         Self {
             event_queue: EventQueue::start(|requests| serve::run(context, requests)),
+            commit_order: Semaphore::new(1),
             partition,
             stats,
         }
@@ -94,15 +98,22 @@ impl GroupCoordinator {
 
     /// Executes a command, and responds once its result and all earlier state are durable. A
     /// heartbeat may be parked for up to `max_wait` until there is an update for its member.
+    ///
+    /// Offset commits apply in the order of their first polls. Each must have its own task, because
+    /// one that is not polled holds up the others.
     pub(super) async fn execute(
         &self,
         group_id: GroupId,
         command: Command,
         max_wait: Duration,
     ) -> Result<Response, ApiError> {
+        let order = match command {
+            Command::CommitOffsets { .. } => Some(self.commit_order.acquire(1).await),
+            _ => None,
+        };
         self.partition.wait_for_lease().await.map_err(no_lease)?;
         self.event_queue
-            .ask(|reply| Request::Command {
+            .ask_in_order(order, |reply| Request::Command {
                 group_id,
                 command,
                 max_wait,

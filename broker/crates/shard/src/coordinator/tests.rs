@@ -192,6 +192,23 @@ fn check(model: &Model, number: usize, found: i64) {
     );
 }
 
+/// The last commits wait for room in the queue, and the simulator wakes them in any order.
+#[test]
+fn commits_keep_their_order_when_the_queue_is_full() {
+    const COMMITS: i64 = 1050;
+    for seed in seeds(3) {
+        let mut simulator = Simulator::new(seed);
+        let storage = Storage::simulated(simulator.disk());
+        simulator.run(async {
+            let broker = Broker::start(storage).await.unwrap();
+            let router = broker.router();
+            let results = join_all((1..=COMMITS).map(|offset| commit(&router, 0, offset))).await;
+            assert!(results.iter().all(Result::is_ok), "seed {seed}");
+            assert_eq!(committed(&router, 0).await.unwrap(), COMMITS, "seed {seed}");
+        });
+    }
+}
+
 #[test]
 fn no_power_cut_loses_a_commit_that_was_acknowledged_or_read() {
     for seed in seeds(15) {

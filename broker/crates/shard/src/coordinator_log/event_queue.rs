@@ -8,7 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
-use corelog_runtime::{Event, Task, oneshot, queue, spawn, timeout};
+use corelog_runtime::{Event, Permit, Task, oneshot, queue, spawn, timeout};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::{Either, select};
 
@@ -72,10 +72,20 @@ impl<R: 'static> EventQueue<R> {
         &self,
         request: impl FnOnce(oneshot::Sender<Result<T, ApiError>>) -> R,
     ) -> Result<T, ApiError> {
+        self.ask_in_order(None, request).await
+    }
+
+    /// Like [`EventQueue::ask`], and releases `order` once the request is in the queue.
+    pub(crate) async fn ask_in_order<T>(
+        &self,
+        order: Option<Permit>,
+        request: impl FnOnce(oneshot::Sender<Result<T, ApiError>>) -> R,
+    ) -> Result<T, ApiError> {
         let (reply, response) = oneshot::channel();
         if self.requests.send(request(reply)).await.is_err() {
             return Err(moved());
         }
+        drop(order);
         response.await.unwrap_or_else(|_| Err(moved()))
     }
 
