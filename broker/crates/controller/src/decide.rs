@@ -19,6 +19,7 @@ mod reassignments;
 mod security;
 mod summary;
 mod topic_configs;
+mod topic_id;
 pub(super) mod unregister;
 
 use std::collections::HashSet;

@@ -78,6 +78,9 @@ impl MetadataImage {
             }
             MetadataRecord::BrokerRegistered(registration) => {
                 self.brokers.insert(registration.id, registration.clone());
+                let topics = self.topics.values().map(|topic| &**topic);
+                self.shard_loads
+                    .register(registration.id, registration.shards, topics);
                 self.raise_leader_epochs(registration.id)?;
             }
             MetadataRecord::BrokerChanged { id, fenced } => {
@@ -101,6 +104,7 @@ impl MetadataImage {
             MetadataRecord::BrokerRemoved { id } => {
                 let removed = self.brokers.remove(id);
                 removed.ok_or(ApplyError::UnknownBroker { id: *id })?;
+                self.shard_loads.unregister(*id);
                 Arc::make_mut(&mut self.settings).remove(&SettingsOwner::Broker(*id));
                 self.refresh_defaults()?;
             }
@@ -160,6 +164,7 @@ impl MetadataImage {
                 }
                 topic.partitions.extend_from_slice(partitions);
                 Arc::make_mut(&mut self.counts).add(partitions);
+                self.shard_loads.add(*id, *first, partitions);
                 self.refresh_topic_config(*id)?;
             }
             MetadataRecord::PartitionsChanged { id, changes } => {
@@ -223,6 +228,8 @@ impl MetadataImage {
             Arc::make_mut(&mut self.collision_keys).insert(key, topic.id);
         }
         Arc::make_mut(&mut self.counts).add(&topic.partitions);
+        self.shard_loads
+            .add(topic.id, PartitionIndex::ZERO, &topic.partitions);
         self.topics.insert(topic.id, Arc::new(topic));
     }
 
@@ -235,6 +242,7 @@ impl MetadataImage {
             Arc::make_mut(&mut self.collision_keys).remove(&key);
         }
         Arc::make_mut(&mut self.counts).remove(&topic.partitions);
+        self.shard_loads.remove(&topic);
         Ok(())
     }
 
@@ -251,8 +259,11 @@ impl MetadataImage {
         }
         let counts = Arc::make_mut(&mut self.counts);
         counts.remove(&topic.partitions);
+        self.shard_loads.remove(topic);
         let changed = change_partitions(topic, changes);
         counts.add(&topic.partitions);
+        self.shard_loads
+            .add(topic.id, PartitionIndex::ZERO, &topic.partitions);
         changed
     }
 

@@ -10,6 +10,7 @@ use corelog_security::SecurityImage;
 use super::chunked_map::ChunkedMap;
 use super::defaults::{BrokerDefaults, TopicDefaults};
 use super::partition_counts::{BrokerLoad, PartitionCounts};
+use super::shard_loads::ShardLoads;
 use super::topic_name::collision_key;
 use super::{
     ApplyError, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
@@ -43,6 +44,7 @@ pub struct MetadataImage {
     /// unique.
     pub(super) collision_keys: Arc<ChunkedMap<Arc<str>, TopicId>>,
     pub(super) counts: Arc<PartitionCounts>,
+    pub(super) shard_loads: ShardLoads,
     /// Tombstones of topics that a journal may still reference, with the offset of each deletion.
     pub(super) deleted_topics: Arc<BTreeMap<TopicId, i64>>,
     /// The dynamic configs of brokers, groups and client metrics subscriptions.
@@ -69,6 +71,7 @@ impl MetadataImage {
             topic_ids: Arc::default(),
             collision_keys: Arc::default(),
             counts: Arc::default(),
+            shard_loads: ShardLoads::default(),
             deleted_topics: Arc::default(),
             settings: Arc::default(),
             cluster_defaults: None,
@@ -127,6 +130,10 @@ impl MetadataImage {
     /// The number of partitions in all topics.
     pub fn partition_count(&self) -> usize {
         self.counts.total
+    }
+
+    pub fn shard_loads(&self) -> &ShardLoads {
+        &self.shard_loads
     }
 
     pub fn load_of(&self, broker: BrokerId) -> BrokerLoad {

@@ -22,6 +22,7 @@ pub mod properties;
 mod record;
 mod registration;
 mod settings_owner;
+mod shard_loads;
 mod topic;
 mod topic_filter;
 pub mod topic_name;
@@ -46,6 +47,7 @@ pub use placement::shard_of;
 pub use record::MetadataRecord;
 pub use registration::{BrokerRegistration, KafkaPorts};
 pub use settings_owner::SettingsOwner;
+pub use shard_loads::ShardLoads;
 pub use topic::TopicImage;
 pub use topic_filter::TopicFilter;
 

@@ -14,7 +14,7 @@ pub(super) struct PartitionCounts {
     pub(super) by_broker: BTreeMap<BrokerId, BrokerLoad>,
 }
 
-/// What is assigned to a broker once all reassignments complete.
+/// What is assigned to a broker, or to one of its shards, once all reassignments complete.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct BrokerLoad {
@@ -38,8 +38,7 @@ impl PartitionCounts {
         for (place, broker) in partitions.iter().flat_map(|it| it.target().enumerate()) {
             let load = self.by_broker.get_mut(&broker);
             let load = load.expect("every replica is counted");
-            load.leaders -= usize::from(place == 0);
-            load.replicas -= 1;
+            load.remove_replica(place == 0);
             if load.replicas == 0 {
                 self.by_broker.remove(&broker);
             }
@@ -51,5 +50,10 @@ impl BrokerLoad {
     pub fn add_replica(&mut self, is_preferred_leader: bool) {
         self.leaders += usize::from(is_preferred_leader);
         self.replicas += 1;
+    }
+
+    pub(super) fn remove_replica(&mut self, is_preferred_leader: bool) {
+        self.leaders -= usize::from(is_preferred_leader);
+        self.replicas -= 1;
     }
 }

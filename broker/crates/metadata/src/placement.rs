@@ -6,7 +6,7 @@ use corelog_protocol::{PartitionIndex, ShardId, TopicId};
 ///
 /// Computed, never stored, so a broker can restart with a different number of cores. A topic's
 /// partitions are assigned round-robin, so even a few spread evenly. The first shard depends on the
-/// topic id.
+/// topic id, which the controller chooses so that the shards' loads stay even.
 #[inline]
 pub fn shard_of(topic_id: TopicId, partition: PartitionIndex, shards: u16) -> ShardId {
     assert!(shards > 0, "a broker has at least one shard");

@@ -4,11 +4,12 @@ use std::collections::{HashMap, HashSet};
 
 use corelog_metadata::command::{CreatedTopic, NewTopic, Outcome, TopicError};
 use corelog_metadata::topic_name::{check_name, collision_key, may_collide};
-use corelog_metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, is_internal};
-use corelog_protocol::{ErrorCode, TopicId};
+use corelog_metadata::{MetadataImage, MetadataRecord, OFFSETS_TOPIC, ShardLoads, is_internal};
+use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use super::placement::ReplicaPlacer;
 use super::topic_configs::{check_agreement, explicit_configs};
+use super::topic_id::choose_topic_id;
 use super::{
     ControllerConfig, Decision, check_cluster_bound, check_topic_bound, named_twice, repeated,
 };
@@ -40,6 +41,7 @@ struct Creation<'a> {
     collisions: HashMap<String, String>,
     partitions: usize,
     placement: ReplicaPlacer<'a>,
+    shard_loads: ShardLoads,
     records: Vec<MetadataRecord>,
 }
 
@@ -52,6 +54,7 @@ impl<'a> Creation<'a> {
             collisions: HashMap::new(),
             partitions: image.partition_count(),
             placement: ReplicaPlacer::new(image),
+            shard_loads: image.shard_loads().clone(),
             records: Vec::new(),
         }
     }
@@ -112,8 +115,14 @@ impl<'a> Creation<'a> {
             configs: self.image.describe_settings(&configs, factor),
         };
         if !validate_only {
+            let partitions = self
+                .placement
+                .place(&[], partitions as usize, factor, assignment);
             let id = topic.id.filter(|id| !self.is_taken(*id));
-            created.id = id.unwrap_or_else(new_id);
+            created.id =
+                id.unwrap_or_else(|| choose_topic_id(&self.shard_loads, &partitions, new_id));
+            self.shard_loads
+                .add(created.id, PartitionIndex::ZERO, &partitions);
             if topic.name == OFFSETS_TOPIC {
                 // Must precede the topic's record, in case a crash leaves only a prefix of the
                 // records.
@@ -124,9 +133,7 @@ impl<'a> Creation<'a> {
                 name: topic.name.clone(),
                 internal: is_internal(&topic.name),
                 configs,
-                partitions: self
-                    .placement
-                    .place(&[], partitions as usize, factor, assignment),
+                partitions,
             });
         }
         Ok(created)

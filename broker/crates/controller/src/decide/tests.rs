@@ -9,6 +9,7 @@ mod moves;
 mod placement;
 mod random;
 mod security;
+mod shards;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use corelog_metadata::command::{
 };
 use corelog_metadata::{BrokerDefaults, BrokerRegistration, PartitionImage, SettingsOwner};
 use corelog_protocol::{BrokerId, LeaderEpoch};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 
 use super::topic_configs::check_internal;
 use super::*;
@@ -47,11 +50,8 @@ fn image_of_brokers(ids: &[i32]) -> MetadataImage {
 
 /// Runs a command, checks that its records apply, and returns the next image.
 fn run(image: &MetadataImage, command: &Command) -> (MetadataImage, Outcome) {
-    let mut drawn = image.offset as u8;
-    let mut new_id = || {
-        drawn += 1;
-        TopicId::from_bytes([drawn; 16])
-    };
+    let mut ids = StdRng::seed_from_u64(image.offset as u64);
+    let mut new_id = || TopicId::from_bytes(ids.random());
     let decision = decide(&rules(), image, &[], command, &mut new_id);
     let next = image.apply(&decision.records).unwrap();
     (next, decision.outcome)
