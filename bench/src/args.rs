@@ -157,7 +157,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "MS", conflicts_with = "verify", value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub(crate) knee: Option<u64>,
 
-    /// Cores of the embedded broker: a number (2) or a list (0,2-3; `1,` for core 1). Default: 1
+    /// Cores of the embedded broker: a number (2) or a list (0,2-3; `1,` for core 1; 0,0 for
+    /// two shards on core 0). Default: 1
     #[arg(long, value_name = "CORES", conflicts_with = "brokers")]
     pub(crate) cores: Option<CoreChoice>,
 

@@ -9,7 +9,8 @@ use std::str::FromStr;
 use anyhow::{Result, bail, ensure};
 use core_affinity::CoreId;
 
-/// `--cores` and `--client-cores`: `2` asks for two cores, `0,2-3` or `1,` names them.
+/// `--cores` and `--client-cores`: `2` asks for two cores, `0,2-3` or `1,` names them. A core that
+/// is named twice runs two threads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CoreChoice {
     Count(usize),
@@ -42,9 +43,6 @@ impl FromStr for CoreChoice {
             named.extend(first..=last);
         }
         named.sort_unstable();
-        if named.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err(format!("`{text}` names a core twice"));
-        }
         Ok(Self::Named(named))
     }
 }
@@ -183,7 +181,8 @@ mod tests {
         assert_eq!(choice("2"), Some(CoreChoice::Count(2)));
         assert_eq!(choice("5,0-2"), Some(CoreChoice::Named(vec![0, 1, 2, 5])));
         assert_eq!(choice("1,"), Some(CoreChoice::Named(vec![1])));
-        for rejected in ["", "0", "x", "3-1", "1,1", "0-99999", ","] {
+        assert_eq!(choice("0,1,0"), Some(CoreChoice::Named(vec![0, 0, 1])));
+        for rejected in ["", "0", "x", "3-1", "0-99999", ","] {
             assert!(
                 rejected.parse::<CoreChoice>().is_err(),
                 "{rejected:?} was accepted"
