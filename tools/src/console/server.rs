@@ -2,11 +2,17 @@
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::task::{self, Poll};
 use std::time::Duration;
 
 use anyhow::Context;
 use axum::Router;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::middleware::map_response;
+use axum::response::Response;
 use axum::serve::Listener;
+use hyper::body::{Frame, SizeHint};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -57,6 +63,8 @@ async fn serve_within(
     max_connections: usize,
     idle_timeout: Duration,
 ) {
+    let wake_at_end = async |response: Response| response.map(WakeAtEnd);
+    let router = router.layer(map_response(wake_at_end));
     let mut connections = JoinSet::new();
     loop {
         if connections.len() == max_connections {
@@ -87,6 +95,37 @@ async fn serve_connection(
     Ok(connection.await?)
 }
 
+/// A body that has its connection polled once more when it ends.
+///
+/// hyper (1.12 and 1.13) polls a pending body again after each flush. If it has ended by then, and
+/// the end takes no bytes, as in HTTP/1.0, hyper closes the connection only at its next poll. A
+/// channel does not cause one if its receiver sees the end before the sender's thread wakes it.
+struct WakeAtEnd(Body);
+
+impl HttpBody for WakeAtEnd {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut task::Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let frame = Pin::new(&mut self.0).poll_frame(context);
+        if matches!(frame, Poll::Ready(None)) {
+            context.waker().wake_by_ref();
+        }
+        frame
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.size_hint()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Instant;
@@ -103,6 +142,32 @@ mod tests {
         for text in ["0.0.0.0:9180", "[::]:9180", "192.0.2.1:9180"] {
             assert!(loopback_address(text).is_err_and(|it| it.contains("ssh -L")));
         }
+    }
+
+    /// The stream behaves like a channel whose sender is dropped on another thread, between two
+    /// polls of the receiver: the second sees the end, and nothing is woken.
+    #[tokio::test]
+    async fn a_response_ends_when_its_stream_ends_during_a_flush() -> anyhow::Result<()> {
+        let respond = async || {
+            let line = Poll::Ready(Some(anyhow::Ok("line")));
+            let mut polls = [line, Poll::Pending].into_iter();
+            let next = move |_: &mut task::Context<'_>| polls.next().unwrap_or(Poll::Ready(None));
+            Body::from_stream(futures_util::stream::poll_fn(next))
+        };
+        let listener = bind(Some("127.0.0.1:0".parse()?)).await?;
+        let address = listener.local_addr()?;
+        tokio::spawn(serve(listener, Router::new().fallback(respond)));
+        for (version, end) in [("1.1", "line\r\n0\r\n\r\n"), ("1.0", "line")] {
+            let mut client = TcpStream::connect(address).await?;
+            let request = format!("GET / HTTP/{version}\r\nConnection: close\r\n\r\n");
+            client.write_all(request.as_bytes()).await?;
+            let mut response = String::new();
+            let reading = client.read_to_string(&mut response);
+            let ended = tokio::time::timeout(Duration::from_secs(20), reading).await;
+            ended.with_context(|| format!("the HTTP/{version} response does not end"))??;
+            assert!(response.ends_with(end), "{response}");
+        }
+        Ok(())
     }
 
     #[tokio::test]
