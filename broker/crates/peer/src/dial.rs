@@ -34,8 +34,10 @@ pub(super) struct Dialer {
 }
 
 impl Dialer {
+    /// Returns the connection and its round trip.
+    ///
     /// If all addresses fail, prefers the first error other than "connection refused".
-    pub(super) async fn dial(&self) -> Result<(Reader, WriteHalf), LinkError> {
+    pub(super) async fn dial(&self) -> Result<((Reader, WriteHalf), Duration), LinkError> {
         assert!(!self.addresses.is_empty(), "the target has an address");
         let mut failures = Vec::new();
         for address in &self.addresses {
@@ -47,7 +49,7 @@ impl Dialer {
             });
             for found in found {
                 match self.dial_at(address, found).await {
-                    Ok(halves) => return Ok(halves),
+                    Ok(dialled) => return Ok(dialled),
                     Err(error) => failures.push(error),
                 }
             }
@@ -138,7 +140,7 @@ impl Dialer {
         &self,
         address: &ListenAddress,
         found: SocketAddr,
-    ) -> Result<(Reader, WriteHalf), LinkError> {
+    ) -> Result<((Reader, WriteHalf), Duration), LinkError> {
         let mut rejections = Vec::new();
         for secret in &self.node.secrets {
             let socket = self.open(address, found).await?;
@@ -150,7 +152,7 @@ impl Dialer {
             };
             let initiated = handshake.initiate(self.to, self.endpoint, secret.as_ref());
             match timeout(HANDSHAKE_TIMEOUT, initiated).await {
-                Ok(Ok(())) => return Ok((reader, writer)),
+                Ok(Ok(round_trip)) => return Ok(((reader, writer), round_trip)),
                 Ok(Err(HandshakeError::Rejected(why)))
                     if why.code == ErrorCode::ClusterAuthorizationFailed =>
                 {

@@ -14,7 +14,7 @@ use corelog_config::Secret;
 use corelog_protocol::native::peers::{PeerChallenge, PeerHello, PeerMessage, PeerProof};
 use corelog_protocol::native::{ErrorResponse, Frame, FrameKind};
 use corelog_protocol::{BrokerId, ErrorCode};
-use corelog_runtime::WriteHalf;
+use corelog_runtime::{WriteHalf, now};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
@@ -58,12 +58,13 @@ pub(super) struct Handshake<'a> {
 
 impl Handshake<'_> {
     /// Runs the initiator's side.
+    /// Returns the shorter of its two round trips.
     pub(super) async fn initiate(
         mut self,
         to: Option<BrokerId>,
         endpoint: Endpoint,
         secret: Option<&Secret>,
-    ) -> Result<(), HandshakeError> {
+    ) -> Result<Duration, HandshakeError> {
         let hello = PeerHello {
             min_version: VERSION,
             max_version: VERSION,
@@ -73,8 +74,10 @@ impl Handshake<'_> {
             cluster_id: self.node.cluster_id.borrow().clone(),
             nonce: nonce(),
         };
+        let began = now();
         self.send(FrameKind::Request, &hello).await?;
         let challenge = self.receive().await?;
+        let challenged = now();
         wire::response::<PeerChallenge>(&challenge)?.map_err(HandshakeError::Rejected)?;
         let transcript = Transcript(hello.encode().into(), challenge.metadata);
         self.send(FrameKind::Request, &transcript.proof(secret, CALLER))
@@ -87,7 +90,7 @@ impl Handshake<'_> {
                     self.node.id
                 )))
             }
-            _ => Ok(()),
+            _ => Ok((challenged - began).min(challenged.elapsed())),
         }
     }
 

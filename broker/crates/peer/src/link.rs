@@ -146,7 +146,7 @@ impl Link {
                 "no call is in flight without a connection"
             );
             self.state.set(State::Dialling);
-            match self.dialer.dial().await {
+            match self.dialer.dial().await.map(|(halves, _)| halves) {
                 Ok((reader, writer)) => {
                     self.state.set(State::Connected);
                     let error = LinkError::Closed(self.drive(reader, writer).await);

@@ -116,8 +116,11 @@ impl Peers {
         shard: ShardId,
     ) -> LocalBoxFuture<'_, Result<Stream, LinkError>> {
         Box::pin(async move {
-            let halves = self.dialer(broker, Endpoint::Shard(shard))?.dial().await?;
-            Ok(Stream::new(broker, halves, true))
+            let (halves, round_trip) = self.dialer(broker, Endpoint::Shard(shard))?.dial().await?;
+            Ok(Stream {
+                round_trip,
+                ..Stream::new(broker, halves, true)
+            })
         })
     }
 

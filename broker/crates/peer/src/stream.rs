@@ -37,6 +37,8 @@ const IDLE_TIMEOUT_SECONDS: u32 = 5;
 pub struct Stream {
     /// The remote broker.
     pub node: BrokerId,
+    /// As measured in the handshake. Zero at the end that accepted the connection.
+    pub round_trip: Duration,
     pub reader: StreamReader,
     pub writer: StreamWriter,
 }
@@ -70,6 +72,7 @@ impl Stream {
         let (socket, unread) = reader.into_parts();
         Self {
             node,
+            round_trip: Duration::ZERO,
             reader: StreamReader {
                 socket,
                 unread,

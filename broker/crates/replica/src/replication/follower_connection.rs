@@ -39,6 +39,7 @@ pub(super) async fn feed(leading: Rc<LeaderPartitions>, stream: Stream) {
         node,
         mut reader,
         writer,
+        ..
     } = stream;
     let silence = reader.silence(|| ());
     let fed = async {

@@ -34,6 +34,10 @@ const LINGER: Duration = Duration::from_secs(5);
 const ECHO_INTERVAL_NANOS: u64 = 200_000_000;
 /// Bytes received before yielding so that the partitions can append them.
 const YIELD_BYTES: usize = 256 << 10;
+/// The leader gets one window of credit for each such part of the round trip, so that distance does
+/// not lower the rate that credit allows: 2 GB/s for a window of 8 MiB.
+const ROUND_TRIP_PER_WINDOW: Duration = Duration::from_millis(4);
+const MAX_WINDOWS: u32 = 16;
 
 pub(super) struct LeaderLink {
     following: Rc<FollowerLinks>,
@@ -120,7 +124,7 @@ impl LeaderLink {
         self.following.retire(self.route);
     }
 
-    /// The flow control window: the leader's credit when everything it sent has been appended.
+    /// The flow control window of a short link.
     fn window(&self) -> u32 {
         let for_priority: u32 = match self.route.2 {
             Priority::InSync => 8 << 20,
@@ -137,9 +141,22 @@ impl LeaderLink {
         )
     }
 
+    /// The leader's credit when everything it sent has been appended. What exceeds one window is
+    /// for bytes in transit: the receive budget still bounds what is read from the socket.
+    fn full_credit(&self, round_trip: Duration) -> u32 {
+        let windows = match self.route.2 {
+            Priority::InSync | Priority::CatchUp => {
+                round_trip.div_duration_f32(ROUND_TRIP_PER_WINDOW) as u32
+            }
+            Priority::Throttled => 1,
+        };
+        self.window() * windows.clamp(1, MAX_WINDOWS)
+    }
+
     async fn run_connection(&self, stream: Stream) -> Result<Infallible, StreamError> {
         let exchange = ConnectionState::default();
-        exchange.credit.set(self.window().into());
+        let credit = self.full_credit(stream.round_trip);
+        exchange.credit.set(credit.into());
         // Keep sending keepalives while a large frame is being received.
         let silence = stream.reader.silence(|| {
             if !exchange.has_reported.take() {
@@ -154,7 +171,7 @@ impl LeaderLink {
         });
         let (read, write) = (
             self.read(stream.reader, &exchange),
-            self.write(stream.writer, &exchange),
+            self.write(stream.writer, credit, &exchange),
         );
         first_of(first_of(read, write), async { Err(ended.await) }).await
     }
@@ -286,12 +303,13 @@ impl LeaderLink {
     async fn write(
         &self,
         mut writer: StreamWriter,
+        credit: u32,
         exchange: &ConnectionState,
     ) -> Result<Infallible, StreamError> {
         let opening = StreamHandshake {
             priority: self.route.2,
             broker_epoch: self.following.context.broker_epoch().unwrap_or(-1),
-            credit: self.window(),
+            credit,
         };
         writer.send(&opening.encode(), std::iter::empty()).await?;
         let (mut alarm, mut needed_at) = (Alarm::default(), now());
