@@ -181,7 +181,11 @@ impl Broker {
         report: impl Fn(&Progress, Duration),
     ) -> Result<Option<Self>, StartError> {
         config.validate()?;
-        let Resources { mut cpus, files } = Resources::for_this_machine(&mut config)?;
+        let Resources {
+            mut cpus,
+            files,
+            cache_extension,
+        } = Resources::for_this_machine(&mut config)?;
         if !config.is_broker() {
             cpus.clear();
         }
@@ -219,6 +223,7 @@ impl Broker {
             config: Arc::clone(&config),
             shards,
             files,
+            cache_extension,
             data_dir: data_dir.path().to_owned(),
             directory: data_dir.directory(),
             cluster_id: named.or(config.cluster_id.as_deref()).map(str::to_owned),

@@ -42,6 +42,8 @@ pub struct NodeParts {
     /// Zero for a dedicated controller.
     pub shards: u16,
     pub files: Files,
+    /// The most that each shard may cache beyond `shard.memory.bytes`.
+    pub cache_extension: usize,
     /// Used only in messages.
     pub data_dir: PathBuf,
     pub directory: DirectoryId,
@@ -151,6 +153,7 @@ impl NodeParts {
                 config: Arc::clone(&config),
                 incarnation: self.incarnation,
                 files: self.files,
+                cache_extension: self.cache_extension,
                 data_dir: self.data_dir.clone(),
                 mesh,
                 arrivals,

@@ -9,7 +9,8 @@
 //! rejected, so they never starve the log.
 //!
 //! **Memory.** Exceeding the container's or machine's memory gets the process killed. The shards
-//! get what is left after the rest of the process and a reserve for the kernel.
+//! get what is left after the rest of the process and a reserve for the kernel. Unless
+//! `shard.memory.bytes` is set, their caches may also take memory that is spare at the time.
 //!
 //! **Cores.** With `cores=all`, the shard count is capped by the CPU quota, the file descriptors
 //! and the memory.
@@ -17,9 +18,10 @@
 use corelog_config::{BrokerConfig, ByteSize, Cores, CoresError};
 use corelog_listener::kafka::Nodes;
 use corelog_listener::{FileBudget, ListenerOptions, max_pending_rejections};
-use corelog_log::LogOptions;
+use corelog_log::{LogOptions, ShardLog};
 use corelog_runtime::{
-    ResourceLimits, available_cpus, open_descriptors, raise_open_files_limit, use_small_pages,
+    ResourceLimits, SpareMemory, available_cpus, open_descriptors, raise_open_files_limit,
+    use_small_pages,
 };
 
 use crate::http::max_http_connections;
@@ -54,6 +56,11 @@ const PROCESS_BYTES: u64 = 32 << 20;
 const SHARD_BYTES: u64 = 24 << 20;
 /// Caps the I/O fraction of a shard's memory.
 const IO_MEMORY_DIVISOR: u64 = 8;
+/// Caches may grow until the broker has this fraction of the memory.
+const CACHE_MEMORY_DIVISOR: u64 = 2;
+/// The fraction of spare memory that the caches take before they measure again. Other brokers on the
+/// machine see the same spare memory.
+const SPARE_MEMORY_DIVISOR: i64 = 4;
 /// The floor when `shard.memory.bytes` is lowered to fit.
 const SHARD_MEMORY_MIN: ByteSize = ByteSize::mib(16);
 
@@ -77,6 +84,8 @@ pub(super) struct Resources {
     /// The core that each shard is pinned to, if any.
     pub(super) cpus: Vec<Option<usize>>,
     pub(super) files: Files,
+    /// The most that each shard may cache beyond `shard.memory.bytes`.
+    pub(super) cache_extension: usize,
 }
 
 /// The file descriptor budget.
@@ -168,11 +177,13 @@ impl Resources {
             );
         }
         files.warn_if_capped(config);
+        let cache_extension = cache_extension(machine, config, shards, memory);
         fit_memory(machine, config, memory);
         let cpu = |shard: usize| is_pinned.then(|| cores[shard]);
         Ok(Self {
             cpus: (0..shards).map(cpu).collect(),
             files,
+            cache_extension,
         })
     }
 }
@@ -312,6 +323,31 @@ fn shard_memory(
         return Err(rejected(setting, needed_for(least.max(of_request))));
     }
     Ok(ByteSize::bytes(each).min(config.shard_memory_bytes))
+}
+
+/// The most that each shard may cache beyond its `memory`.
+fn cache_extension(
+    machine: &Machine,
+    config: &BrokerConfig,
+    shards: usize,
+    memory: ByteSize,
+) -> usize {
+    if config.is_chosen("shard.memory.bytes") {
+        return 0;
+    }
+    let allowed = machine.resource_limits.memory / CACHE_MEMORY_DIVISOR;
+    let each = allowed.saturating_sub(PROCESS_BYTES) / shards as u64;
+    usize::try_from(each.saturating_sub(SHARD_BYTES + memory.get())).unwrap_or(usize::MAX)
+}
+
+/// Lets the cache of one of `shards` take up to `max_bytes` of this machine's spare memory.
+pub(super) fn extend_cache(log: &ShardLog, max_bytes: usize, shards: u16) {
+    let spare = SpareMemory::of_this_process();
+    log.extend_cache(max_bytes, move || match spare.measure() {
+        // This shard may be the only one that has anything to give back.
+        short @ ..0 => short,
+        spare => spare / SPARE_MEMORY_DIVISOR / i64::from(shards),
+    });
 }
 
 /// Lowers defaults to fit the shards' memory.

@@ -39,7 +39,7 @@ use super::exposure::Exposure;
 use super::initial_users::create_initial_users;
 use super::metadata_thread::StartupMetadata;
 use super::recovery_time::flush_pace;
-use super::resources::Files;
+use super::resources::{Files, extend_cache};
 
 /// The fraction of a shard's memory that fetches may hold.
 const FETCH_MEMORY_DIVISOR: usize = 4;
@@ -52,6 +52,7 @@ pub struct ShardSetup {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) incarnation: Incarnation,
     pub(super) files: Files,
+    pub(super) cache_extension: usize,
     pub(super) data_dir: PathBuf,
     pub(super) mesh: MeshPort<ShardMessage>,
     /// Incoming peer connections.
@@ -151,6 +152,7 @@ async fn run_unboxed(
         config,
         incarnation,
         files,
+        cache_extension,
         data_dir,
         mesh,
         arrivals,
@@ -212,6 +214,9 @@ async fn run_unboxed(
             found.recovered.generation,
         )
         .await?;
+        if cache_extension > 0 {
+            extend_cache(&log, cache_extension, shards);
+        }
         let mut parts = ShardParts {
             id,
             shards,

@@ -402,7 +402,7 @@ config_table! {
 
         /// Buffer memory per shard; at the limit, producers wait. The default shrinks to fit the
         /// machine, whereas an explicit value that does not fit fails startup. At least twice
-        /// `socket.request.max.bytes`.
+        /// `socket.request.max.bytes`. Unless it is set, the cache may also use spare memory.
         "shard.memory.bytes" =>
             shard_memory_bytes: ByteSize = ByteSize::mib(256),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(1024));

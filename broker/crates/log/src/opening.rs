@@ -247,7 +247,7 @@ impl ShardLog {
         let claimed = storage.replace_files(claims.collect()).await;
         claimed.map_err(LogError::io("write to", data))?;
         let logs = dirs.into_iter().map(|(partition, dir)| {
-            let log = Rc::new(self.empty_log(partition, dir));
+            let log = self.empty_log(partition, dir);
             self.logs().insert(&log);
             log
         });
@@ -257,7 +257,7 @@ impl ShardLog {
         Ok(logs)
     }
 
-    fn empty_log(&self, partition: NewPartition, dir: PathBuf) -> PartitionLog {
+    fn empty_log(&self, partition: NewPartition, dir: PathBuf) -> Rc<PartitionLog> {
         let interval = partition.config.index_interval_bytes;
         let open_files = &self.segments().open_files;
         let active = Segment::create(open_files, &dir, Offset::ZERO, interval);
@@ -278,7 +278,7 @@ impl ShardLog {
         dir: PathBuf,
         opened: LoadedLog,
         first_dirty: Offset,
-    ) -> PartitionLog {
+    ) -> Rc<PartitionLog> {
         PartitionLog::new(
             self.resources(),
             self.segments(),
@@ -452,7 +452,7 @@ impl LogLoader<'_> {
         };
         let log = self.shard.new_log(self.id, self.dir, opened, first_dirty);
         log.retire_below_log_start();
-        Ok((Rc::new(log), lists))
+        Ok((log, lists))
     }
 
     /// Detects a corrupt `partition.metadata`, which has no checksum. If the partition has records,

@@ -78,8 +78,8 @@ pub struct LogOptions {
     pub journal: JournalOptions,
     /// A partition's tail is written out to its segment at this many dirty bytes. Default 1 MiB.
     pub write_out_bytes: u64,
-    /// Bytes of one partition that stay in memory for readers after they were written out.
-    /// Default 4 MiB.
+    /// Bytes of one partition that stay in memory for readers after they were written out. More
+    /// stay while a consumer or the ISR has yet to read them. Default 4 MiB.
     pub cache_bytes_per_partition: u64,
     /// A partition's whole blocks bypass the journal if it has this many in one group. The
     /// threshold rises when other partitions are queued. Default 48 KiB, so that the whole blocks
@@ -92,7 +92,8 @@ pub struct LogOptions {
     /// Total memory that fetch responses may pin until they are sent: tail chunks and read buffers.
     /// Reads wait at the limit. Default 64 MiB; the broker sets a quarter of `shard.memory.bytes`.
     pub lent_bytes: usize,
-    /// Size of the LRU cache of closed segments' indexes. Default 16 MiB.
+    /// Size of the LRU cache of closed segments' indexes. Checkpoints shrink the active segments'
+    /// indexes beyond the same size. Default 16 MiB.
     pub index_bytes: usize,
     /// The most segment files open at a time, at least 4. At the limit, opening another waits until
     /// one is unused. Default 512; the broker sets a share of its descriptor limit.

@@ -9,7 +9,7 @@ use corelog_protocol::{Offset, ShardId};
 use corelog_runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
 use corelog_telemetry::metrics::HistogramSnapshot;
 use corelog_types::TopicPartition;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, select};
 
 use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
@@ -79,7 +79,7 @@ impl ShardLog {
         resources.disk_space.hold_reserve().await?;
         let checkpointer = Checkpointer::new(&resources, &segments, &logs, &journal);
         let compaction = Compaction::new(&resources, &segments, &logs);
-        let commit = GroupCommitter::new(&resources, &logs, &journal).await;
+        let commit = GroupCommitter::new(&resources, &journal).await;
         let parts = Rc::new(Parts {
             compaction,
             checkpointer,
@@ -336,8 +336,28 @@ impl ShardLog {
         let memory = &self.resources().memory;
         match memory_wait {
             MemoryWait::Awaited => memory.charge_read(bytes).await,
-            MemoryWait::IfFree => memory.reads.charge(bytes).ok(),
+            MemoryWait::IfFree => memory.try_charge_read(bytes),
         }
+    }
+
+    /// Lets the cache take up to `max_bytes` beyond the pool's budget. `spare` measures how much
+    /// more this shard may take now or, if negative, must give back. May be called once.
+    #[doc(hidden)]
+    pub fn extend_cache(&self, max_bytes: usize, spare: impl Fn() -> i64 + 'static) {
+        let resources = Rc::clone(self.resources());
+        let limit = &resources.memory.cache.extension_limit;
+        limit.set(max_bytes, Box::new(spare));
+        self.resources().tasks.spawn(async move {
+            let shrinking = pin!(resources.memory.cache.shrink_when_due());
+            select(shrinking, pin!(resources.lifecycle.wait_stopped())).await;
+        });
+    }
+
+    /// Bytes of records that stay in memory although their segments hold them, and of their
+    /// bookkeeping.
+    #[doc(hidden)]
+    pub fn cache_bytes(&self) -> usize {
+        self.resources().memory.cache.bytes()
     }
 
     /// Enables segment manifests in checkpoints. Brokers below feature level 3 cannot read that

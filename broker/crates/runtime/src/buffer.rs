@@ -3,7 +3,7 @@
 //! A [`BufferPool`] belongs to one shard. Its buffers are 4096-aligned, count against the budget
 //! while they live, and return to the pool on drop. Freed memory goes on a free list and is reused
 //! for buffers of the same size, most recent first, so the hot path neither allocates nor zeroes.
-//! Memory in use plus the free list never exceeds the budget.
+//! Memory in use plus the free list never exceeds the budget and its extension.
 //!
 //! An [`AlignedBuffer`] has one owner, which may write anywhere in it. An [`AppendBuffer`] is
 //! append-only, so readers on the same shard can hold slices of the filled part. Neither exposes
@@ -48,6 +48,10 @@ pub struct BufferPool {
 #[derive(Debug)]
 struct Pool {
     budget: usize,
+    /// See [`BufferPool::set_extension`].
+    extension: Cell<usize>,
+    /// See [`BufferPool::releasing_to_kernel`].
+    releases_to_kernel: Cell<bool>,
     /// One permit per block.
     blocks: Semaphore,
     free_list: RefCell<VecDeque<Memory>>,
@@ -61,6 +65,8 @@ impl BufferPool {
         Self {
             pool: Rc::new(Pool {
                 budget: blocks * BLOCK,
+                extension: Cell::new(0),
+                releases_to_kernel: Cell::new(false),
                 blocks: Semaphore::new(blocks),
                 free_list: RefCell::new(VecDeque::new()),
                 free_list_bytes: Cell::new(0),
@@ -90,7 +96,47 @@ impl BufferPool {
 
     /// Bytes of all live buffers and charges.
     pub fn in_use(&self) -> usize {
-        self.pool.budget - self.pool.blocks.available() * BLOCK
+        self.pool.budget + self.extension() - self.available()
+    }
+
+    /// Bytes that no buffer or charge takes.
+    #[doc(hidden)]
+    #[inline]
+    pub fn available(&self) -> usize {
+        self.pool.blocks.available() * BLOCK
+    }
+
+    /// Bytes that the pool has beyond its budget.
+    #[doc(hidden)]
+    #[inline]
+    pub fn extension(&self) -> usize {
+        self.pool.extension.get()
+    }
+
+    /// Lets the pool exceed its budget by `bytes`, rounded down to blocks. An extension shrinks only
+    /// as far as memory is available. No single request may count on it.
+    #[doc(hidden)]
+    pub fn set_extension(&self, bytes: usize) {
+        let pool = &self.pool;
+        let (before, wanted) = (self.extension() / BLOCK, bytes / BLOCK);
+        if wanted > before {
+            pool.extension.set(wanted * BLOCK);
+            pool.blocks.add_permits(wanted - before);
+        } else {
+            let removed = pool.blocks.remove_permits(before - wanted);
+            pool.extension.set((before - removed) * BLOCK);
+            pool.trim_free_list();
+        }
+    }
+
+    /// Returns the pages of the buffers that `free` drops to the kernel. The allocator would keep
+    /// them for as long as the thread is idle.
+    #[doc(hidden)]
+    pub fn releasing_to_kernel<T>(&self, free: impl FnOnce() -> T) -> T {
+        self.pool.releases_to_kernel.set(true);
+        let result = free();
+        self.pool.releases_to_kernel.set(false);
+        result
     }
 
     /// Allocates `len` bytes, a multiple of [`BLOCK`]. Reused memory keeps its old contents.
@@ -274,6 +320,9 @@ impl Pool {
 
     fn recycle(&self, memory: Memory) {
         debug_assert!(memory.is_unshared(), "no write uses recycled memory");
+        if self.releases_to_kernel.get() {
+            return memory.release_to_kernel();
+        }
         self.free_list_bytes
             .set(self.free_list_bytes.get() + memory.len());
         self.free_list.borrow_mut().push_back(memory);

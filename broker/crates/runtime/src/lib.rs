@@ -30,6 +30,7 @@ mod resource_limits;
 #[cfg(not(feature = "glommio"))]
 mod ring;
 pub mod sim;
+mod spare_memory;
 mod sync;
 mod task;
 #[doc(hidden)]
@@ -62,6 +63,7 @@ pub use probe::{
 pub use read_buffer::ReadBuffer;
 pub use resource_limits::ResourceLimits;
 pub use sim::{SimulatedDisk, Simulator};
+pub use spare_memory::SpareMemory;
 pub use sync::{
     Closed, Event, Notified, Notify, Permit, Semaphore, ShutdownSignal, WaitFor, oneshot, queue,
 };

@@ -152,6 +152,26 @@ impl Memory {
         }
     }
 
+    /// Frees the memory, and takes its whole pages out of the resident set.
+    pub(super) fn release_to_kernel(self) {
+        // glommio registers buffers with the ring, which would go on using the old pages.
+        let is_own = matches!(self.block, Block::Engine(_)) && !cfg!(feature = "glommio");
+        let page = rustix::param::page_size();
+        let lead = self.start.align_offset(page);
+        let len = self.len.saturating_sub(lead) / page * page;
+        if is_own && self.is_unshared() && len > 0 {
+            // SAFETY: the pages lie within the block, and nothing reads it again. If the call
+            // fails, they merely stay resident.
+            unsafe {
+                libc::madvise(
+                    self.start.add(lead).as_ptr().cast(),
+                    len,
+                    libc::MADV_DONTNEED,
+                )
+            };
+        }
+    }
+
     /// The address of the first byte.
     pub(super) fn start(&self) -> NonNull<u8> {
         self.start

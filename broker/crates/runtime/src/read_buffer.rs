@@ -52,6 +52,18 @@ impl ReadBuffer {
         charged.max(self.len())
     }
 
+    /// Extends this slice by `next`, if that continues it in the same charged buffer.
+    #[doc(hidden)]
+    pub fn try_extend(&mut self, next: &Self) -> bool {
+        let charges = self.charge.as_ref().zip(next.charge.as_ref());
+        let continues = charges.is_some_and(|(one, other)| Rc::ptr_eq(one, other))
+            && self.part.end == next.part.start;
+        if continues {
+            self.part.end = next.part.end;
+        }
+        continues
+    }
+
     /// Returns a subslice. The range is relative to this buffer.
     #[inline]
     pub fn slice(&self, range: Range<usize>) -> Self {

@@ -87,7 +87,7 @@ fn cores(quota: &str, period: &str) -> Option<usize> {
 }
 
 /// Physical memory in bytes, or `u64::MAX` if unknown.
-fn machine_memory(root: &Path) -> u64 {
+pub(super) fn machine_memory(root: &Path) -> u64 {
     let text = fs::read_to_string(root.join("proc/meminfo")).unwrap_or_default();
     let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
     total

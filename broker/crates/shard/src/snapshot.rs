@@ -182,7 +182,12 @@ impl ShardState {
             (
                 "memory_budget_bytes",
                 "The bound on the shard's buffer pool.",
-                self.storage.pool().budget() as u64,
+                (self.storage.pool().budget() + self.storage.pool().extension()) as u64,
+            ),
+            (
+                "memory_cache_bytes",
+                "Records that stay in memory for readers, and are evicted when memory is needed.",
+                self.storage.log().cache_bytes() as u64,
             ),
         ]);
         snapshot.gauges.extend([

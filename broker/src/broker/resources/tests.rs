@@ -198,3 +198,15 @@ fn the_memory_that_a_rejection_names_is_enough() {
         }
     }
 }
+
+#[test]
+fn caches_may_grow_to_half_of_the_memory_unless_somebody_set_the_shards() {
+    let extension = |memory, settings: &[_]| {
+        let resources = Resources::of(&with_memory(4, memory), &mut set(settings));
+        resources.unwrap().cache_extension as u64
+    };
+    let shard = extension(64 * GIB, &[]) + GIB / 4 + SHARD_BYTES;
+    assert_eq!(PROCESS_BYTES + 4 * shard, 32 * GIB);
+    assert_eq!(extension(GIB, &[]), 0);
+    assert_eq!(extension(64 * GIB, &[("shard.memory.bytes", "256 MiB")]), 0);
+}

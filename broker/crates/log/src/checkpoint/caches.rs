@@ -39,14 +39,6 @@ pub(super) async fn write(
     }
 }
 
-/// Writes a segment's whole index to its files; false if that failed.
-pub(super) async fn write_index(storage: &Storage, segment: &Segment) -> bool {
-    match index_files(storage, segment).await {
-        Some(files) => is_written(segment.path(), storage.write_caches(files).await),
-        None => false,
-    }
-}
-
 /// Writes the checksums of segments just closed, in one batch: two fsyncs for each would take longer
 /// than filling a small segment.
 pub(super) async fn write_checksums(
@@ -85,7 +77,7 @@ async fn index_files(storage: &Storage, segment: &Segment) -> Option<Vec<(PathBu
 }
 
 /// Logs a failed write, except for a full disk, which the checkpoint itself reports.
-fn is_written(beside: &Path, written: io::Result<()>) -> bool {
+pub(super) fn is_written(beside: &Path, written: io::Result<()>) -> bool {
     if let Err(error) = &written
         && error.kind() != io::ErrorKind::StorageFull
     {

@@ -5,6 +5,7 @@
 //! replace the checkpoint file, recycle the journal. Each partition has its own position, which may
 //! be ahead of the sequence that the checkpoint covers as a whole.
 
+mod active_indexes;
 mod caches;
 pub(crate) mod format;
 mod schedule;
@@ -23,7 +24,7 @@ use super::journal::JournalFiles;
 use super::journal::partial_blocks::{self, PartialBlocks};
 use super::partition::{LogSnapshot, OpenLogs, PartitionLog, WriteOutMode, write_txn_indexes};
 use super::paths::{DATA_FOLDER, ShardFile};
-use super::resources::Resources;
+use super::resources::{Need, Resources};
 use super::segments::{Segment, Segments};
 use format::Checkpoint;
 
@@ -32,10 +33,6 @@ const CONCURRENCY: usize = 8;
 /// Progress steps, for the append throttle, of writing out a log and of finalizing it.
 const STEPS_TO_WRITE: usize = 3;
 const STEPS_TO_FINALIZE: usize = 1;
-/// An idle partition's active index is evicted if it takes more memory than this.
-const IDLE_INDEX_BYTES: usize = 32 << 10;
-/// The most idle indexes that one checkpoint writes and evicts.
-const MAX_INDEX_EVICTIONS: usize = 64;
 
 /// Writes the checkpoints of a shard.
 pub(crate) struct Checkpointer {
@@ -191,7 +188,7 @@ impl Checkpointer {
             if self.journal.is_half_used() {
                 checkpoints.request();
             }
-            self.evict_idle_indexes(unchanged).await;
+            self.evict_active_indexes(&unchanged).await;
         }
         Ok(())
     }
@@ -225,25 +222,6 @@ impl Checkpointer {
             partitions,
             suspects: BTreeMap::new(),
             has_manifests: self.resources.checkpoints.keep_manifests.get(),
-        }
-    }
-
-    /// Evicts large active-segment indexes of partitions with no append since the previous
-    /// checkpoint, which already closed their files.
-    async fn evict_idle_indexes(&self, logs: Vec<Rc<PartitionLog>>) {
-        let long = logs
-            .into_iter()
-            .filter(|log| !log.state().needs_checkpoint())
-            .map(|log| log.active_segment())
-            .filter(|segment| segment.index.borrow().memory_bytes() > IDLE_INDEX_BYTES)
-            .take(MAX_INDEX_EVICTIONS);
-        for segment in long {
-            let size = segment.size();
-            // Keep the index if a concurrent append made the file stale.
-            let is_written = caches::write_index(&self.resources.storage, &segment).await;
-            if is_written && segment.size() == size {
-                segment.evict_index();
-            }
         }
     }
 
@@ -299,7 +277,7 @@ impl Checkpointer {
             .await
     }
 
-    /// Writes the indexes of finished segments. If the log is idle, releases its memory and
+    /// Writes the indexes of finished segments. If the log is idle, caches all of its tail and
     /// closes its files.
     async fn finalize(&self, written: WrittenLog) -> (Rc<PartitionLog>, LogSnapshot) {
         // A truncation blocks index loading while it waits for a checkpoint, so loading that
@@ -318,7 +296,8 @@ impl Checkpointer {
         .await;
         let (log, log_snapshot) = (written.log, written.log_snapshot);
         if log_snapshot.start.next_offset == log.log_end_offset() {
-            log.release_memory(0);
+            log.cache_idle_tail();
+            self.resources.memory.make_room_for_waiters(Need::Follower);
             log.close_files().await;
         }
         (log, log_snapshot)

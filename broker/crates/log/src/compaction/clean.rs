@@ -141,6 +141,7 @@ impl<'a> Job<'a> {
         let mut bytes = usize::try_from(wanted).unwrap_or(usize::MAX).min(allowed);
         // Prefer a smaller map to waiting for memory: it only costs more rounds.
         let charge = loop {
+            memory.cache.make_room(bytes);
             match memory.compaction.charge(bytes) {
                 Ok(charge) => break charge,
                 Err(_) if bytes > SMALLEST_MAP => bytes /= 2,

@@ -18,7 +18,7 @@ use super::forming::{BypassingChunk, FormingGroup, GROUP_BYTES, PartitionEntry};
 use crate::LogOptions;
 use crate::canary::{Canary, is_planted};
 use crate::partition::{
-    Chunk, JournalPosition, LARGE_APPEND, LogState, MAX_CHUNK_BYTES, PartitionLog,
+    Chunk, JournalPosition, LARGE_APPEND, LogState, MAX_CHUNK_BYTES, PartitionLog, TailHint,
 };
 use crate::segments::Segment;
 
@@ -39,7 +39,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     while journal_position.cursor() < log_end && (!takes_bytes || !group.is_full()) {
         let group_slice = next_slice(
             state,
-            journal_position.cursor(),
+            &journal_position,
             group.inline_capacity(),
             bypass_bytes,
         );
@@ -48,6 +48,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
         group.bytes += usize::try_from(group_slice.end - journal_position.cursor())
             .expect("bounded by memory");
         journal_position.take_up_to(group_slice.end, group_slice.next_offset);
+        journal_position.hint = group_slice.next_hint;
         takes_bytes = true;
     }
     let takes_all = journal_position.cursor() == log_end;
@@ -155,6 +156,9 @@ struct GroupSlice {
     has_gaps: bool,
     /// The cursor after the last batch.
     end: u64,
+    /// The index of the chunk in which the batches begin, and where the next slice begins.
+    first_chunk: usize,
+    next_hint: TailHint,
     /// Whole chunks go directly to the segment.
     bypasses: bool,
 }
@@ -180,13 +184,18 @@ fn bypass_start(chunk: &Chunk, at: u64) -> u64 {
 }
 
 /// Selects whole batches, at least one, for a group with `capacity` inline bytes left.
-fn next_slice(state: &LogState, at: u64, capacity: usize, bypass_bytes: u64) -> GroupSlice {
-    let tail = state.tail();
+fn next_slice(
+    state: &LogState,
+    after: &JournalPosition,
+    capacity: usize,
+    bypass_bytes: u64,
+) -> GroupSlice {
+    let (tail, at) = (state.tail(), after.cursor());
     let first = tail
-        .chunk_at(at)
+        .chunk_near(after.hint, at)
         .expect("there are bytes behind the cursor");
     let segment = tail.chunks[first].segment.clone();
-    let from = tail.batches.partition_point(|batch| batch.start < at);
+    let from = tail.batch_starting_at(after.hint, at);
     // The index after the last batch, and the bytes that would bypass.
     let choose = |bypassing: bool| {
         let mut chunks = tail
@@ -196,7 +205,7 @@ fn next_slice(state: &LogState, at: u64, capacity: usize, bypass_bytes: u64) -> 
             .peekable();
         let (mut chosen, mut bypassed_by_chosen) = (from, 0);
         let (mut bypassed, mut segment_end) = (0, at);
-        for (index, batch) in tail.batches.iter().enumerate().skip(from) {
+        for (index, batch) in (from..).zip(tail.batches.range(from..)) {
             while let Some(chunk) = chunks.next_if(|chunk| chunk.end() <= batch.end()) {
                 segment_end = chunk.end();
                 if bypassing && may_bypass(state, chunk, at) {
@@ -229,6 +238,8 @@ fn next_slice(state: &LogState, at: u64, capacity: usize, bypass_bytes: u64) -> 
         next_offset: last.next_offset,
         has_gaps: tail.batches.range(from..end_index).any(|it| it.gap > 0),
         end: last.end(),
+        first_chunk: first,
+        next_hint: tail.hint(first, end_index, last.end()),
         bypasses,
     }
 }
@@ -244,9 +255,7 @@ fn push_entries(
 ) {
     let tail = state.tail();
     let range = journal_position.cursor()..group_slice.end;
-    let first = tail
-        .chunk_at(range.start)
-        .expect("the range lies in the tail");
+    let first = group_slice.first_chunk;
     let position_of = |cursor: u64| {
         let chunk = &tail.chunks[first];
         chunk.position + (cursor - chunk.start)
@@ -270,7 +279,7 @@ fn push_entries(
     let push_inline = |range: Range<u64>, group: &mut FormingGroup| {
         if !range.is_empty() {
             let header = entry(EntryKind::Append, &range, 0);
-            let slices = tail.slices(range.start, range.end);
+            let slices = tail.slices_from(first, range.start, range.end);
             group.builder.push(header, slices);
         }
     };

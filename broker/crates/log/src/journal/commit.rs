@@ -22,7 +22,6 @@ use super::page_cache_copies::PageCacheCopies;
 use super::unflushed::UnsyncedFiles;
 use crate::LogFailure;
 use crate::canary::{Canary, is_planted};
-use crate::partition::OpenLogs;
 use crate::resources::Resources;
 
 /// The most concurrent group writes. Groups with a page cache copy may exceed it.
@@ -58,7 +57,6 @@ enum NextGroup {
 /// Drains the [`CommitQueue`](crate::resources::CommitQueue) into the journal.
 pub(crate) struct GroupCommitter {
     resources: Rc<Resources>,
-    logs: Rc<OpenLogs>,
     files: Rc<JournalFiles>,
     /// The unsynced groups, with consecutive sequences.
     groups: RefCell<VecDeque<Group>>,
@@ -79,7 +77,6 @@ pub(crate) struct GroupCommitter {
 impl GroupCommitter {
     pub(crate) async fn new(
         resources: &Rc<Resources>,
-        logs: &Rc<OpenLogs>,
         files: &Rc<JournalFiles>,
     ) -> Rc<GroupCommitter> {
         Rc::new(GroupCommitter {
@@ -87,7 +84,6 @@ impl GroupCommitter {
             wanting_flush: RefCell::default(),
             process_crash_safe: Cell::new(0),
             resources: Rc::clone(resources),
-            logs: Rc::clone(logs),
             files: Rc::clone(files),
             groups: RefCell::default(),
             writing: Cell::new(0),
@@ -137,7 +133,7 @@ impl GroupCommitter {
             }
             let builder = spare.take().unwrap_or_else(GroupBuilder::new);
             let file_bytes = journal_options.file_bytes;
-            let mut group = FormingGroup::form(commit_queue, &self.logs, file_bytes, builder);
+            let mut group = FormingGroup::form(commit_queue, file_bytes, builder);
             if group.builder.is_empty() {
                 spare = Some(group.builder);
                 commit_queue.drained_without_group();

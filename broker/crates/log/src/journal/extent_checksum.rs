@@ -22,7 +22,7 @@ pub(super) fn extent_checksum(tail: &Tail, extent: &Range<u64>) -> u32 {
         slices.fold(crc, |crc, bytes| crc32c_append(crc, &bytes))
     };
     let (mut crc, mut at) = (0, extent.start);
-    let first = tail.batches.partition_point(|it| it.end() <= extent.start);
+    let first = tail.batch_ending_after(extent.start);
     for batch in tail.batches.range(first..) {
         if batch.start >= extent.end {
             break;

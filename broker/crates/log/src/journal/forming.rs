@@ -7,7 +7,7 @@ use corelog_runtime::BufferSlice;
 use super::bypass::take_from;
 use super::format::{EntryHeader, EntryKind};
 use super::group::GroupBuilder;
-use crate::partition::{JournalPosition, OpenLogs, PartitionLog};
+use crate::partition::{JournalPosition, PartitionLog};
 use crate::resources::{CommitQueue, ControlEntry};
 use crate::segments::Segment;
 
@@ -52,7 +52,6 @@ impl FormingGroup {
     /// Drains control entries and queued logs until the group is full. `builder` must be empty.
     pub(super) fn form(
         commit_queue: &CommitQueue,
-        logs: &OpenLogs,
         journal_file_bytes: u64,
         builder: GroupBuilder<BufferSlice>,
     ) -> FormingGroup {
@@ -76,14 +75,16 @@ impl FormingGroup {
             group.push_control_entry(note);
         }
         while !group.is_full()
-            && let Some(id) = commit_queue.pop_queued()
+            && let Some(queued) = commit_queue.pop_queued()
         {
             // The log may have been deleted while it was queued.
-            if let Some(log) = logs.get(id)
+            let log = queued.upgrade().map(Rc::downcast::<PartitionLog>);
+            if let Some(log) = log.map(|it| it.expect("only logs are queued"))
+                && log.is_open()
                 && !take_from(&log, &mut group)
             {
                 // Requeue at the back, so that one busy log cannot fill every group.
-                commit_queue.requeue(id);
+                commit_queue.requeue(queued);
             }
         }
         commit_queue.took(group.bytes);

@@ -321,6 +321,10 @@ impl PartitionLog {
         self.resources.check_running()?;
         let tails = &self.resources.memory.tails;
         let largest_chunk = self.resources.options.largest_chunk();
+        self.resources
+            .memory
+            .cache
+            .make_room(MemoryPlan::max_bytes_for(bytes));
         let mut plan = self.state_mut().plan_memory(bytes, largest_chunk);
         let without_waiting = plan.sizes.iter().map(|size| tails.append_buffer(*size));
         let buffers = match without_waiting.collect::<Result<Vec<_>, _>>() {
@@ -350,7 +354,7 @@ impl PartitionLog {
             self.resources.progress.track_pending_append(),
         );
         self.state_mut().set_waits_for_memory(true);
-        self.release_memory(0);
+        self.release_memory();
         if is_planted(Canary::MemoryTakenInParts) {
             let mut parts = Vec::new();
             for _ in 0..8 {

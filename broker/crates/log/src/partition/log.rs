@@ -10,6 +10,7 @@ use corelog_types::TopicPartition;
 
 use super::OpenLogs;
 use super::compaction_state::CompactionState;
+use super::consumer_positions::ConsumerPositions;
 use super::state::{LoadedLog, LogSnapshot, LogState};
 use crate::producers::Producers;
 use crate::resources::Resources;
@@ -23,7 +24,11 @@ pub struct PartitionLog {
     pub(crate) resources: Rc<Resources>,
     pub(crate) shard_segments: Rc<Segments>,
     /// The shard's open logs, including this one.
-    pub(super) open_logs: Weak<OpenLogs>,
+    pub(crate) open_logs: Weak<OpenLogs>,
+    pub(super) is_open: Cell<bool>,
+    /// For the commit queue and the cache.
+    pub(super) this: Weak<PartitionLog>,
+    pub(super) consumers: RefCell<ConsumerPositions>,
     state: RefCell<LogState>,
     changed: Notify,
     /// Whether anything changed since `changed()` last resolved.
@@ -54,13 +59,16 @@ impl PartitionLog {
         dir: PathBuf,
         opened: LoadedLog,
         first_dirty: Offset,
-    ) -> PartitionLog {
-        PartitionLog {
+    ) -> Rc<PartitionLog> {
+        Rc::new_cyclic(|this| PartitionLog {
             id,
             dir,
             resources: Rc::clone(resources),
             shard_segments: Rc::clone(shard_segments),
             open_logs: Rc::downgrade(open_logs),
+            is_open: Cell::new(false),
+            this: this.clone(),
+            consumers: RefCell::default(),
             state: RefCell::new(LogState::new(opened)),
             changed: Notify::new(),
             has_changed: Cell::new(false),
@@ -72,7 +80,12 @@ impl PartitionLog {
             txn_index_lock: Semaphore::new(1),
             compaction: CompactionState::new(first_dirty),
             damage: Cell::new(None),
-        }
+        })
+    }
+
+    /// Whether it is among the shard's open logs.
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_open.get()
     }
 
     /// Which partition this is.
@@ -199,7 +212,7 @@ impl PartitionLog {
         let is_queued = state.enqueue_commit();
         let durability = state.config().durability;
         let commit_queue = &self.resources.commit_queue;
-        commit_queue.enter(self.id, bytes, durability, is_queued);
+        commit_queue.enter(self.this.clone(), bytes, durability, is_queued);
     }
 
     /// Waits until all of the log's pending journal entries are fsynced. Concurrent appends can
@@ -240,15 +253,6 @@ impl PartitionLog {
         self.state_mut().checkpoint_written(log_snapshot);
     }
 
-    /// Shrinks the cache to `keep` bytes. If `keep` is 0 and nothing is dirty, only the partial
-    /// last block remains.
-    pub(crate) fn release_memory(&self, keep: usize) {
-        if keep == 0 {
-            self.read_aheads.clear();
-        }
-        self.state_mut().release_memory(keep);
-    }
-
     /// Bytes of the tail that its segments do not hold yet.
     pub(crate) fn dirty_bytes(&self) -> u64 {
         let state = self.state();
@@ -263,7 +267,8 @@ impl PartitionLog {
     /// Bytes of this log's tail and cache.
     #[cfg(test)]
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.state().tail().capacity()
+        let state = self.state();
+        state.tail().cached_bytes() + state.tail().uncached_bytes()
     }
 
     pub(crate) fn active_segment(&self) -> Rc<Segment> {

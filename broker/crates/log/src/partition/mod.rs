@@ -4,7 +4,9 @@
 //! partition's task appends; any number of tasks read.
 
 mod append;
+mod caching;
 mod compaction_state;
+mod consumer_positions;
 pub(crate) mod directory;
 pub(crate) mod first_dirty;
 mod follower_append;
@@ -42,6 +44,6 @@ pub(crate) use state::{
 };
 #[cfg(test)]
 pub(crate) use tail::BatchLocation;
-pub(crate) use tail::{Chunk, LARGE_APPEND, MAX_CHUNK_BYTES, Tail};
+pub(crate) use tail::{Chunk, LARGE_APPEND, MAX_CHUNK_BYTES, Tail, TailHint};
 pub(crate) use transactions::write_txn_indexes;
 pub(crate) use write_out::write_out_large_tails;

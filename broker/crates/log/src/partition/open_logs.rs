@@ -31,11 +31,16 @@ impl OpenLogs {
 
     pub(crate) fn insert(&self, log: &Rc<PartitionLog>) {
         self.removed_logs.borrow_mut().remove(&log.id());
+        self.remove(log.id());
+        log.is_open.set(true);
         self.open.borrow_mut().insert(log.id(), Rc::clone(log));
     }
 
     pub(crate) fn remove(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
-        self.open.borrow_mut().remove(&id)
+        let log = self.open.borrow_mut().remove(&id)?;
+        log.is_open.set(false);
+        log.leave_cache();
+        Some(log)
     }
 
     /// Removes the log of a partition that may be assigned here again; checkpoints record it as
@@ -67,6 +72,7 @@ impl OpenLogs {
 
     /// Removes and returns all open logs.
     pub(crate) fn take(&self) -> Vec<Rc<PartitionLog>> {
-        self.open.take().into_values().collect()
+        let logs = self.open.take().into_values();
+        logs.inspect(|log| log.is_open.set(false)).collect()
     }
 }

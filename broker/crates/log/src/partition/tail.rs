@@ -10,12 +10,15 @@
 //! append instead closes it at the next block boundary. An [append
 //! reservation](super::AppendReservation) becomes the same two chunks without a copy.
 //!
-//! An idle log keeps only its partial last block, in an exactly sized *compact* chunk outside the
+//! An idle log keeps its partial last block in an exactly sized *compact* chunk outside the
 //! shard's pool. So the pool can be fully reclaimed with any number of partitions. The next append
 //! moves those bytes to its first chunk.
 //!
 //! A *cursor* counts the bytes appended since the log was opened. Unlike a file position, it
 //! continues across segments.
+
+mod cached;
+mod lookup;
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -26,7 +29,9 @@ use corelog_runtime::{AppendBuffer, BLOCK, BufferSlice};
 use super::reservation::AppendReservation;
 use crate::canary::{Canary, is_planted};
 use crate::options::LogOptions;
+use crate::resources::CacheEntry;
 use crate::segments::Segment;
+pub(crate) use lookup::TailHint;
 
 /// The chunk size for small appends, which share chunks.
 const SMALL_CHUNK: usize = 16 << 10;
@@ -48,6 +53,8 @@ impl LogOptions {
 /// A buffer that maps to a contiguous range of one segment file.
 pub(crate) struct Chunk {
     buffer: AppendBuffer,
+    /// The buffer's length, up to `limit`. Kept here so that a lookup follows no pointer.
+    len: usize,
     pub(crate) segment: Rc<Segment>,
     /// Where the chunk's first byte lies in the segment; a multiple of the block size.
     pub(crate) position: u64,
@@ -61,6 +68,8 @@ pub(crate) struct Chunk {
     pub(crate) written_out: usize,
     /// A bypass write of the whole chunk is in flight.
     pub(crate) write_in_flight: bool,
+    /// Set once the chunk may be evicted.
+    cached: Option<CacheEntry>,
 }
 
 /// The memory that an append needs.
@@ -92,6 +101,7 @@ impl Chunk {
         assert!(position.is_multiple_of(BLOCK as u64));
         let limit = buffer.capacity().max(BLOCK);
         Chunk {
+            len: buffer.len(),
             buffer,
             segment,
             position,
@@ -100,11 +110,12 @@ impl Chunk {
             limit,
             written_out: 0,
             write_in_flight: false,
+            cached: None,
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.buffer.len().min(self.limit)
+        self.len
     }
 
     pub(crate) fn end(&self) -> u64 {
@@ -157,11 +168,13 @@ impl Chunk {
     pub(crate) fn fill_from_disk(&mut self, bytes: &[u8]) {
         let taken = self.buffer.append(bytes);
         assert_eq!(taken, bytes.len());
+        self.len = taken;
         self.written_out = taken;
     }
 
     /// Truncates the chunk to `length` and closes it.
     fn shorten_to(&mut self, length: usize) {
+        self.len = length;
         self.limit = length;
         self.written_out = self.written_out.min(length);
     }
@@ -175,6 +188,7 @@ impl Chunk {
         let take = bytes.len().min(self.spare_capacity());
         let taken = self.buffer.append(&bytes[..take]);
         assert_eq!(taken, take);
+        self.len += taken;
         taken
     }
 }
@@ -209,6 +223,13 @@ pub(crate) struct Tail {
     pub(crate) batches: VecDeque<BatchLocation>,
     /// The cursor after the last byte.
     end: u64,
+    /// How many chunks and batches have left the front. See [`TailHint`].
+    evicted: TailHint,
+    /// How many of the first chunks are cached, and their capacity.
+    cached_chunks: usize,
+    cached_bytes: usize,
+    #[cfg(test)]
+    pub(crate) searches: std::cell::Cell<u64>,
 }
 
 impl Tail {
@@ -321,6 +342,7 @@ impl Tail {
         let size = length - length % BLOCK;
         let whole = Chunk {
             size,
+            len: size,
             limit: size,
             written_out,
             ..Chunk::new(reservation.into_buffer(), segment.clone(), position, start)
@@ -358,6 +380,7 @@ impl Tail {
     /// `trailing_block`.
     pub(crate) fn truncate_to(&mut self, cursor: u64, trailing_block: AppendBuffer) {
         let index = self.chunk_at(cursor).expect("a batch in the tail");
+        self.uncache_from(index);
         let chunk = &self.chunks[index];
         let length = usize::try_from(cursor - chunk.start).expect("inside a chunk");
         let block = length - length % BLOCK;
@@ -387,6 +410,7 @@ impl Tail {
 
     /// Discards the tail after a truncation below it. `bytes` is the new partial last block.
     pub(crate) fn reset(&mut self, mut chunk: Chunk, bytes: &[u8]) {
+        self.uncache_from(0);
         self.chunks.clear();
         self.batches.clear();
         if !bytes.is_empty() {
@@ -394,18 +418,6 @@ impl Tail {
             self.end = chunk.end();
             self.chunks.push_back(chunk);
         }
-    }
-
-    /// The first batch that ends after `offset`.
-    pub(crate) fn batch_from(&self, offset: Offset) -> Option<&BatchLocation> {
-        let batches = &self.batches;
-        batches.get(batches.partition_point(|batch| batch.next_offset <= offset))
-    }
-
-    /// The segment of one of its batches, and the position there.
-    pub(crate) fn place_of(&self, batch: &BatchLocation) -> Option<(&Rc<Segment>, u64)> {
-        let chunk = &self.chunks[self.chunk_at(batch.start)?];
-        Some((&chunk.segment, chunk.position + (batch.start - chunk.start)))
     }
 
     /// The cursor of the next batch, after any batches whose bytes are not yet copied.
@@ -449,7 +461,8 @@ impl Tail {
 
     /// Records the result of a bypass write. A truncation may have removed the chunk.
     pub(crate) fn finish_bypass_write(&mut self, start: u64, is_written: bool) {
-        if let Some(chunk) = self.chunks.iter_mut().find(|chunk| chunk.start == start) {
+        let mut uncached = self.chunks.range_mut(self.cached_chunks..);
+        if let Some(chunk) = uncached.find(|chunk| chunk.start == start) {
             chunk.write_in_flight = false;
             if is_written {
                 chunk.written_out = chunk.len();
@@ -459,7 +472,7 @@ impl Tail {
 
     /// Marks the bytes between two cursors as written to their segment.
     pub(crate) fn written_out(&mut self, from: u64, to: u64) {
-        for chunk in &mut self.chunks {
+        for chunk in self.chunks.range_mut(self.cached_chunks..) {
             if chunk.start < to && chunk.end() > from {
                 let reached = usize::try_from(to - chunk.start).unwrap_or(usize::MAX);
                 chunk.written_out = chunk.written_out.max(reached.min(chunk.len()));
@@ -467,100 +480,14 @@ impl Tail {
         }
     }
 
-    /// The index of the chunk that holds the byte at `cursor`.
-    pub(crate) fn chunk_at(&self, cursor: u64) -> Option<usize> {
-        let index = self.chunks.partition_point(|chunk| chunk.end() <= cursor);
-        let chunk = self.chunks.get(index)?;
-        (chunk.start <= cursor && cursor < chunk.end()).then_some(index)
-    }
-
-    /// The bytes from one cursor to another, as slices of the chunks that hold them.
-    pub(crate) fn slices(&self, from: u64, to: u64) -> impl Iterator<Item = BufferSlice> + '_ {
-        let first = self.chunks.partition_point(|chunk| chunk.end() <= from);
-        self.chunks
-            .range(first..)
-            .take_while(move |chunk| chunk.start < to)
-            .filter_map(move |chunk| {
-                let start = usize::try_from(from.saturating_sub(chunk.start)).ok()?;
-                let end = usize::try_from(to - chunk.start)
-                    .unwrap_or(usize::MAX)
-                    .min(chunk.len());
-                (start < end).then(|| chunk.slice(start, end))
-            })
-    }
-
     /// Bytes below `cursor` that are in memory and not in a segment.
     pub(crate) fn dirty_bytes(&self, cursor: u64) -> u64 {
-        self.chunks
-            .iter()
+        self.uncached()
             .map(|chunk| {
                 cursor
                     .min(chunk.end())
                     .saturating_sub(chunk.start + chunk.written_out as u64)
             })
             .sum()
-    }
-
-    /// Evicts the oldest cached chunks until at most `keep` bytes of them remain. A chunk can be
-    /// evicted once it is in its segment, it is below the journaled `cursor`, and every batch that
-    /// starts in it can be read entirely from the segment.
-    pub(crate) fn trim(&mut self, keep: usize, cursor: u64) {
-        let needed_from = self
-            .chunks
-            .iter()
-            .find(|chunk| !chunk.is_full() || chunk.written_out < chunk.len())
-            .map_or(self.end, |chunk| chunk.start)
-            .min(cursor);
-        let split = self
-            .batches
-            .partition_point(|batch| batch.end() <= needed_from);
-        let needed_from = self
-            .batches
-            .get(split)
-            .map_or(needed_from, |batch| batch.start.min(needed_from));
-        let droppable = self
-            .chunks
-            .partition_point(|chunk| chunk.end() <= needed_from);
-        let mut cached: usize = self.chunks.range(..droppable).map(Chunk::capacity).sum();
-        while cached > keep {
-            let Some(oldest) = self.chunks.pop_front() else {
-                break;
-            };
-            cached -= oldest.capacity();
-        }
-        self.forget_batches();
-    }
-
-    /// Releases all of an idle log's memory except for its partial last block.
-    pub(crate) fn shrink(&mut self) {
-        if self.chunks.iter().any(|c| c.written_out != c.len()) {
-            return;
-        }
-        let Some(last) = self.chunks.pop_back() else {
-            return;
-        };
-        self.chunks.clear();
-        let begun = last.len() % BLOCK;
-        if begun > 0 {
-            let stays = last.is_compact() || is_planted(Canary::IdleChunkKept);
-            self.chunks
-                .push_back(if stays { last } else { last.compacted(begun) });
-        }
-        self.forget_batches();
-    }
-
-    fn forget_batches(&mut self) {
-        let kept_from = self.chunks.front().map_or(self.end, |chunk| chunk.start);
-        while self
-            .batches
-            .front()
-            .is_some_and(|batch| batch.start < kept_from)
-        {
-            self.batches.pop_front();
-        }
-    }
-
-    pub(crate) fn capacity(&self) -> usize {
-        self.chunks.iter().map(Chunk::capacity).sum()
     }
 }

@@ -10,7 +10,7 @@ use corelog_runtime::{BLOCK, now, sleep, timeout};
 use super::state::{LogSnapshot, NextWrite, Write, WriteOutMode};
 use super::{OpenLogs, PartitionLog};
 use crate::LogFailure;
-use crate::resources::{ControlEntry, Resources};
+use crate::resources::{ControlEntry, Need, Resources};
 
 /// Partitions written out at a time. A saturated disk is shared by bytes in flight, and write-outs
 /// need at least the journal's share.
@@ -29,13 +29,14 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
         if write_outs.take_new_memory_pressure() || is_due {
             let mut is_dirty = false;
             for log in logs.all() {
-                log.release_memory(0);
+                log.release_memory();
                 is_dirty = is_dirty || log.dirty_bytes() > 0;
                 if log.state().has_unwritten_blocks() {
                     write_outs.request(log.id());
                 }
             }
             released = now();
+            make_room_for_waiters(&resources, running.get(), is_due);
             if is_dirty {
                 checkpoint_for_memory(&resources, running.get());
             }
@@ -58,19 +59,24 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
             let written = log.write_out(WriteOutMode::WholeBlocks).await;
             running.set(running.get() - 1);
             match written {
-                Ok(_) => {
-                    let cache = match resources.write_outs.has_memory_pressure() {
-                        true => 0,
-                        false => resources.options.cache_bytes_per_partition,
-                    };
-                    log.release_memory(usize::try_from(cache).unwrap_or(usize::MAX));
-                }
+                Ok(_) if resources.write_outs.has_memory_pressure() => log.release_memory(),
+                Ok(_) => log.cache_written(),
                 Err(failure) => resources.fail(failure),
             }
+            make_room_for_waiters(&resources, running.get(), false);
             checkpoint_for_memory(&resources, running.get());
             resources.write_outs.wake();
         });
     }
+}
+
+/// Evicts for those who wait. What the ISR lacks stays while write-outs may soon free other chunks.
+fn make_room_for_waiters(resources: &Resources, running: usize, is_overdue: bool) {
+    let need = match is_overdue || running == 0 && resources.write_outs.is_empty() {
+        true => Need::Follower,
+        false => Need::Consumer,
+    };
+    resources.memory.make_room_for_waiters(need);
 }
 
 /// Requests a checkpoint if memory is still short after all whole blocks were written. The rest is

@@ -30,7 +30,10 @@ impl PartitionLog {
             if at >= until.min(self.log_end_offset()) {
                 return Ok(());
             }
-            let bytes = match self.read_pieces(at, until, &PORTION, None).await {
+            let bytes = match self
+                .read_pieces(at, until, &PORTION, usize::MAX, None)
+                .await
+            {
                 Err(ReadError::OutOfRange { .. }) => continue,
                 read => read?.to_bytes(),
             };

@@ -4,15 +4,15 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
-use corelog_runtime::ReadBuffer;
+use corelog_runtime::{BLOCK, ReadBuffer};
 
 use super::checks::{BatchPrefix, PEEK_BYTES};
 use super::search::{BatchPosition, SEARCH_BYTES};
 use super::span::SegmentSpan;
-use super::{Bounds, check_in_range, tail_position};
+use super::{Bounds, check_in_range};
 use crate::ReadError;
 use crate::partition::{LogState, PartitionLog};
-use crate::segments::{BufferChain, LogEnd, ReadAhead, Segment};
+use crate::segments::{BufferChain, Demand, LogEnd, ReadAhead, Segment};
 
 /// The result of reading one segment.
 pub(super) enum SegmentRead {
@@ -66,8 +66,9 @@ impl PartitionLog {
         window: usize,
     ) -> Result<SegmentRead, ReadError> {
         // A reader that holds memory must not wait for more, or readers could deadlock.
-        let has_memory =
-            |length: usize| bounds.may_wait || self.resources.memory.reads.charge(length).is_ok();
+        let has_memory = |length: usize| {
+            bounds.may_wait || self.resources.memory.try_charge_read(length).is_some()
+        };
         let base = span.segment.base_offset();
         if bounds.from < base {
             // The log start offset may have advanced. Deleted offsets must not be skipped as a gap.
@@ -89,6 +90,17 @@ impl PartitionLog {
             checked.map_err(|reason| span.corrupt(position, &reason))?;
             return Ok(SegmentRead::Gap(offset));
         }
+        if !bounds.is_first && ahead.next_batch_bytes > bounds.max_bytes {
+            self.read_aheads.put(ahead, &self.shard_segments.read_ahead);
+            return Ok(SegmentRead::Nothing);
+        }
+        let demand = |taken: usize| Demand {
+            bytes: bounds.max_bytes.saturating_sub(taken),
+            window: self.read_aheads.window(window),
+            end: self.uncached_end(span),
+        };
+        let window = window.min(bounds.max_bytes.max(BLOCK));
+        ahead.start(&self.resources, &span.segment, demand(0));
         ahead.gather(window).await;
         if ahead.here.len() < PEEK_BYTES {
             ahead.forget();
@@ -139,12 +151,12 @@ impl PartitionLog {
         let (bytes, next_offset) = valid_batches(&self.state(), span, &ahead, bounds)?;
         if bytes == 0 {
             // The next read begins here.
-            self.read_ahead(span, ahead, (bounds.from, 0), window);
+            self.read_ahead(span, ahead, (bounds.from, 0), demand(bounds.max_bytes));
             return Ok(SegmentRead::Nothing);
         }
         let pieces = ahead.here.split_to(bytes);
         self.read_aheads.note_batch(size);
-        self.read_ahead(span, ahead, (next_offset, bytes), window);
+        self.read_ahead(span, ahead, (next_offset, bytes), demand(bytes));
         Ok(SegmentRead::Batches(pieces, next_offset))
     }
 
@@ -250,10 +262,10 @@ impl PartitionLog {
             .next_back()
             .or_else(|| state.segments().iter().next());
         let segment = holding?.1.clone();
-        let in_memory =
-            state.tail().chunks.iter().find(|chunk| {
-                Rc::ptr_eq(&chunk.segment, &segment) && chunk.written_out < chunk.len()
-            });
+        let in_memory = state
+            .tail()
+            .uncached()
+            .find(|chunk| Rc::ptr_eq(&chunk.segment, &segment) && chunk.written_out < chunk.len());
         let end = in_memory.map_or(segment.size(), |chunk| {
             chunk.position + chunk.written_out as u64
         });
@@ -292,32 +304,44 @@ impl PartitionLog {
         span: &SegmentSpan,
         mut ahead: ReadAhead,
         (offset, taken): (Offset, usize),
-        window: usize,
+        demand: Demand,
     ) {
         {
             let state = self.state();
             // Data read before a truncation may no longer be in the log.
             let was_truncated = state.truncations() != span.truncations;
             let is_at_end = ahead.position + taken as u64 >= span.end;
-            if is_at_end || was_truncated || tail_position(&state, offset).is_some() {
+            if is_at_end || was_truncated || state.tail().batch_at(offset).is_some() {
                 return;
             }
         }
-        let window = self.read_aheads.window(window);
+        let budget = &self.shard_segments.read_ahead;
+        if budget.take_expiry_due()
+            && let Some(logs) = self.open_logs.upgrade()
+        {
+            logs.all()
+                .iter()
+                .for_each(|log| log.read_aheads.drop_expired());
+        }
         let next_segment = self.state().next_segment_base(span.segment.base_offset());
         let log_end = LogEnd {
             offset: self.log_end_offset(),
             is_in_segment: next_segment.is_none(),
         };
-        ahead.advance(
-            &self.resources,
-            &span.segment,
-            (offset, taken),
-            span.end,
-            log_end,
-            window,
-        );
-        self.read_aheads.put(ahead);
+        ahead.advance(offset, taken);
+        ahead.next_batch_bytes = BatchPrefix::at(&ahead.here, 0).map_or(0, |next| next.size);
+        ahead.refill(&self.resources, &span.segment, demand, log_end, budget);
+        self.read_aheads.put(ahead, budget);
+    }
+
+    /// Where the tail's batches begin in the span, or else its end.
+    fn uncached_end(&self, span: &SegmentSpan) -> u64 {
+        let state = self.state();
+        let first = state.tail().batches.front();
+        match first.and_then(|batch| state.tail().place_of(batch)) {
+            Some((segment, at)) if Rc::ptr_eq(segment, &span.segment) => at.min(span.end),
+            _ => span.end,
+        }
     }
 }
 

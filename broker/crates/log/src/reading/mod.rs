@@ -11,6 +11,7 @@ mod checks;
 mod committed;
 mod each_batch;
 mod from_segments;
+mod from_tail;
 mod nonblocking;
 mod search;
 mod span;
@@ -28,7 +29,11 @@ use super::ReadError;
 use super::partition::{LogState, PartitionLog};
 use super::resources::FetchPermit;
 use from_segments::SegmentRead;
-pub use nonblocking::ReadCursor;
+pub use from_tail::ReadCursor;
+use from_tail::read_tail;
+
+/// A read from a slow or throttled disk returns what it has after this long.
+const MAX_FILL_TIME: Duration = Duration::from_secs(1);
 
 /// A piece of the log: memory of the tail, or bytes read from a segment.
 #[derive(Debug, Clone)]
@@ -107,9 +112,15 @@ impl ReadBatches {
         self.bytes == 0
     }
 
-    fn push(&mut self, slice: LogSlice) {
-        self.bytes += slice.len();
-        self.slices.push(slice);
+    /// Joins the parts of one buffer, so that it counts once.
+    fn push(&mut self, piece: ReadBuffer) {
+        self.bytes += piece.len();
+        if let Some(LogSlice::Disk(last)) = self.slices.last_mut()
+            && last.try_extend(&piece)
+        {
+            return;
+        }
+        self.slices.push(LogSlice::Disk(piece));
     }
 
     /// The memory that the slices pin.
@@ -134,6 +145,8 @@ struct Bounds {
     from: Offset,
     until: Offset,
     max_bytes: usize,
+    /// The most memory that the whole result may pin, unless it is a single batch.
+    max_held: usize,
     /// Nothing was read yet, and the next batch may exceed `max_bytes`.
     is_first: bool,
     /// The reader holds no memory, of this partition or another.
@@ -146,9 +159,8 @@ impl PartitionLog {
     /// `until` and fit `max_bytes`. The first batch is returned even if it is larger. The result is
     /// empty if `from >= until`.
     ///
-    /// Data in memory is returned at once. From disk, a call returns up to one direct read, and at
-    /// least half of that if data and memory are available, regardless of read-ahead and segment
-    /// boundaries.
+    /// Data in memory is returned at once, and the disk is read concurrently. The result is shorter
+    /// than `max_bytes` if fetch memory is scarce, or the disk takes more than a second.
     ///
     /// The result pins its memory until it is dropped. Waits if fetch memory is exhausted.
     pub async fn read(
@@ -173,11 +185,12 @@ impl PartitionLog {
         from: Offset,
         until: Offset,
     ) -> Result<ReadBatches, ReadError> {
-        self.read_with_deadline(portion, from, until, None).await
+        self.read_with_permit(portion, from, until, None).await
     }
 
     /// Like [`PartitionLog::read_portion`], but returns nothing if it still waits for memory at
-    /// `deadline`, and has waited for a second. Disk I/O is never abandoned.
+    /// `deadline`, and has waited for a second. Disk I/O is never abandoned. For consumers: the
+    /// cache keeps what follows the result.
     #[doc(hidden)]
     pub async fn read_with_deadline(
         &self,
@@ -186,15 +199,38 @@ impl PartitionLog {
         until: Offset,
         deadline: Option<Instant>,
     ) -> Result<ReadBatches, ReadError> {
+        let read = self
+            .read_with_permit(portion, from, until, deadline)
+            .await?;
+        self.note_consumer(from, read.next_offset);
+        Ok(read)
+    }
+
+    /// What a reader can get of the fetch memory without waiting.
+    fn free_fetch_memory(&self) -> usize {
+        let memory = &self.resources.fetch_memory;
+        match memory.is_awaited() {
+            true => 0,
+            false => memory.limit().saturating_sub(memory.lent()),
+        }
+    }
+
+    async fn read_with_permit(
+        &self,
+        portion: ReadLimits,
+        from: Offset,
+        until: Offset,
+        deadline: Option<Instant>,
+    ) -> Result<ReadBatches, ReadError> {
         let resources = &self.resources;
-        let mut wanted = match tail_position(&self.state(), from) {
-            Some(_) => 0,
-            // Acquired before the disk read, so that buffers in flight count too.
-            None => {
-                let least = self.resources.options.read_bytes.max(portion.min_bytes);
-                self.read_aheads
-                    .held_by(portion.max_bytes.clamp(BLOCK, least))
-            }
+        let is_on_disk = || from < until && self.state().tail().batch_at(from).is_none();
+        let least = resources.options.read_bytes.max(portion.min_bytes);
+        let window = portion.max_bytes.clamp(BLOCK, least);
+        // Acquired before the disk read, so that buffers in flight count too.
+        let mut wanted = if is_on_disk() {
+            self.read_aheads.held_by(window)
+        } else {
+            0
         };
         loop {
             let fetch_permit = match portion.room {
@@ -204,10 +240,34 @@ impl PartitionLog {
                 }
                 MemoryWait::IfFree => resources.fetch_memory.try_acquire_bytes(wanted),
             };
-            let Some(fetch_permit) = fetch_permit else {
+            let Some(mut fetch_permit) = fetch_permit else {
                 return Ok(ReadBatches::default());
             };
-            let mut read = self.read_pieces(from, until, &portion, deadline).await?;
+            let (mut limits, free) = (portion, self.free_fetch_memory());
+            let mut max_held = fetch_permit.bytes() + free;
+            if is_on_disk() {
+                // The first and the last buffer may be pinned for a few bytes each.
+                let slack = self
+                    .read_aheads
+                    .held_by(window.min(resources.options.read_bytes));
+                // Half of what is free is left to those who come during the disk read.
+                let filled = portion.max_bytes.saturating_add(slack);
+                max_held = filled.clamp(fetch_permit.bytes(), max_held - free / 2);
+                // Even the shortest read has room for `min_bytes` and the batch that reaches them.
+                let shortest =
+                    least.max(portion.min_bytes.saturating_add(self.read_aheads.window(0)));
+                limits.max_bytes = max_held
+                    .saturating_sub(slack)
+                    .max(shortest)
+                    .min(portion.max_bytes);
+                let grown = resources
+                    .fetch_memory
+                    .try_resize_permit(fetch_permit, max_held);
+                fetch_permit = grown.unwrap_or_default();
+            }
+            let mut read = self
+                .read_pieces(from, until, &limits, max_held, deadline)
+                .await?;
             wanted = read.held_bytes();
             if let Some(fetch_permit) = resources
                 .fetch_memory
@@ -224,6 +284,7 @@ impl PartitionLog {
         from: Offset,
         until: Offset,
         portion: &ReadLimits,
+        max_held: usize,
         memory_deadline: Option<Instant>,
     ) -> Result<ReadBatches, ReadError> {
         check_in_range(&self.state(), from)?;
@@ -232,6 +293,7 @@ impl PartitionLog {
             from,
             until: until.min(self.log_end_offset()),
             max_bytes: portion.max_bytes,
+            max_held,
             is_first: portion.may_exceed,
             may_wait: portion.may_exceed && portion.room == MemoryWait::Awaited,
             memory_deadline,
@@ -239,24 +301,17 @@ impl PartitionLog {
         let window = portion
             .max_bytes
             .clamp(BLOCK, self.resources.options.read_bytes);
+        let (began, mut cursor) = (now(), ReadCursor::default());
         while bounds.from < bounds.until && bounds.max_bytes > 0 {
-            if let Some((tail, next_offset)) = read_tail(&self.state(), &bounds) {
-                let before = read.bytes;
-                tail.into_iter().for_each(|slice| read.push(slice));
-                bounds.from = next_offset;
+            if let Some(bytes) = read_tail(self.state().tail(), &bounds, &mut cursor, &mut read) {
                 self.resources
-                    .count(|stats| stats.cached_read_bytes += (read.bytes - before) as u64);
+                    .count(|stats| stats.cached_read_bytes += bytes as u64);
+                return Ok(read);
+            }
+            if read.bytes >= portion.min_bytes.max(1) && began.elapsed() >= MAX_FILL_TIME {
                 break;
             }
-            if read.bytes > window / 2 && read.bytes >= portion.min_bytes {
-                break;
-            }
-            // Small reads at the end of a large one would disrupt read-ahead.
-            let step = match read.bytes > window / 2 {
-                true => window,
-                false => (window - read.bytes).max(BLOCK),
-            };
-            let (pieces, next_offset) = match self.read_segment(&bounds, step).await {
+            let (pieces, next_offset) = match self.read_segment(&bounds, window).await {
                 Ok(SegmentRead::Batches(pieces, next_offset)) => (pieces, next_offset),
                 Ok(SegmentRead::Gap(next_offset)) => {
                     bounds.from = next_offset;
@@ -277,9 +332,7 @@ impl PartitionLog {
                 may_wait: false,
                 ..bounds
             };
-            pieces
-                .into_iter()
-                .for_each(|piece| read.push(LogSlice::Disk(piece)));
+            pieces.into_iter().for_each(|piece| read.push(piece));
         }
         read.next_offset = bounds.from;
         Ok(read)
@@ -312,32 +365,4 @@ fn check_in_range(state: &LogState, asked: Offset) -> Result<(), ReadError> {
             log_end,
         }),
     }
-}
-
-/// The index of the tail's batch that contains `offset`, or that follows the gap containing it.
-fn tail_position(state: &LogState, offset: Offset) -> Option<usize> {
-    let batches = &state.tail().batches;
-    let index = batches.partition_point(|batch| batch.next_offset <= offset);
-    batches
-        .get(index)
-        .is_some_and(|batch| batch.previous_end_offset() <= offset)
-        .then_some(index)
-}
-
-/// Reads from the tail, and also returns the next offset. Returns `None` if the tail does not hold
-/// the first offset.
-fn read_tail(state: &LogState, bounds: &Bounds) -> Option<(Vec<LogSlice>, Offset)> {
-    let first = tail_position(state, bounds.from)?;
-    let start = state.tail().batches[first].start;
-    let (mut end, mut next_offset) = (start, bounds.from);
-    for batch in state.tail().batches.range(first..) {
-        let bytes = usize::try_from(batch.end() - start).expect("bounded by memory");
-        let fits = bytes <= bounds.max_bytes || (end == start && bounds.is_first);
-        if !fits || batch.next_offset > bounds.until {
-            break;
-        }
-        (end, next_offset) = (batch.end(), batch.next_offset);
-    }
-    let slices = state.tail().slices(start, end);
-    Some((slices.map(LogSlice::Memory).collect(), next_offset))
 }

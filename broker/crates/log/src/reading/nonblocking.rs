@@ -3,15 +3,9 @@
 
 use corelog_protocol::{IsolationLevel, Offset};
 
-use super::{Bounds, ReadBatches, ReadLimits, read_tail, tail_position};
+use super::{Bounds, ReadBatches, ReadCursor, ReadLimits, read_tail};
 use crate::partition::LogState;
 use crate::{FetchPermit, PartitionLog};
-
-/// Where a reader's last read of the tail ended. It is only a hint, which every read checks, so any
-/// value is valid for any log and offset.
-#[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
-pub struct ReadCursor {}
 
 impl PartitionLog {
     /// What [`PartitionLog::read_portion`] returns, if the tail holds `from` and fetch memory is
@@ -23,18 +17,19 @@ impl PartitionLog {
         from: Offset,
         until: Offset,
         isolation: IsolationLevel,
-        _cursor: &mut ReadCursor,
+        cursor: &mut ReadCursor,
     ) -> Option<ReadBatches> {
         let state = self.state();
         let bounds = Bounds {
             from,
             until,
             max_bytes: limits.max_bytes,
+            max_held: self.free_fetch_memory(),
             is_first: limits.may_exceed,
             may_wait: false,
             memory_deadline: None,
         };
-        let mut read = read_batches(&state, &bounds)?;
+        let mut read = read_batches(&state, &bounds, cursor)?;
         if isolation == IsolationLevel::ReadCommitted {
             let indexes = state.transactions().txn_indexes_for(from, read.next_offset);
             if !indexes.is_empty() {
@@ -45,6 +40,7 @@ impl PartitionLog {
         read.fetch_permit = memory.try_resize_permit(FetchPermit::default(), read.held_bytes())?;
         self.resources
             .count(|stats| stats.cached_read_bytes += read.bytes as u64);
+        self.note_consumer(from, read.next_offset);
         Some(read)
     }
 
@@ -52,7 +48,12 @@ impl PartitionLog {
     /// at the log end, and `None` if the tail does not hold `from`. Takes no fetch permit: the
     /// caller limits how much it [holds](ReadBatches::held_bytes).
     #[doc(hidden)]
-    pub fn read_from_tail(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
+    pub fn read_from_tail(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        cursor: &mut ReadCursor,
+    ) -> Option<ReadBatches> {
         let state = self.state();
         if from == state.log_end() {
             return Some(ReadBatches {
@@ -64,11 +65,12 @@ impl PartitionLog {
             from,
             until: state.log_end(),
             max_bytes,
+            max_held: usize::MAX,
             is_first: true,
             may_wait: false,
             memory_deadline: None,
         };
-        read_batches(&state, &bounds)
+        read_batches(&state, &bounds, cursor)
     }
 
     /// The log's size from offset `from` on. Outside the tail this is an estimate that assumes
@@ -76,7 +78,7 @@ impl PartitionLog {
     #[doc(hidden)]
     pub fn bytes_from(&self, from: Offset) -> u64 {
         let state = self.state();
-        if let Some(index) = tail_position(&state, from) {
+        if let Some(index) = state.tail().batch_at(from) {
             return state.tail().end() - state.tail().batches[index].start;
         }
         let (mut bytes, mut end) = (0, state.log_end());
@@ -93,15 +95,11 @@ impl PartitionLog {
     }
 }
 
-fn read_batches(state: &LogState, bounds: &Bounds) -> Option<ReadBatches> {
+fn read_batches(state: &LogState, bounds: &Bounds, cursor: &mut ReadCursor) -> Option<ReadBatches> {
     if bounds.from < state.log_start() {
         return None;
     }
-    let (slices, next_offset) = read_tail(state, bounds)?;
-    Some(ReadBatches {
-        bytes: slices.iter().map(|slice| slice.len()).sum(),
-        slices,
-        next_offset,
-        fetch_permit: FetchPermit::default(),
-    })
+    let mut read = ReadBatches::default();
+    read_tail(state.tail(), bounds, cursor, &mut read)?;
+    Some(read)
 }

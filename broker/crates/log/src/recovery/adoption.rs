@@ -72,6 +72,7 @@ pub(crate) async fn adopt(
     };
     // Open logs may hold the memory indefinitely. Rather than wait, scan one directory at a time
     // outside the budget.
+    resources.memory.cache.make_room(MEMORY_BYTES);
     let charge = resources.memory.reads.charge(MEMORY_BYTES);
     let _permit = match charge {
         Ok(_) => None,

@@ -3,10 +3,11 @@
 //! A log is queued at most once. The committer drains the queue into a group, *places* the group
 //! (assigns its journal position), writes it, and fsyncs it on request.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::pin::pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset};
@@ -33,9 +34,12 @@ pub(crate) enum ControlEntry {
     },
 }
 
+/// A `PartitionLog`, which this layer cannot name.
+type QueuedLog = Weak<dyn Any>;
+
 pub(crate) struct CommitQueue {
     lifecycle: Rc<Lifecycle>,
-    queue: RefCell<VecDeque<TopicPartition>>,
+    queue: RefCell<VecDeque<QueuedLog>>,
     /// Pending bytes of the queued logs. Overcounts deleted logs until the queue is empty.
     queued_bytes: Cell<usize>,
     /// A queued log has `written` durability.
@@ -80,7 +84,7 @@ impl CommitQueue {
     /// Adds `bytes` of pending data for a log, and queues it unless `is_queued`.
     pub(crate) fn enter(
         &self,
-        log: TopicPartition,
+        log: QueuedLog,
         bytes: usize,
         durability: Durability,
         is_queued: bool,
@@ -279,12 +283,12 @@ impl CommitQueue {
         self.control_entries.borrow_mut().pop_front()
     }
 
-    pub(crate) fn pop_queued(&self) -> Option<TopicPartition> {
+    pub(crate) fn pop_queued(&self) -> Option<QueuedLog> {
         self.queue.borrow_mut().pop_front()
     }
 
     /// Requeues a log whose data did not all fit the group.
-    pub(crate) fn requeue(&self, log: TopicPartition) {
+    pub(crate) fn requeue(&self, log: QueuedLog) {
         self.queue.borrow_mut().push_back(log);
     }
 

@@ -14,6 +14,7 @@ use std::rc::Rc;
 use corelog_runtime::{AppendBuffer, BLOCK, BufferPool, Charge, Permit, Semaphore};
 use futures_util::future::{Either, select};
 
+use super::cache::{Cache, Need};
 use super::{Lifecycle, WriteOutQueue};
 
 /// Memory for groups being built and written.
@@ -25,6 +26,7 @@ const RESERVATIONS_SHARE: usize = 8;
 const SMALL_READ: usize = 16 << 10;
 
 pub(crate) struct Memory {
+    pub(crate) cache: Cache,
     /// Tails, including their cached data.
     pub(crate) tails: BufferPool,
     /// The buffers of reads, including copies and decompressed batches.
@@ -48,6 +50,7 @@ impl Memory {
         write_outs: &Rc<WriteOutQueue>,
     ) -> Memory {
         Memory {
+            cache: Cache::new(budget),
             tails: budget.share(),
             reads: budget.share(),
             compaction: budget.share(),
@@ -89,6 +92,7 @@ impl Memory {
             return None;
         }
         let counted = self.reservations.try_acquire(bytes)?;
+        self.cache.make_room(bytes);
         Some((self.tails.append_buffer(bytes).ok()?, counted))
     }
 
@@ -96,7 +100,7 @@ impl Memory {
     /// have stopped and the tails may never be freed.
     pub(crate) async fn charge_read(&self, bytes: usize) -> Option<Charge> {
         match bytes <= SMALL_READ {
-            true => self.reads.charge(bytes).ok(),
+            true => self.try_charge_read(bytes),
             false => {
                 self.charge(&self.reads, bytes.min(self.max_append_bytes()))
                     .await
@@ -114,8 +118,29 @@ impl Memory {
         self.charge(&self.compaction, bytes).await
     }
 
+    /// Memory for a read, if it is free or the cache can free it.
+    pub(crate) fn try_charge_read(&self, bytes: usize) -> Option<Charge> {
+        self.try_charge(&self.reads, bytes)
+    }
+
+    fn try_charge(&self, share: &BufferPool, bytes: usize) -> Option<Charge> {
+        self.cache.make_room(bytes);
+        share.charge(bytes).ok()
+    }
+
+    /// Frees memory for all who wait, from cached chunks of no greater need than `need`.
+    pub(crate) fn make_room_for_waiters(&self, need: Need) {
+        if self.tails.has_waiters() {
+            let waiters = self.waiters.borrow();
+            let sizes = waiters
+                .iter()
+                .map(|(bytes, count)| bytes.next_multiple_of(BLOCK) * count);
+            self.cache.make_room_up_to(need, sizes.sum());
+        }
+    }
+
     async fn charge(&self, share: &BufferPool, bytes: usize) -> Option<Charge> {
-        if let Ok(charge) = share.charge(bytes) {
+        if let Some(charge) = self.try_charge(share, bytes) {
             return Some(charge);
         }
         if self.lifecycle.is_stopped() {

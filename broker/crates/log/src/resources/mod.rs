@@ -4,6 +4,8 @@
 //! progress through [`CommitQueue`], [`WriteOutQueue`] and [`CheckpointRequests`].
 
 mod append_rate;
+mod cache;
+mod cache_extension;
 mod checkpoints;
 mod commit_queue;
 mod disk_space;
@@ -30,6 +32,7 @@ use corelog_telemetry::metrics::Histogram;
 use super::{Generation, LogFailure, LogOptions};
 
 pub(crate) use append_rate::AppendRate;
+pub(crate) use cache::{CacheEntry, CacheSize, CachedLog, Need, Needs};
 pub(crate) use checkpoints::CheckpointRequests;
 pub(crate) use commit_queue::{CommitQueue, ControlEntry};
 pub(crate) use disk_space::DiskSpace;

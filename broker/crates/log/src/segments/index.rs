@@ -21,6 +21,8 @@ pub(crate) struct SegmentIndex {
     /// (largest timestamp so far, last offset of the batch that holds it - base offset)
     times: Vec<(i64, u32)>,
     largest_timestamp: Option<(i64, u32)>,
+    /// Entries before `offsets` that are only in the file.
+    evicted: usize,
 }
 
 impl SegmentIndex {
@@ -32,6 +34,7 @@ impl SegmentIndex {
             offsets: Vec::new(),
             times: Vec::new(),
             largest_timestamp: None,
+            evicted: 0,
         }
     }
 
@@ -77,6 +80,25 @@ impl SegmentIndex {
     pub(crate) fn forget_entries(&mut self) {
         self.offsets = Vec::new();
         self.times = Vec::new();
+    }
+
+    /// Removes and returns the entries of the batches below `next_offset`.
+    pub(crate) fn split_below(&mut self, next_offset: Offset) -> SegmentIndex {
+        let end = self.relative(next_offset);
+        let offsets = self.offsets.partition_point(|entry| entry.0 < end);
+        let times = self.times.partition_point(|entry| entry.1 < end);
+        self.evicted += offsets;
+        let (offsets, times) = (self.offsets.split_off(offsets), self.times.split_off(times));
+        SegmentIndex {
+            offsets: std::mem::replace(&mut self.offsets, offsets),
+            times: std::mem::replace(&mut self.times, times),
+            ..SegmentIndex::new(self.base_offset, self.interval_bytes)
+        }
+    }
+
+    /// The offset entries in memory, and those that [`SegmentIndex::split_below`] has removed.
+    pub(crate) fn entry_counts(&self) -> (usize, usize) {
+        (self.offsets.len(), self.evicted)
     }
 
     /// Bytes that the entries take.
@@ -170,7 +192,7 @@ impl SegmentIndex {
     }
 
     pub(crate) fn offset_index_bytes(&self) -> u64 {
-        (self.offsets.len() * OFFSET_ENTRY_BYTES) as u64
+        ((self.evicted + self.offsets.len()) * OFFSET_ENTRY_BYTES) as u64
     }
 
     /// The bytes of the `.index` file.

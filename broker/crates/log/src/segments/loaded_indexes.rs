@@ -1,7 +1,6 @@
 //! A per-shard LRU cache, bounded in bytes, of closed segments' indexes and of transaction indexes.
 //!
-//! Indexes are loaded on demand. The active segment's index stays in memory until its partition is
-//! idle (see `checkpoint`).
+//! Indexes are loaded on demand. Checkpoints bound those of active segments.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -10,6 +10,7 @@ mod index;
 mod loaded_indexes;
 mod open_files;
 mod read_ahead;
+mod read_ahead_budget;
 mod removal;
 mod segment;
 
@@ -21,7 +22,8 @@ pub(crate) use first_crc::FirstCrc;
 pub(crate) use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
 pub(crate) use loaded_indexes::IndexCache;
 pub(crate) use open_files::{FileGuard, OpenFiles};
-pub(crate) use read_ahead::{BufferChain, LogEnd, ReadAhead, ReadAheads};
+pub(crate) use read_ahead::{BufferChain, Demand, LogEnd, ReadAhead, ReadAheads};
+use read_ahead_budget::ReadAheadBudget;
 pub(crate) use removal::{DELETED_SUFFIX, SegmentDeleter};
 pub use segment::base_offset_of;
 pub(crate) use segment::{
@@ -34,6 +36,7 @@ use super::resources::Resources;
 pub(crate) struct Segments {
     pub(crate) open_files: Rc<OpenFiles>,
     pub(crate) indexes: IndexCache,
+    pub(crate) read_ahead: Rc<ReadAheadBudget>,
     pub(crate) removal: Rc<SegmentDeleter>,
 }
 
@@ -48,6 +51,7 @@ impl Segments {
         Rc::new(Segments {
             open_files,
             indexes: IndexCache::new(&resources.storage, options.index_bytes),
+            read_ahead: ReadAheadBudget::new(resources.memory.reads.budget()),
             removal: Rc::new(SegmentDeleter::new(resources)),
         })
     }

@@ -13,6 +13,7 @@ use std::rc::{Rc, Weak};
 use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, ReadBuffer, Task, spawn};
 
+use super::read_ahead_budget::{ReadAheadBudget, ReadAheadShare};
 use super::segment::Segment;
 use crate::resources::{CATCH_UP_FACTOR, Resources};
 
@@ -116,6 +117,17 @@ pub(crate) struct LogEnd {
     pub(crate) is_in_segment: bool,
 }
 
+/// What the read in progress still asks for.
+#[derive(Clone, Copy)]
+pub(crate) struct Demand {
+    /// Its fetch permit covers these, so they need no share of the budget.
+    pub(crate) bytes: usize,
+    /// It takes this much at a time.
+    pub(crate) window: usize,
+    /// Nothing is read ahead from this position of the segment on.
+    pub(crate) end: u64,
+}
+
 /// One reader's position and prefetched data.
 pub(crate) struct ReadAhead {
     offset: Offset,
@@ -124,10 +136,12 @@ pub(crate) struct ReadAhead {
     pub(crate) position: u64,
     /// The end offset of the batch before `position`.
     pub(crate) follows: Offset,
+    /// The size of the batch at `position`, or 0 if it is unknown.
+    pub(crate) next_batch_bytes: usize,
     /// The completed reads, starting at `position`.
     pub(crate) here: BufferChain,
     coming: VecDeque<PendingRead>,
-    /// The target of buffered plus in-flight bytes. Grows with sequential reads.
+    /// How far to read beyond the demand. Grows with sequential reads.
     wanted: usize,
     /// The reader's offset and the log end offset when read-ahead began.
     began: Option<(Offset, Offset)>,
@@ -146,6 +160,7 @@ impl ReadAhead {
             segment: Rc::downgrade(segment),
             position,
             follows,
+            next_batch_bytes: 0,
             here: BufferChain::default(),
             coming: VecDeque::new(),
             wanted: 0,
@@ -185,22 +200,45 @@ impl ReadAhead {
         !is_near_the_end && read / i64::from(CATCH_UP_FACTOR) >= appended
     }
 
-    /// Advances by `taken` bytes to `offset`, and starts reads up to `end` as memory allows. The
-    /// depth starts at `window` and doubles with each call.
-    pub(crate) fn advance(
-        &mut self,
-        resources: &Resources,
-        segment: &Rc<Segment>,
-        (offset, taken): (Offset, usize),
-        end: u64,
-        log_end: LogEnd,
-        window: usize,
-    ) {
+    /// Advances by `taken` bytes to `offset`.
+    pub(crate) fn advance(&mut self, offset: Offset, taken: usize) {
         self.offset = offset;
         if taken > 0 {
             self.position += taken as u64;
             self.follows = offset;
         }
+    }
+
+    /// Starts the reads of a demand for several windows side by side, unless they are under way or
+    /// might be throttled.
+    pub(crate) fn start(&mut self, resources: &Resources, segment: &Rc<Segment>, demand: Demand) {
+        let Demand { bytes, window, end } = demand;
+        if bytes > window
+            && self.coming.is_empty()
+            && resources.read_ahead_throttle.limit().is_none()
+        {
+            let target = bytes.min(window + STEPS * step(window));
+            self.request(resources, segment, (target, end), step(window), false);
+        }
+    }
+
+    /// Starts reads for the demand, and beyond it as the budget allows. That depth starts at one
+    /// window and doubles with each call.
+    pub(crate) fn refill(
+        &mut self,
+        resources: &Resources,
+        segment: &Rc<Segment>,
+        demand: Demand,
+        log_end: LogEnd,
+        budget: &ReadAheadBudget,
+    ) {
+        let Demand { bytes, window, end } = demand;
+        // The read ends before a batch that does not fit.
+        let bytes = if self.next_batch_bytes > bytes {
+            0
+        } else {
+            bytes
+        };
         let throttle = &resources.read_ahead_throttle;
         let is_limited = throttle.limit().is_some();
         let left = end.saturating_sub(self.position);
@@ -210,17 +248,41 @@ impl ReadAhead {
             (false, true) => (step(window), STEPS_BESIDE_APPENDS),
             (false, false) => (step(window), STEPS),
         };
-        self.wanted = (2 * self.wanted).clamp(window, window + steps * step);
-        let reads = &resources.memory.reads;
-        // Deep read-ahead must leave memory for new readers.
-        let is_scarce = reads.in_share() > reads.budget() / 4;
-        let target = if is_scarce { window } else { self.wanted };
-        let under_way: usize = self.coming.iter().map(|read| read.length).sum();
-        let mut ahead = self.here.len() + under_way;
+        let deepest = window + steps * step;
+        self.wanted = (2 * self.wanted).clamp(window, deepest);
+        let beyond = self.wanted.min(budget.allowance(window));
+        let target = bytes.saturating_add(beyond).min(deepest);
         // Refill in batches rather than after every window, to submit I/O less often.
-        if ahead >= window.max(target - target / 8) {
-            return;
+        if self.here.len() + self.under_way() < window.max(target - target / 8) {
+            self.request(resources, segment, (target, end), step, is_throttled);
         }
+        // A few leftover bytes pin their whole buffer.
+        if bytes == 0 && self.coming.is_empty() && self.held_bytes() > budget.free() {
+            self.forget();
+        }
+    }
+
+    fn under_way(&self) -> usize {
+        self.coming.iter().map(|read| read.length).sum()
+    }
+
+    fn held_bytes(&self) -> usize {
+        let here: usize = self.here.buffers.iter().map(ReadBuffer::held_bytes).sum();
+        here + self.under_way()
+    }
+
+    /// Starts reads of `step` bytes until `target` bytes are here or under way, as far as the
+    /// position `end` and free memory allow.
+    fn request(
+        &mut self,
+        resources: &Resources,
+        segment: &Rc<Segment>,
+        (target, end): (usize, u64),
+        step: usize,
+        is_throttled: bool,
+    ) {
+        let throttle = &resources.read_ahead_throttle;
+        let mut ahead = self.here.len() + self.under_way();
         while ahead < target {
             let from = self.position + ahead as u64;
             // Reads end where blocks do, so that none is read twice.
@@ -230,7 +292,7 @@ impl ReadAhead {
             if length == 0 || (ahead == 0 && length <= BLOCK) {
                 return;
             }
-            let Ok(charge) = reads.charge(length) else {
+            let Some(charge) = resources.memory.try_charge_read(length) else {
                 return;
             };
             let (storage, segment) = (resources.storage.clone(), segment.clone());
@@ -253,7 +315,7 @@ impl ReadAhead {
 #[derive(Default)]
 pub(crate) struct ReadAheads {
     /// Newest last.
-    places: RefCell<VecDeque<ReadAhead>>,
+    places: RefCell<VecDeque<(ReadAhead, ReadAheadShare)>>,
     /// The size of the last batch appended or read, as an estimate for its neighbours.
     batch_bytes: Cell<usize>,
 }
@@ -261,17 +323,26 @@ pub(crate) struct ReadAheads {
 impl ReadAheads {
     pub(crate) fn take(&self, offset: Offset, segment: &Rc<Segment>) -> Option<ReadAhead> {
         let mut aheads = self.places.borrow_mut();
-        let index = aheads.iter().position(|ahead| ahead.offset == offset)?;
-        let ahead = aheads.remove(index)?;
+        let index = aheads
+            .iter()
+            .position(|(ahead, _)| ahead.offset == offset)?;
+        let (ahead, _) = aheads.remove(index)?;
         std::ptr::eq(ahead.segment.as_ptr(), Rc::as_ptr(segment)).then_some(ahead)
     }
 
-    pub(crate) fn put(&self, ahead: ReadAhead) {
+    pub(crate) fn put(&self, ahead: ReadAhead, budget: &Rc<ReadAheadBudget>) {
         let mut aheads = self.places.borrow_mut();
         if aheads.len() == READERS {
             aheads.pop_front();
         }
-        aheads.push_back(ahead);
+        let share = budget.take(ahead.held_bytes());
+        aheads.push_back((ahead, share));
+    }
+
+    pub(crate) fn drop_expired(&self) {
+        self.places
+            .borrow_mut()
+            .retain(|(_, share)| !share.is_expired());
     }
 
     /// Discards all reader positions and their buffers.

@@ -501,7 +501,10 @@ impl Segment {
 
     /// The paths and contents of the index files.
     pub(crate) fn index_files(&self) -> Vec<(PathBuf, Vec<u8>)> {
-        let index = self.index.borrow();
+        self.files_of(&self.index.borrow())
+    }
+
+    fn files_of(&self, index: &SegmentIndex) -> Vec<(PathBuf, Vec<u8>)> {
         [
             ("index", index.encode_offsets()),
             ("timeindex", index.encode_times()),
@@ -540,6 +543,31 @@ impl Segment {
         self.index_revision.set(self.index_revision.get() + 1);
         self.found_size.set(self.size.get());
         self.index_loaded.set(self.size.get() == 0);
+    }
+
+    /// Moves an active segment's index entries below a batch boundary to the index files. The
+    /// segment's file must hold all bytes below `position`. Appends may go on meanwhile.
+    pub(crate) async fn evict_index_below(
+        &self,
+        storage: &Storage,
+        position: u64,
+        next_offset: Offset,
+    ) -> io::Result<()> {
+        let revision = self.index_revision.get();
+        let is_current = || self.has_whole_index() && self.index_revision.get() == revision;
+        self.load_index(storage).await;
+        if !is_current() {
+            return Ok(());
+        }
+        let files = self.files_of(&self.index.borrow().clone().split_below(next_offset));
+        storage.write_caches(files).await?;
+        if is_current() && !self.is_sealed() {
+            self.index.borrow_mut().split_below(next_offset);
+            self.index_revision.set(revision + 1);
+            self.found_size.set(position);
+            self.index_loaded.set(position == 0);
+        }
+        Ok(())
     }
 
     /// Loads the index files and extends them by scanning to the end of the segment, or rebuilds

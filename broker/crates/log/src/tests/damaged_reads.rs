@@ -34,7 +34,7 @@ fn with_log(look: impl AsyncFnOnce(&PartitionLog, &SimulatedDisk, &[u8])) {
         }
         synced(log).await;
         rig.shard.checkpoint_now().await.unwrap();
-        log.release_memory(0);
+        log.leave_cache();
         let (written, _) = read_from(log, 0).await;
         look(log, &files, &written).await;
     });

@@ -59,7 +59,7 @@ fn misplace(disk: &SimulatedDisk, base: i64) {
 async fn rejected(log: &PartitionLog) -> Vec<i64> {
     let (mut rejected, end) = (Vec::new(), log.log_end_offset());
     for from in 0..end.get() {
-        log.release_memory(0);
+        log.leave_cache();
         log.forget_read_aheads();
         match log.read(Offset::new(from), end, 1).await {
             Ok(read) => assert!(!read.is_empty(), "at {from}"),
@@ -109,7 +109,7 @@ fn a_damaged_first_batch_does_not_cost_the_rest_of_its_segment() {
         // In the CRC itself.
         disk.flip_bit(&segment(0, 0), 18, 0).unwrap();
         let log = &rig.logs[&0];
-        log.release_memory(0);
+        log.leave_cache();
         assert!(log.read(Offset::ZERO, Offset::new(7), 1).await.is_err());
         let read = log.read(Offset::new(1), Offset::new(7), 1).await;
         assert_eq!(read.unwrap().next_offset, Offset::new(2));

@@ -238,7 +238,7 @@ fn every_byte_of_the_budget_is_charged_to_its_holder() {
 
         synced(log).await;
         rig.shard.checkpoint_now().await.unwrap();
-        log.release_memory(0);
+        log.leave_cache();
         let stats = rig.shard.stats();
         assert_eq!(stats.dirty_tail_bytes, 0, "the segment has it");
         assert_eq!(stats.tail_memory_bytes, 0, "the begun block lies outside");
@@ -363,6 +363,8 @@ fn a_partition_that_is_idle_at_its_checkpoint_has_no_file_open_and_little_memory
             open <= 1,
             "{open} files are open, and one partition is busy"
         );
+        // Cached records are free for the asking.
+        rig.shard.resources().memory.cache.make_room(MEMORY);
         let rest = rig.logs[&IDLE].memory_bytes();
         let idle = pool.in_use().saturating_sub(rest) / IDLE;
         assert!(idle <= 4096, "an idle partition holds {idle} bytes");
@@ -448,5 +450,51 @@ fn more_partial_blocks_than_a_journal_file_holds_are_recorded_in_several_groups(
         let recorded = in_time("a block", join_all(recorded)).await;
         recorded.into_iter().for_each(Result::unwrap);
         assert!(commits.flushed() > 1);
+    });
+}
+
+#[test]
+fn checkpoints_move_the_indexes_of_busy_partitions_to_their_files() {
+    let mut simulator = Simulator::new(12);
+    let disk = storage(&simulator);
+    simulator.run(async {
+        let config = LogConfig {
+            index_interval_bytes: 0,
+            ..LogConfig::default()
+        };
+        let rig = start_with_pool(disk, small_options(), &[config], BufferPool::new(MEMORY)).await;
+        let (log, records) = (&rig.logs[&0], 20_000);
+        let segment = log.active_segment();
+        for offset in 0..records {
+            let batch = batch(&[vec![7; 10]], offset);
+            log.append(&batch, Offset::new(offset), EPOCH, None)
+                .await
+                .unwrap();
+            if offset % 100 == 0 {
+                rig.shard.resources().checkpoints.request();
+                until_written(log).await;
+            }
+            let index = segment.index.borrow();
+            assert_eq!(
+                index.offset_index_bytes(),
+                8 * offset as u64,
+                "all entries count"
+            );
+            // Unless it is being evicted, for which it is loaded.
+            if offset > records / 2 && !segment.has_whole_index() {
+                assert!(index.entry_counts().0 < 5000);
+            }
+        }
+        rig.shard.checkpoint_now().await.unwrap();
+        drop(rig.shard.resources().checkpoints.lock().await);
+        assert!(segment.index.borrow().entry_counts().0 < 5000);
+        for offset in (0..records).step_by(997) {
+            let found = log.find_timestamp(Timestamp::new(offset), Offset::new(records));
+            assert_eq!(found.await.unwrap().unwrap().1.get(), offset);
+        }
+        assert_eq!(
+            segment.index.borrow().entry_counts(),
+            (records as usize - 1, 0)
+        );
     });
 }

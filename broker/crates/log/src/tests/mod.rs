@@ -5,6 +5,7 @@
 mod adoption;
 mod appends_and_reads;
 mod backpressure;
+mod cache;
 mod closing;
 mod closing_on_full_disks;
 mod compaction;
@@ -15,6 +16,7 @@ mod departures;
 mod foreign_segments;
 mod format_page;
 mod full_disk;
+mod large_reads;
 mod layers;
 mod manifests;
 mod many_partitions;

@@ -194,7 +194,7 @@ fn a_base_offset_that_is_damaged_upwards_is_not_taken_for_a_gap() {
         let log = &rig.logs[&0];
         append(log, 100).await;
         rig.shard.checkpoint_now().await.unwrap();
-        log.release_memory(0);
+        log.leave_cache();
         // Change the batch at offset 4 to claim offset 12.
         let segment = std::path::Path::new("data/topic-0/00000000000000000000.log");
         let position = log.size_bytes() / 100 * 4 + 7;
@@ -216,7 +216,7 @@ fn no_flipped_bit_of_a_base_offset_passes_for_a_gap() {
         let log = &rig.logs[&0];
         append(log, 100).await;
         rig.shard.checkpoint_now().await.unwrap();
-        log.release_memory(0);
+        log.leave_cache();
         let segment = std::path::Path::new("data/topic-0/00000000000000000000.log");
         let batch_bytes = log.size_bytes() / 100;
         for offset in 1..16 {

@@ -182,7 +182,7 @@ fn a_checkpoint_between_the_closing_of_a_segment_and_its_record_knows_the_last_b
         let next = log.state().next_segment();
         log.state_mut().roll(&next); // and no group is told
         log.write_out(WriteOutMode::WholeBlocks).await.unwrap();
-        log.release_memory(0);
+        log.leave_cache();
         rig.shard.checkpoint_now().await.unwrap();
     });
     simulator.crash();
@@ -229,7 +229,7 @@ fn an_index_that_was_read_across_a_truncation_omits_the_truncated_batches() {
             }
             reader.await;
             rig.shard.checkpoint_now().await.unwrap();
-            log.release_memory(0);
+            log.leave_cache();
             for offset in 10..60 {
                 let read = log.read(Offset::new(offset), Offset::new(60), 1).await;
                 let bytes = read.unwrap().to_bytes();
@@ -271,7 +271,7 @@ fn an_index_is_not_read_from_what_a_truncation_has_yet_to_overwrite() {
             append(&log, 6).await;
             reader.await;
             rig.shard.checkpoint_now().await.unwrap();
-            log.release_memory(0);
+            log.leave_cache();
             for offset in 0..10 {
                 let read = read_from(&log, offset).await.unwrap();
                 assert_eq!(read.first(), Some(&offset), "seed {seed}");

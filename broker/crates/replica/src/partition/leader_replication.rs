@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use corelog_log::ReadBatches;
+use corelog_log::{ReadBatches, ReadCursor};
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use corelog_runtime::{Instant, now};
@@ -120,8 +120,13 @@ impl Partition {
 
     /// Reads batches for a follower if that needs no disk I/O and no wait. The caller must bound
     /// the memory that they pin.
-    pub(crate) fn read_in_memory(&self, from: Offset, max_bytes: usize) -> Option<ReadBatches> {
-        self.inner.log.read_from_tail(from, max_bytes)
+    pub(crate) fn read_in_memory(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        cursor: &mut ReadCursor,
+    ) -> Option<ReadBatches> {
+        self.inner.log.read_from_tail(from, max_bytes, cursor)
     }
 
     /// Validates the log from offset `from` the way a follower validates what it receives.

@@ -12,7 +12,7 @@ use corelog_runtime::{Semaphore, sleep};
 use corelog_types::ApiError;
 
 use super::leading::{LeaderPartition, LeaderPartitions};
-use super::messages::Priority;
+use super::messages::{Priority, StreamHandshake};
 use super::throttle::ThrottleSide;
 use crate::partition::ReplicaBatch;
 
@@ -47,14 +47,14 @@ impl Default for CatchUpReads {
 }
 
 impl LeaderPartitions {
-    /// Chooses the priority for a follower that is now at `priority` and needs the log from offset
+    /// Chooses the priority for a follower that is now on `stream` and needs the log from offset
     /// `from`. `has_caught_up` means that it just returned to the in-sync stream, and lacks only
     /// what was appended since.
     pub(super) fn priority_for(
         &self,
         led: &LeaderPartition,
         follower: BrokerId,
-        priority: Priority,
+        stream: &StreamHandshake,
         from: Offset,
         has_caught_up: bool,
     ) -> Priority {
@@ -62,9 +62,12 @@ impl LeaderPartitions {
             return Priority::InSync;
         }
         let rate = self.lower_rate(led, follower);
-        let max_lag_bytes = match (priority, rate) {
-            (Priority::InSync, None) => CATCH_UP_LAG_BYTES,
-            (Priority::InSync, Some(_)) if has_caught_up => CATCH_UP_LAG_BYTES,
+        // Changing streams takes round trips, in which a distant follower falls behind again. Its
+        // credit tells how distant it is.
+        let in_sync_lag_bytes = CATCH_UP_LAG_BYTES.max(u64::from(stream.credit / 2));
+        let max_lag_bytes = match (stream.priority, rate) {
+            (Priority::InSync, None) => in_sync_lag_bytes,
+            (Priority::InSync, Some(_)) if has_caught_up => in_sync_lag_bytes,
             (_, rate) => rate.unwrap_or(u64::MAX).min(REPLICA_BATCH_BYTES as u64),
         };
         match rate {

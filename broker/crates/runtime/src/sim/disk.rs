@@ -137,6 +137,7 @@ struct State {
     syncs_together: bool,
     flushes_as_one: bool,
     counters: DiskCounters,
+    bytes_read: u64,
     hook: Option<FaultHook>,
     is_write_lost: Option<WriteHook>,
     /// `Some` during a stall, with the deferred completions.
@@ -165,6 +166,7 @@ impl SimulatedDisk {
             syncs_together: true,
             flushes_as_one: false,
             counters: DiskCounters::default(),
+            bytes_read: 0,
             hook: None,
             is_write_lost: None,
             stalled: None,
@@ -314,6 +316,12 @@ impl SimulatedDisk {
 
     pub fn counters(&self) -> DiskCounters {
         self.0.borrow().counters
+    }
+
+    /// The bytes that completed reads have asked for.
+    #[doc(hidden)]
+    pub fn bytes_read(&self) -> u64 {
+        self.0.borrow().bytes_read
     }
 
     /// Simulates a power loss; see the fault model.

@@ -82,6 +82,13 @@ impl Semaphore {
         self.0.release(permits);
     }
 
+    /// Removes up to `permits` of those that are available, and returns how many.
+    pub(crate) fn remove_permits(&self, permits: usize) -> usize {
+        let removed = permits.min(self.available());
+        self.0.available.set(self.available() - removed);
+        removed
+    }
+
     /// Completes the next time permits are released.
     pub async fn released(&self) {
         self.0.released.notified().await;

@@ -51,6 +51,7 @@ impl Process {
             },
             config: Arc::new(self.config),
             files: Files::unlimited(),
+            cache_extension: 0,
             data_dir: PathBuf::from("simulated"),
             directory: self.directory,
             cluster_id: self.cluster_id,

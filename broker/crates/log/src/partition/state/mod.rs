@@ -24,8 +24,9 @@ use corelog_protocol::{Durability, LeaderEpoch, Offset};
 
 use super::manifest::Gaps;
 use super::start::PartitionStart;
-use super::tail::Tail;
+use super::tail::{Tail, TailHint};
 use crate::producers::Producers;
+use crate::resources::CacheSize;
 use crate::segments::Segment;
 use crate::transactions::Transactions;
 use crate::{LogConfig, LogOptions};
@@ -101,6 +102,7 @@ impl LogState {
             positions: LogPositions::new(JournalPosition {
                 group: start.applied_sequence,
                 cursor,
+                hint: TailHint::default(),
                 end_offset: start.next_offset,
                 segment: Rc::clone(active),
                 log_start: start.log_start,
@@ -159,6 +161,11 @@ impl LogState {
 
     pub(crate) fn tail(&self) -> &Tail {
         &self.tail
+    }
+
+    /// Only for eviction.
+    pub(super) fn tail_mut(&mut self) -> &mut Tail {
+        &mut self.tail
     }
 
     pub(crate) fn producers(&self) -> &Producers {
@@ -294,7 +301,7 @@ impl LogState {
         self.positions.flush_group(to)
     }
 
-    /// Whether the tail is large enough for a write-out. Measuring visits every chunk and this runs
+    /// Whether the tail is large enough for a write-out. Measuring visits many chunks and this runs
     /// for every group, so it is skipped until enough was written to change the result.
     pub(super) fn needs_write_out(&mut self, options: &LogOptions) -> bool {
         let written = self.positions.written().cursor;
@@ -302,7 +309,8 @@ impl LogState {
             return false;
         }
         let dirty = self.tail.dirty_bytes(written);
-        let held = self.tail.capacity() as u64;
+        let cached = (self.tail.cached_bytes() as u64).min(options.cache_bytes_per_partition);
+        let held = cached + self.tail.uncached_bytes() as u64;
         let more_dirty = options.write_out_bytes.saturating_sub(dirty);
         let more_held = options.held_bytes().saturating_sub(held);
         self.counted_next = written + more_dirty.min(more_held);
@@ -325,13 +333,21 @@ impl LogState {
         self.checkpointed = log_snapshot.start;
     }
 
-    /// Shrinks the cache to `keep` bytes. If `keep` is 0 and nothing is dirty, only the partial
-    /// last block remains.
-    pub(super) fn release_memory(&mut self, keep: usize) {
-        self.tail.trim(keep, self.needed_from());
-        let written = self.positions.written().cursor;
-        if keep == 0 && (!self.appending || self.waits_for_memory) && written == self.tail.end() {
-            self.tail.shrink();
+    /// Counts the chunks that may now be evicted as cached.
+    pub(super) fn cache_written(&mut self, size: &Rc<CacheSize>) {
+        let end = self.tail.evictable_end(self.needed_from());
+        self.tail
+            .cache_up_to(end, size, self.positions.written().group);
+    }
+
+    /// If nothing is dirty, counts all but the partial last block as cached.
+    pub(super) fn cache_idle_tail(&mut self, size: &Rc<CacheSize>) {
+        let written = self.positions.written();
+        if (!self.appending || self.waits_for_memory)
+            && written.cursor == self.tail.end()
+            && let Some(end) = self.tail.compact()
+        {
+            self.tail.cache_up_to(end, size, written.group);
         }
     }
 

@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use corelog_protocol::{Durability, Offset};
 
+use crate::partition::TailHint;
 use crate::segments::Segment;
 
 /// A log's state as recorded by the journal up to one group.
@@ -17,6 +18,8 @@ pub(crate) struct JournalPosition {
     /// The journal holds the bytes below `cursor` and the offsets below `end_offset`.
     pub(super) cursor: u64,
     pub(super) end_offset: Offset,
+    /// Where the tail has `cursor`.
+    pub(crate) hint: TailHint,
     /// The active segment at this position.
     pub(super) segment: Rc<Segment>,
     pub(super) log_start: Offset,

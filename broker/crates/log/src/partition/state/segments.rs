@@ -50,6 +50,7 @@ impl LogState {
             return None;
         }
         self.transactions.drop_txn_index(base);
+        self.tail.evict_segments_below(next);
         self.segments.remove(&base)
     }
 
@@ -80,7 +81,8 @@ impl LogState {
         let end = end.expect("the active segment follows a closed one");
         self.gaps.allow_within_segments(end);
         self.include_in_checkpoint();
-        let cached = &mut self.tail.batches;
-        cached.drain(..cached.partition_point(|batch| batch.base_offset < end));
+        self.tail.evict_segments_below(end);
+        self.tail
+            .forget_batches_while(|batch| batch.base_offset < end);
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
-use corelog_runtime::AppendBuffer;
+use corelog_runtime::{AppendBuffer, BLOCK};
 
 use super::LogState;
 use crate::canary::{Canary, is_planted};
@@ -24,7 +24,8 @@ pub(crate) struct TruncationPoint {
 
 pub(crate) enum TruncationLocation {
     /// In the tail. The earlier bytes stay in memory, because the segment may not have them yet.
-    InMemory { cursor: u64 },
+    /// `begun` is the new partial last block, in case the cache evicts it meanwhile.
+    InMemory { cursor: u64, begun: Vec<u8> },
     /// In the segment file, which holds all earlier bytes. `begun` is the new partial last block.
     InFile { begun: Vec<u8> },
 }
@@ -43,12 +44,14 @@ impl LogState {
         let tail = &self.tail;
         let batch = tail.batch_from(to)?;
         let (segment, position) = tail.place_of(batch)?;
+        let begun = tail.slices(batch.start - position % BLOCK as u64, batch.start);
         Some(TruncationPoint {
             segment: Rc::clone(segment),
             position,
             next_offset: batch.base_offset.min(to),
             place: TruncationLocation::InMemory {
                 cursor: batch.start,
+                begun: begun.flat_map(|bytes| bytes.to_vec()).collect(),
             },
         })
     }
@@ -71,11 +74,13 @@ impl LogState {
         self.transactions
             .truncate_to(point.next_offset, base, point.segment.path(), aborted);
         match &point.place {
-            TruncationLocation::InMemory { cursor } => {
+            TruncationLocation::InMemory { cursor, .. }
+                if self.tail.chunk_at(*cursor).is_some() =>
+            {
                 self.tail.truncate_to(*cursor, buffer);
                 self.backed_up_from = self.backed_up_from.min(*cursor);
             }
-            TruncationLocation::InFile { begun } => {
+            TruncationLocation::InMemory { begun, .. } | TruncationLocation::InFile { begun } => {
                 let block = point.position - begun.len() as u64;
                 let chunk = Chunk::new(buffer, point.segment.clone(), block, self.tail.end());
                 self.tail.reset(chunk, begun);
@@ -112,7 +117,8 @@ impl LogState {
         let (end, active) = (self.log_end(), Rc::clone(self.active()));
         self.high_watermark = self.high_watermark.min(end);
         self.transactions.truncate_to(end, end, active.path(), &[]);
-        self.tail.batches.clear();
+        self.tail.evict_all();
+        self.tail.forget_batches_while(|_| true);
         self.truncate_epochs_from(end);
         self.truncations += 1;
         self.revision += 1;

@@ -93,7 +93,7 @@ impl LogState {
     /// The next bytes below the cursor `until` that the segments do not hold.
     pub(crate) fn next_write(&self, mode: WriteOutMode, until: u64) -> NextWrite {
         let mut next: Option<Write> = None;
-        for chunk in &self.tail.chunks {
+        for chunk in self.tail.uncached() {
             let written = usize::try_from(until.saturating_sub(chunk.start)).unwrap_or(usize::MAX);
             let mut end = chunk.len().min(written);
             let is_final = chunk.segment.is_sealed() && end == chunk.len();
@@ -159,8 +159,7 @@ impl LogState {
     /// has the only durable copy.
     pub(crate) fn partial_block_to_save(&self) -> Option<BufferSlice> {
         let end = self.backed_up_from;
-        let mut chunks = self.tail.chunks.iter();
-        let chunk = chunks.find(|chunk| chunk.start < end && end <= chunk.end())?;
+        let chunk = &self.tail.chunks[self.tail.chunk_at(end.checked_sub(1)?)?];
         let length = usize::try_from(end - chunk.start).expect("inside a chunk");
         let begun = length % BLOCK;
         (begun > 0).then(|| chunk.slice(length - begun, length))

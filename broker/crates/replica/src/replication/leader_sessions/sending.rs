@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log::ReadBatches;
+use corelog_log::{ReadBatches, ReadCursor};
 use corelog_protocol::Offset;
 use corelog_runtime::{Instant, Task, spawn};
 use corelog_types::ApiError;
@@ -24,6 +24,7 @@ const MAX_READS: usize = 2;
 pub(super) struct Sending {
     /// The next offset to send.
     next: Offset,
+    cursor: ReadCursor,
     /// The high watermark and urgent fields of the last replica batch sent.
     last_sent: Option<(Offset, UrgentFields)>,
     /// There are no batches between `next` and this offset: the log ends in a gap.
@@ -40,6 +41,7 @@ impl Sending {
     pub(super) fn new(next: Offset) -> Self {
         Self {
             next,
+            cursor: ReadCursor::default(),
             last_sent: None,
             gap_end: next,
             is_queued: false,
@@ -179,13 +181,16 @@ impl LeaderSessions {
         };
         let wanted_priority =
             self.leading
-                .priority_for(led, follower, priority, from, feed.has_caught_up);
+                .priority_for(led, follower, &self.opening, from, feed.has_caught_up);
         if wanted_priority != priority {
             return self.end_with(number, LeaderMessage::Move(wanted_priority));
         }
         let batches = match priority {
             _ if !sending.lacks_batches(led) => Some(ReadBatches::default()),
-            Priority::InSync => led.partition.read_in_memory(from, REPLICA_BATCH_BYTES),
+            Priority::InSync => {
+                led.partition
+                    .read_in_memory(from, REPLICA_BATCH_BYTES, &mut sending.cursor)
+            }
             Priority::CatchUp | Priority::Throttled => None,
         };
         match batches {

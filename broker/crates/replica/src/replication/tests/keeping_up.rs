@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{Acks, Durability, IsolationLevel, OffsetQuery};
-use corelog_runtime::sim::World;
+use corelog_runtime::sim::{NetworkFaults, World};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{now, sleep};
 use futures_util::future::join_all;
@@ -171,4 +171,40 @@ fn records_that_the_next_leader_lacks_are_truncated() {
         assert_equal(&second, &first).await;
         assert_eq!(first.shard.metrics.truncated_records.get(), 3);
     });
+}
+
+/// Produces 24 MB while the follower reads nothing, and returns what the leader sends meanwhile.
+fn sent_to_a_paused_follower(round_trip: Duration) -> u64 {
+    World::run(1, async |world| {
+        world.set_weather(NetworkFaults {
+            window: 1 << 40,
+            ..NetworkFaults::FAIR
+        });
+        let (leader, follower) = start(&world, 1, &[]).await;
+        world.delay(&leader.machine, &follower.machine, round_trip);
+        leader.assign(Roles::FIRST).await;
+        follower.assign(Roles::FIRST).await;
+        leader.produce(0, Acks::All, 1, 10).await;
+        follower.machine.pause();
+        leader.produce(0, Acks::Leader, 48, 500_000).await;
+        let sent = leader.shard.metrics.replication_sent_bytes.get();
+        follower.machine.resume();
+        until("all is committed", || leader.high_watermark(0) == 49).await;
+        assert_eq!(
+            leader.shard.log.stats().read_bytes,
+            0,
+            "bytes from the disk"
+        );
+        sent
+    })
+}
+
+#[test]
+fn an_in_sync_follower_that_is_out_of_credit_is_fed_from_memory() {
+    assert!(sent_to_a_paused_follower(Duration::from_millis(2)) < 10 << 20);
+}
+
+#[test]
+fn credit_grows_with_the_round_trip() {
+    assert!(sent_to_a_paused_follower(Duration::from_millis(30)) > 20 << 20);
 }

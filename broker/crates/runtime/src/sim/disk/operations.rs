@@ -249,6 +249,7 @@ impl SimulatedFile {
         self.disk
             .operate(Operation::Read, &self.path, move |state| {
                 state.counters.reads += 1;
+                state.bytes_read += len as u64;
                 let file = &state.inode(inode).current;
                 Ok(heap::metered(reader, || file.read(position, len)))
             })
