@@ -50,8 +50,13 @@ fn image_of_brokers(ids: &[i32]) -> MetadataImage {
 
 /// Runs a command, checks that its records apply, and returns the next image.
 fn run(image: &MetadataImage, command: &Command) -> (MetadataImage, Outcome) {
-    let mut ids = StdRng::seed_from_u64(image.offset as u64);
-    let mut new_id = || TopicId::from_bytes(ids.random());
+    // Ids ascend, so that topics are visited in the order of their creation.
+    let mut drawn = (image.offset as u128) << 32;
+    let mut random = StdRng::seed_from_u64(image.offset as u64);
+    let mut new_id = || {
+        drawn += 1;
+        TopicId::from_bytes(((drawn << 32) | u128::from(random.random::<u32>())).to_be_bytes())
+    };
     let decision = decide(&rules(), image, &[], command, &mut new_id);
     let next = image.apply(&decision.records).unwrap();
     (next, decision.outcome)
