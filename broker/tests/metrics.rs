@@ -132,8 +132,8 @@ fn what_a_waiting_fetch_saw_is_counted_when_it_is_sent() {
         partitions: partitions.into(),
     };
     reader.send(&request, &[]);
-    // Both partitions were looked at, and then waited for.
-    until(|| broker.metrics().total("corelog_fetch_requests_total") >= 4.0);
+    // Both partitions were read.
+    until(|| broker.metrics().total("corelog_fetch_requests_total") >= 2.0);
     produce(&mut writer, topic_id, 1, &["b"]);
     assert!(reader.receive().is_some());
     let metrics = broker.metrics();

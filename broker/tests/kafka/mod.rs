@@ -6,6 +6,7 @@ mod bad_input;
 mod client;
 mod cluster;
 mod connection_limits;
+mod consumer;
 mod groups;
 mod large_produces;
 mod many_shards;
@@ -13,6 +14,7 @@ mod nodes;
 mod offsets;
 mod produce_and_fetch;
 mod sessions;
+mod sharded_fetches;
 mod transactions;
 
 pub(crate) use client::KafkaClient;

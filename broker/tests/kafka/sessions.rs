@@ -143,3 +143,35 @@ fn an_idle_partition_is_read_after_a_produce_or_a_seek_unless_forgotten() {
     producer.produce(-1, "a", &batch);
     assert_eq!(fetch(&mut client, session, 6, &[("b", 1)], &["a"]), nothing);
 }
+
+#[test]
+fn a_sessionless_fetch_or_one_by_topic_ids_leaves_the_session_intact() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
+    let mut client = KafkaClient::connect(broker.kafka());
+    for topic in ["a", "b"] {
+        client.topic(topic);
+    }
+    let (_, session, _) = fetch(&mut client, 0, 0, &[("a", 0)], &[]);
+    assert_eq!(
+        fetch(&mut client, 0, -1, &[("b", 0)], &[]),
+        (0, 0, vec![("b".to_owned(), 0)])
+    );
+    let by_ids = FetchRequest {
+        session_id: session,
+        session_epoch: 1,
+        ..Default::default()
+    };
+    let body = client.ask(KafkaApi::Fetch, 13, &by_ids);
+    let error = FetchResponse::decode(&body, 13).unwrap().error_code;
+    assert_eq!(error, ErrorCode::FetchSessionTopicIdError.code());
+    let batch = batch_of(["value"]);
+    client.produce(-1, "a", &batch);
+    // Records are returned until the client moves on.
+    for epoch in [1, 2] {
+        assert_eq!(
+            fetch(&mut client, session, epoch, &[], &[]),
+            (0, session, vec![("a".to_owned(), batch.len())])
+        );
+    }
+}

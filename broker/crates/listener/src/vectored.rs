@@ -1,8 +1,9 @@
 //! Vectored socket writes of bounded size.
 
 use std::io::{self, IoSlice};
+use std::time::Duration;
 
-use corelog_runtime::WriteHalf;
+use corelog_runtime::{WriteHalf, timeout};
 
 use super::flow::FlowControl;
 
@@ -11,6 +12,9 @@ use super::flow::FlowControl;
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 /// Linux takes at most this many slices in one call: `UIO_MAXIOV`, readv(2).
 pub(super) const MAX_SLICES: usize = 1024;
+
+/// How often a blocked write checks whether the peer reads.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Writes the slices in order. The send timeout restarts for each batch.
 ///
@@ -22,6 +26,7 @@ pub(super) async fn send_slices(
     slices: &mut [IoSlice<'_>],
 ) -> io::Result<()> {
     let mut rest = slices;
+    let mut queued = None;
     while !rest.is_empty() {
         let mut bytes = 0;
         let count = rest
@@ -36,11 +41,30 @@ pub(super) async fn send_slices(
         let (mut now, later) = rest.split_at_mut(count);
         flow.record_sending(true);
         while !now.is_empty() {
-            let sent = socket.write_vectored(now).await?;
-            flow.record_progress();
-            IoSlice::advance_slices(&mut now, sent);
+            match timeout(PROGRESS_INTERVAL, socket.write_vectored(now)).await {
+                Ok(sent) => {
+                    IoSlice::advance_slices(&mut now, sent?);
+                    flow.record_progress();
+                    queued = None;
+                }
+                Err(_) => check_progress(flow, socket, &mut queued),
+            }
         }
         rest = later;
     }
-    socket.flush().await
+    loop {
+        match timeout(PROGRESS_INTERVAL, socket.flush()).await {
+            Ok(flushed) => return flushed,
+            Err(_) => check_progress(flow, socket, &mut queued),
+        }
+    }
+}
+
+/// Linux reports a socket as writable only once a third of its buffer is free, which takes a slow
+/// reader seconds. The length of the send queue shows that it reads meanwhile.
+fn check_progress(flow: &FlowControl, socket: &WriteHalf, queued: &mut Option<usize>) {
+    let before = std::mem::replace(queued, socket.unacknowledged_bytes());
+    if before.is_some() && before != *queued {
+        flow.record_progress();
+    }
 }

@@ -19,7 +19,7 @@ use super::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails}
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::{FetchMemory, LogStats, Resources, TaskTracker, failure_marker};
 use super::segments::Segments;
-use super::{Generation, LogError, LogFailure, LogOptions, MemoryWait};
+use super::{Generation, LogError, LogFailure, LogOptions};
 
 /// How often a replica's removal checks whether its checkpoint is blocked on a full disk.
 const DISK_FULL_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -329,15 +329,11 @@ impl ShardLog {
         self.fetch_memory()
     }
 
-    /// Acquires memory for a copy of fetched bytes. Returns `None` if the logs have stopped or the
-    /// reader does not wait; then only its fetch permit bounds the copy.
+    /// Charges a copy of fetched bytes to the pool. If that is full, only its fetch permit bounds
+    /// the copy.
     #[doc(hidden)]
-    pub async fn charge(&self, bytes: usize, memory_wait: MemoryWait) -> Option<Charge> {
-        let memory = &self.resources().memory;
-        match memory_wait {
-            MemoryWait::Awaited => memory.charge_read(bytes).await,
-            MemoryWait::IfFree => memory.try_charge_read(bytes),
-        }
+    pub fn charge_copy(&self, bytes: usize) -> Option<Charge> {
+        self.resources().memory.try_charge_read(bytes)
     }
 
     /// Lets the cache take up to `max_bytes` beyond the pool's budget. `spare` measures how much

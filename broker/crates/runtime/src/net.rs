@@ -434,6 +434,12 @@ impl WriteHalf {
         self.0.transport.shutdown()
     }
 
+    /// The bytes in the kernel's send queue; `None` if unknown.
+    #[doc(hidden)]
+    pub fn unacknowledged_bytes(&self) -> Option<usize> {
+        self.0.transport.unacknowledged_bytes()
+    }
+
     /// Sends FIN. The read half stays usable.
     pub fn shutdown_write(&self) -> io::Result<()> {
         if let Some(tls) = self.0.tls() {

@@ -9,13 +9,10 @@ use std::rc::Rc;
 
 use corelog_metadata::{BrokerRegistration, shard_of};
 use corelog_protocol::{BrokerId, RouteHint};
-use corelog_replica::partition::{FetchCommand, FetchOutcome, FetchWaiter, Partition, ReadFrom};
-use corelog_runtime::{Instant, now};
+use corelog_replica::partition::FetchOutcome;
 use corelog_types::TopicPartition;
 
-use super::replicas::PartitionSlot;
 use super::router::Router;
-use super::serve::fetch_local;
 
 /// Longer rack ids are ignored, which bounds the memory that a connection retains.
 const RACK_BYTES_MAX: usize = 1024;
@@ -31,7 +28,8 @@ pub struct Reader {
 }
 
 /// The follower that should serve a consumer.
-enum PreferredReplica {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PreferredReplica {
     ThisBroker,
     Other(RouteHint),
 }
@@ -73,100 +71,14 @@ impl Reader {
 }
 
 impl Router {
-    /// Like [`Router::fetch`], but may return a preferred read replica instead of records.
-    pub async fn fetch_for(&self, reader: Option<&Reader>, command: FetchCommand) -> FetchOutcome {
-        match reader.and_then(|reader| self.near(reader, command.topic_partition)) {
-            None => self.fetch(command).await,
-            // Boxed, so that this path does not enlarge every fetch's future.
-            Some(near) => Box::pin(self.fetch_preferred(near, command)).await,
-        }
-    }
-
-    /// What [`Router::fetch_for`] returns without waiting, if a replica on this shard serves the
-    /// consumer and has neither records nor an error for it.
-    pub fn fetch_if_caught_up(
-        &self,
-        reader: Option<&Reader>,
-        command: &FetchCommand,
-        now: Instant,
-    ) -> Option<FetchOutcome> {
-        let (partition, source) = self.local_read_replica(reader, command.topic_partition)?;
-        partition.fetch_if_caught_up(source, command, now)
-    }
-
-    /// Like [`Router::fetch_if_caught_up`], but starts waiting for records without reading them.
-    pub fn wait_if_caught_up(
-        &self,
-        reader: Option<&Reader>,
-        command: &FetchCommand,
-        now: Instant,
-    ) -> Option<FetchWaiter> {
-        let (partition, source) = self.local_read_replica(reader, command.topic_partition)?;
-        partition.wait_if_caught_up(source, command, now)
-    }
-
-    /// This shard's replica, if it serves the consumer and a fetch session may treat it as idle.
-    pub fn replica_if_idle(
-        &self,
-        reader: Option<&Reader>,
-        command: &FetchCommand,
-        now: Instant,
-    ) -> Option<Rc<Partition>> {
-        let (partition, source) = self.local_read_replica(reader, command.topic_partition)?;
-        (source == ReadFrom::Leader && partition.is_idle(command, now)).then_some(partition)
-    }
-
     /// The broker that the consumer should fetch from next, if `outcome` redirects it.
     pub fn preferred_read_replica(&self, outcome: &FetchOutcome) -> Option<BrokerId> {
         let hint = outcome.hint.filter(|_| outcome.result.is_ok())?;
         (hint.broker != self.broker_id()).then_some(hint.broker)
     }
 
-    /// This shard's replica, unless the consumer has a preferred read replica elsewhere.
-    fn local_read_replica(
-        &self,
-        reader: Option<&Reader>,
-        id: TopicPartition,
-    ) -> Option<(Rc<Partition>, ReadFrom)> {
-        let PartitionSlot::Open(partition) = self.shard.replicas.get(id)? else {
-            return None;
-        };
-        match reader.and_then(|reader| self.near(reader, id)) {
-            None => Some((partition, ReadFrom::Leader)),
-            Some(PreferredReplica::ThisBroker) => Some((partition, ReadFrom::AnyReplica)),
-            Some(PreferredReplica::Other(_)) => None,
-        }
-    }
-
-    async fn fetch_preferred(&self, near: PreferredReplica, command: FetchCommand) -> FetchOutcome {
-        let id = command.topic_partition;
-        let owner = shard_of(id.topic_id, id.partition, self.shards());
-        match near {
-            PreferredReplica::ThisBroker if owner != self.shard_id() => {
-                self.fetch_from_shard(ReadFrom::AnyReplica, command, owner)
-                    .await
-            }
-            PreferredReplica::ThisBroker => {
-                fetch_local(&self.shard, ReadFrom::AnyReplica, command).await
-            }
-            PreferredReplica::Other(replica) => {
-                let probe = FetchCommand {
-                    max_bytes: 0,
-                    min_bytes: 0,
-                    deadline: now(),
-                    ..command
-                };
-                let mut outcome = self.fetch(probe).await;
-                if (outcome.result.as_ref()).is_ok_and(|it| it.diverging_epoch.is_none()) {
-                    outcome.hint = Some(replica);
-                }
-                outcome
-            }
-        }
-    }
-
     /// Selects a follower in the consumer's rack. `None` means an ordinary fetch from the leader.
-    fn near(&self, reader: &Reader, id: TopicPartition) -> Option<PreferredReplica> {
+    pub(super) fn near(&self, reader: &Reader, id: TopicPartition) -> Option<PreferredReplica> {
         let (image, me) = (self.image(), self.broker_id());
         let state = image.topic_by_id(id.topic_id)?.partition(id.partition)?;
         let leader = state.leader?;

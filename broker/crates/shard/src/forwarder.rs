@@ -82,6 +82,10 @@ impl Forwarder {
         self.closed.set(true);
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.get()
+    }
+
     /// Sends queued requests, in order, while slots are free.
     fn dispatch(self: &Rc<Self>) {
         if self.is_draining.get() {

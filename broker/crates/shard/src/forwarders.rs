@@ -1,4 +1,4 @@
-//! A shard's forwarders: five to each shard, so that one kind of request cannot starve another,
+//! A shard's forwarders: four to each shard, so that one kind of request cannot starve another,
 //! and one to the metadata thread.
 
 use std::rc::Rc;
@@ -11,15 +11,10 @@ use super::forwarder::Forwarder;
 use super::mesh::metadata_mesh_index;
 use super::message::ShardMessage;
 
-/// Capacity of a fetch forwarder relative to a request forwarder. It is larger because most fetches
-/// are long-polling.
-const FETCHES_PER_REQUEST: usize = 4;
-
 pub(super) struct Forwarders {
     request: Vec<Rc<Forwarder>>,
     group: Vec<Rc<Forwarder>>,
     query: Vec<Rc<Forwarder>>,
-    fetch: Vec<Rc<Forwarder>>,
     unbounded: Vec<Rc<Forwarder>>,
     metadata: Rc<Forwarder>,
 }
@@ -43,7 +38,6 @@ impl Forwarders {
             request: per_shard(mesh_messages),
             group: per_shard(mesh_messages),
             query: per_shard(mesh_messages),
-            fetch: per_shard(mesh_messages * FETCHES_PER_REQUEST),
             unbounded: per_shard(usize::MAX),
             metadata: forwarder(metadata_mesh_index(shards), mesh_messages),
         }
@@ -63,13 +57,9 @@ impl Forwarders {
         &self.query[usize::from(to.get())]
     }
 
-    pub(super) fn fetch(&self, to: ShardId) -> &Rc<Forwarder> {
-        &self.fetch[usize::from(to.get())]
-    }
-
     /// Unbounded: JoinGroup and SyncGroup requests wait for each other, so a limit could deadlock a
     /// rebalance. Each connection has at most one such request. Also carries transaction commands
-    /// and markers, which produces wait for.
+    /// and markers, which produces wait for, and the reads of fetch sessions.
     pub(super) fn unbounded(&self, to: ShardId) -> &Rc<Forwarder> {
         &self.unbounded[usize::from(to.get())]
     }
@@ -80,7 +70,7 @@ impl Forwarders {
 
     /// Called last, when the shard must spawn no more tasks.
     pub(super) fn close(&self) {
-        let bounded = self.request.iter().chain(&self.query).chain(&self.fetch);
+        let bounded = self.request.iter().chain(&self.query);
         for forwarder in bounded.chain(&self.group).chain(&self.unbounded) {
             forwarder.close();
         }

@@ -23,6 +23,7 @@ mod coordinator_log;
 mod coordinators;
 mod corrupt_copies;
 mod deferred_opens;
+mod fetch;
 mod follower_fetch;
 mod forwarder;
 #[cfg(test)]
@@ -72,6 +73,7 @@ pub mod testing;
 mod transactions;
 
 pub use connection_limit::{ConnectionLimit, ConnectionPermit};
+pub use fetch::{FetchParams, FetchSession};
 pub use follower_fetch::Reader;
 pub use groups::OffsetsTopicOptions;
 pub use health::ShardHealth;
@@ -158,6 +160,7 @@ impl Shard {
         spawn(serve::serve(Rc::clone(&self.0), stops)).detach();
         spawn(transactions::serve_verifications(self.router())).detach();
         spawn(leader_transfers::run_leader_transfers(Rc::clone(&self.0))).detach();
+        spawn(fetch::report_expired_leases(Rc::clone(&self.0))).detach();
         stop_requests
     }
 

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use corelog_coordinator::{group, transaction};
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command;
 use corelog_protocol::TopicId;
 use corelog_replica::partition::{
-    DeleteRecordsCommand, FetchCommand, Fetched, ListOffsetsCommand, ListedOffset, Outcome,
-    PartitionSize, ProduceCommand, Produced, ProducerDescription, ReadFrom,
+    DeleteRecordsCommand, ListOffsetsCommand, ListedOffset, PartitionSize, ProduceCommand,
+    Produced, ProducerDescription,
 };
 use corelog_runtime::{AcceptedSocket, Instant, remote};
 use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
@@ -20,14 +20,11 @@ use corelog_types::{
 };
 
 use super::connection_limit::ConnectionPermit;
+use super::fetch::ForwardedRead;
 use super::partition_requests::{DeleteRecords, Describe, DescribeProducers, ListOffsets};
 use super::replica_logs::ReplicaLogs;
 use super::split_request::ForwardedPart;
 use super::transactions::{MarkerFencingToken, TransactionListing};
-
-/// The response to a forwarded fetch. The data is copied, because log buffers never leave their
-/// shard.
-pub(crate) type CopiedFetchOutcome = Outcome<Fetched<Bytes>>;
 
 #[derive(Debug)]
 pub enum ShardMessage {
@@ -35,11 +32,7 @@ pub enum ShardMessage {
         part: ForwardedPart<ProduceCommand, Produced>,
         txn_producer: Option<TransactionalProducer>,
     },
-    Fetch {
-        source: ReadFrom,
-        command: FetchCommand,
-        reply: remote::ReplySender<CopiedFetchOutcome>,
-    },
+    Fetch(Box<ForwardedRead>),
     ListOffsets(ListOffsets, ForwardedPart<ListOffsetsCommand, ListedOffset>),
     DeleteRecords(DeleteRecords, ForwardedPart<DeleteRecordsCommand, ()>),
     Describe(Describe, ForwardedPart<TopicPartition, PartitionSize>),

@@ -3,23 +3,19 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_log::{AppendReservation, FetchMemory, FetchPermit, MemoryWait, wait_for_memory};
+use corelog_log::{AppendReservation, FetchMemory};
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command;
 use corelog_metadata::{MetadataImage, shard_of};
 use corelog_protocol::RouteHint;
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
-use corelog_replica::partition::{
-    CopiedData, FetchCommand, FetchOutcome, Fetched, FetchedData, Leader, Outcome, Partition,
-    ReadFrom, not_leader,
-};
-use corelog_runtime::{FreeSpace, now};
+use corelog_replica::partition::{Leader, Outcome, Partition, ReadFrom, not_leader};
+use corelog_runtime::FreeSpace;
 use corelog_telemetry::metrics::{ShardMetrics, ShardSnapshot};
 use corelog_types::{ApiError, TopicPartition};
 
 use super::forwarder::{Forwarded, Forwarder};
-use super::message::{CopiedFetchOutcome, ListenerKind, MigratedConnection, ShardMessage};
-use super::pending_produce::with_route_hint;
+use super::message::{ListenerKind, MigratedConnection, ShardMessage};
 use super::replicas::PartitionSlot;
 use super::state::ShardState;
 
@@ -103,87 +99,6 @@ impl Router {
             PartitionSlot::Open(partition) => partition.reservation(length),
             PartitionSlot::Offline(_) => None,
         }
-    }
-
-    /// Reads from a partition, waiting until the deadline for `min_bytes`. Dropping the future
-    /// ends the wait.
-    pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
-        match self.find(command.topic_partition) {
-            PartitionLocation::Local(partition) => {
-                partition.fetch_from(ReadFrom::Leader, command).await
-            }
-            PartitionLocation::OtherShard(owner) => {
-                // Boxed, so that this path does not enlarge every fetch's future.
-                Box::pin(self.fetch_from_shard(ReadFrom::Leader, command, owner)).await
-            }
-            PartitionLocation::NotLeader(leader) => not_leader_outcome(leader),
-            PartitionLocation::Unavailable(rejection) => Outcome::rejected(rejection, None),
-        }
-    }
-
-    /// Fetches from another shard. The copy is charged to this shard's fetch memory. If that is
-    /// exhausted, the copy is dropped and fetched again once there is capacity, or the fetch returns
-    /// no records after its deadline.
-    pub(super) async fn fetch_from_shard(
-        &self,
-        source: ReadFrom,
-        mut command: FetchCommand,
-        owner: ShardId,
-    ) -> FetchOutcome {
-        let log = self.shard.storage.log();
-        let mut fetch_permit = FetchPermit::default();
-        loop {
-            let outcome = self.fetch_copy(source, command.clone(), owner).await;
-            let bytes = outcome.result.as_ref().map_or(0, |it| it.data.len());
-            if let Some(fetch_permit) = log.fetch_memory().try_resize_permit(fetch_permit, bytes) {
-                let charge = match bytes {
-                    0 => None,
-                    // Without a charge, the permit still bounds the copy.
-                    bytes => {
-                        wait_for_memory(Some(command.deadline), log.charge(bytes, command.room))
-                            .await
-                            .flatten()
-                    }
-                };
-                let counted =
-                    |bytes| FetchedData::Forwarded(CopiedData::new(bytes, fetch_permit, charge));
-                return outcome.map(|fetched| fetched.map(counted));
-            }
-            let empty = outcome.map(|_| Fetched::default());
-            if command.room == MemoryWait::IfFree {
-                return empty;
-            }
-            match wait_for_memory(
-                Some(command.deadline),
-                log.fetch_memory().acquire_bytes(bytes),
-            )
-            .await
-            {
-                Some(acquired) => fetch_permit = acquired,
-                None => return empty,
-            }
-            // The data is already there. Never wait for records while holding a fetch permit.
-            command.deadline = now();
-        }
-    }
-
-    async fn fetch_copy(
-        &self,
-        source: ReadFrom,
-        command: FetchCommand,
-        owner: ShardId,
-    ) -> CopiedFetchOutcome {
-        // Fetches long-poll, so they have their own forwarder and cannot starve produces of slots.
-        let forwarder = self.shard.mesh.forwarders().fetch(owner);
-        forwarder.wait_for_capacity().await;
-        let response = self
-            .forward(forwarder, |reply| ShardMessage::Fetch {
-                source,
-                command,
-                reply,
-            })
-            .await;
-        with_route_hint(response, self.hint(owner))
     }
 
     pub(super) fn find_replica(&self, source: ReadFrom, id: TopicPartition) -> PartitionLocation {

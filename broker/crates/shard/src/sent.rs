@@ -41,7 +41,7 @@ impl ForwardedFetches {
 
 impl Router {
     /// Counts `data`, fetched from offset `from`, as sent to a client.
-    pub fn count_sent(&self, id: TopicPartition, from: Offset, data: &FetchedData) {
+    pub(super) fn count_sent(&self, id: TopicPartition, from: Offset, data: &FetchedData) {
         let Some(next_offset) = next_offset(data) else {
             return;
         };

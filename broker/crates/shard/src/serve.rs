@@ -3,24 +3,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
 use corelog_protocol::ErrorCode;
-use corelog_replica::partition::{
-    FetchCommand, FetchOutcome, FetchedData, Outcome, Partition, ReadFrom,
-};
+use corelog_replica::partition::Partition;
 use corelog_runtime::{queue, spawn};
 use corelog_types::{ApiError, TopicPartition};
 
-use super::message::{CopiedFetchOutcome, ShardMessage, StopPhase, StopReply};
+use super::message::{ShardMessage, StopPhase, StopReply};
 use super::partition_requests::serve_part;
 use super::produce_routing::serve_produce;
 use super::replicas::PartitionSlot;
 use super::started_task::spawn_started;
 use super::state::ShardState;
-
-/// Size limit of a forwarded fetch, because the copy is allocated outside both shards' buffer
-/// pools. A consumer that wants more should follow the routing hint.
-const MAX_COPIED_FETCH_BYTES: usize = 1 << 20;
 
 /// A shutdown phase to execute, and the channel for reporting its completion.
 pub struct StopRequest {
@@ -37,15 +30,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             ShardMessage::Produce { part, txn_producer } => {
                 serve_produce(&shard, part, txn_producer.as_ref())
             }
-            ShardMessage::Fetch {
-                source,
-                command,
-                reply,
-            } => {
-                let shard = Rc::clone(&shard);
-                spawn(async move { drop(reply.send(fetch_copy(&shard, source, command).await)) })
-                    .detach();
-            }
+            ShardMessage::Fetch(read) => super::fetch::serve_forwarded(&shard, *read),
             ShardMessage::ListOffsets(request, part) => serve_part(&shard, request, part),
             ShardMessage::DeleteRecords(request, part) => serve_part(&shard, request, part),
             ShardMessage::Describe(request, part) => serve_part(&shard, request, part),
@@ -176,49 +161,4 @@ pub(super) fn local_partition(
             "the partition is being opened or closed",
         )),
     }
-}
-
-async fn fetch_copy(
-    shard: &ShardState,
-    source: ReadFrom,
-    mut command: FetchCommand,
-) -> CopiedFetchOutcome {
-    command.max_bytes = command.max_bytes.min(MAX_COPIED_FETCH_BYTES);
-    let outcome = fetch_local(shard, source, command).await;
-    outcome.map(|fetched| fetched.map(|data| copy(&data)))
-}
-
-/// Fetches from a local replica. A follower that hits corruption stops following and redirects the
-/// consumer; otherwise the leader would keep choosing it as the preferred read replica. A leader's
-/// partition reports corruption itself.
-pub(super) async fn fetch_local(
-    shard: &ShardState,
-    source: ReadFrom,
-    command: FetchCommand,
-) -> FetchOutcome {
-    let id = command.topic_partition;
-    let partition = match local_partition(shard, id) {
-        Ok(partition) => partition,
-        Err(rejection) => return Outcome::rejected(rejection, None),
-    };
-    let outcome = partition.fetch_from(source, command).await;
-    match &outcome.result {
-        Err(damage)
-            if damage.code == ErrorCode::CorruptMessage
-                && partition.epoch_if_leader().is_none() =>
-        {
-            shard.peers.replication().give_up(id, &damage.message);
-            let text = "this replica is corrupt: fetch from the leader";
-            Outcome::rejected(ApiError::new(ErrorCode::NotLeaderOrFollower, text), None)
-        }
-        _ => outcome,
-    }
-}
-
-fn copy(data: &FetchedData) -> Bytes {
-    let mut copied = BytesMut::with_capacity(data.len());
-    for slice in data.slices() {
-        copied.extend_from_slice(slice);
-    }
-    copied.freeze()
 }

@@ -16,6 +16,7 @@ use corelog_runtime::{BufferPool, MeshPort};
 use corelog_telemetry::metrics::ShardMetrics;
 
 use super::coordinators::ShardCoordinators;
+use super::fetch::FetchSessions;
 use super::groups::{GroupCoordinators, OffsetsTopicOptions};
 use super::housekeeping::Housekeeping;
 use super::mesh::ShardMesh;
@@ -31,6 +32,7 @@ pub(crate) struct ShardState {
     ownership: ShardOwnership,
     pub(super) mesh: ShardMesh,
     pub(super) replicas: Replicas,
+    pub(super) fetch_sessions: FetchSessions,
     pub(super) coordinators: ShardCoordinators,
     pub(super) metadata: MetadataCache,
     pub(super) storage: ShardStorage,
@@ -77,6 +79,7 @@ impl ShardState {
                 parts.mesh_messages,
             ),
             replicas: Replicas::new(parts.mailbox_capacity),
+            fetch_sessions: FetchSessions::new(parts.log.fetch_memory().limit()),
             coordinators: ShardCoordinators::new(
                 GroupCoordinators::new(parts.coordinators, parts.offsets_topic),
                 TransactionCoordinators::new(parts.transactions),

@@ -15,7 +15,7 @@ mod context;
 mod deadlines;
 mod features;
 mod fetch;
-mod fetch_idle;
+mod fetch_partitions;
 mod fetch_session;
 mod framing;
 mod groups;

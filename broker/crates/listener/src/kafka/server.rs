@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use corelog_config::BrokerConfig;
 use corelog_protocol::ShardId;
-use corelog_runtime::{AcceptedSocket, Listener, Semaphore, Task};
+use corelog_runtime::{AcceptedSocket, Listener, Task};
 use corelog_shard::{ConnectionLimit, ConnectionPermit, ListenerKind, MigratedConnection, Router};
 use futures_util::future::LocalBoxFuture;
 
@@ -24,8 +24,6 @@ pub(super) struct Shared {
     pub(super) nodes: Arc<Nodes>,
     /// The last fetch session's id.
     pub(super) last_session: Cell<i32>,
-    /// A permit for each idle partition of the fetch sessions.
-    pub(super) idle_partitions: Semaphore,
 }
 
 /// A handle to one shard's Kafka listener. Cheap to clone.
@@ -48,7 +46,6 @@ impl KafkaListener {
         let shared = Shared {
             nodes,
             last_session: Cell::new(0),
-            idle_partitions: super::fetch_idle::permits(router.fetch_memory().limit()),
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [

@@ -18,7 +18,7 @@ use corelog_protocol::ShardId;
 use corelog_protocol::native::ApiKey;
 use corelog_protocol::native::messages::GoodbyePush;
 use corelog_runtime::{AcceptedSocket, Connection as Socket, Instant, WriteHalf};
-use corelog_shard::{ConnectionPermit, ListenerKind, MigratedConnection, Reader};
+use corelog_shard::{ConnectionPermit, FetchSession, ListenerKind, MigratedConnection, Reader};
 
 use super::authenticate;
 use super::framing::{Frame, NativeFraming};
@@ -57,6 +57,8 @@ pub(super) struct Connection {
     pub(super) outbox: Outbox,
     pub(super) produce_order: RefCell<ReplyOrder<Outgoing>>,
     pub(super) fetch_order: RefCell<ReplyOrder<Outgoing>>,
+    /// The partitions of the last answered fetch, since the next one is mostly the same.
+    pub(super) last_fetch: Cell<Option<Box<FetchSession>>>,
     pub(super) subscriptions: Subscriptions,
 }
 
@@ -81,6 +83,7 @@ impl ProtocolConnection for Connection {
             outbox: Outbox::new(server.router.fetch_memory().limit()),
             produce_order: RefCell::default(),
             fetch_order: RefCell::default(),
+            last_fetch: Cell::default(),
             subscriptions: Subscriptions::default(),
             server,
         })

@@ -1,4 +1,4 @@
-//! Fetch. See [`partition_reads`](crate::partition_reads).
+//! Fetch. See [`FetchSession`], whose slots are the positions in the request.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -9,7 +9,7 @@ use corelog_protocol::native::messages::{
 };
 use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_security::Operation;
-use corelog_shard::Router;
+use corelog_shard::{FetchParams, FetchSession, Router};
 use corelog_types::{ApiError, TopicPartition};
 
 use super::connection::Connection;
@@ -19,7 +19,7 @@ use super::reply_order::TouchedPartitions;
 use super::request::{Order, Response, decode};
 use super::throttling;
 use crate::access::{Access, Traffic};
-use crate::partition_reads::{FetchParams, PartitionReads, data_length, topic_partition};
+use crate::fetch_limits::{self, POLL_DELAY, is_oversized};
 
 pub(super) fn start(
     connection: &Rc<Connection>,
@@ -29,7 +29,8 @@ pub(super) fn start(
     let Connection { server, access, .. } = &**connection;
     let partitions = TouchedPartitions::new(fetch.partitions.iter().map(topic_partition));
     let denied = remove_denied(access, &mut fetch.partitions);
-    let fetch_params = FetchParams {
+    let params = FetchParams {
+        isolation: fetch.isolation,
         min_bytes: fetch.min_bytes as usize,
         max_bytes: (fetch.max_bytes as usize).min(access.max_fetch_bytes()),
         max_wait: match denied.is_empty() {
@@ -38,16 +39,8 @@ pub(super) fn start(
         },
         only_first_exceeds: false,
     };
-    let router = server.router.clone();
-    let reads = PartitionReads::new(
-        router,
-        connection.reader().cloned(),
-        fetch.partitions,
-        fetch.isolation,
-        fetch_params,
-        &server.options,
-    );
-    request.in_flight.add_reply_bytes(reads.max_bytes());
+    let mut params = fetch_limits::limit(params, &server.router, &server.options);
+    request.in_flight.add_reply_bytes(params.max_bytes);
     let response_sequence = connection.fetch_order.borrow_mut().admit(partitions);
     let read_guard = connection.flow.read_in_flight();
     let connection = Rc::clone(connection);
@@ -56,8 +49,13 @@ pub(super) fn start(
         if let Some(throttle) = access.throttle(Traffic::Fetch) {
             Box::pin(throttling::delay(&connection, throttle)).await;
         }
-        let mut outcomes = reads.outcomes().await;
-        for (partition, outcome) in reads.partitions().iter().zip(&mut outcomes) {
+        let mut session = session_for(&connection, &fetch.partitions);
+        let is_kept = session.try_reserve(session.slots(), 0);
+        let poll_delay = (!is_kept).then(|| std::mem::take(&mut params.max_wait).min(POLL_DELAY));
+        let changed = session.fetch(params).await;
+        let mut outcomes = all_outcomes(&session, changed);
+        connection.last_fetch.set(is_kept.then_some(session));
+        for (partition, outcome) in fetch.partitions.iter().zip(&mut outcomes) {
             if let Err(denial) = access.recheck_read(partition.topic_id) {
                 *outcome = FetchOutcome::rejected(denial, None);
             }
@@ -66,14 +64,48 @@ pub(super) fn start(
         for it in &denied {
             server.record_error(it.denial.code);
         }
-        access.charge(Traffic::Fetch, || outcomes.iter().map(data_length).sum());
+        let reply = reply(&server.router, &fetch.partitions, outcomes, denied);
+        let bytes = || reply.payload().iter().map(FetchedData::len).sum();
+        access.charge(Traffic::Fetch, bytes);
+        if let Some(delay) = poll_delay.filter(|_| bytes() == 0) {
+            Box::pin(corelog_runtime::sleep(delay)).await;
+        }
         drop(read_guard);
-        Response::Ordered(
-            Order::Fetch,
-            response_sequence,
-            reply(&server.router, reads.partitions(), outcomes, denied),
-        )
+        Response::Ordered(Order::Fetch, response_sequence, reply)
     })
+}
+
+fn session_for(connection: &Connection, partitions: &[FetchPartition]) -> Box<FetchSession> {
+    let last = connection.last_fetch.take();
+    let mut session = last
+        .filter(|it| !is_oversized(it.slots(), partitions.len()))
+        .unwrap_or_else(|| Box::new(FetchSession::new(&connection.server.router)));
+    session.set_reader(connection.reader());
+    for (slot, position) in partitions.iter().enumerate() {
+        session.set(slot, *position);
+        session.move_to_back(slot);
+    }
+    for slot in partitions.len()..session.slots() {
+        session.remove(slot);
+    }
+    session
+}
+
+/// One outcome for each partition, in order.
+fn all_outcomes(session: &FetchSession, changed: Vec<(usize, FetchOutcome)>) -> Vec<FetchOutcome> {
+    let mut changed = changed.into_iter().peekable();
+    let outcome = |slot| match changed.next_if(|it| it.0 == slot) {
+        Some((_, outcome)) => Some(outcome),
+        None => session.unchanged(slot),
+    };
+    (0..session.slots()).map_while(outcome).collect()
+}
+
+pub(super) fn topic_partition(partition: &FetchPartition) -> TopicPartition {
+    TopicPartition {
+        topic_id: partition.topic_id,
+        partition: partition.partition,
+    }
 }
 
 /// A partition that the client may not read.

@@ -29,7 +29,7 @@ use corelog_types::ApiError;
 use crate::flow::InFlight;
 
 /// Subscriptions pause when this many push bytes are queued, or fewer as set by [`PUSH_SHARE`].
-/// However much credit a slow consumer grants, it pins only this much memory plus one push per
+/// However much credit a slow consumer grants, it pins only this much memory and as much again per
 /// subscription.
 const MAX_WAITING_PUSH_BYTES: usize = 4 * 1024 * 1024;
 /// A connection may queue the shard's fetch memory divided by this, so that a few stalled consumers

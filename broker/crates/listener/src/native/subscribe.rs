@@ -1,6 +1,6 @@
 //! Subscribe, SubscribeCredit and Unsubscribe: pushes record batches as they become readable.
 //!
-//! Each subscription is a task that keeps one long-polling fetch per partition and pushes the
+//! Each subscription is a task that long-polls a [`FetchSession`] and pushes the
 //! results. Two limits apply:
 //! - credit, in payload bytes, granted by the client and consumed by pushes. Only a single batch
 //!   may overdraw it, because batches cannot be split;
@@ -15,42 +15,35 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log::MemoryWait;
 use corelog_protocol::native::ApiKey;
 use corelog_protocol::native::messages::{
     FetchPartition, FetchResponse, SubscribeCreditRequest, SubscribeRequest, SubscribeResponse,
     UnsubscribeRequest, UnsubscribeResponse,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel};
-use corelog_replica::partition::{FetchCommand, FetchOutcome, batch_end};
-use corelog_runtime::{Instant, Notify, Task};
+use corelog_replica::partition::{FetchOutcome, batch_end};
+use corelog_runtime::{Notify, Task};
 use corelog_security::Operation;
-use corelog_shard::{Reader, Router};
+use corelog_shard::{FetchParams, FetchSession};
 use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::ApiError;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 
 use super::connection::Connection;
-use super::fetch::partition_response;
+use super::fetch::{partition_response, topic_partition};
 use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
 use super::request::{Response, decode};
-use crate::access::{Access, Traffic};
-use crate::flow::FlowControl;
-use crate::partition_reads::topic_partition;
+use crate::access::Traffic;
 use crate::server::ProtocolConnection;
 
-/// Partitions that all subscriptions of one connection may have. Each holds a waiting fetch.
+/// Partitions that all subscriptions of one connection may have.
 const MAX_PARTITIONS: usize = 16 * 1024;
-/// How long a fetch waits for records before it is reissued.
+/// How long a fetch waits for records before it is reissued, and how often rights to silent
+/// partitions are checked.
 const FETCH_WAIT: Duration = Duration::from_secs(30);
 /// Shorter for a consumer that may be on a follower, which it must leave if that drops out of the
 /// ISR.
 const FOLLOWER_FETCH_WAIT: Duration = Duration::from_secs(3);
-/// The delay before reissuing a fetch that returned early and empty, because its partition is at
-/// the limit of waiting fetches.
-const FETCH_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The subscriptions of one connection, by the correlation id of their Subscribe.
 #[derive(Default)]
@@ -160,11 +153,8 @@ pub(super) fn subscribe(
     let partitions = subscribe.partitions.len();
     let pusher = Pusher {
         id,
-        router: connection.server.router.clone(),
-        access: Rc::clone(&connection.access),
-        flow: Rc::clone(&connection.flow),
-        partitions,
-        reader: connection.reader().cloned(),
+        session: FetchSession::new(&connection.server.router),
+        connection: Rc::clone(connection),
         credit: Rc::clone(&credit),
         max_push_bytes: (subscribe.max_push_bytes as usize)
             .min(options.max_fetch_bytes)
@@ -172,7 +162,7 @@ pub(super) fn subscribe(
         isolation: subscribe.isolation,
     };
     // The task runs later, so the response precedes the first push.
-    let task = corelog_runtime::spawn(pusher.run(Rc::clone(connection), subscribe.partitions));
+    let task = corelog_runtime::spawn(pusher.run(subscribe.partitions));
     let metrics = Rc::clone(connection.server.router.metrics());
     metrics.subscriptions.increment();
     by_id.insert(
@@ -217,138 +207,114 @@ pub(super) fn unsubscribe(
 
 struct Pusher {
     id: u32,
-    router: Router,
-    access: Rc<Access>,
-    flow: Rc<FlowControl>,
-    partitions: usize,
-    reader: Option<Reader>,
+    connection: Rc<Connection>,
+    session: FetchSession,
     credit: Rc<Credit>,
     max_push_bytes: usize,
     isolation: IsolationLevel,
 }
 
-/// The result of one partition's fetch.
-struct Arrival {
-    partition: FetchPartition,
-    /// The fetch's size limit.
-    max_bytes: usize,
-    outcome: FetchOutcome,
-}
-
 impl Pusher {
-    async fn run(self, connection: Rc<Connection>, partitions: Vec<FetchPartition>) {
-        let mut fetches: FuturesUnordered<_> =
-            partitions.into_iter().map(|it| self.next(it)).collect();
-        while let Some(arrival) = fetches.next().await {
-            if let Some(partition) = self.push(&connection, arrival).await {
-                fetches.push(self.next(partition));
-            }
+    async fn run(mut self, partitions: Vec<FetchPartition>) {
+        let connection = Rc::clone(&self.connection);
+        let Connection {
+            access,
+            outbox,
+            flow,
+            ..
+        } = &*connection;
+        self.session.set_reader(connection.reader());
+        let max_push_bytes = u32::try_from(self.max_push_bytes).unwrap_or(u32::MAX);
+        for (slot, mut position) in partitions.into_iter().enumerate() {
+            position.max_bytes = position.max_bytes.clamp(1, max_push_bytes);
+            self.session.set(slot, position);
         }
-    }
-
-    /// Waits for credit and then for records.
-    async fn next(&self, partition: FetchPartition) -> Arrival {
-        loop {
-            if let Some(throttle) = self.access.throttle(Traffic::Fetch) {
-                Box::pin(self.access.wait_out(throttle, &self.flow)).await;
+        let mut next_check = corelog_runtime::now();
+        while !self.session.is_empty() && !flow.is_closing() {
+            if let Some(throttle) = access.throttle(Traffic::Fetch) {
+                Box::pin(access.wait_out(throttle, flow)).await;
             }
-            let max_bytes = self
-                .credit
-                .some()
-                .await
-                .min(self.max_push_bytes)
-                .min(self.access.max_fetch_bytes().div_ceil(self.partitions))
-                .min(partition.max_bytes.max(1) as usize);
-            let deadline = corelog_runtime::now()
-                + self
-                    .reader
-                    .as_ref()
-                    .map_or(FETCH_WAIT, |_| FOLLOWER_FETCH_WAIT);
-            let outcome = self.fetch(&partition, max_bytes, deadline).await;
-            let is_empty = match &outcome.result {
-                Ok(fetched) => fetched.data.is_empty() && fetched.diverging_epoch.is_none(),
-                Err(_) => false,
+            outbox.wait_for_push_capacity().await;
+            let credit = self.credit.some().await;
+            let now = corelog_runtime::now();
+            if now >= next_check {
+                next_check = now + FETCH_WAIT;
+                self.remove_denied();
+            }
+            let params = FetchParams {
+                isolation: self.isolation,
+                min_bytes: 1,
+                max_bytes: credit
+                    .min(outbox.push_limit())
+                    .min(access.max_fetch_bytes()),
+                max_wait: connection
+                    .reader()
+                    .map_or(FETCH_WAIT, |_| FOLLOWER_FETCH_WAIT),
+                only_first_exceeds: true,
             };
-            if !is_empty || self.router.preferred_read_replica(&outcome).is_some() {
-                return Arrival {
-                    partition,
-                    max_bytes,
-                    outcome,
-                };
-            }
-            if corelog_runtime::now() < deadline {
-                corelog_runtime::sleep(FETCH_BACKOFF).await;
+            for (slot, outcome) in self.session.fetch(params).await {
+                if self.has_news(&outcome) {
+                    self.push(slot, outcome);
+                }
             }
         }
     }
 
-    async fn fetch(
-        &self,
-        partition: &FetchPartition,
-        max_bytes: usize,
-        deadline: Instant,
-    ) -> FetchOutcome {
-        if let Err(denial) = self
-            .access
-            .check_topic_id(Operation::Read, partition.topic_id)
-        {
-            return FetchOutcome::rejected(denial, None);
+    fn remove_denied(&mut self) {
+        for slot in 0..self.session.slots() {
+            if let Some(position) = self.session.position(slot)
+                && let Err(denial) = self
+                    .connection
+                    .access
+                    .check_topic_id(Operation::Read, position.topic_id)
+            {
+                self.push(slot, FetchOutcome::rejected(denial, None));
+            }
         }
-        let command = FetchCommand {
-            topic_partition: topic_partition(partition),
-            leader_epoch: partition.leader_epoch,
-            last_fetched_epoch: partition.last_fetched_epoch,
-            fetch_offset: partition.fetch_offset,
-            max_bytes,
-            may_exceed: true,
-            min_bytes: 1,
-            deadline,
-            isolation: self.isolation,
-            room: MemoryWait::Awaited,
+    }
+
+    /// Offsets alone are not pushed.
+    fn has_news(&self, outcome: &FetchOutcome) -> bool {
+        let router = &self.connection.server.router;
+        let Ok(fetched) = &outcome.result else {
+            return true;
         };
-        self.router.fetch_for(self.reader.as_ref(), command).await
+        !fetched.data.is_empty()
+            || fetched.diverging_epoch.is_some()
+            || router.preferred_read_replica(outcome).is_some()
     }
 
-    /// Pushes a fetch result. Returns the partition's next position if it stays subscribed.
-    async fn push(&self, connection: &Connection, arrival: Arrival) -> Option<FetchPartition> {
-        let Arrival {
-            mut partition,
-            max_bytes,
-            mut outcome,
-        } = arrival;
-        connection.outbox.wait_for_push_capacity().await;
+    /// Pushes an outcome. Records advance the partition, and anything else removes it.
+    fn push(&mut self, slot: usize, mut outcome: FetchOutcome) {
+        let connection = &self.connection;
         if let Err(close) = connection.authenticator.admit_request() {
-            connection.close(close);
-            return None;
+            return connection.close(close);
         }
+        let mut position = self.session.position(slot).expect("it is subscribed");
         if outcome.result.is_ok()
-            && let Err(denial) = self.access.recheck_read(partition.topic_id)
+            && let Err(denial) = connection
+                .access
+                .check_topic_id(Operation::Read, position.topic_id)
         {
             outcome = FetchOutcome::rejected(denial, None);
         }
-        let (mut continues, mut bytes) = (false, 0);
-        if let Ok(fetched) = &outcome.result
-            && let Some(end) = batch_end(&fetched.data)
-        {
-            bytes = fetched.data.len();
-            // Other partitions used up the credit meanwhile. Refetch with what is left, so that
-            // only a single batch can overdraw.
-            let left = self.credit.left();
-            if left < bytes && left < max_bytes {
-                return Some(partition);
+        let (response, data) = partition_response(
+            &connection.server.router,
+            topic_partition(&position),
+            outcome,
+        );
+        match batch_end(&data) {
+            Some(end) => {
+                position.fetch_offset = end.next_offset;
+                // With the client's initial epoch, reading past that epoch's end would look like
+                // divergence.
+                position.last_fetched_epoch = end.leader_epoch;
+                self.session.set(slot, position);
             }
-            let (id, from) = (topic_partition(&partition), partition.fetch_offset);
-            self.router.count_sent(id, from, &fetched.data);
-            partition.fetch_offset = end.next_offset;
-            // With the client's initial epoch, reading past that epoch's end would look like
-            // divergence.
-            partition.last_fetched_epoch = end.leader_epoch;
-            continues = true;
+            None => self.session.remove(slot),
         }
-        self.credit.take(bytes);
-        self.access.charge(Traffic::Fetch, || bytes);
-        let (response, data) =
-            partition_response(&self.router, topic_partition(&partition), outcome);
+        self.credit.take(data.len());
+        connection.access.charge(Traffic::Fetch, || data.len());
         let push = FetchResponse {
             partitions: vec![response],
         };
@@ -360,6 +326,5 @@ impl Pusher {
         connection.record_held(&push);
         connection.outbox.push(push);
         connection.flow.sender.wake();
-        continues.then_some(partition)
     }
 }

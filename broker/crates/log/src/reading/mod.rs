@@ -130,6 +130,12 @@ impl ReadBatches {
         self.slices.iter().map(LogSlice::held_bytes).sum()
     }
 
+    /// Releases the log's buffers for a copy, and a permit of its size.
+    #[doc(hidden)]
+    pub fn into_copy(mut self) -> (Bytes, FetchPermit) {
+        (self.to_bytes(), self.fetch_permit.split_off(self.bytes))
+    }
+
     /// Copies the batches into one buffer, which can be sent to another shard.
     pub fn to_bytes(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(self.bytes);

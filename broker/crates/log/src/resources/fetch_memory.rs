@@ -12,6 +12,12 @@ use std::rc::Rc;
 
 use corelog_runtime::{Permit, Semaphore};
 
+/// A response may take the free fetch memory divided by this. Responses thus shrink as slow readers
+/// hold more, and some memory stays free for the others.
+const RESPONSE_SHARE: usize = 4;
+/// They shrink no further than this.
+const MIN_RESPONSE_BYTES: usize = 64 << 10;
+
 /// A shard's fetch memory limit. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct FetchMemory {
@@ -28,6 +34,13 @@ impl FetchPermit {
     /// The size of the permit.
     pub fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, Permit::permits)
+    }
+
+    /// Moves up to `bytes` into a new permit.
+    #[doc(hidden)]
+    pub fn split_off(&mut self, bytes: usize) -> FetchPermit {
+        let bytes = bytes.min(self.bytes());
+        FetchPermit(self.0.as_mut().map(|permit| permit.split_off(bytes)))
     }
 }
 
@@ -50,6 +63,18 @@ impl FetchMemory {
         self.limit - self.free.available()
     }
 
+    /// The size limit of a response while all memory is free. A single batch may be larger.
+    #[doc(hidden)]
+    pub fn max_response_bytes(&self) -> usize {
+        self.limit / RESPONSE_SHARE
+    }
+
+    /// The size limit of a response now.
+    #[doc(hidden)]
+    pub fn response_bytes(&self) -> usize {
+        (self.free.available() / RESPONSE_SHARE).max(MIN_RESPONSE_BYTES)
+    }
+
     /// Whether any reader is waiting for a permit.
     pub fn is_awaited(&self) -> bool {
         self.free.has_line()
@@ -62,7 +87,8 @@ impl FetchMemory {
     }
 
     /// Like [`FetchMemory::acquire_bytes`], but does not wait.
-    pub(crate) fn try_acquire_bytes(&self, bytes: usize) -> Option<FetchPermit> {
+    #[doc(hidden)]
+    pub fn try_acquire_bytes(&self, bytes: usize) -> Option<FetchPermit> {
         let permit = self.free.try_acquire(bytes.min(self.limit))?;
         Some(FetchPermit(Some(permit)))
     }

@@ -37,8 +37,7 @@ struct Entry {
 
 /// Subscribes a change queue to a partition until it is dropped.
 pub(crate) struct ChangeSubscription {
-    /// Weak, so that a silent consumer's session does not keep a deleted log open.
-    pub(super) inner: Weak<PartitionInner>,
+    inner: Weak<PartitionInner>,
     list: Rc<ChangeQueue>,
     entry: Rc<Entry>,
 }
@@ -101,15 +100,10 @@ impl ChangeQueue {
             if self.is_notified.replace(false) || alarm.poll_until(context, deadline).is_ready() {
                 return Poll::Ready(());
             }
-            self.register(context.waker());
+            self.waker.set(Some(context.waker().clone()));
             Poll::Pending
         })
         .await;
-    }
-
-    /// Sets the task to wake at the next change.
-    pub(super) fn register(&self, waker: &Waker) {
-        self.waker.set(Some(waker.clone()));
     }
 
     fn enter(&self, entry: &Rc<Entry>) {

@@ -126,7 +126,7 @@ impl LeaderLease {
 }
 
 /// Whether the voters alone give a lease to every leader on the shard that has offered no transfer.
-pub(super) fn quorum_gives_lease(confirmations: &QuorumConfirmations, now: Instant) -> bool {
+pub fn quorum_gives_lease(confirmations: &QuorumConfirmations, now: Instant) -> bool {
     let is_valid = |at: Instant| confirmations.gives_lease(at) && now < at + LEASE_DURATION;
     confirmations.confirmed_at().is_some_and(is_valid)
 }
@@ -213,11 +213,6 @@ impl Partition {
 impl PartitionInner {
     /// On a follower, only the voters can confirm that its role is current.
     pub(super) fn lease_state(&self) -> LeaseState {
-        self.lease_state_at(now)
-    }
-
-    /// Calls `now` only if the partition needs a lease.
-    pub(super) fn lease_state_at(&self, now: impl FnOnce() -> Instant) -> LeaseState {
         match &mut *self.leader_lease.borrow_mut() {
             Some(leader_lease) if !is_planted(Canary::LeaseNeverExpires) => {
                 leader_lease.lease_state(self.replica.borrow().isr_tracker(), now())

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `appending`, `log_validator`, `producers` | Produce: validation and deduplication |
 //! | `verification`, `transactions` | transaction verification |
-//! | `reading`, `caught_up`, `idle_partitions`, `delayed_fetch` | Fetch and ListOffsets |
+//! | `reading`, `fetch_handle` | Fetch and ListOffsets |
 //! | `roles` | transitions between leader and follower |
 //! | `leader_replication`, `in_sync` | serving followers; the ISR |
 //! | `following`, `follower` | truncation and appends on a follower |
@@ -28,13 +28,11 @@ mod assignment;
 mod batch_end;
 mod batches;
 pub mod canary;
-mod caught_up;
 mod change_notifier;
-mod delayed_fetch;
 mod delete_records;
+mod fetch_handle;
 mod follower;
 mod following;
-mod idle_partitions;
 mod in_sync;
 mod leader_epochs;
 mod leader_lease;
@@ -68,15 +66,14 @@ pub use assignment::{Assignment, Leader};
 pub(crate) use batch_end::batch_end_of;
 pub use batch_end::{batch_end, next_offset};
 pub use batches::Batches;
-pub use caught_up::FetchWaiter;
 pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
+pub use fetch_handle::{FetchHandle, FetchListener, ListenerState, PartitionChange};
 pub(crate) use following::{FollowerResponse, ReceivePermits};
-pub use idle_partitions::IdlePartitions;
-pub use leader_lease::{LeadershipOrigin, LeaseInputs};
+pub use leader_lease::{LeadershipOrigin, LeaseInputs, quorum_gives_lease};
 pub use leader_transfer::{TransferGuard, TransferOffer};
 pub(crate) use lease_probes::{LeaseProbes, SharedLeaseProbes};
 pub use mailbox::Origin;
-pub use reading::{ReadFrom, has_more};
+pub use reading::{PartitionRead, ReadFrom};
 pub(crate) use replication::UrgentFields;
 #[doc(hidden)]
 pub use replication::{
@@ -110,6 +107,7 @@ use corelog_telemetry::metrics::{Counter, PartitionStats, Sent, ShardMetrics};
 use corelog_types::{ApiError, Marker};
 
 use change_notifier::ChangeNotifier;
+use fetch_handle::FetchListeners;
 use leader_epochs::LeaderEpochs;
 use leader_lease::LeaderLease;
 use mailbox::{Mailbox, QueuedProduce};
@@ -119,8 +117,8 @@ use transactions::VerificationStates;
 
 use crate::observer::{self, ObservedEvent};
 
-type PartitionReplica = Replica<ProduceReply, oneshot::Sender<()>>;
-type PartitionCompletions = Completions<ProduceReply, oneshot::Sender<()>>;
+type PartitionReplica = Replica<ProduceReply>;
+type PartitionCompletions = Completions<ProduceReply>;
 
 /// How often a read or an append that waits for the disk or for memory checks whether its request
 /// should end.
@@ -153,6 +151,7 @@ struct PartitionInner {
     produce_pauses: Cell<u8>,
     /// Notified when the log, an offset or the role changes.
     change_notifier: ChangeNotifier,
+    fetch_listeners: FetchListeners,
     waker: TaskWaker,
     /// New requests are rejected; the task ends once the accepted ones have completed.
     closing: Cell<bool>,
@@ -224,6 +223,7 @@ impl Partition {
             is_writing: Cell::new(false),
             epoch_start_pending: Cell::new(false),
             change_notifier: ChangeNotifier::default(),
+            fetch_listeners: FetchListeners::default(),
             leader_lease: RefCell::default(),
             produce_pauses: Cell::new(0),
             waker: TaskWaker::default(),
@@ -479,7 +479,8 @@ impl PartitionInner {
         send_completions(&mut completions);
     }
 
-    fn advance_with(&self, completions: &mut PartitionCompletions) {
+    /// Returns whether it woke a fetch.
+    fn advance_with(&self, completions: &mut PartitionCompletions) -> bool {
         let mut replica = self.replica.borrow_mut();
         let marks = log_offsets(&self.log, replica.durability());
         if replica.waits_for_followers() {
@@ -498,6 +499,8 @@ impl PartitionInner {
         if let Some(failure) = self.shard_log.failure() {
             replica.reject_waiting_produces(&reject_failed(&failure), completions);
         }
+        drop(replica);
+        self.report_to_fetch_listeners()
     }
 
     fn reject_all_requests(&self, rejection: ApiError) {
@@ -519,18 +522,11 @@ impl PartitionInner {
         }
         self.verifications.borrow_mut().clear();
         self.change_notifier.notify_waiters();
-    }
-}
-
-fn wake_readers(completions: &mut PartitionCompletions) {
-    for wake in completions.fetches.drain(..) {
-        // The fetch may have been cancelled.
-        let _ = wake.send(());
+        self.report_to_fetch_listeners();
     }
 }
 
 fn send_completions(completions: &mut PartitionCompletions) {
-    wake_readers(completions);
     for (reply, outcome) in completions.produces.drain(..) {
         reply.send(outcome);
     }

@@ -1,6 +1,7 @@
 //! Fetch and ListOffsets. Both bypass the mailbox: they get their upper bound from the replica and
 //! read the log directly.
 
+use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
@@ -16,9 +17,9 @@ use super::leader_lease::LeaseState;
 use super::replica::{ReadDecision, ReadRequest, RoleGeneration};
 use super::request::{
     FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand, ListOffsetsOutcome,
-    ListedOffset, OffsetSpec, Outcome,
+    ListedOffset, OffsetSpec, Outcome, PartitionOffsets,
 };
-use super::{Partition, PartitionInner, SLOW_IO_INTERVAL, delayed_fetch, next_offset};
+use super::{Partition, PartitionInner, SLOW_IO_INTERVAL};
 
 /// Minimum interval between a partition's logged read errors, since consumers retry without
 /// backoff.
@@ -31,94 +32,45 @@ pub enum ReadFrom {
     AnyReplica,
 }
 
+/// The result of a read that does not wait for records.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PartitionRead {
+    pub outcome: FetchOutcome,
+    /// An estimate of the readable bytes after those returned. 0 only if there are none.
+    pub unread_bytes: usize,
+}
+
+impl From<FetchOutcome> for PartitionRead {
+    fn from(outcome: FetchOutcome) -> Self {
+        Self {
+            outcome,
+            unread_bytes: 0,
+        }
+    }
+}
+
+/// What a valid fetch may read, and the offsets that its response reports.
+#[derive(Clone, Copy)]
+struct ReadRange {
+    from: Offset,
+    until: Offset,
+    offsets: PartitionOffsets,
+}
+
 impl Partition {
     /// Reads whole batches, waiting for `min_bytes` until the deadline.
     pub async fn fetch(&self, command: FetchCommand) -> FetchOutcome {
-        self.read_until_deadline(ReadFrom::Leader, command, None)
-            .await
-    }
-
-    /// A consumer's fetch. Unlike [`Partition::fetch`], it returns no records if it still waits for
-    /// memory after its deadline.
-    #[doc(hidden)]
-    pub fn fetch_from(
-        &self,
-        source: ReadFrom,
-        command: FetchCommand,
-    ) -> impl Future<Output = FetchOutcome> {
-        let memory_deadline = Some(command.deadline);
-        self.read_until_deadline(source, command, memory_deadline)
-    }
-
-    async fn read_until_deadline(
-        &self,
-        source: ReadFrom,
-        command: FetchCommand,
-        memory_deadline: Option<Instant>,
-    ) -> FetchOutcome {
         let inner = &self.inner;
         inner.metrics.fetch_requests.add(1);
-        let mut waited = false;
-        loop {
-            let (decision, marks) = {
-                let replica = inner.replica.borrow();
-                let request = ReadRequest {
-                    leader_epoch: command.leader_epoch,
-                    last_fetched_epoch: command.last_fetched_epoch,
-                    fetch_offset: command.fetch_offset,
-                    isolation: command.isolation,
-                };
-                let end_of = |epoch| inner.with_leader_epochs(|epochs| epochs.end_of(epoch));
-                let decision = match source {
-                    ReadFrom::Leader => replica.check_read(request, end_of),
-                    ReadFrom::AnyReplica => replica.check_follower_read(request, end_of),
-                };
-                (decision, replica.offsets())
-            };
-            let (until, more) = match inner.apply_lease(decision, command.fetch_offset) {
-                Err(rejection) => return inner.rejected(rejection),
-                Ok(ReadDecision::Diverged { epoch, end }) => {
-                    let fetched = Fetched {
-                        diverging_epoch: Some((epoch, end)),
-                        ..Fetched::default()
-                    };
-                    return Outcome::ok(fetched, marks);
-                }
-                Ok(ReadDecision::Read { until, more }) => (until, more),
-            };
-            let read = match inner.try_read(&command, until) {
-                Poll::Ready(read) => Ok((read, Vec::new())),
-                // Boxed, so that a disk read does not enlarge every fetch's future.
-                Poll::Pending => {
-                    Box::pin(inner.read_in_role(&command, until, memory_deadline)).await
-                }
-            };
-            let (read, aborted) = match read {
-                Ok(read) => read,
-                Err(rejection) => {
-                    inner.report_if_corrupt(&rejection);
-                    return inner.rejected(rejection);
-                }
-            };
-            // A fetch waits at most once. Whatever ended the wait, return what is available.
-            let bytes = read.as_ref().map_or(0, |read| read.bytes);
-            let data = read.map_or(FetchedData::Empty, FetchedData::Local);
-            let enough = bytes >= command.min_bytes.min(command.max_bytes);
-            if enough || waited || now() >= command.deadline || has_more(&data, until) {
-                return Outcome::ok(
-                    Fetched {
-                        data,
-                        diverging_epoch: None,
-                        aborted,
-                    },
-                    marks,
-                );
-            }
-            drop(data);
-            let missing = command.min_bytes.saturating_sub(bytes) as u64;
-            delayed_fetch::wait(inner, more.bytes(missing), command.deadline).await;
-            waited = true;
+        while now() < command.deadline
+            && let ControlFlow::Continue(range) = inner.check_fetch(ReadFrom::Leader, &command)
+            && inner.bytes_between(range.from, range.until)
+                < command.min_bytes.min(command.max_bytes)
+        {
+            let _ = timeout(command.deadline.duration_since(now()), self.changed()).await;
         }
+        inner.read(ReadFrom::Leader, &command, None).await.outcome
     }
 
     /// With [`ReadFrom::AnyReplica`] the result describes this replica's own log, as for Kafka's
@@ -263,7 +215,7 @@ impl PartitionInner {
         from: Offset,
     ) -> Result<ReadDecision, ApiError> {
         match decision {
-            Ok(ReadDecision::Read { until, .. })
+            Ok(ReadDecision::Read { until })
                 if until == from && self.lease_state() == LeaseState::Expired =>
             {
                 Err(self.lease_expired())
@@ -291,22 +243,126 @@ impl PartitionInner {
         })
     }
 
-    /// Serves a tailing consumer. `Pending` if the read may have to wait for the disk or for memory.
-    fn try_read(&self, command: &FetchCommand, until: Offset) -> Poll<Option<ReadBatches>> {
+    /// Validates a fetch. Breaks with its response if there is an error or divergence.
+    fn check_fetch(
+        &self,
+        source: ReadFrom,
+        command: &FetchCommand,
+    ) -> ControlFlow<FetchOutcome, ReadRange> {
         let from = command.fetch_offset;
-        if from == until || command.max_bytes == 0 {
-            return Poll::Ready(None);
+        let request = ReadRequest {
+            leader_epoch: command.leader_epoch,
+            last_fetched_epoch: command.last_fetched_epoch,
+            fetch_offset: from,
+            isolation: command.isolation,
+        };
+        let replica = self.replica.borrow();
+        let end_of = |epoch| self.with_leader_epochs(|epochs| epochs.end_of(epoch));
+        let decision = match source {
+            ReadFrom::Leader => replica.check_read(request, end_of),
+            ReadFrom::AnyReplica => replica.check_follower_read(request, end_of),
+        };
+        let offsets = replica.offsets();
+        match self.apply_lease(decision, from) {
+            Ok(ReadDecision::Read { until }) => ControlFlow::Continue(ReadRange {
+                from,
+                until,
+                offsets,
+            }),
+            Ok(ReadDecision::Diverged { epoch, end }) => {
+                let fetched = Fetched {
+                    diverging_epoch: Some((epoch, end)),
+                    ..Fetched::default()
+                };
+                ControlFlow::Break(Outcome::ok(fetched, offsets))
+            }
+            Err(rejection) => ControlFlow::Break(self.rejected(rejection)),
+        }
+    }
+
+    /// Serves a tailing consumer. `Pending` if the read may have to wait for the disk or for memory.
+    pub(super) fn try_read(
+        &self,
+        source: ReadFrom,
+        command: &FetchCommand,
+        cursor: &mut ReadCursor,
+    ) -> Poll<PartitionRead> {
+        let range = match self.check_fetch(source, command) {
+            ControlFlow::Continue(range) => range,
+            ControlFlow::Break(outcome) => return Poll::Ready(outcome.into()),
+        };
+        if range.from == range.until || command.max_bytes == 0 {
+            return Poll::Ready(self.read_result(range, None, Vec::new()));
         }
         match self.log.try_read(
             limits(command),
-            from,
-            until,
+            range.from,
+            range.until,
             command.isolation,
-            &mut ReadCursor::default(),
+            cursor,
         ) {
             None => Poll::Pending,
-            read => Poll::Ready(read),
+            read => Poll::Ready(self.read_result(range, read, Vec::new())),
         }
+    }
+
+    /// Reads what is there, from memory or from disk.
+    pub(super) async fn read(
+        &self,
+        source: ReadFrom,
+        command: &FetchCommand,
+        memory_deadline: Option<Instant>,
+    ) -> PartitionRead {
+        let range = match self.check_fetch(source, command) {
+            ControlFlow::Continue(range) => range,
+            ControlFlow::Break(outcome) => return outcome.into(),
+        };
+        if range.from == range.until || command.max_bytes == 0 {
+            return self.read_result(range, None, Vec::new());
+        }
+        match self
+            .read_in_role(command, range.until, memory_deadline)
+            .await
+        {
+            Ok((read, aborted)) => self.read_result(range, read, aborted),
+            Err(rejection) => {
+                self.report_if_corrupt(&rejection);
+                self.rejected(rejection).into()
+            }
+        }
+    }
+
+    fn read_result(
+        &self,
+        range: ReadRange,
+        read: Option<ReadBatches>,
+        aborted: Vec<AbortedTransaction>,
+    ) -> PartitionRead {
+        // A read that got no memory has no next offset.
+        let next_offset = read
+            .as_ref()
+            .map_or(range.from, |it| it.next_offset.max(range.from));
+        let fetched = Fetched {
+            data: read.map_or(FetchedData::Empty, FetchedData::Local),
+            diverging_epoch: None,
+            aborted,
+        };
+        PartitionRead {
+            outcome: Outcome::ok(fetched, range.offsets),
+            unread_bytes: self.bytes_between(next_offset, range.until),
+        }
+    }
+
+    /// The size of a range of offsets: exact within the tail, and 0 only for an empty range.
+    pub(super) fn bytes_between(&self, from: Offset, until: Offset) -> usize {
+        if from >= until {
+            return 0;
+        }
+        let bytes = self
+            .log
+            .bytes_from(from)
+            .saturating_sub(self.log.bytes_from(until));
+        usize::try_from(bytes).unwrap_or(usize::MAX).max(1)
     }
 
     /// Fails if the role changes, since the log may then have been truncated during the read.
@@ -317,7 +373,7 @@ impl PartitionInner {
         memory_deadline: Option<Instant>,
     ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), ApiError> {
         let role_generation = self.replica.borrow().role_generation();
-        let read = pin!(self.read(command, until, memory_deadline));
+        let read = pin!(self.read_log(command, until, memory_deadline));
         let read = self.unless_deposed(read).await.flatten();
         self.replica
             .borrow()
@@ -325,7 +381,7 @@ impl PartitionInner {
         read
     }
 
-    async fn read(
+    async fn read_log(
         &self,
         command: &FetchCommand,
         until: Offset,
@@ -378,12 +434,6 @@ fn limits(command: &FetchCommand) -> ReadLimits {
         max_bytes: command.max_bytes,
         may_exceed: command.may_exceed,
     }
-}
-
-/// Whether the data ends before `until` because the next batch did not fit. Waiting for `min_bytes`
-/// would then be pointless.
-pub fn has_more(data: &FetchedData, until: Offset) -> bool {
-    next_offset(data).is_some_and(|next| next < until)
 }
 
 #[warn(clippy::wildcard_enum_match_arm)]

@@ -103,6 +103,16 @@ pub struct PartitionOffsets {
     pub durability: Durability,
 }
 
+impl PartitionOffsets {
+    /// The end of what a consumer may read.
+    pub(crate) fn read_end(&self, isolation: IsolationLevel) -> Offset {
+        match isolation {
+            IsolationLevel::ReadUncommitted => self.high_watermark,
+            IsolationLevel::ReadCommitted => self.last_stable_offset,
+        }
+    }
+}
+
 /// The result of a request for one partition.
 #[derive(Clone, Debug)]
 pub struct Outcome<T> {

@@ -18,7 +18,7 @@ use super::following::run_follower_command;
 use super::mailbox::{Origin, QueuedFollowerCommand, QueuedProduce};
 use super::reply::ProduceReply;
 use super::request::Outcome;
-use super::{PartitionCompletions, PartitionInner, send_completions, wake_readers};
+use super::{PartitionCompletions, PartitionInner, send_completions};
 
 /// Bytes appended before yielding to the shard's other tasks.
 const YIELD_BYTES: usize = 1 << 20;
@@ -141,11 +141,10 @@ async fn complete_delayed_operations(inner: &PartitionInner) {
         match event {
             Event::LogChanged => {
                 failed = inner.shard_log.failure().is_some();
-                inner.advance_with(&mut completions);
-                if !completions.fetches.is_empty() && !completions.produces.is_empty() {
+                let has_woken_fetch = inner.advance_with(&mut completions);
+                if has_woken_fetch && !completions.produces.is_empty() {
                     // Send records to consumers before the acknowledgements. Fetches need one more
                     // task hop, hence the yield.
-                    wake_readers(&mut completions);
                     yield_to_ready_tasks().await;
                 }
                 send_completions(&mut completions);

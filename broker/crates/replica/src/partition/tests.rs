@@ -26,8 +26,7 @@ use corelog_types::TopicPartition;
 use super::mailbox::MAILBOX_BYTES;
 use super::{Assignment, FetchCommand, FetchOutcome, Partition, ProduceCommand};
 
-mod caught_up;
-mod idle_partitions;
+mod fetch_handles;
 mod replicated;
 mod retries;
 mod roles;
@@ -226,17 +225,6 @@ fn an_earlier_deadline_is_kept_beside_a_later_one() {
         assert!(early.await.result.unwrap().data.is_empty());
         assert!(now() - before < Duration::from_millis(110));
         drop(late);
-    });
-}
-
-#[test]
-fn a_fetch_that_goes_away_leaves_no_wait_behind() {
-    simulate("sync", |rig| async move {
-        for _ in 0..100 {
-            let wait = rig.partition.fetch(fetch(0, Duration::from_secs(60)));
-            assert!(timeout(Duration::from_millis(1), wait).await.is_err());
-        }
-        assert_eq!(rig.partition.inner.replica.borrow().waiting_fetches(), 0);
     });
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 
 use bytes::BufMut;
 use socket2::SockRef;
@@ -45,6 +45,16 @@ impl TcpStream {
             0 => Err(io::ErrorKind::WriteZero.into()),
             sent => Ok(sent),
         }
+    }
+
+    /// `SIOCOUTQ` of tcp(7), which has the number of `TIOCOUTQ`.
+    #[expect(unsafe_code, reason = "socket2 lacks this ioctl")]
+    pub(crate) fn unacknowledged_bytes(&self) -> Option<usize> {
+        let mut bytes: libc::c_int = 0;
+        // SAFETY: the descriptor is open, and the kernel writes one `int` to `bytes`.
+        let status =
+            unsafe { libc::ioctl(self.0.as_fd().as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+        usize::try_from(bytes).ok().filter(|_| status == 0)
     }
 
     pub(crate) fn with_socket<T>(&self, call: impl FnOnce(SockRef<'_>) -> T) -> T {

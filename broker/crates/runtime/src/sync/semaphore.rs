@@ -209,7 +209,8 @@ impl Permit {
     }
 
     /// Moves `permits` into a new `Permit`.
-    pub(crate) fn split_off(&mut self, permits: usize) -> Permit {
+    #[doc(hidden)]
+    pub fn split_off(&mut self, permits: usize) -> Permit {
         assert!(permits <= self.permits, "a permit cannot grow");
         self.permits -= permits;
         Permit {

@@ -341,7 +341,7 @@ fn a_follower_joins_only_when_it_has_flushed_what_was_appended_in_part() {
         ..Assignment::alone(EPOCH)
     };
     let config = ReplicaConfig::from(&TopicConfig::default());
-    let mut replica = Replica::<u32, u32>::new(&assignment, config, log(100), Offset::new(100));
+    let mut replica = Replica::<u32>::new(&assignment, config, log(100), Offset::new(100));
     replica.begin_epoch(log(100));
     let part = Produced {
         base_offset: Offset::new(100),

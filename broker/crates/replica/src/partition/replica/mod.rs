@@ -1,5 +1,5 @@
 //! The state machine of one replica: admission of appends and reads, the high watermark and last
-//! stable offset, and delayed produces and fetches.
+//! stable offset, and delayed produces.
 //!
 //! Synchronous and without I/O. The caller passes in the time, reports the log's offsets through
 //! [`Replica::advance`], and acts on the return values and [`Completions`].
@@ -14,13 +14,13 @@
 //!   Transactional data waits for `sync` on every topic.
 //! - No request stays pending across a role change.
 //!
-//! `P` and `F` are opaque handles for responding to a produce and waking a fetch.
+//! `P` is an opaque handle for responding to a produce.
 //!
 //! | file | contents |
 //! |---|---|
 //! | `role` | leader and follower roles, and transitions |
 //! | `purgatory`, `fsync_waiters` | append checks and pending produces |
-//! | `reads` | read and deletion checks, delayed fetches |
+//! | `reads` | read and deletion checks |
 //! | `start` | whether the log start offset survives a failover |
 //! | `ended` | transactions whose markers are not committed yet |
 
@@ -40,7 +40,7 @@ use corelog_runtime::Instant;
 use corelog_types::ApiError;
 
 pub(crate) use purgatory::{Appended, DuplicateProduce};
-pub(crate) use reads::{DelayedFetchId, FetchCondition, ReadDecision, ReadRequest};
+pub(crate) use reads::{ReadDecision, ReadRequest, ReadableState};
 pub(crate) use role::{RoleChange, RoleGeneration};
 
 use super::assignment::Assignment;
@@ -49,12 +49,11 @@ use super::request::{Outcome, PartitionOffsets, ProduceOutcome, Produced};
 use ended::EndedTransactions;
 use fsync_waiters::FsyncWaiters;
 use purgatory::{DelayedRetry, PendingAppend};
-use reads::DelayedFetch;
 use role::Role;
 
 /// One replica of a partition.
 #[derive(Debug)]
-pub(crate) struct Replica<P, F> {
+pub(crate) struct Replica<P> {
     leader_epoch: LeaderEpoch,
     role: Role,
     role_generation: RoleGeneration,
@@ -85,8 +84,6 @@ pub(crate) struct Replica<P, F> {
     last_transactional: Option<Produced>,
     /// Everything below is fsynced on the whole ISR.
     isr_flushed_end_offset: Offset,
-    fetches: Vec<DelayedFetch<F>>,
-    next_ticket: u64,
     /// A lower bound on the deadlines of pending requests. Completing a request does not update it,
     /// which avoids a scan; the next `expire` does.
     earliest_deadline: Option<Instant>,
@@ -116,24 +113,21 @@ pub(crate) struct LogOffsets {
     pub(crate) first_unstable_offset: Option<Offset>,
 }
 
-/// Produce responses to send and fetches to wake after a call into the replica.
+/// Produce responses to send after a call into the replica.
 #[derive(Debug)]
-pub(crate) struct Completions<P, F> {
+pub(crate) struct Completions<P> {
     pub(crate) produces: Vec<(P, ProduceOutcome)>,
-    /// Fetches to retry because data arrived, they timed out, or the partition closed.
-    pub(crate) fetches: Vec<F>,
 }
 
-impl<P, F> Default for Completions<P, F> {
+impl<P> Default for Completions<P> {
     fn default() -> Self {
         Self {
             produces: Vec::new(),
-            fetches: Vec::new(),
         }
     }
 }
 
-impl<P, F> Replica<P, F> {
+impl<P> Replica<P> {
     /// Creates the replica for a newly opened log and its checkpointed high watermark. A leader
     /// must then [begin its epoch](Replica::begin_epoch).
     pub(crate) fn new(
@@ -164,8 +158,6 @@ impl<P, F> Replica<P, F> {
             fsync_waiters: FsyncWaiters::default(),
             last_transactional: None,
             isr_flushed_end_offset: Offset::ZERO,
-            fetches: Vec::new(),
-            next_ticket: 0,
             earliest_deadline: None,
             closed: None,
         };
@@ -202,13 +194,12 @@ impl<P, F> Replica<P, F> {
     }
 
     /// Applies the log's current offsets, advances the high watermark, and completes the produces
-    /// and fetches that are now satisfied.
+    /// that are now satisfied.
     ///
     /// The high watermark is the lowest durable end offset of this replica, the ISR and any joining
     /// followers.
-    pub(crate) fn advance(&mut self, log: LogOffsets, completions: &mut Completions<P, F>) {
+    pub(crate) fn advance(&mut self, log: LogOffsets, completions: &mut Completions<P>) {
         assert!(log.durable_end_offset <= log.log_end_offset);
-        let epoch_start_offset = self.epoch_start();
         match self.knows_its_log_end() {
             true => self.log_start_offset = self.log_start_offset.max(log.log_start_offset),
             false => self.reset_offsets(log),
@@ -241,15 +232,6 @@ impl<P, F> Replica<P, F> {
             "the high watermark is at most the log end offset"
         );
         self.complete_produces(durable_end, completions);
-        // `readable_bytes` excludes records from earlier epochs, so exposing those wakes every
-        // fetch.
-        let (has_risen, leads) = (shown < self.high_watermark, self.leads());
-        let shows_inherited = has_risen && Some(shown) < epoch_start_offset;
-        let (bytes, stable) = (self.readable_bytes, self.last_stable_offset);
-        self.wake_fetches(completions, |fetch| match leads {
-            true => shows_inherited || fetch.more.is_satisfied(bytes, stable),
-            false => fetch.more.is_satisfied_on_follower(has_risen, stable),
-        });
     }
 
     /// Adopts the log's offsets even if they decreased: a follower's log may be truncated or reset.
@@ -280,15 +262,12 @@ impl<P, F> Replica<P, F> {
 
     /// Completes the requests whose deadline has passed. The records of a timed-out produce stay in
     /// the log and may still be committed.
-    pub(crate) fn expire(&mut self, now: Instant, completions: &mut Completions<P, F>) {
-        let of_produces = self.expire_produces(now, completions);
-        self.wake_fetches(completions, |fetch| fetch.deadline <= now);
-        let of_fetches = self.fetches.iter().map(|fetch| fetch.deadline);
-        self.earliest_deadline = of_fetches.chain(of_produces).min();
+    pub(crate) fn expire(&mut self, now: Instant, completions: &mut Completions<P>) {
+        self.earliest_deadline = self.expire_produces(now, completions);
     }
 
     /// Fails all pending and future requests with `rejection`.
-    pub(crate) fn close(&mut self, rejection: ApiError, completions: &mut Completions<P, F>) {
+    pub(crate) fn close(&mut self, rejection: ApiError, completions: &mut Completions<P>) {
         self.fail_all_waiters(&rejection, completions);
         self.closed = Some(rejection);
     }
@@ -317,9 +296,8 @@ impl<P, F> Replica<P, F> {
         }
     }
 
-    fn fail_all_waiters(&mut self, rejection: &ApiError, completions: &mut Completions<P, F>) {
+    fn fail_all_waiters(&mut self, rejection: &ApiError, completions: &mut Completions<P>) {
         self.reject_waiting_produces(rejection, completions);
-        self.wake_fetches(completions, |_| true);
         self.earliest_deadline = None;
     }
 

@@ -60,7 +60,7 @@ pub(super) struct DelayedRetry<P> {
     deadline: Instant,
 }
 
-impl<P, F> Replica<P, F> {
+impl<P> Replica<P> {
     /// Whether these batches may be appended now.
     pub(crate) fn check_append(
         &self,
@@ -92,7 +92,7 @@ impl<P, F> Replica<P, F> {
         acks: Acks,
         deadline: Instant,
         reply: P,
-        completions: &mut Completions<P, F>,
+        completions: &mut Completions<P>,
     ) {
         let produced = append.produced;
         // The base offset may be below the log end offset if an earlier attempt was partially
@@ -151,7 +151,7 @@ impl<P, F> Replica<P, F> {
         &mut self,
         retry: DuplicateProduce,
         reply: P,
-        completions: &mut Completions<P, F>,
+        completions: &mut Completions<P>,
     ) {
         let DuplicateProduce {
             original,
@@ -194,7 +194,7 @@ impl<P, F> Replica<P, F> {
         original: Produced,
         deadline: Instant,
         reply: P,
-        completions: &mut Completions<P, F>,
+        completions: &mut Completions<P>,
     ) {
         let offsets = self.offsets();
         let outcome = if let Some(closed) = &self.closed {
@@ -223,7 +223,7 @@ impl<P, F> Replica<P, F> {
         &mut self,
         deadline: Instant,
         reply: P,
-        completions: &mut Completions<P, F>,
+        completions: &mut Completions<P>,
     ) {
         if let Some(last) = self.last_transactional {
             return self.acknowledge_transactional_duplicate(last, deadline, reply, completions);
@@ -250,7 +250,7 @@ impl<P, F> Replica<P, F> {
     pub(super) fn complete_produces(
         &mut self,
         durable_end: Offset,
-        completions: &mut Completions<P, F>,
+        completions: &mut Completions<P>,
     ) {
         debug_assert!(
             self.locally_durable_count <= self.pending_appends.len(),
@@ -303,7 +303,7 @@ impl<P, F> Replica<P, F> {
     pub(super) fn expire_produces(
         &mut self,
         now: Instant,
-        completions: &mut Completions<P, F>,
+        completions: &mut Completions<P>,
     ) -> Option<Instant> {
         let (offsets, is_single_replica) = (self.offsets(), self.is_single_replica);
         let late = |produced, durability, acks| {
@@ -340,7 +340,7 @@ impl<P, F> Replica<P, F> {
     pub(crate) fn reject_waiting_produces(
         &mut self,
         rejection: &ApiError,
-        completions: &mut Completions<P, F>,
+        completions: &mut Completions<P>,
     ) {
         if !self.has_waiting_produces() {
             return;
@@ -360,7 +360,7 @@ impl<P, F> Replica<P, F> {
     /// If the ISR is below `min.insync.replicas`, fails the produces that wait for followers with
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND. Coordinator writes and markers have no timeout and would
     /// otherwise hang. acks=1 produces are unaffected.
-    pub(super) fn reject_if_under_min_isr(&mut self, completions: &mut Completions<P, F>) {
+    pub(super) fn reject_if_under_min_isr(&mut self, completions: &mut Completions<P>) {
         let Err(rejection) = self.check_min_isr() else {
             return;
         };
@@ -429,7 +429,7 @@ impl<P, F> Replica<P, F> {
     /// Completes, in arrival order, the retries for which `outcome` returns a result.
     fn complete_retries(
         &mut self,
-        completions: &mut Completions<P, F>,
+        completions: &mut Completions<P>,
         outcome: impl Fn(&DelayedRetry<P>) -> Option<ProduceOutcome>,
     ) {
         if self.retries.is_empty() {

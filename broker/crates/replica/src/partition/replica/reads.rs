@@ -1,17 +1,13 @@
-//! Checks for Fetch, ListOffsets and DeleteRecords, and delayed fetches (Kafka's fetch purgatory).
+//! Checks for Fetch, ListOffsets and DeleteRecords.
 
 use corelog_protocol::{DeleteUntil, ErrorCode, IsolationLevel, LeaderEpoch, Offset};
-use corelog_runtime::Instant;
 use corelog_types::ApiError;
 
-use super::role::Role;
-use super::{Completions, Replica};
+use super::Replica;
+use super::role::{Role, RoleGeneration};
 use crate::partition::assignment::not_leader;
 use crate::partition::canary::{Canary, is_planted};
-
-/// Limit on delayed fetches per partition. Further ones return immediately with the available data,
-/// which the protocol allows.
-pub(crate) const MAX_WAITING_FETCHES: usize = 16_384;
+use crate::partition::request::PartitionOffsets;
 
 /// The fields of a fetch that determine its readable range.
 #[derive(Clone, Copy, Debug)]
@@ -26,58 +22,46 @@ pub(crate) struct ReadRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadDecision {
     /// Read up to `until`.
-    Read { until: Offset, more: FetchCondition },
+    Read { until: Offset },
     /// The consumer has diverged from this log: the last common epoch, and its end offset here.
     Diverged { epoch: LeaderEpoch, end: Offset },
 }
 
-/// The condition that completes a delayed fetch.
+/// All of a replica's state that a fetch's result depends on, except its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FetchCondition {
-    /// The value that the replica's `readable_bytes` must reach. `None` if an open transaction
-    /// blocks the consumer, since its data is already below the high watermark.
+pub(crate) struct ReadableState {
+    pub(crate) offsets: PartitionOffsets,
+    role_generation: RoleGeneration,
+    serves_reads: bool,
+    /// A running count of the bytes below the high watermark. Only a leader has one, and only from
+    /// the start of its epoch.
     readable_bytes: Option<u64>,
-    /// For read_committed: the offset that the last stable offset must exceed.
-    stable_beyond: Option<Offset>,
 }
 
-impl FetchCondition {
-    /// Raises the threshold by `missing` bytes.
-    pub(crate) fn bytes(self, missing: u64) -> Self {
-        Self {
-            readable_bytes: self.readable_bytes.map(|bytes| bytes + missing),
-            ..self
-        }
+impl ReadableState {
+    /// Whether at most more records have become readable, so that fetch positions stay valid.
+    pub(crate) fn extends(&self, before: &Self) -> bool {
+        let (now, then) = (&self.offsets, &before.offsets);
+        self.role_generation == before.role_generation
+            && self.serves_reads == before.serves_reads
+            && now.leader_epoch == then.leader_epoch
+            && now.log_start_offset == then.log_start_offset
+            && now.high_watermark >= then.high_watermark
+            && now.last_stable_offset >= then.last_stable_offset
     }
 
-    /// A follower does not count bytes, so any newly readable record completes the fetch.
-    pub(super) fn is_satisfied_on_follower(
-        self,
-        has_risen: bool,
-        last_stable_offset: Offset,
-    ) -> bool {
-        (self.stable_beyond).map_or(has_risen, |it| it < last_stable_offset)
-    }
-
-    pub(super) fn is_satisfied(self, readable_bytes: u64, last_stable_offset: Offset) -> bool {
-        self.readable_bytes.is_none_or(|it| it <= readable_bytes)
-            && self.stable_beyond.is_none_or(|it| it < last_stable_offset)
+    /// The bytes that have become readable, if the replica has counted any.
+    pub(crate) fn bytes_since(&self, before: &Self, isolation: IsolationLevel) -> Option<usize> {
+        let count = |state: &Self| {
+            let reads_all = state.offsets.read_end(isolation) == state.offsets.high_watermark;
+            state.readable_bytes.filter(|_| reads_all)
+        };
+        let bytes = count(self)?.checked_sub(count(before)?)?;
+        usize::try_from(bytes).ok().filter(|bytes| *bytes > 0)
     }
 }
 
-/// Identifies a delayed fetch, for cancellation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DelayedFetchId(u64);
-
-#[derive(Debug)]
-pub(super) struct DelayedFetch<F> {
-    ticket: DelayedFetchId,
-    wake: F,
-    pub(super) more: FetchCondition,
-    pub(super) deadline: Instant,
-}
-
-impl<P, F> Replica<P, F> {
+impl<P> Replica<P> {
     /// Validates a fetch on the leader and returns its readable range.
     ///
     /// `end_of_epoch` is `LeaderEpochs::end_of`.
@@ -148,13 +132,8 @@ impl<P, F> Replica<P, F> {
         if from < self.log_start_offset || from > self.log_end_offset {
             return Err(self.out_of_range(from));
         }
-        let end = self.read_end(request.isolation);
-        let until = end.max(from);
-        let more = FetchCondition {
-            readable_bytes: (end == self.high_watermark).then_some(self.readable_bytes),
-            stable_beyond: (request.isolation == IsolationLevel::ReadCommitted).then_some(until),
-        };
-        Ok(ReadDecision::Read { until, more })
+        let until = self.offsets().read_end(request.isolation).max(from);
+        Ok(ReadDecision::Read { until })
     }
 
     /// Validates a ListOffsets request and returns the end of the readable range.
@@ -165,7 +144,7 @@ impl<P, F> Replica<P, F> {
     ) -> Result<Offset, ApiError> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
-        Ok(self.read_end(isolation))
+        Ok(self.offsets().read_end(isolation))
     }
 
     /// Validates a ListOffsets request that a follower may serve too, once its log matches the
@@ -243,77 +222,19 @@ impl<P, F> Replica<P, F> {
         )
     }
 
-    /// Registers a delayed fetch. Returns `None` if its condition already holds or the limit is
-    /// reached.
-    pub(crate) fn wait_for(
-        &mut self,
-        more: FetchCondition,
-        deadline: Instant,
-        wake: F,
-    ) -> Option<DelayedFetchId> {
-        if more.is_satisfied(self.readable_bytes, self.last_stable_offset)
-            || self.fetches.len() >= MAX_WAITING_FETCHES
-        {
-            return None;
-        }
-        let ticket = DelayedFetchId(self.next_ticket);
-        self.next_ticket += 1;
-        self.track_deadline(deadline);
-        self.fetches.push(DelayedFetch {
-            ticket,
-            wake,
-            more,
-            deadline,
-        });
-        Some(ticket)
-    }
-
-    /// Removes a cancelled fetch.
-    pub(crate) fn forget_fetch(&mut self, ticket: DelayedFetchId) {
-        if let Some(index) = self.fetches.iter().position(|f| f.ticket == ticket) {
-            self.fetches.swap_remove(index);
-            self.shrink_fetches();
-        }
-    }
-
-    #[cfg(test)]
-    pub(crate) fn waiting_fetches(&self) -> usize {
-        self.fetches.len()
-    }
-
-    fn read_end(&self, isolation: IsolationLevel) -> Offset {
-        match isolation {
-            IsolationLevel::ReadUncommitted => self.high_watermark,
-            IsolationLevel::ReadCommitted => self.last_stable_offset,
-        }
-    }
-
-    pub(super) fn wake_fetches(
-        &mut self,
-        completions: &mut Completions<P, F>,
-        ready: impl Fn(&DelayedFetch<F>) -> bool,
-    ) {
-        if self.fetches.is_empty() {
-            return;
-        }
-        let mut index = 0;
-        while index < self.fetches.len() {
-            if ready(&self.fetches[index]) {
-                completions
-                    .fetches
-                    .push(self.fetches.swap_remove(index).wake);
-            } else {
-                index += 1;
-            }
-        }
-        self.shrink_fetches();
-    }
-
-    /// Frees the list after a burst of fetches, so that an idle partition does not retain it.
-    fn shrink_fetches(&mut self) {
-        const KEPT: usize = 64;
-        if self.fetches.is_empty() && self.fetches.capacity() > KEPT {
-            self.fetches = Vec::new();
+    pub(crate) fn readable_state(&self) -> ReadableState {
+        let matches_leader = match &self.role {
+            Role::Leader(_) => true,
+            Role::Follower(follower) => follower.agrees(),
+        };
+        let is_counted = self
+            .epoch_start()
+            .is_some_and(|it| it <= self.high_watermark);
+        ReadableState {
+            offsets: self.offsets(),
+            role_generation: self.role_generation,
+            serves_reads: matches_leader && self.closed.is_none(),
+            readable_bytes: is_counted.then_some(self.readable_bytes),
         }
     }
 }

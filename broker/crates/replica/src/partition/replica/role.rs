@@ -75,13 +75,13 @@ impl LeaderState {
     }
 }
 
-impl<P, F> Replica<P, F> {
+impl<P> Replica<P> {
     /// Applies an assignment. After any change, the caller must have a leader [begin its
     /// epoch](Replica::begin_epoch).
     pub(crate) fn assign(
         &mut self,
         assignment: &Assignment<'_>,
-        completions: &mut Completions<P, F>,
+        completions: &mut Completions<P>,
     ) -> RoleChange {
         let is_same_epoch = assignment.leader_epoch == self.leader_epoch;
         let is_next_epoch =

@@ -10,7 +10,7 @@ use corelog_types::ApiError;
 
 use super::Replica;
 
-impl<P, F> Replica<P, F> {
+impl<P> Replica<P> {
     /// A lower bound on the log start offset of every future leader.
     pub(crate) fn settled_start(&self) -> Offset {
         self.settled_start.min(self.log_start_offset)

@@ -5,14 +5,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{Command, MemberIdentity, Response};
-use corelog_log::MemoryWait;
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::record::{EndMarker, split_batches};
 use corelog_protocol::{
-    ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerId, TransactionOutcome,
+    ErrorCode, FetchPartition, IsolationLevel, Offset, PartitionIndex, ProducerId,
+    TransactionOutcome,
 };
-use corelog_replica::partition::FetchCommand;
-use corelog_runtime::{Task, now, spawn};
+use corelog_runtime::{Task, spawn};
+use corelog_shard::{FetchParams, FetchSession};
 use corelog_types::ApiError;
 use futures_util::future::join;
 
@@ -182,20 +182,26 @@ pub(super) async fn read(
             .stable(partition_id, workload.process_run()),
     );
     let response = connection.call(|router, _| {
-        let command = FetchCommand {
-            topic_partition: workload.id(partition_id),
+        let id = workload.id(partition_id);
+        let position = FetchPartition {
+            topic_id: id.topic_id,
+            partition: id.partition,
             leader_epoch: None,
             last_fetched_epoch: None,
             fetch_offset: Offset::new(from),
-            max_bytes,
-            may_exceed: true,
-            min_bytes: 1,
-            deadline: now() + Duration::from_secs(waits.into()),
+            max_bytes: u32::MAX,
+        };
+        let params = FetchParams {
             isolation,
-            room: MemoryWait::Awaited,
+            min_bytes: 1,
+            max_bytes,
+            max_wait: Duration::from_secs(waits.into()),
+            only_first_exceeds: true,
         };
         async move {
-            let outcome = router.fetch(command).await;
+            let mut session = FetchSession::new(&router);
+            session.set(0, position);
+            let (_, outcome) = session.fetch(params).await.remove(0);
             if let Err(error) = &outcome.result {
                 let is_beyond = outcome
                     .marks

@@ -10,7 +10,6 @@ use corelog_protocol::{Acks, DeleteUntil, IsolationLevel};
 use corelog_runtime::now;
 
 use super::purgatory::MAX_WAITING_RETRIES;
-use super::reads::MAX_WAITING_FETCHES;
 use super::*;
 use crate::partition::log_validator::AppendOrigin;
 use crate::partition::log_validator::tests::{NOW, batch, rules};
@@ -19,7 +18,7 @@ const EPOCH: LeaderEpoch = LeaderEpoch::new(5);
 
 /// A replica over a fake log that has only offsets. Waiters are identified by number.
 struct Fixture {
-    replica: Replica<u32, u32>,
+    replica: Replica<u32>,
     log_end: i64,
     written: i64,
     synced: i64,
@@ -57,7 +56,7 @@ impl Fixture {
     }
 
     /// Gives the replica its role, as a partition does between two appends.
-    fn assign(&mut self, assignment: &Assignment<'_>) -> Completions<u32, u32> {
+    fn assign(&mut self, assignment: &Assignment<'_>) -> Completions<u32> {
         let mut completions = Completions::default();
         self.replica.assign(assignment, &mut completions);
         self.replica.begin_epoch(self.log());
@@ -70,7 +69,7 @@ impl Fixture {
     }
 
     /// Appends `records` of 100 bytes each for `waiter`, with a timeout of one second.
-    fn append(&mut self, waiter: u32, records: i64, acks: Acks) -> Completions<u32, u32> {
+    fn append(&mut self, waiter: u32, records: i64, acks: Acks) -> Completions<u32> {
         let base = self.log_end;
         self.log_end += records;
         let appended = Appended {
@@ -105,13 +104,13 @@ impl Fixture {
     }
 
     /// Reports the log's current offsets to the replica.
-    fn advance(&mut self) -> Completions<u32, u32> {
+    fn advance(&mut self) -> Completions<u32> {
         let mut completions = Completions::default();
         self.replica.advance(self.log(), &mut completions);
         completions
     }
 
-    fn synced_to(&mut self, offset: i64) -> Completions<u32, u32> {
+    fn synced_to(&mut self, offset: i64) -> Completions<u32> {
         self.written = self.written.max(offset);
         self.synced = offset;
         self.advance()
@@ -119,14 +118,6 @@ impl Fixture {
 
     fn read(&self, offset: i64) -> Result<ReadDecision, ApiError> {
         self.replica.check_read(read_at(offset), |_| None)
-    }
-
-    /// The wait condition of a fetch at offset 100.
-    fn more(&self) -> FetchCondition {
-        match self.read(100).unwrap() {
-            ReadDecision::Read { more, .. } => more,
-            ReadDecision::Diverged { .. } => panic!("nothing diverged"),
-        }
     }
 
     /// Where a read from 50 must stop.
@@ -155,7 +146,7 @@ fn read_at(offset: i64) -> ReadRequest {
     }
 }
 
-fn completed(completions: &Completions<u32, u32>) -> Vec<(u32, ErrorCode)> {
+fn completed(completions: &Completions<u32>) -> Vec<(u32, ErrorCode)> {
     completions
         .produces
         .iter()

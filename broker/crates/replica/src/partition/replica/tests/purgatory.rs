@@ -135,23 +135,14 @@ fn produces_and_fetches_of_another_epoch_are_fenced() {
 fn waits_end_at_their_deadlines() {
     let mut fixture = Fixture::new(Durability::Sync);
     fixture.append(1, 10, Acks::All);
-    fixture
-        .replica
-        .wait_for(fixture.more().bytes(1), fixture.after(500), 7)
-        .unwrap();
-    assert_eq!(
-        fixture.replica.earliest_deadline(),
-        Some(fixture.after(500))
-    );
     let expire = |fixture: &mut Fixture, milliseconds| {
         let mut completions = Completions::default();
         let time = fixture.after(milliseconds);
         fixture.replica.expire(time, &mut completions);
         completions
     };
-    let completions = expire(&mut fixture, 499);
-    assert!(completions.fetches.is_empty() && completions.produces.is_empty());
-    assert_eq!(expire(&mut fixture, 500).fetches, [7]);
+    let completions = expire(&mut fixture, 999);
+    assert!(completions.produces.is_empty());
     assert_eq!(
         fixture.replica.earliest_deadline(),
         Some(fixture.after(1000))
@@ -170,17 +161,14 @@ fn waits_end_at_their_deadlines() {
 fn a_failed_log_rejects_waiting_produces_and_leaves_readers_alone() {
     let mut fixture = Fixture::new(Durability::Sync);
     fixture.append(1, 10, Acks::All);
-    fixture
-        .replica
-        .wait_for(fixture.more().bytes(1), fixture.after(500), 7)
-        .unwrap();
+    let before = fixture.replica.readable_state();
     let mut completions = Completions::default();
     let rejection = ApiError::new(ErrorCode::KafkaStorageError, "sync failed");
     fixture
         .replica
         .reject_waiting_produces(&rejection, &mut completions);
     assert_eq!(completed(&completions), [(1, ErrorCode::KafkaStorageError)]);
-    assert!(completions.fetches.is_empty());
+    assert_eq!(fixture.replica.readable_state(), before);
     assert_eq!(fixture.readable_end(), 100);
 }
 
@@ -188,10 +176,7 @@ fn a_failed_log_rejects_waiting_produces_and_leaves_readers_alone() {
 fn deletion_rejects_pending_and_new_requests() {
     let mut fixture = Fixture::new(Durability::Sync);
     fixture.append(1, 10, Acks::All);
-    fixture
-        .replica
-        .wait_for(fixture.more().bytes(1), fixture.after(500), 7)
-        .unwrap();
+    let before = fixture.replica.readable_state();
     let mut completions = Completions::default();
     let rejection = ApiError::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted");
     fixture.replica.close(rejection, &mut completions);
@@ -199,7 +184,7 @@ fn deletion_rejects_pending_and_new_requests() {
         completed(&completions),
         [(1, ErrorCode::UnknownTopicOrPartition)]
     );
-    assert_eq!(completions.fetches, [7]);
+    assert!(!fixture.replica.readable_state().extends(&before));
     assert_eq!(
         fixture.read(50).unwrap_err().code,
         ErrorCode::UnknownTopicOrPartition

@@ -91,49 +91,20 @@ fn a_reader_whose_log_diverged_learns_where() {
 }
 
 #[test]
-fn a_fetch_waits_for_its_bytes_to_become_readable() {
+fn bytes_count_for_a_fetch_once_they_are_readable() {
     let mut fixture = Fixture::new(Durability::Sync);
-    let more = fixture.more();
-    let deadline = fixture.after(500);
-    let mut wait = |bytes, waiter| {
-        fixture
-            .replica
-            .wait_for(more.bytes(bytes), deadline, waiter)
-            .unwrap()
-    };
-    wait(1, 1);
-    wait(300, 2);
-    let third = wait(300, 3);
+    let before = fixture.replica.readable_state();
     fixture.append(9, 2, Acks::All);
-    assert_eq!(
-        fixture.advance().fetches,
-        [0u32; 0],
-        "appended, not readable"
-    );
-    assert_eq!(
-        fixture.synced_to(102).fetches,
-        [1],
-        "200 bytes are readable"
-    );
     fixture.append(9, 1, Acks::All);
-    fixture.replica.forget_fetch(third);
-    assert_eq!(fixture.synced_to(103).fetches, [2], "3 has gone away");
-}
-
-#[test]
-fn a_fetch_too_many_does_not_wait() {
-    let mut fixture = Fixture::new(Durability::Sync);
-    let deadline = fixture.after(500);
-    for waiter in 0..MAX_WAITING_FETCHES {
-        let waits = fixture
-            .replica
-            .wait_for(fixture.more().bytes(1), deadline, waiter as u32);
-        assert!(waits.is_some());
+    fixture.advance();
+    assert_eq!(fixture.replica.readable_state(), before);
+    for (offset, bytes) in [(102, 200), (103, 300)] {
+        fixture.synced_to(offset);
+        let state = fixture.replica.readable_state();
+        assert!(state.extends(&before));
+        assert_eq!(
+            state.bytes_since(&before, IsolationLevel::ReadUncommitted),
+            Some(bytes)
+        );
     }
-    assert!(
-        fixture
-            .replica
-            .wait_for(fixture.more().bytes(1), deadline, 0)
-            .is_none()
-    );
 }

@@ -33,7 +33,7 @@ impl Fixture {
         fixture
     }
 
-    fn follower_has(&mut self, end: i64) -> Completions<u32, u32> {
+    fn follower_has(&mut self, end: i64) -> Completions<u32> {
         let end = Offset::new(end);
         let agreed = Agreed {
             broker_epoch: 1,
@@ -56,15 +56,6 @@ impl Fixture {
 
     fn high_watermark(&self) -> i64 {
         self.replica.offsets().high_watermark.get()
-    }
-
-    fn wait_at(&mut self, offset: i64, waiter: u32) {
-        let Ok(ReadDecision::Read { more, .. }) = self.read(offset) else {
-            panic!("offset {offset} can be waited at");
-        };
-        self.replica
-            .wait_for(more.bytes(1), self.after(500), waiter)
-            .unwrap();
     }
 }
 
@@ -159,17 +150,15 @@ fn a_change_of_role_first_rejects_all_waiters() {
         fixture
             .replica
             .acknowledge_duplicate(retry, 2, &mut Completions::default());
-        fixture.wait_at(100, 7);
+        let before = fixture.replica.readable_state();
         let role_generation = fixture.replica.role_generation();
         let completions = fixture.assign(&of_two(leader, 8));
         assert_eq!(
             completed(&completions),
             [1, 2].map(|waiter| (waiter, ErrorCode::NotLeaderOrFollower))
         );
-        assert_eq!(
-            (completions.produces[0].1.hint, completions.fetches),
-            (hint, vec![7])
-        );
+        assert_eq!(completions.produces[0].1.hint, hint);
+        assert!(!fixture.replica.readable_state().extends(&before));
         assert!(
             fixture
                 .replica
@@ -239,7 +228,7 @@ fn a_new_leader_reports_no_end_before_it_knows_what_is_committed() {
             .check_deletion(None, DeleteUntil::HighWatermark),
         Err(unknown)
     );
-    fixture.wait_at(90, 7);
+    let before = fixture.replica.readable_state();
     let mut completions = Completions::default();
     fixture
         .replica
@@ -250,10 +239,9 @@ fn a_new_leader_reports_no_end_before_it_knows_what_is_committed() {
         "the marker that it repeats may be here alone"
     );
     let completions = fixture.follower_has(100);
-    assert_eq!(
-        (completed(&completions), completions.fetches),
-        (vec![(1, DONE)], vec![7])
-    );
+    assert_eq!(completed(&completions), [(1, DONE)]);
+    let after = fixture.replica.readable_state();
+    assert!(after != before && after.extends(&before));
     assert_eq!(fixture.replica.check_end_is_known(), Ok(()));
 }
 

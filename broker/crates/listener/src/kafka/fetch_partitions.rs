@@ -1,0 +1,332 @@
+//! The partitions of a Kafka fetch session or sessionless fetch, as the client names them.
+//!
+//! This maps topics and indexes to the slots of a [`FetchSession`]. Names and rights are resolved
+//! once for each topic and metadata image.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+
+use corelog_metadata::MetadataImage;
+use corelog_protocol::kafka::messages::fetch::{self, FetchTopic, ForgottenTopic};
+use corelog_protocol::{ErrorCode, FetchPartition, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use corelog_replica::partition::FetchOutcome;
+use corelog_security::Operation;
+use corelog_shard::{FetchParams, FetchSession, Reader, Router};
+
+use crate::access::Access;
+
+/// The memory of a topic, without its name.
+const TOPIC_BYTES: usize = 384;
+
+pub(super) struct FetchPartitions {
+    session: FetchSession,
+    pub(super) names_topics_by_id: bool,
+    /// By the bytes of the name or id.
+    topics: BTreeMap<Box<[u8]>, Rc<Topic>>,
+    topic_bytes: usize,
+    slots: Vec<Option<CachedPartition>>,
+    free_slots: Vec<usize>,
+    /// The slots that are not in `session`, because their topic, index or offset is invalid.
+    rejected: BTreeSet<usize>,
+    /// The slots in the order of the last full request.
+    order: Vec<usize>,
+    full_requests: u64,
+    /// What the topics were resolved against.
+    image: Weak<MetadataImage>,
+}
+
+pub(super) struct Topic {
+    /// Empty where the topic is named by its id.
+    pub(super) name: Box<str>,
+    pub(super) id: TopicId,
+    resolved: Cell<Result<TopicId, ErrorCode>>,
+    slots: RefCell<BTreeMap<i32, usize>>,
+}
+
+pub(super) struct CachedPartition {
+    pub(super) topic: Rc<Topic>,
+    pub(super) from: fetch::FetchPartition,
+    /// The offsets in the last response.
+    pub(super) sent_offsets: Cell<Option<SentOffsets>>,
+    /// The last full request that named it.
+    full_request: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SentOffsets {
+    pub(super) high_watermark: i64,
+    pub(super) last_stable_offset: i64,
+    pub(super) log_start_offset: i64,
+}
+
+impl FetchPartitions {
+    pub(super) fn new(router: &Router, names_topics_by_id: bool) -> Box<Self> {
+        Box::new(Self {
+            session: FetchSession::new(router),
+            names_topics_by_id,
+            topics: BTreeMap::new(),
+            topic_bytes: 0,
+            slots: Vec::new(),
+            free_slots: Vec::new(),
+            rejected: BTreeSet::new(),
+            order: Vec::new(),
+            full_requests: 0,
+            image: Arc::downgrade(&router.image()),
+        })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.slots.len() - self.free_slots.len()
+    }
+
+    pub(super) fn slots(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// See [`FetchSession::try_reserve`].
+    pub(super) fn try_reserve(&mut self) -> bool {
+        self.session.try_reserve(self.slots.len(), self.topic_bytes)
+    }
+
+    /// Applies a full request. As in Kafka, the last position of a repeated partition counts.
+    pub(super) fn replace(&mut self, topics: &[FetchTopic<'_>], access: &Access) {
+        self.full_requests += 1;
+        self.order.clear();
+        self.set_all(topics, access, |this, slot| {
+            let cached = this.slots[slot].as_mut().expect("it was just set");
+            if std::mem::replace(&mut cached.full_request, this.full_requests) != this.full_requests
+            {
+                this.order.push(slot);
+                this.session.move_to_back(slot);
+            }
+        });
+        if self.order.len() < self.len() {
+            for slot in 0..self.slots.len() {
+                if self.slots[slot]
+                    .as_ref()
+                    .is_some_and(|it| it.full_request != self.full_requests)
+                {
+                    self.remove(slot);
+                }
+            }
+        }
+    }
+
+    /// Applies an incremental request.
+    pub(super) fn update(
+        &mut self,
+        topics: &[FetchTopic<'_>],
+        forgotten: &[ForgottenTopic<'_>],
+        access: &Access,
+    ) {
+        for named in forgotten {
+            let Some(topic) = self
+                .topics
+                .get(self.key(named.topic, &named.topic_id))
+                .cloned()
+            else {
+                continue;
+            };
+            for index in &named.partitions {
+                let slot = topic.slots.borrow().get(index).copied();
+                if let Some(slot) = slot {
+                    self.remove(slot);
+                }
+            }
+        }
+        self.set_all(topics, access, |_, _| {});
+    }
+
+    /// Resolves all topics again if the metadata has changed. Rights thus apply also to partitions
+    /// that a request does not name.
+    pub(super) fn check_topics(&mut self, access: &Access) {
+        let router = access.router();
+        if router.with_image(|image| std::ptr::eq(image, self.image.as_ptr())) {
+            return;
+        }
+        self.image = Arc::downgrade(&router.image());
+        for topic in self.topics.values().cloned().collect::<Vec<_>>() {
+            self.resolve(&topic, access);
+        }
+    }
+
+    /// See [`FetchSession::fetch`]. A rejected partition ends the wait.
+    pub(super) fn fetch(
+        &mut self,
+        mut params: FetchParams,
+        reader: Option<&Reader>,
+    ) -> impl Future<Output = Vec<(usize, FetchOutcome)>> {
+        if !self.rejected.is_empty() {
+            params.max_wait = std::time::Duration::ZERO;
+        }
+        self.session.set_reader(reader);
+        self.session.fetch(params)
+    }
+
+    /// Visits a fetch's outcomes and the rejected partitions. For a full response it also visits
+    /// the unchanged ones, all in the request's order.
+    pub(super) fn for_each<'a>(
+        &'a self,
+        outcomes: Vec<(usize, FetchOutcome)>,
+        is_incremental: bool,
+        mut visit: impl FnMut(&'a CachedPartition, Result<(FetchPartition, FetchOutcome), ErrorCode>),
+    ) {
+        let mut visit = |slot: usize, outcome: Option<FetchOutcome>| {
+            let cached = self.slots[slot].as_ref().expect("the slot is in use");
+            let with_outcome = |position| {
+                let outcome = outcome.or_else(|| self.session.unchanged(slot));
+                (
+                    position,
+                    outcome.expect("a valid partition is in the session"),
+                )
+            };
+            visit(cached, cached.position().map(with_outcome));
+        };
+        let mut outcomes = outcomes.into_iter().peekable();
+        if is_incremental {
+            outcomes.for_each(|(slot, outcome)| visit(slot, Some(outcome)));
+            return self.rejected.iter().for_each(|slot| visit(*slot, None));
+        }
+        for &slot in &self.order {
+            visit(slot, outcomes.next_if(|it| it.0 == slot).map(|it| it.1));
+        }
+        debug_assert!(outcomes.next().is_none(), "they have the request's order");
+    }
+
+    fn set_all(
+        &mut self,
+        topics: &[FetchTopic<'_>],
+        access: &Access,
+        mut after_each: impl FnMut(&mut Self, usize),
+    ) {
+        for named in topics.iter().filter(|it| !it.partitions.is_empty()) {
+            let topic = self.topic(named);
+            // Also if it is known, so that the audit log sees every denial.
+            self.resolve(&topic, access);
+            for from in &named.partitions {
+                let slot = self.set(&topic, from);
+                after_each(self, slot);
+            }
+        }
+    }
+
+    fn topic(&mut self, named: &FetchTopic<'_>) -> Rc<Topic> {
+        let key = self.key(named.topic, &named.topic_id);
+        if let Some(topic) = self.topics.get(key) {
+            return Rc::clone(topic);
+        }
+        let topic = Rc::new(Topic {
+            name: named.topic.into(),
+            id: named.topic_id,
+            resolved: Cell::new(Err(ErrorCode::UnknownTopicOrPartition)),
+            slots: RefCell::default(),
+        });
+        self.topic_bytes += topic.bytes();
+        self.topics.insert(key.into(), Rc::clone(&topic));
+        topic
+    }
+
+    fn key<'a>(&self, name: &'a str, id: &'a TopicId) -> &'a [u8] {
+        match self.names_topics_by_id {
+            true => id.as_bytes(),
+            false => name.as_bytes(),
+        }
+    }
+
+    fn resolve(&mut self, topic: &Topic, access: &Access) {
+        let resolved = access.router().with_image(|image| {
+            let found = match &*topic.name {
+                "" => access.topic_by_id(image, Operation::Read, topic.id),
+                name => access.topic_by_name(image, Operation::Read, name),
+            };
+            found.map(|it| it.id)
+        });
+        if topic.resolved.replace(resolved) != resolved {
+            for &slot in topic.slots.borrow().values() {
+                self.update_session(slot);
+            }
+        }
+    }
+
+    fn set(&mut self, topic: &Rc<Topic>, from: &fetch::FetchPartition) -> usize {
+        let slot = *topic
+            .slots
+            .borrow_mut()
+            .entry(from.partition)
+            .or_insert_with(|| {
+                self.free_slots.pop().unwrap_or_else(|| {
+                    self.slots.push(None);
+                    self.slots.len() - 1
+                })
+            });
+        match &mut self.slots[slot] {
+            Some(cached) if cached.from == *from => return slot,
+            Some(cached) => cached.from.clone_from(from),
+            vacant => {
+                *vacant = Some(CachedPartition {
+                    topic: Rc::clone(topic),
+                    from: from.clone(),
+                    sent_offsets: Cell::new(None),
+                    full_request: 0,
+                });
+            }
+        }
+        self.update_session(slot);
+        slot
+    }
+
+    fn update_session(&mut self, slot: usize) {
+        match self.slots[slot].as_ref().map(CachedPartition::position) {
+            Some(Ok(position)) => {
+                self.session.set(slot, position);
+                self.rejected.remove(&slot);
+            }
+            Some(Err(_)) => {
+                self.session.remove(slot);
+                self.rejected.insert(slot);
+            }
+            None => {
+                self.session.remove(slot);
+                self.rejected.remove(&slot);
+            }
+        }
+    }
+
+    fn remove(&mut self, slot: usize) {
+        let CachedPartition { topic, from, .. } =
+            self.slots[slot].take().expect("the slot is in use");
+        self.free_slots.push(slot);
+        self.update_session(slot);
+        let mut slots = topic.slots.borrow_mut();
+        slots.remove(&from.partition);
+        if slots.is_empty() {
+            self.topics.remove(self.key(&topic.name, &topic.id));
+            self.topic_bytes -= topic.bytes();
+        }
+    }
+}
+
+impl Topic {
+    fn bytes(&self) -> usize {
+        TOPIC_BYTES + 2 * self.name.len()
+    }
+}
+
+impl CachedPartition {
+    /// Fails if the topic is unknown or denied, or the index or offset is negative.
+    fn position(&self) -> Result<FetchPartition, ErrorCode> {
+        let from = &self.from;
+        Ok(FetchPartition {
+            topic_id: self.topic.resolved.get()?,
+            partition: PartitionIndex::try_from(from.partition)
+                .map_err(|_| ErrorCode::UnknownTopicOrPartition)?,
+            leader_epoch: LeaderEpoch::from_sentinel(from.current_leader_epoch),
+            last_fetched_epoch: LeaderEpoch::from_sentinel(from.last_fetched_epoch),
+            fetch_offset: Offset::try_from(from.fetch_offset)
+                .map_err(|_| ErrorCode::OffsetOutOfRange)?,
+            max_bytes: u32::try_from(from.partition_max_bytes).unwrap_or(0).max(1),
+        })
+    }
+}

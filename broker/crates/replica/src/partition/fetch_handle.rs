@@ -1,0 +1,279 @@
+//! A fetch session's handle to one partition: it reads, and reports what changes afterwards.
+//!
+//! Reports are synchronous, and precede the acknowledgement of the produces that caused them. So a
+//! fetch that follows an acknowledgement finds those records without asking the partition.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::rc::{Rc, Weak};
+use std::task::Poll;
+
+use bytes::Bytes;
+use corelog_log::{MemoryWait, ReadCursor, ReadLimits};
+use corelog_protocol::{IsolationLevel, Offset};
+
+use super::leader_lease::LeaseState;
+use super::reading::PartitionRead;
+use super::replica::ReadableState;
+use super::{
+    FetchCommand, Outcome, Partition, PartitionInner, PartitionOffsets, ReadFrom, stopping,
+};
+
+/// Receives the changes of a fetch session's partitions.
+pub trait FetchListener {
+    /// Must not create, read through or drop a [`FetchHandle`].
+    fn on_change(&self, key: u64, change: &PartitionChange<'_>) -> ListenerState;
+}
+
+/// A listener's response to a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ListenerState {
+    Listening,
+    /// The change completes a waiting fetch.
+    Woken,
+    /// It needs no reports until its next read.
+    Suspended,
+}
+
+/// What changed for the consumers at one isolation level.
+pub struct PartitionChange<'a> {
+    partition: &'a PartitionInner,
+    isolation: IsolationLevel,
+    before: &'a ReadableState,
+    after: &'a ReadableState,
+    is_lease_expired: bool,
+    // Computed once for all listeners.
+    bytes: OnceCell<usize>,
+    records: OnceCell<Option<Bytes>>,
+}
+
+impl PartitionChange<'_> {
+    pub fn offsets(&self) -> PartitionOffsets {
+        self.after.offsets
+    }
+
+    /// Whether a fetch position that was valid may get an error now.
+    pub fn invalidates(&self) -> bool {
+        self.is_lease_expired || !self.after.extends(self.before)
+    }
+
+    /// The offset of the first record that became readable.
+    pub fn start_offset(&self) -> Offset {
+        self.before.offsets.read_end(self.isolation)
+    }
+
+    /// The size of the records that became readable. May be an estimate, but is 0 only if there are
+    /// none.
+    pub fn bytes(&self) -> usize {
+        *self.bytes.get_or_init(|| {
+            let counted = self.after.bytes_since(self.before, self.isolation);
+            counted.unwrap_or_else(|| {
+                self.partition
+                    .bytes_between(self.start_offset(), self.end_offset())
+            })
+        })
+    }
+
+    /// A copy of those records, if they are in memory and none was aborted.
+    pub fn records(&self) -> Option<Bytes> {
+        let copy = || {
+            let limits = ReadLimits {
+                room: MemoryWait::IfFree,
+                min_bytes: 0,
+                max_bytes: self.bytes(),
+                may_exceed: false,
+            };
+            let PartitionInner {
+                log,
+                fetch_listeners,
+                ..
+            } = self.partition;
+            let (from, until) = (self.start_offset(), self.end_offset());
+            let cursor = &mut *fetch_listeners.cursor.borrow_mut();
+            let read = log.try_read(limits, from, until, self.isolation, cursor)?;
+            (!read.is_empty() && read.next_offset == until).then(|| read.to_bytes())
+        };
+        self.records.get_or_init(copy).clone()
+    }
+
+    fn end_offset(&self) -> Offset {
+        self.after.offsets.read_end(self.isolation)
+    }
+}
+
+/// Reads one partition for a fetch session. From its first read until it is dropped, its listener
+/// hears of every change that a consumer can see.
+pub struct FetchHandle {
+    /// Weak, so that a silent consumer's session does not keep a deleted log open.
+    partition: Weak<PartitionInner>,
+    registration: Rc<Registration>,
+    cursor: ReadCursor,
+}
+
+struct Registration {
+    listener: Rc<dyn FetchListener>,
+    key: u64,
+    isolation: Cell<IsolationLevel>,
+    /// The position in [`FetchListeners::registered`].
+    index: Cell<Option<usize>>,
+}
+
+impl FetchHandle {
+    /// `key` identifies the partition to `listener`.
+    pub fn new(partition: &Partition, listener: Rc<dyn FetchListener>, key: u64) -> Self {
+        Self {
+            partition: Rc::downgrade(&partition.inner),
+            registration: Rc::new(Registration {
+                listener,
+                key,
+                isolation: Cell::new(IsolationLevel::ReadUncommitted),
+                index: Cell::new(None),
+            }),
+            cursor: ReadCursor::default(),
+        }
+    }
+
+    /// False once the replica is closed. The partition may have a new one by then.
+    pub fn is_open(&self) -> bool {
+        let partition = self.partition.upgrade();
+        partition.is_some_and(|it| it.replica.borrow().closed().is_none())
+    }
+
+    /// Reads what is there. `Pending` if that needs the disk or a wait for memory: continue with
+    /// [`FetchHandle::read`].
+    pub fn try_read(&mut self, source: ReadFrom, command: &FetchCommand) -> Poll<PartitionRead> {
+        let Some(partition) = self.partition.upgrade() else {
+            return Poll::Ready(closed());
+        };
+        partition.metrics.fetch_requests.add(1);
+        self.registration.isolation.set(command.isolation);
+        partition.add_fetch_listener(&self.registration);
+        partition.try_read(source, command, &mut self.cursor)
+    }
+
+    /// Returns no records if it still waits for memory after the command's deadline.
+    pub fn read(
+        &self,
+        source: ReadFrom,
+        command: FetchCommand,
+    ) -> impl Future<Output = PartitionRead> + use<> {
+        let partition = self.partition.upgrade();
+        async move {
+            match partition {
+                Some(partition) => {
+                    partition
+                        .read(source, &command, Some(command.deadline))
+                        .await
+                }
+                None => closed(),
+            }
+        }
+    }
+}
+
+impl Drop for FetchHandle {
+    fn drop(&mut self) {
+        if let Some(index) = self.registration.index.get()
+            && let Some(partition) = self.partition.upgrade()
+        {
+            unregister(
+                &mut partition.fetch_listeners.registered.borrow_mut(),
+                index,
+            );
+        }
+    }
+}
+
+fn closed() -> PartitionRead {
+    Outcome::rejected(stopping(), None).into()
+}
+
+/// A partition's listeners.
+#[derive(Default)]
+pub(super) struct FetchListeners {
+    registered: RefCell<Vec<Rc<Registration>>>,
+    /// What they know. Outdated while there are none.
+    reported: Cell<Option<ReadableState>>,
+    cursor: RefCell<ReadCursor>,
+}
+
+fn unregister(registered: &mut Vec<Rc<Registration>>, index: usize) {
+    /// The capacity that an empty list keeps.
+    const KEPT: usize = 64;
+    registered.swap_remove(index).index.set(None);
+    match registered.get(index) {
+        Some(moved) => moved.index.set(Some(index)),
+        None if registered.is_empty() => registered.shrink_to(KEPT),
+        None => {}
+    }
+}
+
+impl Partition {
+    /// Tells fetch sessions if the lease has expired. No event announces that, so the shard polls.
+    #[doc(hidden)]
+    pub fn report_expired_lease(&self) {
+        let inner = &self.inner;
+        let has_listeners = !inner.fetch_listeners.registered.borrow().is_empty();
+        if has_listeners && inner.lease_state() == LeaseState::Expired {
+            inner.report(true);
+        }
+    }
+}
+
+impl PartitionInner {
+    /// Must follow every change of the replica's offsets or role. Returns whether it woke a fetch.
+    pub(super) fn report_to_fetch_listeners(&self) -> bool {
+        self.report(false)
+    }
+
+    fn add_fetch_listener(&self, registration: &Rc<Registration>) {
+        if registration.index.get().is_some() {
+            return;
+        }
+        let mut registered = self.fetch_listeners.registered.borrow_mut();
+        if registered.is_empty() {
+            let state = self.replica.borrow().readable_state();
+            self.fetch_listeners.reported.set(Some(state));
+        }
+        registration.index.set(Some(registered.len()));
+        registered.push(Rc::clone(registration));
+    }
+
+    fn report(&self, is_lease_expired: bool) -> bool {
+        let mut registered = self.fetch_listeners.registered.borrow_mut();
+        if registered.is_empty() {
+            return false;
+        }
+        let after = self.replica.borrow().readable_state();
+        let before = self.fetch_listeners.reported.replace(Some(after));
+        let before = before.expect("set for the first listener");
+        if before == after && !is_lease_expired {
+            return false;
+        }
+        let change_at = |isolation| PartitionChange {
+            partition: self,
+            isolation,
+            before: &before,
+            after: &after,
+            is_lease_expired,
+            bytes: OnceCell::new(),
+            records: OnceCell::new(),
+        };
+        let uncommitted = change_at(IsolationLevel::ReadUncommitted);
+        let committed = change_at(IsolationLevel::ReadCommitted);
+        let mut has_woken = false;
+        for index in (0..registered.len()).rev() {
+            let registration = &registered[index];
+            let change = match registration.isolation.get() {
+                IsolationLevel::ReadUncommitted => &uncommitted,
+                IsolationLevel::ReadCommitted => &committed,
+            };
+            match registration.listener.on_change(registration.key, change) {
+                ListenerState::Listening => {}
+                ListenerState::Woken => has_woken = true,
+                ListenerState::Suspended => unregister(&mut registered, index),
+            }
+        }
+        has_woken
+    }
+}
