@@ -224,3 +224,23 @@ fn unread_responses_leave_memory_for_other_consumers() {
         assert!(!consumer.receive(sent).bytes.is_empty());
     }
 }
+
+#[test]
+fn consumers_that_keep_up_leave_little_in_the_cache() {
+    let mut fixture = Fixture::start("shard.memory.bytes = \"256 MiB\"\n");
+    let mut consumers: Vec<_> = (0..SHARDS).map(|_| fixture.consumer(true)).collect();
+    // Small records come with their reports, in one copy for all consumers.
+    for value_bytes in [[100; 30], [800_000; 30]].concat() {
+        let sent: Vec<_> = consumers.iter_mut().map(|it| it.send(i32::MAX)).collect();
+        for partition in 0..2 {
+            fixture.produce(partition, value_bytes);
+        }
+        for (consumer, sent) in consumers.iter_mut().zip(sent) {
+            assert_eq!(
+                consumer.receive(sent).bytes.len() + consumer.fetch().bytes.len(),
+                2
+            );
+        }
+    }
+    assert!(fixture.count("corelog_memory_cache_bytes") < 16 << 20);
+}

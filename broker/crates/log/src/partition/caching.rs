@@ -11,11 +11,11 @@ use super::PartitionLog;
 use crate::resources::{CachedLog, Need, Needs};
 
 impl PartitionLog {
-    /// Records that a consumer has read the offsets `from..next_offset`.
-    pub(crate) fn note_consumer(&self, from: Offset, next_offset: Offset) {
-        if next_offset > from {
-            self.consumers.borrow_mut().advance(from, next_offset);
-        }
+    /// Records that the consumer that was last at `from` will continue at `to`. The cache keeps what
+    /// follows.
+    #[doc(hidden)]
+    pub fn move_consumer(&self, from: Offset, to: Offset) {
+        self.consumers.borrow_mut().move_one(from, to);
     }
 
     /// Hands the chunks that the segments hold to the cache.

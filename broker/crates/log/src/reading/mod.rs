@@ -191,37 +191,13 @@ impl PartitionLog {
         from: Offset,
         until: Offset,
     ) -> Result<ReadBatches, ReadError> {
-        self.read_with_permit(portion, from, until, None).await
+        self.read_with_deadline(portion, from, until, None).await
     }
 
     /// Like [`PartitionLog::read_portion`], but returns nothing if it still waits for memory at
-    /// `deadline`, and has waited for a second. Disk I/O is never abandoned. For consumers: the
-    /// cache keeps what follows the result.
+    /// `deadline`, and has waited for a second. Disk I/O is never abandoned.
     #[doc(hidden)]
     pub async fn read_with_deadline(
-        &self,
-        portion: ReadLimits,
-        from: Offset,
-        until: Offset,
-        deadline: Option<Instant>,
-    ) -> Result<ReadBatches, ReadError> {
-        let read = self
-            .read_with_permit(portion, from, until, deadline)
-            .await?;
-        self.note_consumer(from, read.next_offset);
-        Ok(read)
-    }
-
-    /// What a reader can get of the fetch memory without waiting.
-    fn free_fetch_memory(&self) -> usize {
-        let memory = &self.resources.fetch_memory;
-        match memory.is_awaited() {
-            true => 0,
-            false => memory.limit().saturating_sub(memory.lent()),
-        }
-    }
-
-    async fn read_with_permit(
         &self,
         portion: ReadLimits,
         from: Offset,
@@ -282,6 +258,15 @@ impl PartitionLog {
                 read.fetch_permit = fetch_permit;
                 return Ok(read);
             }
+        }
+    }
+
+    /// What a reader can get of the fetch memory without waiting.
+    fn free_fetch_memory(&self) -> usize {
+        let memory = &self.resources.fetch_memory;
+        match memory.is_awaited() {
+            true => 0,
+            false => memory.limit().saturating_sub(memory.lent()),
         }
     }
 

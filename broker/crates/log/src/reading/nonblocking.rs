@@ -40,7 +40,6 @@ impl PartitionLog {
         read.fetch_permit = memory.try_resize_permit(FetchPermit::default(), read.held_bytes())?;
         self.resources
             .count(|stats| stats.cached_read_bytes += read.bytes as u64);
-        self.note_consumer(from, read.next_offset);
         Some(read)
     }
 

@@ -49,6 +49,7 @@ async fn consume(log: &PartitionLog, from: i64) {
     for offset in (from..end.get()).map(Offset::new) {
         let read = log.read_with_deadline(ONE_BATCH, offset, end, None).await;
         assert_eq!(read.unwrap().next_offset.get(), offset.get() + 1);
+        log.move_consumer(offset, Offset::new(offset.get() + 1));
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
-use std::task::Poll;
+use std::task::{Poll, ready};
 
 use bytes::Bytes;
 use corelog_log::{MemoryWait, ReadCursor, ReadLimits};
@@ -15,7 +15,8 @@ use super::leader_lease::LeaseState;
 use super::reading::PartitionRead;
 use super::replica::ReadableState;
 use super::{
-    FetchCommand, Outcome, Partition, PartitionInner, PartitionOffsets, ReadFrom, stopping,
+    FetchCommand, Outcome, Partition, PartitionInner, PartitionOffsets, ReadFrom, next_offset,
+    stopping,
 };
 
 /// Receives the changes of a fetch session's partitions.
@@ -45,6 +46,8 @@ pub struct PartitionChange<'a> {
     // Computed once for all listeners.
     bytes: OnceCell<usize>,
     records: OnceCell<Option<Bytes>>,
+    /// Whether the current listener has taken the records.
+    is_read: Cell<bool>,
 }
 
 impl PartitionChange<'_> {
@@ -93,7 +96,9 @@ impl PartitionChange<'_> {
             let read = log.try_read(limits, from, until, self.isolation, cursor)?;
             (!read.is_empty() && read.next_offset == until).then(|| read.to_bytes())
         };
-        self.records.get_or_init(copy).clone()
+        let records = self.records.get_or_init(copy);
+        self.is_read.set(records.is_some());
+        records.clone()
     }
 
     fn end_offset(&self) -> Offset {
@@ -116,6 +121,25 @@ struct Registration {
     isolation: Cell<IsolationLevel>,
     /// The position in [`FetchListeners::registered`].
     index: Cell<Option<usize>>,
+    /// Where the log's cache expects the consumer to continue.
+    next_offset: Cell<Option<Offset>>,
+}
+
+impl Registration {
+    /// A session may discard a read and repeat it, so `from` identifies only a new consumer.
+    fn record_read(&self, partition: &PartitionInner, from: Offset, next_offset: Offset) {
+        let last = self.next_offset.replace(Some(next_offset));
+        partition
+            .log
+            .move_consumer(last.unwrap_or(from), next_offset);
+    }
+
+    fn record_result(&self, partition: &PartitionInner, from: Offset, read: &PartitionRead) {
+        let fetched = read.outcome.result.as_ref().ok();
+        if let Some(next_offset) = fetched.and_then(|it| next_offset(&it.data)) {
+            self.record_read(partition, from, next_offset);
+        }
+    }
 }
 
 impl FetchHandle {
@@ -128,6 +152,7 @@ impl FetchHandle {
                 key,
                 isolation: Cell::new(IsolationLevel::ReadUncommitted),
                 index: Cell::new(None),
+                next_offset: Cell::new(None),
             }),
             cursor: ReadCursor::default(),
         }
@@ -148,7 +173,10 @@ impl FetchHandle {
         partition.metrics.fetch_requests.add(1);
         self.registration.isolation.set(command.isolation);
         partition.add_fetch_listener(&self.registration);
-        partition.try_read(source, command, &mut self.cursor)
+        let read = ready!(partition.try_read(source, command, &mut self.cursor));
+        self.registration
+            .record_result(&partition, command.fetch_offset, &read);
+        Poll::Ready(read)
     }
 
     /// Returns no records if it still waits for memory after the command's deadline.
@@ -158,15 +186,16 @@ impl FetchHandle {
         command: FetchCommand,
     ) -> impl Future<Output = PartitionRead> + use<> {
         let partition = self.partition.upgrade();
+        let registration = Rc::clone(&self.registration);
         async move {
-            match partition {
-                Some(partition) => {
-                    partition
-                        .read(source, &command, Some(command.deadline))
-                        .await
-                }
-                None => closed(),
-            }
+            let Some(partition) = partition else {
+                return closed();
+            };
+            let read = partition
+                .read(source, &command, Some(command.deadline))
+                .await;
+            registration.record_result(&partition, command.fetch_offset, &read);
+            read
         }
     }
 }
@@ -258,6 +287,7 @@ impl PartitionInner {
             is_lease_expired,
             bytes: OnceCell::new(),
             records: OnceCell::new(),
+            is_read: Cell::new(false),
         };
         let uncommitted = change_at(IsolationLevel::ReadUncommitted);
         let committed = change_at(IsolationLevel::ReadCommitted);
@@ -268,7 +298,11 @@ impl PartitionInner {
                 IsolationLevel::ReadUncommitted => &uncommitted,
                 IsolationLevel::ReadCommitted => &committed,
             };
-            match registration.listener.on_change(registration.key, change) {
+            let listener_state = registration.listener.on_change(registration.key, change);
+            if change.is_read.take() {
+                registration.record_read(self, change.start_offset(), change.end_offset());
+            }
+            match listener_state {
                 ListenerState::Listening => {}
                 ListenerState::Woken => has_woken = true,
                 ListenerState::Suspended => unregister(&mut registered, index),
