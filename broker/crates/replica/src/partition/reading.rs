@@ -6,7 +6,7 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 
-use corelog_log::{ReadBatches, ReadCursor, ReadError, ReadLimits};
+use corelog_log::{LogSlice, ReadBatches, ReadCursor, ReadError, ReadLimits};
 use corelog_protocol::native::AbortedTransaction;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
 use corelog_runtime::{Instant, now, timeout};
@@ -342,6 +342,14 @@ impl PartitionInner {
         let next_offset = read
             .as_ref()
             .map_or(range.from, |it| it.next_offset.max(range.from));
+        let mut unread_bytes = self.bytes_between(next_offset, range.until);
+        if let Some(read) = read.as_ref().filter(|_| unread_bytes > 0)
+            && let Some(LogSlice::Disk(_)) = read.slices.last()
+        {
+            // Where record sizes vary, the estimate for a segment can be far too low. That would
+            // shorten the next read, or make it wait for `min_bytes`.
+            unread_bytes = unread_bytes.max(2 * read.bytes);
+        }
         let fetched = Fetched {
             data: read.map_or(FetchedData::Empty, FetchedData::Local),
             diverging_epoch: None,
@@ -349,7 +357,7 @@ impl PartitionInner {
         };
         PartitionRead {
             outcome: Outcome::ok(fetched, range.offsets),
-            unread_bytes: self.bytes_between(next_offset, range.until),
+            unread_bytes,
         }
     }
 
