@@ -1,18 +1,25 @@
 //! Routes the partitions of a produce request, and executes the parts that other shards forward.
 
+use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
 use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome, Produced};
-use corelog_runtime::{oneshot, spawn};
+use corelog_runtime::{oneshot, spawn, timeout};
 use corelog_types::{ApiError, TransactionalProducer};
+use futures_util::future::{join, join_all};
 
 use super::message::ShardMessage;
 use super::pending_produce::{Backpressure, PendingProduce};
 use super::router::{PartitionLocation, Router, not_leader_outcome};
 use super::serve::local_partition;
-use super::split_request::{ForwardedPart, SplitRequest};
+use super::split_request::{ForwardedPart, SentPart, SplitRequest};
 use super::state::ShardState;
+
+/// After this long, a request's other parts are awaited too. Their replies free forwarder slots,
+/// which a stalled partition must not keep from the producers of other shards.
+const SLOW_PART: Duration = Duration::from_millis(20);
 
 /// A produce request that is being routed: see [`Router::route_produce`].
 pub struct ProduceRouting<'a> {
@@ -104,10 +111,18 @@ impl ProduceRouting<'_> {
         }
         // A task, so that a client that does not read its responses holds no forwarder slots.
         spawn(async move {
-            // Only the awaited reply wakes this shard, and the last part tends to finish last.
-            for part in sent.into_iter().rev() {
+            let complete = async |part: SentPart<oneshot::Sender<ProduceOutcome>, Produced>| {
                 for (reply, outcome) in part.outcomes().await {
                     let _ = reply.send(outcome);
+                }
+            };
+            // Only an awaited reply wakes this shard, and the last part tends to finish last.
+            while let Some(part) = sent.pop() {
+                let mut last = pin!(complete(part));
+                if sent.is_empty() {
+                    last.await;
+                } else if timeout(SLOW_PART, last.as_mut()).await.is_err() {
+                    join(last, join_all(sent.drain(..).map(&complete))).await;
                 }
             }
         })
