@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -19,7 +19,7 @@ use futures_util::stream::FuturesOrdered;
 use super::connection::Connection;
 use super::context::{Reply, Response};
 use crate::close::{CloseMode, CloseReason};
-use crate::flow::InFlight;
+use crate::flow::{FlowControl, InFlight};
 use crate::produce_slot::ProduceSlot;
 use crate::server::ProtocolConnection;
 use crate::vectored::{BATCH_BYTES, send_slices};
@@ -117,6 +117,10 @@ pub(super) async fn send_replies(
         let flow = &connection.flow;
         let sent = match batch.single_slice() {
             Some(slice) => send_slices(flow, &mut socket, &mut [slice]).await,
+            // Boxed, so that this path does not enlarge every sender's task.
+            None if batch.bytes > 2 * BATCH_BYTES => {
+                Box::pin(batch.send_in_steps(flow, &mut socket)).await
+            }
             None => send_slices(flow, &mut socket, &mut batch.slices()).await,
         };
         flow.record_sending(false);
@@ -210,15 +214,41 @@ impl Batch {
         }
     }
 
-    /// The replies in order, in pieces of at most [`BATCH_BYTES`].
     fn slices(&self) -> Vec<IoSlice<'_>> {
-        let mut slices = Vec::new();
-        for (reply, _) in &self.replies {
-            for piece in reply.slices() {
-                slices.extend(piece.chunks(BATCH_BYTES).map(IoSlice::new));
+        self.replies
+            .iter()
+            .flat_map(|(reply, _)| reply.io_slices())
+            .collect()
+    }
+
+    /// Sends large replies, and releases each partition's records soon after the socket has taken
+    /// them. A slow reader would otherwise hold all until its last byte.
+    async fn send_in_steps(
+        &mut self,
+        flow: &FlowControl,
+        socket: &mut WriteHalf,
+    ) -> io::Result<()> {
+        for (reply, _) in &mut self.replies {
+            let mut pieces = reply.pieces.drain(..);
+            let mut records = reply.records.iter_mut().map(std::mem::take);
+            while pieces.len() > 0 {
+                let mut step = Reply {
+                    pieces: Vec::new(),
+                    records: Vec::new(),
+                };
+                let mut bytes = 0;
+                while bytes < BATCH_BYTES / 2
+                    && let Some(piece) = pieces.next()
+                {
+                    let data = records.next().unwrap_or_default();
+                    bytes += piece.len() + data.len();
+                    step.pieces.push(piece);
+                    step.records.push(data);
+                }
+                send_slices(flow, socket, &mut step.io_slices().collect::<Vec<_>>()).await?;
             }
         }
-        slices
+        Ok(())
     }
 
     fn clear(&mut self, connection: &Connection) {
@@ -238,7 +268,14 @@ impl Reply {
     }
 
     fn holds_records(&self) -> bool {
-        self.records.iter().any(|records| !records.is_empty())
+        !self.records.is_empty()
+    }
+
+    /// The response in pieces of at most [`BATCH_BYTES`].
+    fn io_slices(&self) -> impl Iterator<Item = IoSlice<'_>> {
+        self.slices()
+            .flat_map(|piece| piece.chunks(BATCH_BYTES))
+            .map(IoSlice::new)
     }
 
     /// The response's encoded pieces, interleaved with its records.
