@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use corelog_shard::{FetchParams, Router};
+use corelog_shard::{FetchParams, Reservation, Router};
 
 use super::options::ListenerOptions;
 
@@ -11,7 +11,7 @@ const MAX_WAIT: Duration = Duration::from_secs(5 * 60);
 
 /// A fetch for which the shard has no session memory cannot wait for records. If it finds none, its
 /// response is delayed by up to this long, so that the client does not poll in a tight loop.
-pub(super) const POLL_DELAY: Duration = Duration::from_millis(100);
+const POLL_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) fn limit(
     params: FetchParams,
@@ -26,6 +26,12 @@ pub(super) fn limit(
         max_wait: params.max_wait.min(MAX_WAIT),
         ..params
     }
+}
+
+/// Turns the wait of a fetch without a reservation into the delay of its empty response.
+pub(super) fn poll_delay(reservation: Reservation, params: &mut FetchParams) -> Option<Duration> {
+    (reservation == Reservation::Refused)
+        .then(|| std::mem::take(&mut params.max_wait).min(POLL_DELAY))
 }
 
 /// Whether a connection's last sessionless fetch is too large to be reused for `partitions`.

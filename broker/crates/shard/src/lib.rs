@@ -73,7 +73,7 @@ pub mod testing;
 mod transactions;
 
 pub use connection_limit::{ConnectionLimit, ConnectionPermit};
-pub use fetch::{FetchParams, FetchSession};
+pub use fetch::{FetchParams, FetchSession, Reservation};
 pub use follower_fetch::Reader;
 pub use groups::OffsetsTopicOptions;
 pub use health::ShardHealth;

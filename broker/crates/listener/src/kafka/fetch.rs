@@ -23,7 +23,7 @@ use super::list_offsets::{DEBUGGING_REPLICA_ID, isolation_level};
 use super::new_leaders;
 use crate::access::{Throttle, Traffic};
 use crate::close::CloseReason;
-use crate::fetch_limits::{self, POLL_DELAY};
+use crate::fetch_limits;
 use crate::flow::InFlight;
 
 /// From this version on topics are named by their ids.
@@ -68,7 +68,7 @@ pub(super) async fn handle(
         sessions.borrow_mut().end(fetch);
         return Ok(response);
     }
-    let poll_delay = (!fetch.is_kept).then(|| std::mem::take(&mut params.max_wait).min(POLL_DELAY));
+    let poll_delay = fetch_limits::poll_delay(fetch.reservation, &mut params);
     in_flight.add_reply_bytes(params.max_bytes);
     let _read_guard = context.read_in_flight();
     let outcomes = fetch.partitions.fetch(params, reader.as_ref()).await;

@@ -13,7 +13,7 @@ use corelog_protocol::kafka::messages::fetch::{self, FetchTopic, ForgottenTopic}
 use corelog_protocol::{ErrorCode, FetchPartition, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use corelog_replica::partition::FetchOutcome;
 use corelog_security::Operation;
-use corelog_shard::{FetchParams, FetchSession, Reader, Router};
+use corelog_shard::{FetchParams, FetchSession, Reader, Reservation, Router};
 
 use crate::access::Access;
 
@@ -85,9 +85,9 @@ impl FetchPartitions {
         self.slots.len()
     }
 
-    /// See [`FetchSession::try_reserve`].
-    pub(super) fn try_reserve(&mut self) -> bool {
-        self.session.try_reserve(self.slots.len(), self.topic_bytes)
+    /// See [`FetchSession::reserve`].
+    pub(super) fn reserve(&mut self) -> Reservation {
+        self.session.reserve(self.slots.len(), self.topic_bytes)
     }
 
     /// Applies a full request. As in Kafka, the last position of a repeated partition counts.

@@ -7,6 +7,7 @@
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::FetchRequest;
 use corelog_security::canary::{Canary, is_planted};
+use corelog_shard::Reservation;
 
 use super::fetch_partitions::FetchPartitions;
 use crate::access::Access;
@@ -33,8 +34,7 @@ pub(super) struct Fetch {
     next_epoch: i32,
     /// Whether unchanged partitions are omitted from the response.
     pub(super) is_incremental: bool,
-    /// Whether the shard has the memory to keep the partitions.
-    pub(super) is_kept: bool,
+    pub(super) reservation: Reservation,
     pub(super) partitions: Box<FetchPartitions>,
 }
 
@@ -68,16 +68,16 @@ impl FetchSessions {
             })
             .unwrap_or_else(|| FetchPartitions::new(access.router(), names_topics_by_id));
         partitions.replace(&request.topics, access);
-        let is_kept = partitions.try_reserve();
+        let reservation = partitions.reserve();
         Ok(Fetch {
-            session_id: if wants_session && is_kept {
+            session_id: if wants_session && reservation == Reservation::Kept {
                 new_id()
             } else {
                 0
             },
             next_epoch: 1,
             is_incremental: false,
-            is_kept,
+            reservation,
             partitions,
         })
     }
@@ -107,7 +107,7 @@ impl FetchSessions {
         if !is_planted(Canary::FetchSessionUnchecked) {
             partitions.check_topics(access);
         }
-        match partitions.len() <= PARTITIONS_MAX && partitions.try_reserve() {
+        match partitions.len() <= PARTITIONS_MAX && partitions.reserve() == Reservation::Kept {
             true => Ok(fetch),
             false => Err(ErrorCode::FetchSessionIdNotFound),
         }
@@ -116,7 +116,7 @@ impl FetchSessions {
     /// Keeps an answered fetch for the next one.
     pub(super) fn end(&mut self, fetch: Fetch) {
         match fetch.session_id {
-            0 => self.sessionless = fetch.is_kept.then_some(fetch),
+            0 => self.sessionless = (fetch.reservation == Reservation::Kept).then_some(fetch),
             _ => self.session = Some(fetch),
         }
     }

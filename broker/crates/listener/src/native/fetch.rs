@@ -9,7 +9,7 @@ use corelog_protocol::native::messages::{
 };
 use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_security::Operation;
-use corelog_shard::{FetchParams, FetchSession, Router};
+use corelog_shard::{FetchParams, FetchSession, Reservation, Router};
 use corelog_types::{ApiError, TopicPartition};
 
 use super::connection::Connection;
@@ -19,7 +19,7 @@ use super::reply_order::TouchedPartitions;
 use super::request::{Order, Response, decode};
 use super::throttling;
 use crate::access::{Access, Traffic};
-use crate::fetch_limits::{self, POLL_DELAY, is_oversized};
+use crate::fetch_limits::{self, is_oversized};
 
 pub(super) fn start(
     connection: &Rc<Connection>,
@@ -50,11 +50,13 @@ pub(super) fn start(
             Box::pin(throttling::delay(&connection, throttle)).await;
         }
         let mut session = session_for(&connection, &fetch.partitions);
-        let is_kept = session.try_reserve(session.slots(), 0);
-        let poll_delay = (!is_kept).then(|| std::mem::take(&mut params.max_wait).min(POLL_DELAY));
+        let reservation = session.reserve(session.slots(), 0);
+        let poll_delay = fetch_limits::poll_delay(reservation, &mut params);
         let changed = session.fetch(params).await;
         let mut outcomes = all_outcomes(&session, changed);
-        connection.last_fetch.set(is_kept.then_some(session));
+        connection
+            .last_fetch
+            .set((reservation == Reservation::Kept).then_some(session));
         for (partition, outcome) in fetch.partitions.iter().zip(&mut outcomes) {
             if let Err(denial) = access.recheck_read(partition.topic_id) {
                 *outcome = FetchOutcome::rejected(denial, None);

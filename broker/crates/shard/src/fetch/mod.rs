@@ -32,7 +32,7 @@ use corelog_replica::partition::quorum_gives_lease;
 use corelog_runtime::{Semaphore, now, sleep};
 
 pub(crate) use handles::{ForwardedRead, serve_forwarded};
-pub use session::{FetchParams, FetchSession};
+pub use session::{FetchParams, FetchSession, Reservation};
 
 use crate::state::ShardState;
 use handles::Handles;
@@ -51,6 +51,9 @@ pub(crate) struct FetchSessions {
     last_number: Cell<u64>,
     /// One permit a byte, for the sessions of this shard's connections.
     memory: Semaphore,
+    /// The part of it that may stay in use between fetches, so that silent connections leave some
+    /// for fetches that wait.
+    kept_memory: Semaphore,
     /// The handles of other shards' sessions.
     forwarded: RefCell<BTreeMap<SessionId, Rc<Handles>>>,
 }
@@ -60,6 +63,7 @@ impl FetchSessions {
         Self {
             last_number: Cell::new(0),
             memory: Semaphore::new(fetch_memory_bytes),
+            kept_memory: Semaphore::new(fetch_memory_bytes / 4 * 3),
             forwarded: RefCell::default(),
         }
     }

@@ -168,10 +168,8 @@ impl FetchSession {
                 response.bytes += data.len();
                 fetched.data = data;
                 entry.record_read(outcome, 0);
+                self.router.metrics().mesh_hops.increment();
             }
-        }
-        if response.bytes > 0 {
-            self.router.metrics().mesh_hops.increment();
         }
     }
 
@@ -210,8 +208,8 @@ impl FetchSession {
         place: usize,
         mut options: ReadOptions,
     ) {
-        if self.entries.listed().any(|it| !it.is_validated) {
-            // An error must not wait for the fetch's deadline.
+        if self.entries.slots() > 1 {
+            // The records and errors of other partitions must not wait for the fetch's deadline.
             options.memory_deadline = now();
         }
         let mut permit = FetchPermit::default();
@@ -261,7 +259,7 @@ impl FetchSession {
     ) -> impl Future<Output = Vec<EntryResult<Bytes>>> + use<> {
         let places: Vec<usize> = read.entries.iter().map(|it| it.place).collect();
         let hint = self.router.hint(shard);
-        self.router.metrics().mesh_hops.increment();
+        self.router.metrics().mesh_hops.add(places.len() as u64);
         self.other_shards.insert(shard);
         let reply = self.send(shard, Some(read));
         async move {

@@ -11,7 +11,7 @@ use corelog_log::MemoryWait;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{FetchPartition, IsolationLevel, ShardId};
 use corelog_replica::partition::FetchOutcome;
-use corelog_runtime::{Alarm, Instant, Permit, now, sleep_until};
+use corelog_runtime::{Alarm, Instant, Permit, Semaphore, now, sleep_until};
 
 use super::entries::Entries;
 use super::handles::{EntryResult, ForwardedRead, Handles, ReadOptions, ShardRead};
@@ -45,6 +45,17 @@ pub struct FetchSession {
     image: Weak<MetadataImage>,
     alarm: Alarm,
     memory: Option<Permit>,
+    kept_memory: Option<Permit>,
+}
+
+/// For how long the shard has memory for a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reservation {
+    /// Also between fetches.
+    Kept,
+    OneFetch,
+    /// The fetch must not wait.
+    Refused,
 }
 
 /// A fetch's size limits and maximum wait.
@@ -76,6 +87,7 @@ impl FetchSession {
             image: Weak::new(),
             alarm: Alarm::default(),
             memory: None,
+            kept_memory: None,
         }
     }
 
@@ -114,16 +126,23 @@ impl FetchSession {
         }
     }
 
-    /// Counts `slots` and the caller's `other_bytes` against the shard's limit for all sessions.
-    /// After `false`, the caller must neither wait in this session nor keep it.
-    pub fn try_reserve(&mut self, slots: usize, other_bytes: usize) -> bool {
+    /// Counts `slots` and the caller's `other_bytes` against the shard's limits for all sessions.
+    pub fn reserve(&mut self, slots: usize, other_bytes: usize) -> Reservation {
         let bytes = (slots * BYTES_PER_PARTITION + other_bytes).saturating_sub(UNRESERVED_BYTES);
-        match &mut self.memory {
+        let grow = |permit: &mut Option<Permit>, limit: &Semaphore| match permit {
             Some(permit) => bytes <= permit.permits() || permit.try_grow_to(bytes),
             None => {
-                self.memory = self.router.shard.fetch_sessions.memory.try_acquire(bytes);
-                self.memory.is_some()
+                *permit = limit.try_acquire(bytes);
+                permit.is_some()
             }
+        };
+        let sessions = &self.router.shard.fetch_sessions;
+        if !grow(&mut self.memory, &sessions.memory) {
+            Reservation::Refused
+        } else if grow(&mut self.kept_memory, &sessions.kept_memory) {
+            Reservation::Kept
+        } else {
+            Reservation::OneFetch
         }
     }
 
