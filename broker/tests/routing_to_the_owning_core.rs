@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use corelog_protocol::native::messages::{DescribeTopicsRequest, DescribeTopicsResponse};
 use corelog_protocol::{ErrorCode, Offset};
 use tempfile::TempDir;
 
@@ -86,6 +87,24 @@ fn a_misrouted_request_makes_one_hop_and_gets_a_hint() {
         let right = &mut shards[usize::from(owner.get())];
         assert_eq!(right.read_all(topic_id, index).len(), 1);
     }
+}
+
+#[test]
+fn describing_all_topics_asks_each_shard_once() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 4);
+    let mut connection = broker.connect();
+    for name in ["orders", "payments"] {
+        let topic_id = connection.create_topic(NewTopicBuilder::new(name, 8));
+        connection.produce(topic_id, 5, &batch_of(["value"]));
+    }
+    let messages = || broker.metrics().total("corelog_mesh_messages_total");
+    let before = messages();
+    let described: DescribeTopicsResponse = connection.ask(&DescribeTopicsRequest { topics: None });
+    assert_eq!(messages() - before, 3.0);
+    let partitions = described.topics.iter().flat_map(|it| &it.partitions);
+    let ends: Vec<_> = partitions.map(|it| it.high_watermark.get()).collect();
+    assert_eq!(ends, [0, 0, 0, 0, 0, 1, 0, 0].repeat(2));
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod producer;
 mod reader;
 mod reading;
 mod restarts;
+mod verification;
 
 use std::path::Path;
 
