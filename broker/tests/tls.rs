@@ -17,6 +17,7 @@ use tempfile::TempDir;
 use crate::harness::{
     BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, until,
 };
+use crate::kafka::migration::{create_and_produce, until_migrated};
 
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0];
 const METADATA: [u8; 18] = [0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
@@ -221,6 +222,34 @@ fn the_authority_changes_without_a_restart_and_only_its_clients_are_closed() {
     write("ca.pem", new.0.pem());
     until(|| ask_versions(&mut of_old).is_err());
     ask_versions(&mut of_new).unwrap();
+}
+
+#[test]
+fn a_migrated_connection_is_served_until_its_authority_is_removed() {
+    let authority = Authority::new("old");
+    let settings = format!(
+        "{MUTUAL}\nallow.everyone.if.no.acl.found = true\nconnection.hello.timeout.ms = 2000"
+    );
+    let (dir, broker) = authority.start_broker(2, &settings);
+    let [create, produce] = create_and_produce();
+    let mut clients = [(); 2].map(|()| {
+        let mut client = kafka(
+            &broker,
+            authority.client(&TLS13, Some(&authority.issue(3000))),
+        );
+        ask(&mut client, &create).unwrap();
+        client
+    });
+    // Both are now older than the time that a login may take.
+    RawClient::connect(broker.kafka()).assert_closed();
+    let mut produce = || clients.iter_mut().for_each(|it| ask(it, &produce).unwrap());
+    until_migrated(&broker, &mut produce);
+    produce();
+
+    fs::write(dir.path().join("ca.pem"), Authority::new("new").0.pem()).unwrap();
+    for client in &mut clients {
+        until(|| ask_versions(client).is_err());
+    }
 }
 
 #[test]

@@ -25,7 +25,7 @@ const PLAIN: SaslHandshakeRequest<'_> = SaslHandshakeRequest { mechanism: "PLAIN
 
 /// Returns the error code and the session's lifetime. A Metadata request is sent before the
 /// response is read, and must be served exactly if the login succeeds.
-fn log_in(client: &mut KafkaClient, user: &str, password: &str) -> (i16, i64) {
+pub(super) fn log_in(client: &mut KafkaClient, user: &str, password: &str) -> (i16, i64) {
     client.ask(KafkaApi::SaslHandshake, 1, &PLAIN);
     let auth_bytes = &plain_message(user, password);
     let asked = client.send(

@@ -10,6 +10,7 @@ mod consumer;
 mod groups;
 mod large_produces;
 mod many_shards;
+pub(crate) mod migration;
 mod nodes;
 mod offsets;
 mod produce_and_fetch;

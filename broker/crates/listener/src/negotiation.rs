@@ -135,6 +135,9 @@ impl Negotiator {
         is_rejected: bool,
     ) -> Option<NewConnection> {
         let is_native = matches!(C::KIND, ListenerKind::Native);
+        if matches!(new.origin, Origin::Established(_)) {
+            return Some(new);
+        }
         // Kafka's protocol has no error to send.
         if is_rejected && !is_native {
             return Some(new);
@@ -147,7 +150,7 @@ impl Negotiator {
             return Some(new);
         }
         // Spread the handshakes. Kafka connections were spread when they were accepted.
-        if is_native && !is_rejected && new.origin == Origin::Accepted {
+        if is_native && !is_rejected && matches!(new.origin, Origin::Accepted) {
             let shard = server.choose_shard(None);
             if shard != router.shard_id() {
                 let socket = new
@@ -159,6 +162,7 @@ impl Negotiator {
                     socket: socket.map_err(record).ok()?,
                     bytes_read: new.bytes_read,
                     permit: new.permit,
+                    state: None,
                 };
                 router.migrate_connection(shard, migrated).await;
                 return None;
@@ -217,10 +221,13 @@ impl Negotiator {
         let (watched, connection) = (Rc::clone(connection), Rc::clone(connection));
         let authenticated = async move { watched.flow().until_handshake_done().await };
         // Boxed, so that an idle connection does not keep its memory.
-        let authenticated = Box::pin(self.bounded(new.permit.accepted_at(), authenticated));
+        let authenticated = (!matches!(new.origin, Origin::Established(_)))
+            .then(|| Box::pin(self.bounded(new.permit.accepted_at(), authenticated)));
         let distrusted = new.socket.client_distrusted().map(Box::pin);
         Some(spawn(async move {
-            if let Err(error) = authenticated.await {
+            if let Some(authenticated) = authenticated
+                && let Err(error) = authenticated.await
+            {
                 connection.close(match error {
                     // A native client is told of this one.
                     NegotiationError::TimedOut(timeout) => CloseReason::HelloTimedOut(timeout),

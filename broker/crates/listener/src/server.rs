@@ -19,7 +19,9 @@ use corelog_protocol::{ErrorCode, ShardId};
 use corelog_runtime::{
     AcceptedSocket, Connection as Socket, Event, Instant, Listener, Notify, ShutdownSignal,
 };
-use corelog_shard::{ConnectionLimit, ConnectionPermit, ListenerKind, MigratedConnection, Router};
+use corelog_shard::{
+    ConnectionLimit, ConnectionPermit, ConnectionState, ListenerKind, MigratedConnection, Router,
+};
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 use futures_util::future::{Either, select};
 
@@ -41,11 +43,13 @@ pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a connection reached this shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) enum Origin {
     Accepted,
-    /// Migrated from another shard; it does not migrate again.
+    /// Migrated from another shard; its Hello does not migrate it again.
     MigratedConnection,
+    /// Migrated after its login.
+    Established(ConnectionState),
 }
 
 /// A Kafka or native connection.
@@ -419,8 +423,10 @@ pub(super) async fn adopt<C: ProtocolConnection>(server: Rc<Server<C>>) {
             socket,
             bytes_read,
             permit,
+            state,
             ..
         } = server.router.next_migrated_connection(C::KIND).await;
-        server.serve(socket, bytes_read, permit, Origin::MigratedConnection, None);
+        let origin = state.map_or(Origin::MigratedConnection, Origin::Established);
+        server.serve(socket, bytes_read, permit, origin, None);
     }
 }

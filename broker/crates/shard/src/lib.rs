@@ -78,7 +78,9 @@ pub use follower_fetch::Reader;
 pub use groups::OffsetsTopicOptions;
 pub use health::ShardHealth;
 pub use mesh::metadata_mesh_index;
-pub use message::{ListenerKind, MigratedConnection, ShardMessage, StopPhase, StopReply};
+pub use message::{
+    ConnectionState, ListenerKind, MigratedConnection, ShardMessage, StopPhase, StopReply,
+};
 pub use pending_produce::{Backpressure, PendingProduce};
 pub use produce_routing::ProduceRouting;
 pub use replica_logs::ReplicaLogs;

@@ -1,5 +1,6 @@
 //! Mesh messages between the shards, the metadata thread and the HTTP thread.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,7 +154,12 @@ pub struct MigratedConnection {
     pub bytes_read: BytesMut,
     /// Counts it against the broker's connection limit.
     pub permit: ConnectionPermit,
+    /// `None` until it has logged in.
+    pub state: Option<ConnectionState>,
 }
+
+/// What a listener needs to resume an established connection.
+pub type ConnectionState = Box<dyn Any + Send>;
 
 /// The phases of a controlled shutdown. Every shard finishes a phase before any starts the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -134,6 +134,11 @@ impl Access {
         }
     }
 
+    /// Takes the principal of a connection that logged in on another shard.
+    pub(crate) fn resume(&self, requester: Arc<Requester>) {
+        self.requester.get_or_init(|| requester);
+    }
+
     /// `user` must be one that exists: an unknown name may be a mistyped password.
     pub(crate) fn audit_failed_login(
         &self,

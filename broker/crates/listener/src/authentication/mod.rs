@@ -17,7 +17,7 @@ use corelog_authentication::{Account, Exchange, Login, Step, Verifier};
 use corelog_config::BrokerConfig;
 use corelog_protocol::sasl::{Mechanism, SaslError};
 use corelog_runtime::{Instant, now, sleep_until};
-use corelog_security::Principal;
+use corelog_security::{Principal, Requester};
 use corelog_shard::Router;
 
 pub(crate) use self::error::AuthenticationError;
@@ -46,13 +46,21 @@ pub(crate) struct Authenticator {
 }
 
 /// Who a client is.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct Identity {
     pub(crate) principal: Principal,
     /// Whether passwords may be sent: the connection uses TLS or stays on this machine.
     pub(crate) is_confidential: bool,
     /// `None` without SASL.
     account: Option<Account>,
+}
+
+/// A completed login, on its way to another shard.
+pub(crate) struct MigratedLogin {
+    identity: Identity,
+    requester: Arc<Requester>,
+    mechanism: Option<Mechanism>,
+    expires_at: Option<Instant>,
 }
 
 /// The broker's next SASL message.
@@ -100,6 +108,26 @@ impl Authenticator {
 
     pub(crate) fn is_in_exchange(&self) -> bool {
         self.exchange.borrow().is_some()
+    }
+
+    pub(crate) fn export_login(&self) -> MigratedLogin {
+        MigratedLogin {
+            identity: self.identity().clone(),
+            requester: self.access.requester().expect("the client has logged in"),
+            mechanism: self.mechanism.get(),
+            expires_at: self.expires_at.get(),
+        }
+    }
+
+    /// Continues a session, which is neither counted nor audited as a login.
+    pub(crate) fn import_login(&self, login: MigratedLogin) {
+        self.identity.get_or_init(|| login.identity);
+        self.access.resume(login.requester);
+        self.mechanism.set(login.mechanism);
+        self.expires_at.set(login.expires_at);
+        if self.is_insecure() {
+            self.router.metrics().insecure_connections.increment();
+        }
     }
 
     /// The frame size limit, for as long as the client has yet to prove that it may connect.

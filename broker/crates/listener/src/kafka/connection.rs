@@ -23,6 +23,7 @@ use super::request;
 use super::sasl;
 use super::sender::{Requests, send_replies};
 use super::server::Server;
+use super::shard_affinity::ShardAffinity;
 use crate::access::{Access, Throttle};
 use crate::authentication::{Authenticator, Transport};
 use crate::close::{CloseMode, CloseReason};
@@ -48,6 +49,9 @@ pub(super) struct Connection {
     pub(super) accepted_at: Instant,
     pub(super) local_address: LocalAddress,
     pub(super) sessions: RefCell<FetchSessions>,
+    pub(super) affinity: RefCell<ShardAffinity>,
+    /// Tells the sender to return the socket.
+    pub(super) is_migrating: Cell<bool>,
 }
 
 impl ProtocolConnection for Connection {
@@ -65,6 +69,8 @@ impl ProtocolConnection for Connection {
             api_versions_before_login: Cell::new(0),
             has_sasl_failed: Cell::new(false),
             throttle: Cell::default(),
+            affinity: RefCell::new(ShardAffinity::new(server.router.shard_id(), accepted_at)),
+            is_migrating: Cell::new(false),
             server,
             flow,
             peer,
@@ -79,7 +85,7 @@ impl ProtocolConnection for Connection {
         socket: Socket,
         bytes_read: BytesMut,
         permit: ConnectionPermit,
-        _: Origin,
+        origin: Origin,
     ) {
         self.local_address.record(
             socket.local_addr(),
@@ -92,6 +98,9 @@ impl ProtocolConnection for Connection {
             .kafka_port_security(self.local_address.listener());
         self.authenticator
             .set_transport(Transport::new(&socket, port));
+        if let Origin::Established(state) = origin {
+            self.resume(state);
+        }
         let framing = KafkaFraming::new(self.server.options.kafka_request_max_bytes);
         let mut frames = FrameBuffer::new(bytes_read, framing);
         frames.set_login_limit(self.authenticator.frame_limit());
@@ -102,8 +111,7 @@ impl ProtocolConnection for Connection {
         let (read_half, write_half) = socket.split();
         let budget = Rc::clone(&self.server.receive_budget);
         let receiver = Receiver::new(Rc::clone(&self.flow), budget, frames, read_half);
-        self.serve(receiver, write_half).await;
-        drop(permit);
+        self.serve(receiver, write_half, permit).await;
     }
 
     fn flow(&self) -> &FlowControl {
@@ -129,7 +137,12 @@ impl ProtocolConnection for Connection {
 }
 
 impl Connection {
-    async fn serve(self: &Rc<Self>, mut receiver: Receiver<KafkaFraming>, write_half: WriteHalf) {
+    async fn serve(
+        self: &Rc<Self>,
+        mut receiver: Receiver<KafkaFraming>,
+        write_half: WriteHalf,
+        permit: ConnectionPermit,
+    ) {
         let requests = Rc::<Requests>::default();
         let sender = corelog_runtime::spawn(send_replies(
             Rc::clone(self),
@@ -137,6 +150,19 @@ impl Connection {
             write_half,
         ));
         loop {
+            if let Some(shard) = self.better_shard()
+                && self.flow.unless_closing(self.flow.idle()).await.is_some()
+            {
+                self.is_migrating.set(true);
+                self.flow.sender.wake();
+                if let Some(write_half) = sender.await
+                    && !self.flow.is_closing()
+                {
+                    // Boxed, so that this path does not enlarge every connection's task.
+                    Box::pin(self.migrate(shard, receiver, write_half, permit)).await;
+                }
+                return;
+            }
             match self.next_call(&mut receiver, &requests).await {
                 Ok(Some((context, in_flight))) if sasl::is_sasl(context.api) => {
                     // Boxed, so that this path does not enlarge every connection's task.

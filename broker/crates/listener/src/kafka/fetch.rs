@@ -103,6 +103,15 @@ fn respond(
             {
                 read = Err(denial.code);
             }
+            if let Ok((position, outcome)) = &read
+                && let Ok(fetched) = &outcome.result
+            {
+                context.connection.record_traffic(
+                    position.topic_id,
+                    position.partition,
+                    fetched.data.len(),
+                );
+            }
             let nearer = read
                 .as_ref()
                 .ok()

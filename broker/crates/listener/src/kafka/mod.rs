@@ -22,6 +22,7 @@ mod groups;
 mod large_produce;
 mod list_offsets;
 mod metadata;
+mod migration;
 mod new_leaders;
 mod nodes;
 mod offset_for_leader_epoch;
@@ -32,6 +33,7 @@ mod request;
 mod sasl;
 mod sender;
 mod server;
+mod shard_affinity;
 mod transactions;
 
 pub use nodes::Nodes;

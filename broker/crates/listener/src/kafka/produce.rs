@@ -169,6 +169,9 @@ impl ProduceContext<'_> {
         let index = PartitionIndex::try_from(partition.index).map_err(|error| {
             ApiError::new(ErrorCode::UnknownTopicOrPartition, error.to_string())
         })?;
+        self.context
+            .connection
+            .record_traffic(topic.id, index, batches.len());
         // In a transaction, acks=1 waits for the ISR too.
         let deadline = match self.acks == Acks::All || is_transactional {
             true => self.deadlines.for_in_sync_replicas(topic.partition(index)),

@@ -107,11 +107,12 @@ impl Requests {
 }
 
 /// Sends responses until the connection closes and has drained as its [`CloseMode`] requires.
+/// Returns the socket if the connection migrates instead.
 pub(super) async fn send_replies(
     connection: Rc<Connection>,
     requests: Rc<Requests>,
     mut socket: WriteHalf,
-) {
+) -> Option<WriteHalf> {
     let mut batch = Batch::default();
     while poll_fn(|context| batch.poll_fill(&connection, &requests, context)).await == Next::Send {
         let flow = &connection.flow;
@@ -130,11 +131,15 @@ pub(super) async fn send_replies(
         }
     }
     batch.clear(&connection);
+    if !connection.flow.is_closing() {
+        return Some(socket);
+    }
     if connection.has_sasl_failed.get() {
         corelog_runtime::sleep(CLOSE_DELAY_AFTER_SASL_ERROR).await;
     }
     // An error only means that the peer has already disconnected.
     let _ = socket.shutdown_write();
+    None
 }
 
 #[derive(PartialEq, Eq)]
@@ -184,7 +189,7 @@ impl Batch {
             return Poll::Ready(Next::Send);
         }
         let is_finished = match close_mode {
-            None => false,
+            None => connection.is_migrating.get(),
             Some(CloseMode::Drain) => requests.len() == 0,
             Some(CloseMode::DrainWrites) => requests.len() == connection.flow.reads_in_flight(),
             Some(CloseMode::Flush | CloseMode::Abandon) => true,

@@ -120,6 +120,7 @@ async fn migrate_connection(
         socket,
         bytes_read: BytesMut::new(),
         permit,
+        state: None,
     };
     router.migrate_connection(shard, migrated).await;
 }

@@ -186,6 +186,7 @@ impl Connection {
                 socket,
                 bytes_read,
                 permit,
+                state: None,
             };
             router.migrate_connection(shard, migrated).await;
         }

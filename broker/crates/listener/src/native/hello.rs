@@ -52,7 +52,7 @@ pub(super) async fn handshake(
     let HelloFromRack { hello, rack } = decoded.map_err(CloseReason::HelloRejected)?;
     let hello = check(server, hello).map_err(CloseReason::HelloRejected)?;
     let serving = match origin {
-        Origin::MigratedConnection => server.router.shard_id(),
+        Origin::MigratedConnection | Origin::Established(_) => server.router.shard_id(),
         Origin::Accepted => server.choose_shard(hello.shard),
     };
     if serving != server.router.shard_id() {

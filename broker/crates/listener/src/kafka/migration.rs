@@ -1,0 +1,87 @@
+//! Migrates an established Kafka connection to the shard that [`ShardAffinity`] chooses.
+//!
+//! It migrates between two requests, with none in flight, and keeps its TLS session, login and
+//! throttle. Its fetch sessions end: after FETCH_SESSION_ID_NOT_FOUND a client opens a new one.
+
+use corelog_metadata::shard_of;
+use corelog_protocol::{PartitionIndex, ShardId, TopicId};
+use corelog_runtime::{WriteHalf, now, thread_cpu_time};
+use corelog_shard::{ConnectionPermit, ConnectionState, ListenerKind, MigratedConnection};
+
+use super::connection::Connection;
+use super::framing::KafkaFraming;
+use super::shard_affinity::ShardAffinity;
+use crate::access::Throttle;
+use crate::authentication::MigratedLogin;
+use crate::close::CloseReason;
+use crate::receiver::Receiver;
+use crate::server::ProtocolConnection;
+
+struct MigratedState {
+    login: MigratedLogin,
+    throttle: Option<Throttle>,
+    affinity: ShardAffinity,
+}
+
+impl Connection {
+    /// Counts the bytes produced to a partition or fetched from it.
+    #[inline]
+    pub(super) fn record_traffic(&self, topic: TopicId, partition: PartitionIndex, bytes: usize) {
+        let shards = self.server.router.shards();
+        if shards > 1 && bytes > 0 {
+            self.affinity
+                .borrow_mut()
+                .record(shard_of(topic, partition, shards), bytes);
+        }
+    }
+
+    #[inline]
+    pub(super) fn better_shard(&self) -> Option<ShardId> {
+        let (here, nodes) = (self.server.router.shard_id(), &self.server.shared.nodes);
+        let to = self
+            .affinity
+            .borrow_mut()
+            .decide(here, now, thread_cpu_time)?;
+        // Some responses depend on the node that the client has connected to.
+        (nodes.of(to) == nodes.of(here) && !self.authenticator.is_in_exchange()).then_some(to)
+    }
+
+    pub(super) async fn migrate(
+        &self,
+        to: ShardId,
+        receiver: Receiver<KafkaFraming>,
+        write_half: WriteHalf,
+        permit: ConnectionPermit,
+    ) {
+        let (frames, read_half) = receiver.into_parts();
+        let socket = read_half
+            .unsplit(write_half)
+            .expect("both halves are of this connection");
+        let socket = match socket.into_accepted() {
+            Ok(socket) => socket,
+            Err(error) => return self.close(CloseReason::SocketFailed(error)),
+        };
+        let state = MigratedState {
+            login: self.authenticator.export_login(),
+            throttle: self.throttle.get(),
+            affinity: *self.affinity.borrow(),
+        };
+        let migrated = MigratedConnection {
+            listener_kind: ListenerKind::Kafka,
+            socket,
+            bytes_read: frames.into_unread(),
+            permit,
+            state: Some(Box::new(state)),
+        };
+        let router = &self.server.router;
+        router.metrics().connections_handed_off.increment();
+        router.migrate_connection(to, migrated).await;
+    }
+
+    pub(super) fn resume(&self, state: ConnectionState) {
+        let state: Box<MigratedState> = state.downcast().expect("it is from a Kafka listener");
+        self.authenticator.import_login(state.login);
+        self.throttle.set(state.throttle);
+        self.affinity.replace(state.affinity);
+    }
+}
