@@ -160,6 +160,19 @@ fn nothing_stands_still() {
 }
 
 #[test]
+fn a_lost_wake_up_between_shards_is_caught() {
+    use corelog_shard::canary::{Canary, plant};
+    let run = |seed| runner::run(seed, Plan::progress_with_consumers);
+    catch(
+        plant,
+        Canary::LostFetchWakeUp,
+        "withholds",
+        CANARY_SEEDS,
+        &run,
+    );
+}
+
+#[test]
 fn a_withdrawn_right_serves_nobody() {
     let expected = [
         "requests allowed",

@@ -79,6 +79,19 @@ fn a_seed_is_deterministic() {
     assert_eq!(run_seed(1, 0), run_seed(1, 0));
 }
 
+#[test]
+fn a_lost_wake_up_between_shards_is_caught() {
+    use corelog_shard::canary::{Canary, plant};
+    let run = |seed| run_seed(seed, 0);
+    catch(
+        plant,
+        Canary::LostFetchWakeUp,
+        "withholds",
+        CANARY_SEEDS,
+        &run,
+    );
+}
+
 macro_rules! caught {
     ($($name:ident: $($module:ident)::+, $canary:ident;)+) => {$(
         #[test]
