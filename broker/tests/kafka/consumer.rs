@@ -18,7 +18,7 @@ pub(super) struct Consumer {
     pub(super) request: FetchRequest<'static>,
     pub(super) partition_max_bytes: i32,
     /// The offsets that the next request names.
-    positions: BTreeMap<i32, i64>,
+    pub(super) positions: BTreeMap<i32, i64>,
 }
 
 #[derive(Debug, Default, PartialEq)]

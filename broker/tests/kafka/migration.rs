@@ -81,7 +81,7 @@ fn a_producer_migrates_with_its_login_and_its_pipelined_requests() {
 }
 
 #[test]
-fn a_consumer_migrates_and_is_told_to_open_a_new_session() {
+fn a_consumer_migrates_without_an_error() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 2);
     let mut clients = [(); 2].map(|()| {
@@ -94,24 +94,17 @@ fn a_consumer_migrates_and_is_told_to_open_a_new_session() {
         clients[1].0.send_raw(&request);
         clients[1].0.receive().unwrap();
     }
-    let mut lost_sessions = 0;
     let mut fetch = || {
         for (client, request) in &mut clients {
             request.session_epoch += 1;
             let body = client.ask(KafkaApi::Fetch, 12, request);
             let response = FetchResponse::decode(&body, 12).unwrap();
             request.session_id = response.session_id;
-            if response.error_code == ErrorCode::FetchSessionIdNotFound.code() {
-                lost_sessions += 1;
-                request.session_epoch = -1;
-            } else {
-                assert!(body.len() > 500_000, "{response:?}");
-            }
+            assert!(body.len() > 500_000, "{response:?}");
         }
     };
     until_migrated(&broker, &mut fetch);
     fetch();
     fetch();
-    assert_eq!(lost_sessions, 1);
     assert_eq!(broker.metrics().total("corelog_insecure_connections"), 2.0);
 }

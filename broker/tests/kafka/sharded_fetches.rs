@@ -6,6 +6,7 @@ use corelog_protocol::{ErrorCode, TopicId};
 use tempfile::TempDir;
 
 use super::consumer::{Consumer, Fetched, TOPIC};
+use super::migration::until_migrated;
 use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, until};
 
 const SHARDS: usize = 4;
@@ -243,4 +244,22 @@ fn consumers_that_keep_up_leave_little_in_the_cache() {
         }
     }
     assert!(fixture.count("corelog_memory_cache_bytes") < 16 << 20);
+}
+
+#[test]
+fn a_session_keeps_its_silent_partitions_when_its_connection_migrates() {
+    let mut fixture = Fixture::start("");
+    // At least one is not on the partition's shard.
+    let mut consumers = [(); 2].map(|()| fixture.consumer(true));
+    let batch = fixture.produce(0, 900_000);
+    until_migrated(&fixture.broker, || {
+        for consumer in &mut consumers {
+            consumer.positions.insert(0, 0);
+            assert_eq!(consumer.fetch().bytes, [(0, batch)].into());
+        }
+    });
+    let batch = fixture.produce(9, 100);
+    for consumer in &mut consumers {
+        assert_eq!(consumer.fetch().bytes, [(9, batch)].into());
+    }
 }

@@ -61,6 +61,18 @@ pub(super) struct SentOffsets {
     pub(super) log_start_offset: i64,
 }
 
+/// A session's partitions on their way to another shard.
+pub(super) struct MigratedPartitions {
+    names_topics_by_id: bool,
+    topics: Vec<MigratedTopic>,
+}
+
+struct MigratedTopic {
+    name: Box<str>,
+    id: TopicId,
+    partitions: Vec<(fetch::FetchPartition, Option<SentOffsets>)>,
+}
+
 impl FetchPartitions {
     pub(super) fn new(router: &Router, names_topics_by_id: bool) -> Box<Self> {
         Box::new(Self {
@@ -75,6 +87,46 @@ impl FetchPartitions {
             full_requests: 0,
             image: Arc::downgrade(&router.image()),
         })
+    }
+
+    pub(super) fn export(&self) -> MigratedPartitions {
+        let partition = |slot: &usize| {
+            let cached = self.slots[*slot].as_ref()?;
+            Some((cached.from.clone(), cached.sent_offsets.get()))
+        };
+        let topics = self.topics.values().map(|topic| MigratedTopic {
+            name: topic.name.clone(),
+            id: topic.id,
+            partitions: topic
+                .slots
+                .borrow()
+                .values()
+                .filter_map(partition)
+                .collect(),
+        });
+        MigratedPartitions {
+            names_topics_by_id: self.names_topics_by_id,
+            topics: topics.collect(),
+        }
+    }
+
+    pub(super) fn import(migrated: MigratedPartitions, access: &Access) -> Box<Self> {
+        let mut this = Self::new(access.router(), migrated.names_topics_by_id);
+        for MigratedTopic {
+            name,
+            id,
+            partitions,
+        } in migrated.topics
+        {
+            let topic = this.topic(&name, id);
+            this.resolve(&topic, access);
+            for (from, sent_offsets) in partitions {
+                let slot = this.set(&topic, &from);
+                let cached = this.slots[slot].as_ref().expect("it was just set");
+                cached.sent_offsets.set(sent_offsets);
+            }
+        }
+        this
     }
 
     pub(super) fn len(&self) -> usize {
@@ -202,7 +254,7 @@ impl FetchPartitions {
         mut after_each: impl FnMut(&mut Self, usize),
     ) {
         for named in topics.iter().filter(|it| !it.partitions.is_empty()) {
-            let topic = self.topic(named);
+            let topic = self.topic(named.topic, named.topic_id);
             // Also if it is known, so that the audit log sees every denial.
             self.resolve(&topic, access);
             for from in &named.partitions {
@@ -212,14 +264,14 @@ impl FetchPartitions {
         }
     }
 
-    fn topic(&mut self, named: &FetchTopic<'_>) -> Rc<Topic> {
-        let key = self.key(named.topic, &named.topic_id);
+    fn topic(&mut self, name: &str, id: TopicId) -> Rc<Topic> {
+        let key = self.key(name, &id);
         if let Some(topic) = self.topics.get(key) {
             return Rc::clone(topic);
         }
         let topic = Rc::new(Topic {
-            name: named.topic.into(),
-            id: named.topic_id,
+            name: name.into(),
+            id,
             resolved: Cell::new(Err(ErrorCode::UnknownTopicOrPartition)),
             slots: RefCell::default(),
         });

@@ -9,7 +9,7 @@ use corelog_protocol::kafka::messages::FetchRequest;
 use corelog_security::canary::{Canary, is_planted};
 use corelog_shard::Reservation;
 
-use super::fetch_partitions::FetchPartitions;
+use super::fetch_partitions::{FetchPartitions, MigratedPartitions};
 use crate::access::Access;
 use crate::fetch_limits::is_oversized;
 
@@ -36,6 +36,13 @@ pub(super) struct Fetch {
     pub(super) is_incremental: bool,
     pub(super) reservation: Reservation,
     pub(super) partitions: Box<FetchPartitions>,
+}
+
+/// A session on its way to another shard.
+pub(super) struct MigratedSession {
+    id: i32,
+    next_epoch: i32,
+    partitions: MigratedPartitions,
 }
 
 impl FetchSessions {
@@ -111,6 +118,27 @@ impl FetchSessions {
             true => Ok(fetch),
             false => Err(ErrorCode::FetchSessionIdNotFound),
         }
+    }
+
+    pub(super) fn export(&self) -> Option<MigratedSession> {
+        self.session.as_ref().map(|session| MigratedSession {
+            id: session.session_id,
+            next_epoch: session.next_epoch,
+            partitions: session.partitions.export(),
+        })
+    }
+
+    /// Continues a session, if this shard has the memory.
+    pub(super) fn import(&mut self, session: MigratedSession, access: &Access) {
+        let mut partitions = FetchPartitions::import(session.partitions, access);
+        let reservation = partitions.reserve();
+        self.session = (reservation == Reservation::Kept).then_some(Fetch {
+            session_id: session.id,
+            next_epoch: session.next_epoch,
+            is_incremental: true,
+            reservation,
+            partitions,
+        });
     }
 
     /// Keeps an answered fetch for the next one.

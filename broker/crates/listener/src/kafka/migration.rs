@@ -1,7 +1,7 @@
 //! Migrates an established Kafka connection to the shard that [`ShardAffinity`] chooses.
 //!
-//! It migrates between two requests, with none in flight, and keeps its TLS session, login and
-//! throttle. Its fetch sessions end: after FETCH_SESSION_ID_NOT_FOUND a client opens a new one.
+//! It migrates between two requests, with none in flight, and keeps its TLS session, login,
+//! throttle and fetch session.
 
 use corelog_metadata::shard_of;
 use corelog_protocol::{PartitionIndex, ShardId, TopicId};
@@ -9,6 +9,7 @@ use corelog_runtime::{WriteHalf, now, thread_cpu_time};
 use corelog_shard::{ConnectionPermit, ConnectionState, ListenerKind, MigratedConnection};
 
 use super::connection::Connection;
+use super::fetch_session::MigratedSession;
 use super::framing::KafkaFraming;
 use super::shard_affinity::ShardAffinity;
 use crate::access::Throttle;
@@ -21,6 +22,7 @@ struct MigratedState {
     login: MigratedLogin,
     throttle: Option<Throttle>,
     affinity: ShardAffinity,
+    fetch_session: Option<MigratedSession>,
 }
 
 impl Connection {
@@ -65,6 +67,7 @@ impl Connection {
             login: self.authenticator.export_login(),
             throttle: self.throttle.get(),
             affinity: *self.affinity.borrow(),
+            fetch_session: self.sessions.take().export(),
         };
         let migrated = MigratedConnection {
             listener_kind: ListenerKind::Kafka,
@@ -83,5 +86,8 @@ impl Connection {
         self.authenticator.import_login(state.login);
         self.throttle.set(state.throttle);
         self.affinity.replace(state.affinity);
+        if let Some(session) = state.fetch_session {
+            self.sessions.borrow_mut().import(session, &self.access);
+        }
     }
 }
