@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use corelog_runtime::{BLOCK, OpenMode, PartRead, Progress};
 use corelog_types::TopicPartition;
@@ -77,6 +77,8 @@ pub(super) struct Replay<'a> {
     open: BTreeMap<TopicPartition, PartitionReplay>,
     /// The partitions that may have a file open.
     writing: BTreeSet<TopicPartition>,
+    /// The journals and segments that hold replayed groups which may not have been fsynced.
+    unsynced_sources: BTreeSet<PathBuf>,
     buffered_bytes: usize,
     groups: u64,
     bytes: u64,
@@ -100,6 +102,7 @@ impl<'a> Replay<'a> {
             begun: PartialBlocks::new(),
             open: BTreeMap::new(),
             writing: BTreeSet::new(),
+            unsynced_sources: BTreeSet::new(),
             buffered_bytes: 0,
             groups: 0,
             bytes: 0,
@@ -220,6 +223,9 @@ impl<'a> Replay<'a> {
             tracing::info!(shard, sequence, "the journal ends with {problem}");
             break;
         }
+        if unbroken > covered.max(journal.flushed_sequence) {
+            self.unsynced_sources.extend(shard.journals);
+        }
         for hole in holes {
             self.suspect_all(unverified.on_hole(&hole)).await?;
         }
@@ -273,9 +279,14 @@ impl<'a> Replay<'a> {
         // The scan found that all entries parse.
         for (header, data) in ScannedJournal::entries(group, &body).flatten() {
             let sequence = group.header.sequence;
-            applied_any |= self
+            let is_applied = self
                 .apply_entry(sequence, &header, data, unverified)
                 .await?;
+            if is_applied && header.kind == EntryKind::Extent && sequence > journal.flushed_sequence
+            {
+                self.unsynced_sources.insert(self.segment_path(&header));
+            }
+            applied_any |= is_applied;
         }
         if applied_any {
             self.groups += 1;
@@ -297,12 +308,16 @@ impl<'a> Replay<'a> {
             && start.is_none_or(|start| sequence > start.applied_sequence)
     }
 
+    fn segment_path(&self, entry: &EntryHeader) -> PathBuf {
+        let dir = &self.topics.partitions[&entry.topic_partition];
+        Path::new(DATA_FOLDER)
+            .join(dir)
+            .join(log_file_name(entry.segment_base))
+    }
+
     /// Whether the segment holds the extent with the right CRC.
     async fn extent_is_whole(&self, entry: &EntryHeader) -> Result<bool, RecoveryError> {
-        let dir = &self.topics.partitions[&entry.topic_partition];
-        let path = Path::new(DATA_FOLDER)
-            .join(dir)
-            .join(log_file_name(entry.segment_base));
+        let path = self.segment_path(entry);
         let read = async {
             let file = self.disk.storage.open(&path, OpenMode::Read).await?;
             let (mut crc, mut done) = (0, 0);
@@ -428,8 +443,27 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
+    /// Makes the replayed groups durable before segments get their exact lengths. If a power cut took
+    /// a group afterwards, such a length would make its partition look [omitted](super::omitted).
+    async fn sync_sources(&mut self) -> Result<(), RecoveryError> {
+        let (storage, mut paths) = (self.disk.storage, Vec::new());
+        for path in std::mem::take(&mut self.unsynced_sources) {
+            // A lost segment makes only its own partition suspect.
+            let exists = storage.exists(&path).await;
+            if exists.map_err(RecoveryError::io("stat", &path))? {
+                paths.push(path);
+            }
+        }
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let synced = storage.sync_files(&paths).await;
+        synced.map_err(RecoveryError::io("sync", Path::new(JOURNAL_FOLDER)))
+    }
+
     /// Verifies and completes every replayed partition, and returns the state of all partitions.
     pub(super) async fn finish(mut self) -> Result<Outcome, RecoveryError> {
+        self.sync_sources().await?;
         let mut open = std::mem::take(&mut self.open).into_iter();
         self.progress.begin("restoring partitions", open.len());
         while open.len() > 0 {

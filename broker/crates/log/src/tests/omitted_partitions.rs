@@ -4,9 +4,10 @@ use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use corelog_runtime::Simulator;
+use corelog_protocol::Durability;
 use corelog_runtime::sim::SimulatedDisk;
 use corelog_runtime::testing::seeds;
+use corelog_runtime::{BLOCK, Simulator};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -14,8 +15,9 @@ use super::closing_on_full_disks::Load;
 use crate::canary::{Canary, plant};
 use crate::checkpoint::format::Checkpoint;
 use crate::testing::model::Fault;
-use crate::testing::rig::{start_any, storage};
+use crate::testing::rig::{EPOCH, batch, known, small_options, start, start_any, storage};
 use crate::testing::workload::{Stop, check_served, new_models, plan, start_checked};
+use crate::{LogConfig, recover};
 
 const SEEDS: u64 = 20;
 const CHECKPOINT: &str = "journal/shard-0.checkpoint";
@@ -43,6 +45,70 @@ fn a_start_that_believes_every_checkpoint_is_caught() {
     plant(None);
     let seed = caught.expect("a seed that catches it");
     assert!(run_seed(seed).is_ok(), "without the bug");
+}
+
+/// The process dies with appends that are written but not fsynced. Recovery trims their first
+/// segment, and the power fails. Had the journal lost the appends, the segment's length would look
+/// like the work of a checkpoint, and a healthy partition would become suspect.
+#[test]
+fn a_power_cut_during_recovery_makes_no_partition_look_omitted() {
+    let config = LogConfig {
+        durability: Durability::Written,
+        segment_bytes: 16 << 10,
+        ..LogConfig::default()
+    };
+    let configs = [config];
+    for seed in seeds(100) {
+        let mut simulator = Simulator::new(seed);
+        let (disk, sim_disk) = (storage(&simulator), simulator.disk());
+        let start = || start(disk.clone(), small_options(), &configs);
+        simulator.run(async { start().await.shard.close().await.unwrap() });
+        simulator.kill();
+        let rig = simulator.run(async {
+            let rig = start().await;
+            let (log, batch) = (&rig.logs[&0], batch(&[vec![7; 10_000]], 1));
+            // The second closes the first segment.
+            for _ in 0..2 {
+                log.append(&batch, log.log_end_offset(), EPOCH, None)
+                    .await
+                    .unwrap();
+            }
+            while log.end_offset_at(Durability::Written) < log.log_end_offset() {
+                log.changed().await;
+            }
+            rig
+        });
+        simulator.kill();
+        drop(rig);
+
+        let is_trimmed = || {
+            let segment = sim_disk.contents(Path::new("data/topic-0/00000000000000000000.log"));
+            segment.is_some_and(|it| !it.len().is_multiple_of(BLOCK))
+        };
+        let mut recovery = Box::pin(start());
+        while !is_trimmed() {
+            let started = simulator.run_until(Duration::from_micros(20), &mut recovery);
+            assert!(started.is_none(), "the segment gets its exact length");
+        }
+        simulator.crash();
+        drop(recovery);
+
+        // Only a shard that does not own the partition writes a checkpoint in the next run.
+        simulator.run(async {
+            let recovered = recover(&disk, &known(1)).await.unwrap();
+            let of_another_shard = Checkpoint {
+                generation: recovered.generation,
+                covered_sequence: 0,
+                flushed_sequence: 0,
+                partitions: Default::default(),
+                suspects: Default::default(),
+                has_manifests: false,
+            };
+            let path = Path::new("journal/shard-1.checkpoint");
+            sim_disk.put(path, &of_another_shard.encode()).unwrap();
+            assert_eq!(recover(&disk, &known(1)).await.unwrap().suspects, []);
+        });
+    }
 }
 
 /// Closes a log cleanly, takes partitions out of its checkpoint and starts. Returns how many are
