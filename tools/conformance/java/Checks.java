@@ -87,6 +87,13 @@ final class Checks {
         OUT.println(outcome[0] + " " + client + " " + name + detail);
     }
 
+    /** For a check that needs the machine to itself: it runs only if it is chosen by its whole name. */
+    static void checkIfNamed(String name, Duration limit, Body body) throws InterruptedException {
+        if (Arrays.asList(CHOSEN).contains(name)) {
+            check(name, limit, body);
+        }
+    }
+
     private static String outcome(Body body) {
         try {
             body.run();
@@ -124,8 +131,9 @@ final class Checks {
         return folder;
     }
 
-    /** Ends the process, with the threads of checks that hang. */
+    /** Ends the process, with the threads and the brokers of checks that hang. */
     static void end() {
+        ProcessHandle.current().descendants().forEach(ProcessHandle::destroyForcibly);
         FOLDERS.forEach(Checks::remove);
         Runtime.getRuntime().halt(failed ? 1 : 0);
     }

@@ -1,3 +1,4 @@
+import java.time.Duration;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
@@ -32,6 +33,7 @@ final class Client4 extends Client {
         Checks.check("subscription-by-the-broker-s-pattern", this::brokerPattern);
         new Administration(this).run();
         new TransactionAdministration(this).run(2);
+        Checks.checkIfNamed("verified-load", Duration.ofSeconds(300), VerifiedLoad::check);
     }
 
     private void cooperative() throws Exception {

@@ -14,9 +14,9 @@ final class ClusterProcess implements AutoCloseable {
     private List<String> pids;
     final String address;
 
-    ClusterProcess(Path folder, int brokers, String... settings) throws IOException {
+    ClusterProcess(Path folder, int brokers, int shards, String... settings) throws IOException {
         var command = new ArrayList<>(List.of(System.getenv("CORELOG"), "cluster", "start", "--brokers", "" + brokers,
-                "--data-dir", folder.toString(), "--free-ports", "--cores", "1", "--program", System.getenv("BROKER"),
+                "--data-dir", folder.toString(), "--free-ports", "--cores", "" + shards, "--program", System.getenv("BROKER"),
                 "--set", "journal.file.bytes=4MiB", "--set", "offsets.topic.num.partitions=3"));
         List.of(settings).forEach(setting -> command.addAll(List.of("--set", setting)));
         process = new ProcessBuilder(command).redirectErrorStream(true).start();

@@ -37,7 +37,7 @@ final class KilledBrokers {
     }
 
     static void check() throws Exception {
-        try (var cluster = new ClusterProcess(Checks.folder(), Checks.BROKERS)) {
+        try (var cluster = new ClusterProcess(Checks.folder(), Checks.BROKERS, 1)) {
             var own = new String[] {"bootstrap.servers", cluster.address};
             try (var admin = AdminClient.create(Records.config(own))) {
                 admin.createTopics(List.of(new NewTopic(TOPIC, PARTITIONS, Checks.REPLICAS))).all().get();

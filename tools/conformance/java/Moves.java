@@ -29,7 +29,7 @@ final class Moves {
     private String run(String tool, Object... arguments) throws Exception {
         if (cluster == null) {
             folder = Checks.folder();
-            cluster = new ClusterProcess(folder, 4, "auto.leader.rebalance.enable=false");
+            cluster = new ClusterProcess(folder, 4, 1, "auto.leader.rebalance.enable=false");
         }
         var all = new ArrayList<Object>(List.of("--bootstrap-server", cluster.address));
         all.addAll(List.of(arguments));
