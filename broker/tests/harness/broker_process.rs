@@ -321,12 +321,13 @@ fn read_lines(
     })
 }
 
-/// Repeats cores if the machine has fewer than `shards`.
+/// Repeats the first allowed core if there are fewer than `shards`.
 fn cores_argument(shards: usize) -> String {
-    let available = corelog_broker::runtime::available_cpus();
-    if shards <= available.len() {
+    if shards <= std::thread::available_parallelism().unwrap().get() {
         return shards.to_string();
     }
-    let cores = available.iter().cycle().take(shards);
-    cores.map(usize::to_string).collect::<Vec<_>>().join(",")
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let (_, allowed) = status.split_once("Cpus_allowed_list:").unwrap();
+    let first = allowed.trim_start().split(['-', ',', '\n']).next().unwrap();
+    vec![first; shards].join(",")
 }

@@ -175,12 +175,7 @@ fn memory_is_found_at_once_although_a_response_pins_the_oldest_records() {
         let _response = log
             .read(Offset::new(1), log.log_end_offset(), 4 * MIB)
             .await;
-        assert!(
-            rig.shard
-                .charge(2 * MIB, MemoryWait::IfFree)
-                .await
-                .is_some()
-        );
+        assert!(rig.shard.charge_copy(2 * MIB).is_some());
     });
 }
 
