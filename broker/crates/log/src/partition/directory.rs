@@ -202,6 +202,11 @@ pub(crate) async fn remove_partition_dir(
     let entries = storage.list(dir).await.map_err(LogError::io("list", dir))?;
     for entry in entries {
         let path = dir.join(&entry.name);
+        if entry.name == PARTITION_METADATA {
+            // Otherwise a power cut could leave segments whose topic is unknown.
+            let synced = storage.sync_dir(dir).await;
+            synced.map_err(LogError::io("sync", dir))?;
+        }
         match was_open {
             Some(log)
                 if entry.len > log.resources.options.removal_step_bytes
