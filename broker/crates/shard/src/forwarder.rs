@@ -66,6 +66,13 @@ impl Forwarder {
         }
     }
 
+    /// Delays the next requests until the current task has yielded, so that they arrive together.
+    pub(crate) fn cork(self: &Rc<Self>) {
+        if !self.is_draining.get() && !self.is_closed() {
+            self.start_drain_task();
+        }
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.in_flight.get() + self.backlog.borrow().len() >= self.capacity
     }

@@ -12,7 +12,7 @@ use corelog_coordinator::group::coordinator::{Command, CoordinatorConfig, Listed
 use corelog_metadata::OFFSETS_TOPIC;
 use corelog_metadata::command::NewTopic;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
-use corelog_runtime::Permit;
+use corelog_runtime::{Permit, spawn};
 use corelog_types::{ApiError, GroupId, TopicPartition};
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -255,6 +255,10 @@ impl Router {
             false => self.shard.mesh.forwarders().group(location.shard),
         };
         forwarder.wait_for_capacity().await;
+        if order.is_some() {
+            // On a fast disk, commits that arrive one by one would not share an fsync.
+            forwarder.cork();
+        }
         let response = self.forward(forwarder, |reply| ShardMessage::Group {
             partition,
             group_id,
@@ -262,6 +266,8 @@ impl Router {
             reply,
         });
         drop(order);
+        // A task, so that a client that does not read its responses holds no forwarder slots.
+        let response = spawn(response);
         GroupOutcome {
             result: response.await.unwrap_or_else(|| Err(stopping())),
             hint: Some(self.hint(location.shard)),
