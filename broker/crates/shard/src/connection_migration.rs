@@ -7,7 +7,8 @@ use corelog_runtime::Notify;
 
 use super::message::{ListenerKind, MigratedConnection};
 
-/// Queue limit per listener. Further connections are closed, and their clients reconnect.
+/// Queue limit per listener. Further new connections are closed, and their clients reconnect.
+/// Established ones may carry unread produces, and only the connection limit bounds them.
 const MAX_WAITING: usize = 1024;
 
 #[derive(Default)]
@@ -27,7 +28,7 @@ impl MigrationQueues {
     pub(super) fn push(&self, connection: MigratedConnection) -> Result<(), MigratedConnection> {
         let queue = self.queue(connection.listener_kind);
         let mut waiting = queue.waiting.borrow_mut();
-        if waiting.len() >= MAX_WAITING {
+        if waiting.len() >= MAX_WAITING && connection.state.is_none() {
             return Err(connection);
         }
         waiting.push_back(connection);

@@ -134,6 +134,10 @@ impl Access {
         }
     }
 
+    pub(crate) fn client_id(&self) -> String {
+        self.client_id.borrow().clone()
+    }
+
     /// Takes the principal of a connection that logged in on another shard.
     pub(crate) fn resume(&self, requester: Arc<Requester>) {
         self.requester.get_or_init(|| requester);

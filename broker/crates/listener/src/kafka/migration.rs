@@ -20,6 +20,8 @@ use crate::server::ProtocolConnection;
 
 struct MigratedState {
     login: MigratedLogin,
+    /// Selects the quota that `throttle` is for.
+    client_id: String,
     throttle: Option<Throttle>,
     affinity: ShardAffinity,
     fetch_session: Option<MigratedSession>,
@@ -65,6 +67,7 @@ impl Connection {
         };
         let state = MigratedState {
             login: self.authenticator.export_login(),
+            client_id: self.access.client_id(),
             throttle: self.throttle.get(),
             affinity: *self.affinity.borrow(),
             fetch_session: self.sessions.take().export(),
@@ -84,6 +87,7 @@ impl Connection {
     pub(super) fn resume(&self, state: ConnectionState) {
         let state: Box<MigratedState> = state.downcast().expect("it is from a Kafka listener");
         self.authenticator.import_login(state.login);
+        self.access.set_client_id(&state.client_id);
         self.throttle.set(state.throttle);
         self.affinity.replace(state.affinity);
         if let Some(session) = state.fetch_session {
