@@ -170,10 +170,16 @@ async fn work(router: Router, model: Model, number: usize) {
             Err(_) => sleep(Duration::from_micros(100)).await,
         }
         reads += 1;
+        // The group's other client may commit while the read is under way.
+        let least = model.borrow()[number].least;
         if reads % 3 == 0
             && let Ok(read) = committed(&router, number).await
         {
-            check(&model, number, read);
+            let most = model.borrow()[number].most;
+            assert!(
+                (least..=most).contains(&read),
+                "group {number} is at {read}, not {least} to {most}"
+            );
             note(&model, number, read);
         }
     }
