@@ -73,6 +73,8 @@ pub(super) async fn handle(
     let _read_guard = context.read_in_flight();
     let outcomes = fetch.partitions.fetch(params, reader.as_ref()).await;
     let response = respond(&context, &fetch, params.isolation, outcomes);
+    // A right withdrawn during the wait may be back by the next fetch, which must then clear the error.
+    fetch.partitions.check_topics(context.access());
     sessions.borrow_mut().end(fetch);
     if let (Some(delay), Response::Reply(reply)) = (poll_delay, &response)
         && reply.records.is_empty()
