@@ -9,7 +9,8 @@ use std::task::{Poll, ready};
 
 use bytes::Bytes;
 use corelog_log::{MemoryWait, ReadCursor, ReadLimits};
-use corelog_protocol::{IsolationLevel, Offset};
+use corelog_protocol::{ErrorCode, IsolationLevel, Offset};
+use corelog_runtime::Instant;
 
 use super::leader_lease::LeaseState;
 use super::reading::PartitionRead;
@@ -44,7 +45,7 @@ pub struct PartitionChange<'a> {
     after: &'a ReadableState,
     is_lease_expired: bool,
     // Computed once for all listeners.
-    bytes: OnceCell<usize>,
+    bytes: OnceCell<Option<usize>>,
     records: OnceCell<Option<Bytes>>,
     /// Whether the current listener has taken the records.
     is_read: Cell<bool>,
@@ -55,9 +56,10 @@ impl PartitionChange<'_> {
         self.after.offsets
     }
 
-    /// Whether a fetch position that was valid may get an error now.
+    /// Whether the listener must read: a fetch position that was valid may get an error now, or the
+    /// size of the new records is unknown.
     pub fn invalidates(&self) -> bool {
-        self.is_lease_expired || !self.after.extends(self.before)
+        self.is_lease_expired || !self.after.extends(self.before) || self.exact_bytes().is_none()
     }
 
     /// The offset of the first record that became readable.
@@ -65,15 +67,24 @@ impl PartitionChange<'_> {
         self.before.offsets.read_end(self.isolation)
     }
 
-    /// The size of the records that became readable. May be an estimate, but is 0 only if there are
-    /// none.
+    /// The size of the records that became readable, unless the change invalidates.
     pub fn bytes(&self) -> usize {
+        self.exact_bytes().unwrap_or(0)
+    }
+
+    /// `None` for records that have left the tail, as those of a long transaction may.
+    fn exact_bytes(&self) -> Option<usize> {
+        let (from, until) = (self.start_offset(), self.end_offset());
+        let in_tail = || {
+            let cursor = &mut *self.partition.fetch_listeners.cursor.borrow_mut();
+            let is_known =
+                from == until || self.partition.log.read_from_tail(from, 0, cursor).is_some();
+            is_known.then(|| self.partition.bytes_between(from, until))
+        };
         *self.bytes.get_or_init(|| {
-            let counted = self.after.bytes_since(self.before, self.isolation);
-            counted.unwrap_or_else(|| {
-                self.partition
-                    .bytes_between(self.start_offset(), self.end_offset())
-            })
+            self.after
+                .bytes_since(self.before, self.isolation)
+                .or_else(in_tail)
         })
     }
 
@@ -164,8 +175,8 @@ impl FetchHandle {
         partition.is_some_and(|it| it.replica.borrow().closed().is_none())
     }
 
-    /// Reads what is there. `Pending` if that needs the disk or a wait for memory: continue with
-    /// [`FetchHandle::read`].
+    /// Reads what is there. `Pending` if that needs the disk, memory or a confirmation of
+    /// leadership: continue with [`FetchHandle::read`].
     pub fn try_read(&mut self, source: ReadFrom, command: &FetchCommand) -> Poll<PartitionRead> {
         let Some(partition) = self.partition.upgrade() else {
             return Poll::Ready(closed());
@@ -174,16 +185,21 @@ impl FetchHandle {
         self.registration.isolation.set(command.isolation);
         partition.add_fetch_listener(&self.registration);
         let read = ready!(partition.try_read(source, command, &mut self.cursor));
+        if is_beyond_the_end(command, &read) {
+            return Poll::Pending;
+        }
         self.registration
             .record_result(&partition, command.fetch_offset, &read);
         Poll::Ready(read)
     }
 
-    /// Returns no records if it still waits for memory after the command's deadline.
+    /// Returns no records if it still waits for memory after the command's deadline. `received_at`
+    /// is the fetch's arrival time, so that one confirmation serves all its partitions.
     pub fn read(
         &self,
         source: ReadFrom,
         command: FetchCommand,
+        received_at: Instant,
     ) -> impl Future<Output = PartitionRead> + use<> {
         let partition = self.partition.upgrade();
         let registration = Rc::clone(&self.registration);
@@ -194,6 +210,12 @@ impl FetchHandle {
             let read = partition
                 .read(source, &command, Some(command.deadline))
                 .await;
+            let role_generation = partition.replica.borrow().role_generation();
+            if is_beyond_the_end(&command, &read)
+                && let Err(rejection) = partition.confirm(role_generation, received_at).await
+            {
+                return partition.rejected(rejection).into();
+            }
             registration.record_result(&partition, command.fetch_offset, &read);
             read
         }
@@ -211,6 +233,16 @@ impl Drop for FetchHandle {
             );
         }
     }
+}
+
+/// OFFSET_OUT_OF_RANGE makes a consumer reset its position. But it may have that position from a new
+/// leader, which serves fetches while this one's lease lasts.
+fn is_beyond_the_end(command: &FetchCommand, read: &PartitionRead) -> bool {
+    read.outcome.error_code() == ErrorCode::OffsetOutOfRange
+        && read
+            .outcome
+            .marks
+            .is_some_and(|it| it.log_start_offset <= command.fetch_offset)
 }
 
 fn closed() -> PartitionRead {

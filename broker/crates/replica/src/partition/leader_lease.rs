@@ -308,7 +308,7 @@ impl PartitionInner {
     /// Waits for confirmation that no newer leader existed at `time`. This takes a round trip to
     /// the electable replicas, or the next heartbeat to the voters if one is down, and at most one
     /// lease.
-    async fn confirm(
+    pub(super) async fn confirm(
         &self,
         role_generation: RoleGeneration,
         time: Instant,

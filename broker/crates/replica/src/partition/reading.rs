@@ -347,7 +347,7 @@ impl PartitionInner {
             && let Some(LogSlice::Disk(_)) = read.slices.last()
         {
             // Where record sizes vary, the estimate for a segment can be far too low. That would
-            // shorten the next read, or make it wait for `min_bytes`.
+            // shorten the next read.
             unread_bytes = unread_bytes.max(2 * read.bytes);
         }
         let fetched = Fetched {

@@ -38,6 +38,8 @@ pub(super) struct Entry {
     pub(super) offsets: Option<PartitionOffsets>,
     /// The end offset and size of the last read. A consumer that continues there stays validated.
     last_read: Option<(Offset, usize)>,
+    /// The last read left records behind. Their size is only an estimate, so no fetch waits on it.
+    has_backlog: bool,
     /// Lower ranks are served first.
     rank: u64,
 }
@@ -66,6 +68,7 @@ impl Entry {
         let is_redirected = matches!(self.preferred_replica, Some(PreferredReplica::Other(_)));
         self.is_validated = fetched.is_some() && !is_redirected;
         self.offsets = outcome.marks;
+        self.has_backlog = unread_bytes > 0;
         self.last_read = fetched.and_then(|it| Some((next_offset(&it.data)?, it.data.len())));
         self.readable_bytes = match self.is_validated {
             true => unread_bytes + self.last_read.map_or(0, |(_, bytes)| bytes),
@@ -162,6 +165,7 @@ impl Entries {
             readable_bytes: 0,
             offsets: None,
             last_read: None,
+            has_backlog: false,
             rank: 0,
         });
         self.len += 1;
@@ -213,7 +217,7 @@ impl Entries {
     pub(super) fn missing_bytes(&self, min_bytes: usize) -> usize {
         let (mut total, mut to_a_limit) = (0, self.lowest_max_bytes.unwrap_or(0));
         for entry in self.listed() {
-            if !entry.is_validated {
+            if !entry.is_validated || (entry.has_backlog && entry.expected_bytes() > 0) {
                 return 0;
             }
             if entry.max_bytes() > 0 {

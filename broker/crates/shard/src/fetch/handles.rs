@@ -36,6 +36,7 @@ pub(super) struct ReadOptions {
     /// [`MemoryWait::Awaited`] only for a single partition, while the fetch holds no memory.
     pub(super) memory_wait: MemoryWait,
     pub(super) memory_deadline: Instant,
+    pub(super) received_at: Instant,
 }
 
 /// What one fetch asks of one shard.
@@ -164,7 +165,7 @@ impl Handles {
                 room: read.options.memory_wait,
             };
             let limit = command.max_bytes;
-            match self.start(shard, entry, command) {
+            match self.start(shard, entry, command, read.options.received_at) {
                 StartedRead::Done(result) => {
                     bytes += result.bytes();
                     results.push(result);
@@ -193,6 +194,7 @@ impl Handles {
         shard: &'a ShardState,
         entry: &EntryRead,
         command: FetchCommand,
+        received_at: Instant,
     ) -> StartedRead<'a> {
         let &EntryRead {
             place, key, source, ..
@@ -234,7 +236,7 @@ impl Handles {
         match handle.try_read(source, &command) {
             Poll::Ready(read) => StartedRead::Done(finish(read)),
             Poll::Pending => {
-                let read = handle.read(source, command);
+                let read = handle.read(source, command, received_at);
                 StartedRead::Waiting(Box::pin(async move { finish(read.await) }))
             }
         }

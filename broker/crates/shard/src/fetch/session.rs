@@ -166,6 +166,7 @@ impl FetchSession {
             only_first_exceeds: params.only_first_exceeds,
             memory_wait: MemoryWait::IfFree,
             memory_deadline: deadline,
+            received_at: time,
         };
         loop {
             self.check_preferred_replicas();

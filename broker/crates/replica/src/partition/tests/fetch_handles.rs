@@ -45,7 +45,7 @@ impl Partition {
             let wait = command.deadline.duration_since(now());
             let _ = timeout(wait, listener.changed.notified()).await;
         }
-        handle.read(source, command).await.outcome
+        handle.read(source, command, now()).await.outcome
     }
 }
 

@@ -143,3 +143,19 @@ fn the_end_is_reported_only_by_a_leader_that_is_confirmed_after_the_request() {
         assert_eq!(unconfirmed.error_code(), NOT_LEADER);
     });
 }
+
+/// During this lease, the consumer may have read further on a new leader.
+#[test]
+fn a_consumer_beyond_the_log_end_is_reset_only_by_a_confirmed_leader() {
+    lead(LeadershipOrigin::Uncontested, |fixture| async move {
+        let read = || {
+            fixture
+                .partition()
+                .fetch_from(ReadFrom::Leader, fetch(9, Duration::ZERO))
+        };
+        fixture.voters_confirm();
+        assert_eq!(read().await.error_code(), ErrorCode::OffsetOutOfRange);
+        sleep(MOMENT).await;
+        assert_eq!(read().await.error_code(), NOT_LEADER);
+    });
+}
