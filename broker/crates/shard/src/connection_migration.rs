@@ -24,17 +24,17 @@ struct ListenerQueue {
 }
 
 impl MigrationQueues {
-    /// Returns the connection as the error if the queue is full.
-    pub(super) fn push(&self, connection: MigratedConnection) -> Result<(), MigratedConnection> {
+    /// Closes the connection and returns false if the queue is full.
+    pub(super) fn push(&self, connection: MigratedConnection) -> bool {
         let queue = self.queue(connection.listener_kind);
         let mut waiting = queue.waiting.borrow_mut();
         if waiting.len() >= MAX_WAITING && connection.state.is_none() {
-            return Err(connection);
+            return false;
         }
         waiting.push_back(connection);
         drop(waiting);
         queue.arrived.notify_waiters();
-        Ok(())
+        true
     }
 
     pub(super) async fn next(&self, listener_kind: ListenerKind) -> MigratedConnection {

@@ -111,7 +111,7 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             } => shard.replicas.record_fault(until, asks_to_be_fenced),
             ShardMessage::MigrateConnection(connection) => {
                 // If the queue is full the connection is closed, and its client reconnects.
-                if shard.mesh.migrated_connections().push(connection).is_err() {
+                if !shard.mesh.migrated_connections().push(connection) {
                     shard
                         .metrics
                         .connections_rejected
