@@ -52,7 +52,7 @@ impl Partition {
     async fn delete_before(&self, start: Offset) -> Result<(), ApiError> {
         let inner = Rc::clone(&self.inner);
         let role_generation = inner.replica.borrow().role_generation();
-        let followers_have_it = || inner.propose_log_start(start) >= start;
+        let followers_have_it = || self.inner.propose_log_start(start) >= start;
         inner.wait_until(role_generation, followers_have_it).await?;
         // Detached, so that the deletion completes even if the request times out.
         let (sender, moved) = oneshot::channel();
@@ -66,9 +66,13 @@ impl Partition {
         )
         .await
         {
-            Either::Left((moved, _)) => moved.unwrap_or_else(|_| Err(stopping())),
-            Either::Right((ended, _)) => ended,
+            Either::Left((moved, _)) => moved.unwrap_or_else(|_| Err(stopping()))?,
+            Either::Right((ended, _)) => ended?,
         }
+        // In a new leader epoch, a follower that still has the records may have joined meanwhile.
+        self.inner
+            .wait_until(role_generation, followers_have_it)
+            .await
     }
 }
 
