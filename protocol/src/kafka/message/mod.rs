@@ -150,8 +150,7 @@ macro_rules! fields {
                 let _absent = Self::default();
                 let mut tagged = Vec::new();
                 $(fields!(@write_tag tagged, self.$field, _absent.$field, version, [$($versions)*] $($tag)?);)*
-                tagged.sort_by_key(|(tag, _)| *tag);
-                writer.tagged_fields(&tagged)
+                $crate::kafka::message::write_tagged(writer, &mut tagged)
             }
         }
     };
@@ -253,6 +252,16 @@ const MEMORY_PER_BYTE: usize = 32;
 const MEMORY_FLOOR: usize = 64 * 1024;
 /// The maximum budget, for any message.
 const MEMORY_MAX: usize = 64 * 1024 * 1024;
+
+/// Writes tagged fields in the order of their tags. Outside the macro, so that the sort is compiled
+/// once and not for every struct.
+pub(super) fn write_tagged(
+    writer: &mut Writer,
+    fields: &mut [(u32, Bytes)],
+) -> Result<(), WriteError> {
+    fields.sort_unstable_by_key(|(tag, _)| *tag);
+    writer.tagged_fields(fields)
+}
 
 pub(super) fn decode<'a, M: KafkaMessage<'a> + Field<'a>>(
     bytes: &'a [u8],
