@@ -1,9 +1,9 @@
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use corelog_protocol::BrokerId;
 
+use super::listener_overrides::ListenerOverrides;
 use super::table::config_table;
 use super::{
     Allowed, Assignors, ByteSize, Chosen, ClientAuth, ClusterNodes, ConnectionOverrides, Cores,
@@ -215,21 +215,67 @@ config_table! {
             security_inter_broker_protocol: SecurityProtocol = SecurityProtocol::Plaintext,
             SecurityProtocol::ALLOWED;
 
-        /// This node's certificate chain and unencrypted private key, as PEM. Reloaded when it
-        /// changes, like the next two files.
+        /// This node's private key and certificate chain, as PEM, PKCS#12 or JKS. Reloaded when it
+        /// changes, like the other `ssl.` files.
         "ssl.keystore.location" =>
             ssl_keystore_location: Option<PathBuf> = None,
             Allowed::OptionalText("the path of a file");
 
-        /// The private key, if it has a file of its own.
+        /// Opens a PKCS#12 or JKS keystore.
+        "ssl.keystore.password" =>
+            ssl_keystore_password: Option<Secret> = None,
+            Allowed::OptionalText("a password");
+
+        /// Need not be set: a store's contents tell its format.
+        "ssl.keystore.type" =>
+            ssl_keystore_type: Option<String> = Some("JKS".to_owned()),
+            Allowed::OptionalText("`PEM`, `PKCS12`, `JKS`");
+
+        /// The certificate chain, in place of `ssl.keystore.location`.
+        "ssl.keystore.certificate.chain" =>
+            ssl_keystore_certificate_chain: Option<Secret> = None,
+            Allowed::OptionalText("PEM text");
+
+        /// The private key of `ssl.keystore.certificate.chain`.
+        "ssl.keystore.key" =>
+            ssl_keystore_key: Option<Secret> = None,
+            Allowed::OptionalText("PEM text");
+
+        /// The private key as PEM, if it has a file of its own.
         "ssl.key.location" =>
             ssl_key_location: Option<PathBuf> = None,
             Allowed::OptionalText("the path of a file");
 
-        /// The authorities that sign the certificates of clients and other nodes, as PEM.
+        /// Decrypts the private key. Defaults to `ssl.keystore.password`.
+        "ssl.key.password" =>
+            ssl_key_password: Option<Secret> = None,
+            Allowed::OptionalText("a password");
+
+        /// The authorities of clients and other nodes, or their own certificates, as PEM, PKCS#12
+        /// or JKS.
         "ssl.truststore.location" =>
             ssl_truststore_location: Option<PathBuf> = None,
             Allowed::OptionalText("the path of a file");
+
+        /// Opens a PKCS#12 truststore, and checks a JKS one for damage.
+        "ssl.truststore.password" =>
+            ssl_truststore_password: Option<Secret> = None,
+            Allowed::OptionalText("a password");
+
+        /// Need not be set, like `ssl.keystore.type`.
+        "ssl.truststore.type" =>
+            ssl_truststore_type: Option<String> = Some("JKS".to_owned()),
+            Allowed::OptionalText("`PEM`, `PKCS12`, `JKS`");
+
+        /// The trusted certificates, in place of `ssl.truststore.location`.
+        "ssl.truststore.certificates" =>
+            ssl_truststore_certificates: Option<Secret> = None,
+            Allowed::OptionalText("PEM text");
+
+        /// Empty: another node's certificate need not name the host that was dialled.
+        "ssl.endpoint.identification.algorithm" =>
+            ssl_endpoint_identification_algorithm: Option<String> = Some("https".to_owned()),
+            Allowed::OptionalText("`https`");
 
         /// Whether clients that use `SSL` present a certificate.
         "ssl.client.auth" =>
@@ -765,7 +811,7 @@ config_table! {
         machine_name: String = String::new();
         /// The settings that begin with `listener.name.`, by their names in lower case.
         #[doc(hidden)]
-        listener_overrides: BTreeMap<String, String> = BTreeMap::new();
+        listener_overrides: ListenerOverrides = ListenerOverrides::default();
         /// Which settings were set explicitly.
         chosen: Chosen = Chosen::default();
     }

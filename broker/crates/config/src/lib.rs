@@ -27,6 +27,7 @@ mod internal_topics;
 mod kafka;
 mod layers;
 mod listen_address;
+mod listener_overrides;
 mod listeners;
 mod printing;
 mod process_roles;
@@ -61,6 +62,8 @@ pub use endpoints::Endpoints;
 pub use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use layers::{ConfigError, ConfigLayers, Origin};
 pub use listen_address::ListenAddress;
+#[doc(hidden)]
+pub use listener_overrides::ListenerOverrides;
 #[doc(hidden)]
 pub use listeners::{Listener, PLAINTEXT};
 pub use process_roles::ProcessRoles;

@@ -28,8 +28,8 @@ impl BrokerConfig {
                 false => format!("{name} = {value}\n"),
             }
         };
-        let overrides = self.listener_overrides.iter();
-        let overrides = overrides.map(|(name, value)| line((name, value.clone())));
+        let overrides = self.listener_overrides.shown();
+        let overrides = overrides.map(|(name, value)| line((name, value.to_owned())));
         broker.chain(topics).map(line).chain(overrides).collect()
     }
 }

@@ -16,6 +16,11 @@ impl Secret {
     }
 
     #[doc(hidden)]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    #[doc(hidden)]
     pub fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }

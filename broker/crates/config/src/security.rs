@@ -16,14 +16,35 @@ use super::{BrokerConfig, Listener, PLAINTEXT, Secret};
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 /// The settings that `listener.name.NAME.` may precede.
-pub(crate) const PER_LISTENER: [&str; 7] = [
+pub(crate) const PER_LISTENER: [&str; 16] = [
     CLIENT_AUTH,
     MECHANISMS,
     tls::KEYSTORE,
     tls::KEY,
     tls::TRUSTSTORE,
+    tls::KEYSTORE_PASSWORD,
+    tls::KEYSTORE_TYPE,
+    tls::INLINE_CHAIN,
+    tls::INLINE_KEY,
+    tls::KEY_PASSWORD,
+    tls::TRUSTSTORE_PASSWORD,
+    tls::TRUSTSTORE_TYPE,
+    tls::INLINE_TRUSTSTORE,
+    tls::HOST_CHECK,
     tls::VERSIONS,
     tls::CIPHER_SUITES,
+];
+
+const SENSITIVE: &[&str] = &[
+    "cluster.secret",
+    "cluster.secret.previous",
+    "sasl.jaas.config",
+    tls::KEYSTORE_PASSWORD,
+    tls::KEY_PASSWORD,
+    tls::TRUSTSTORE_PASSWORD,
+    tls::INLINE_CHAIN,
+    tls::INLINE_KEY,
+    tls::INLINE_TRUSTSTORE,
 ];
 
 /// The value of `cluster.secret.previous` for a cluster that had no secret.
@@ -144,9 +165,9 @@ impl BrokerConfig {
         all.map(str::trim).filter(|it| !it.is_empty())
     }
 
-    /// Whether a setting's value is never shown.
+    /// Whether a setting's value is never shown. The name may have a listener's prefix.
     pub fn is_sensitive(name: &str) -> bool {
-        matches!(name, "cluster.secret" | "cluster.secret.previous")
+        SENSITIVE.iter().any(|it| name.ends_with(it))
     }
 }
 

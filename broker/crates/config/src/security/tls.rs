@@ -8,6 +8,15 @@ use crate::{BrokerConfig, Listener, PLAINTEXT};
 pub(super) const KEYSTORE: &str = "ssl.keystore.location";
 pub(super) const KEY: &str = "ssl.key.location";
 pub(super) const TRUSTSTORE: &str = "ssl.truststore.location";
+pub(super) const KEYSTORE_PASSWORD: &str = "ssl.keystore.password";
+pub(super) const KEYSTORE_TYPE: &str = "ssl.keystore.type";
+pub(super) const INLINE_CHAIN: &str = "ssl.keystore.certificate.chain";
+pub(super) const INLINE_KEY: &str = "ssl.keystore.key";
+pub(super) const KEY_PASSWORD: &str = "ssl.key.password";
+pub(super) const TRUSTSTORE_PASSWORD: &str = "ssl.truststore.password";
+pub(super) const TRUSTSTORE_TYPE: &str = "ssl.truststore.type";
+pub(super) const INLINE_TRUSTSTORE: &str = "ssl.truststore.certificates";
+pub(super) const HOST_CHECK: &str = "ssl.endpoint.identification.algorithm";
 pub(super) const VERSIONS: &str = "ssl.enabled.protocols";
 pub(super) const CIPHER_SUITES: &str = "ssl.cipher.suites";
 
