@@ -303,6 +303,11 @@ config_table! {
             sasl_enabled_mechanisms: SaslMechanisms = SaslMechanisms::default(),
             SaslMechanisms::ALLOWED;
 
+        /// A JAAS file with users for PLAIN: Kafka's `-Djava.security.auth.login.config`.
+        "sasl.jaas.file" =>
+            sasl_jaas_file: Option<PathBuf> = None,
+            Allowed::OptionalText("the path of a file");
+
         /// The largest request of a client that has yet to authenticate.
         "sasl.server.max.receive.size" =>
             sasl_server_max_receive_size: ByteSize = ByteSize::kib(64),
@@ -318,6 +323,11 @@ config_table! {
             sasl_oauthbearer_jwks_endpoint_refresh: Duration = Duration::from_secs(3600),
             Allowed::millis(1_000, i32::MAX as u64);
 
+        /// If set, the keys' URL must be one of these, and may then be an `http:` URL.
+        "sasl.oauthbearer.allowed.urls" =>
+            sasl_oauthbearer_allowed_urls: Option<String> = None,
+            Allowed::OptionalText("URLs, separated by commas");
+
         /// The `iss` claim that a token must have.
         "sasl.oauthbearer.expected.issuer" =>
             sasl_oauthbearer_expected_issuer: Option<String> = None,
@@ -327,6 +337,16 @@ config_table! {
         "sasl.oauthbearer.expected.audience" =>
             sasl_oauthbearer_expected_audience: Option<String> = None,
             Allowed::OptionalText("names, separated by commas");
+
+        /// Whether the expected issuer may be left out, which accepts any or none.
+        "sasl.oauthbearer.allow.unverified.issuer" =>
+            sasl_oauthbearer_allow_unverified_issuer: bool = false,
+            Allowed::Boolean;
+
+        /// Whether the expected audience may be left out, which accepts any or none.
+        "sasl.oauthbearer.allow.unverified.audience" =>
+            sasl_oauthbearer_allow_unverified_audience: bool = false,
+            Allowed::Boolean;
 
         /// The claim that holds the user name.
         "sasl.oauthbearer.sub.claim.name" =>
