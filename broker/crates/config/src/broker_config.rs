@@ -113,6 +113,12 @@ config_table! {
             kafka_shard_nodes_max: u16 = 8,
             Allowed::integer(1, KAFKA_NODES_PER_BROKER as i64);
 
+        /// Decompresses the batches of Kafka clients to validate their records, as Kafka does.
+        /// `false` saves that CPU time, but a faulty producer can then block consumers.
+        "kafka.validate.compressed.batches" =>
+            kafka_validate_compressed_batches: bool = true,
+            Allowed::Boolean;
+
         /// Whether an unknown topic is created when a Kafka client asks for it. Native clients
         /// create topics explicitly.
         "auto.create.topics.enable" =>

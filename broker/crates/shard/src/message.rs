@@ -12,7 +12,7 @@ use corelog_metadata::command;
 use corelog_protocol::TopicId;
 use corelog_replica::partition::{
     DeleteRecordsCommand, ListOffsetsCommand, ListedOffset, PartitionSize, ProduceCommand,
-    Produced, ProducerDescription,
+    ProduceProtocol, Produced, ProducerDescription,
 };
 use corelog_runtime::{AcceptedSocket, Instant, remote};
 use corelog_telemetry::metrics::{ClusterSnapshot, FollowerLags, ShardSnapshot, ShardStats};
@@ -31,6 +31,7 @@ use super::transactions::{MarkerFencingToken, TransactionListing};
 pub enum ShardMessage {
     Produce {
         part: ForwardedPart<ProduceCommand, Produced>,
+        protocol: ProduceProtocol,
         txn_producer: Option<TransactionalProducer>,
     },
     Fetch(Box<ForwardedRead>),

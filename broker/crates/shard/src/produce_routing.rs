@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
-use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome, Produced};
+use corelog_replica::partition::{
+    Batches, ProduceCommand, ProduceOutcome, ProduceProtocol, Produced,
+};
 use corelog_runtime::{oneshot, spawn, timeout};
 use corelog_types::{ApiError, TransactionalProducer};
 use futures_util::future::{join, join_all};
@@ -24,6 +26,7 @@ const SLOW_PART: Duration = Duration::from_millis(20);
 /// A produce request that is being routed: see [`Router::route_produce`].
 pub struct ProduceRouting<'a> {
     router: &'a Router,
+    protocol: ProduceProtocol,
     txn_producer: Option<TransactionalProducer>,
     on_backpressure: &'a dyn Fn(Backpressure),
     others: SplitRequest<ProduceCommand, oneshot::Sender<ProduceOutcome>>,
@@ -39,12 +42,14 @@ impl Router {
     #[inline]
     pub fn route_produce<T>(
         &self,
+        protocol: ProduceProtocol,
         txn_producer: Option<TransactionalProducer>,
         on_backpressure: impl Fn(Backpressure),
         request: impl FnOnce(&mut ProduceRouting<'_>) -> T,
     ) -> T {
         let mut routing = ProduceRouting {
             router: self,
+            protocol,
             txn_producer,
             on_backpressure: &on_backpressure,
             others: SplitRequest::new(),
@@ -62,7 +67,9 @@ impl Router {
         command: ProduceCommand,
         txn_producer: Option<TransactionalProducer>,
     ) -> PendingProduce {
-        self.route_produce(txn_producer, drop, |it| it.enqueue(command.map(Into::into)))
+        self.route_produce(ProduceProtocol::Native, txn_producer, drop, |it| {
+            it.enqueue(command.map(Into::into))
+        })
     }
 }
 
@@ -78,7 +85,7 @@ impl ProduceRouting<'_> {
         match self.router.find(id) {
             PartitionLocation::Local(partition) => {
                 let origin = shard.coordinators.origin(self.txn_producer.clone());
-                let produce = partition.produce_batches(command, origin);
+                let produce = partition.produce_batches(command, origin, self.protocol);
                 if let Some(mailbox) = produce.backpressure() {
                     (self.on_backpressure)(Backpressure::of_mailbox(mailbox));
                 }
@@ -103,7 +110,11 @@ impl ProduceRouting<'_> {
         for (owner, part) in self.others.into_parts() {
             let forwarder = self.router.shard.mesh.forwarders().request(owner);
             let txn_producer = self.txn_producer.clone();
-            let message = |part| ShardMessage::Produce { part, txn_producer };
+            let message = |part| ShardMessage::Produce {
+                part,
+                protocol: self.protocol,
+                txn_producer,
+            };
             sent.push(part.send(forwarder, self.router.hint(owner), message));
             if forwarder.is_full() {
                 (self.on_backpressure)(Backpressure::of_forwarder(Rc::clone(forwarder)));
@@ -134,12 +145,17 @@ impl ProduceRouting<'_> {
 pub(super) fn serve_produce(
     shard: &ShardState,
     ForwardedPart { commands, reply }: ForwardedPart<ProduceCommand, Produced>,
+    protocol: ProduceProtocol,
     txn_producer: Option<&TransactionalProducer>,
 ) {
     let enqueue = |command: ProduceCommand| match local_partition(shard, command.topic_partition) {
         Ok(partition) => {
             let origin = shard.coordinators.origin(txn_producer.cloned());
-            PendingProduce::local(partition.produce_batches(command.map(Into::into), origin))
+            PendingProduce::local(partition.produce_batches(
+                command.map(Into::into),
+                origin,
+                protocol,
+            ))
         }
         Err(rejection) => PendingProduce::rejected(rejection),
     };

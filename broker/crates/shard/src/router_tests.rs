@@ -11,7 +11,7 @@ use corelog_config::BrokerConfig;
 use corelog_log::{JournalOptions, LogOptions, ShardLog, recover};
 use corelog_metadata::{BrokerDefaults, shard_of};
 use corelog_protocol::{IsolationLevel, OffsetQuery, PartitionIndex, ShardId, TopicId};
-use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec, ReadFrom};
+use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec, ProduceProtocol, ReadFrom};
 use corelog_runtime::{BufferPool, Mesh, MeshPort, Progress, Simulator, Storage, now};
 use corelog_types::TopicPartition;
 use futures_util::FutureExt;
@@ -86,7 +86,12 @@ fn list_offsets_is_forwarded_while_unanswered_produces_fill_their_forwarder() {
 
         let is_full = Cell::new(false);
         let command = append_of(id, None, Bytes::new()).map(Into::into);
-        let _produce = router.route_produce(None, |_| is_full.set(true), |it| it.enqueue(command));
+        let _produce = router.route_produce(
+            ProduceProtocol::Native,
+            None,
+            |_| is_full.set(true),
+            |it| it.enqueue(command),
+        );
         let (_, unanswered) = there.try_recv().unwrap();
         assert!(matches!(unanswered, ShardMessage::Produce { .. }));
         assert!(is_full.get(), "the forwarder is full");

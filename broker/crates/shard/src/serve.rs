@@ -27,9 +27,11 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
     loop {
         let (_, message) = shard.mesh.recv().await;
         match message {
-            ShardMessage::Produce { part, txn_producer } => {
-                serve_produce(&shard, part, txn_producer.as_ref())
-            }
+            ShardMessage::Produce {
+                part,
+                protocol,
+                txn_producer,
+            } => serve_produce(&shard, part, protocol, txn_producer.as_ref()),
             ShardMessage::Fetch(read) => super::fetch::serve_forwarded(&shard, *read),
             ShardMessage::ListOffsets(request, part) => serve_part(&shard, request, part),
             ShardMessage::DeleteRecords(request, part) => serve_part(&shard, request, part),

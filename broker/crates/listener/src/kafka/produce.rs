@@ -11,7 +11,7 @@ use corelog_protocol::kafka::messages::produce::{
 };
 use corelog_protocol::kafka::messages::{ProduceRequest, ProduceResponse};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
-use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
+use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome, ProduceProtocol};
 use corelog_security::Operation;
 use corelog_shard::{PendingProduce, ProduceRouting};
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
@@ -78,7 +78,10 @@ fn enqueue(
     };
     let mut partition_batches = partition_batches.into_iter();
     let mute = |backpressure| context.connection.flow.mute_until(backpressure);
-    let topics = router.route_produce(txn_producer.ok().flatten(), mute, |routing| {
+    let protocol = ProduceProtocol::Kafka {
+        validates_compressed: context.server().config.kafka_validate_compressed_batches,
+    };
+    let topics = router.route_produce(protocol, txn_producer.ok().flatten(), mute, |routing| {
         let topics = request.topic_data.iter();
         topics
             .map(|topic| produce_context.enqueue_topic(routing, topic, &mut partition_batches))

@@ -11,7 +11,7 @@ use corelog_protocol::Acks;
 use corelog_protocol::native::messages::{
     ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceResponse,
 };
-use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome};
+use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome, ProduceProtocol};
 use corelog_security::Operation;
 use corelog_shard::{PendingProduce, ProduceRouting};
 use corelog_types::{ApiError, TopicPartition};
@@ -66,7 +66,7 @@ pub(super) fn start(
             pending.push((topic_partition, produce));
         };
     let mute = |backpressure| connection.flow.mute_until(backpressure);
-    router.route_produce(txn_producer, mute, |routing| {
+    router.route_produce(ProduceProtocol::Native, txn_producer, mute, |routing| {
         if request.partition_batches.is_empty() {
             let partition_batches = produce.split_payload(&request.payload).map_err(reject)?;
             partition_batches.for_each(|(entry, batches)| enqueue(routing, entry, batches.into()));

@@ -34,6 +34,7 @@ pub(crate) struct QueuedProduce {
     pub(crate) command: ProduceCommand<Batches>,
     pub(crate) reply: ProduceReply,
     pub(crate) origin: Origin,
+    pub(crate) protocol: ProduceProtocol,
 }
 
 pub(crate) struct QueuedFollowerCommand {
@@ -51,6 +52,16 @@ pub enum Origin {
     Coordinator,
     /// The batch is this marker.
     Marker(Box<Marker>),
+}
+
+/// The protocol whose rules apply to a produce. The broker's own appends follow the native ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProduceProtocol {
+    Native,
+    Kafka {
+        /// `kafka.validate.compressed.batches`.
+        validates_compressed: bool,
+    },
 }
 
 pub(crate) struct Mailbox {

@@ -72,7 +72,7 @@ pub(crate) use following::{FollowerResponse, ReceivePermits};
 pub use leader_lease::{LeadershipOrigin, LeaseInputs, quorum_gives_lease};
 pub use leader_transfer::{TransferGuard, TransferOffer};
 pub(crate) use lease_probes::{LeaseProbes, SharedLeaseProbes};
-pub use mailbox::Origin;
+pub use mailbox::{Origin, ProduceProtocol};
 pub use reading::{PartitionRead, ReadFrom};
 pub(crate) use replication::UrgentFields;
 #[doc(hidden)]
@@ -247,14 +247,22 @@ impl Partition {
     /// Enqueues a produce. Its order is fixed when this returns.
     #[inline]
     pub fn produce(&self, command: ProduceCommand) -> SubmittedProduce {
-        self.produce_batches(command.map(Batches::Received), Origin::Client)
+        self.produce_batches(
+            command.map(Batches::Received),
+            Origin::Client,
+            ProduceProtocol::Native,
+        )
     }
 
     /// Like [`Partition::produce`], but may include transactional batches on behalf of verified
     /// producers.
     #[doc(hidden)]
     pub fn produce_as_coordinator(&self, command: ProduceCommand) -> SubmittedProduce {
-        self.produce_batches(command.map(Batches::Received), Origin::Coordinator)
+        self.produce_batches(
+            command.map(Batches::Received),
+            Origin::Coordinator,
+            ProduceProtocol::Native,
+        )
     }
 
     /// Enqueues a transaction marker, which is appended if it has a transaction to end. Completes
@@ -276,7 +284,11 @@ impl Partition {
             // begun.
             deadline: now() + Duration::MAX,
         };
-        self.produce_batches(command, Origin::Marker(Box::new(marker)))
+        self.produce_batches(
+            command,
+            Origin::Marker(Box::new(marker)),
+            ProduceProtocol::Native,
+        )
     }
 
     /// Reserves `length` bytes of log memory in which to receive the next produce.
@@ -297,9 +309,10 @@ impl Partition {
         &self,
         command: ProduceCommand<Batches>,
         origin: Origin,
+        protocol: ProduceProtocol,
     ) -> SubmittedProduce {
         let (sender, receiver) = oneshot::channel();
-        self.submit(command, origin, ProduceReply(sender));
+        self.submit(command, origin, protocol, ProduceReply(sender));
         SubmittedProduce {
             inner: Rc::clone(&self.inner),
             response: receiver,
@@ -307,7 +320,13 @@ impl Partition {
     }
 
     /// Enqueues a produce whose response goes to `reply`.
-    fn submit(&self, command: ProduceCommand<Batches>, origin: Origin, reply: ProduceReply) {
+    fn submit(
+        &self,
+        command: ProduceCommand<Batches>,
+        origin: Origin,
+        protocol: ProduceProtocol,
+        reply: ProduceReply,
+    ) {
         if let Err(rejection) = self.inner.check_accepts_produces() {
             return self.inner.reject(reply, rejection);
         }
@@ -322,6 +341,7 @@ impl Partition {
             command,
             reply,
             origin,
+            protocol,
         });
         self.inner.waker.wake();
     }

@@ -11,7 +11,8 @@ use corelog_protocol::{
     Timestamp, TransactionOutcome,
 };
 use corelog_replica::partition::{
-    Batches, DeleteRecordsCommand, Origin, ProduceCommand, ProduceOutcome, TransactionContext,
+    Batches, DeleteRecordsCommand, Origin, ProduceCommand, ProduceOutcome, ProduceProtocol,
+    TransactionContext,
 };
 use corelog_runtime::{now, unix_millis};
 use corelog_types::{Marker, ProducerIdAndEpoch, TransactionVersion, TransactionalProducer};
@@ -161,7 +162,9 @@ async fn attempt(
             })),
             false => Origin::Client,
         };
-        process.partition.produce_batches(command, origin)
+        process
+            .partition
+            .produce_batches(command, origin, ProduceProtocol::Native)
     };
     call(cluster, produce).await
 }

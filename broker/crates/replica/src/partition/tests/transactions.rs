@@ -10,8 +10,8 @@ use corelog_types::{
 
 use super::*;
 use crate::partition::{
-    Batches, Origin, SubmittedProduce, TransactionContext, Verification, VerificationQueue,
-    next_offset,
+    Batches, Origin, ProduceProtocol, SubmittedProduce, TransactionContext, Verification,
+    VerificationQueue, next_offset,
 };
 
 const LONG: Duration = Duration::from_secs(10);
@@ -60,7 +60,11 @@ impl TransactionFixture {
             verification_queue: Rc::clone(&self.verification_queue),
         };
         let origin = Origin::Transaction(Box::new(context));
-        (self.rig.partition).produce_batches(command.map(Batches::from), origin)
+        (self.rig.partition).produce_batches(
+            command.map(Batches::from),
+            origin,
+            ProduceProtocol::Native,
+        )
     }
 
     fn send(&self, producer: ProducerIdAndEpoch, sequence: i32) -> SubmittedProduce {
