@@ -41,6 +41,8 @@ mod number;
 mod partition;
 pub mod partitioner;
 mod position;
+#[doc(hidden)]
+pub mod properties;
 pub mod record;
 pub mod sasl;
 pub mod security;

@@ -31,7 +31,6 @@ mod listener_overrides;
 mod listeners;
 mod printing;
 mod process_roles;
-mod properties;
 mod quorum;
 mod secret;
 mod security;
@@ -43,6 +42,8 @@ mod value;
 
 #[cfg(test)]
 mod tests;
+
+use corelog_protocol::properties;
 
 pub use allowed::Allowed;
 pub use assignors::{Assignor, Assignors};

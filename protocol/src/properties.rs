@@ -1,20 +1,20 @@
-//! Reads the format of `java.util.Properties`, in which Kafka's `server.properties` is written.
+//! Reads the format of `java.util.Properties`, in which Kafka's brokers and clients are configured.
 //!
 //! Unlike Java, it trims values, as Kafka does afterwards, and rejects a key that no setting could
 //! have: such a line is a mistake, such as the rest of a value that lacks its `\`.
 
 /// A key with its value.
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) struct Property {
+pub struct Property {
     /// The line on which it begins, from 1.
-    pub(crate) line: usize,
-    pub(crate) key: String,
-    pub(crate) value: String,
+    pub line: usize,
+    pub key: String,
+    pub value: String,
 }
 
 /// Never quotes the line, which may hold a password.
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum PropertiesError {
+pub enum PropertiesError {
     #[error(
         "line {0} is not `name=value`: begin a comment with `#`, and end a line that is continued with `\\`"
     )]
@@ -24,7 +24,7 @@ pub(crate) enum PropertiesError {
 }
 
 /// The properties in the order of the file, repeated keys included.
-pub(crate) fn parse(text: &str) -> Result<Vec<Property>, PropertiesError> {
+pub fn parse(text: &str) -> Result<Vec<Property>, PropertiesError> {
     let text = text.replace("\r\n", "\n");
     // Files that were concatenated have a byte-order mark each.
     let is_blank = |c: char| c.is_whitespace() || c == '\u{feff}';
