@@ -7,8 +7,8 @@ use super::listener_overrides::ListenerOverrides;
 use super::table::config_table;
 use super::{
     Allowed, Assignors, ByteSize, Chosen, ClientAuth, ClusterNodes, ConnectionOverrides, Cores,
-    Endpoints, ListenAddress, ProcessRoles, SaslMechanisms, Secret, SecurityProtocol,
-    SecurityProtocols, TopicConfig,
+    Endpoints, ImportSecurity, ListenAddress, ProcessRoles, SaslMechanisms, Secret,
+    SecurityProtocol, SecurityProtocols, TopicConfig,
 };
 
 /// Kafka's group timeouts are 32-bit.
@@ -379,6 +379,13 @@ config_table! {
         "users.initial.file" =>
             users_initial_file: Option<PathBuf> = None,
             Allowed::OptionalText("the path of a file");
+
+        /// Which of Kafka's ACLs, SCRAM users and quotas are imported. `auto`: all, with new topics,
+        /// which wait unless every ACL will be enforced. `all`: also without a topic. `partial`: like
+        /// `all`, but no topic waits for an ACL that cannot be stored or is not enforced.
+        "import.security" =>
+            import_security: ImportSecurity = ImportSecurity::Auto,
+            ImportSecurity::ALLOWED;
 
         /// The principals that no ACL restricts.
         "super.users" =>

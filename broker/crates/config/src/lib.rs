@@ -23,6 +23,7 @@ mod document;
 mod endpoints;
 #[doc(hidden)]
 pub mod host;
+mod import_security;
 mod internal_topics;
 mod kafka;
 mod layers;
@@ -60,6 +61,7 @@ pub use contradiction::Contradiction;
 pub use cores::{Cores, CoresError};
 pub use description::{ConfigDescription, ValueSource, ValueType};
 pub use endpoints::Endpoints;
+pub use import_security::ImportSecurity;
 pub use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use layers::{ConfigError, ConfigLayers, Origin};
 pub use listen_address::ListenAddress;
