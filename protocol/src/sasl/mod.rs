@@ -22,6 +22,7 @@
 
 mod bearer;
 mod credential;
+pub mod jaas;
 mod mechanism;
 mod plain;
 mod scram_client;
