@@ -15,11 +15,13 @@ use std::cell::{OnceCell, RefCell};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::{SocketAddr, TcpListener};
+use std::os::fd::OwnedFd;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BufMut;
-use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 use super::backend::{self, Backend};
 use super::sim::{SimulatedListener, SimulatedPort, SimulatedSocket, SimulatedStream};
@@ -184,7 +186,8 @@ pub struct AcceptedSocket {
 
 #[derive(Debug)]
 enum Accepted {
-    Real(std::net::TcpStream),
+    /// Shared with the previous executor's readiness poll, until that is cancelled.
+    Real(Arc<OwnedFd>),
     Simulated(SimulatedSocket),
 }
 
@@ -192,7 +195,7 @@ impl AcceptedSocket {
     fn from_std(socket: std::net::TcpStream) -> io::Result<Self> {
         let peer_addr = socket.peer_addr()?;
         Ok(Self {
-            socket: Accepted::Real(socket),
+            socket: Accepted::Real(Arc::new(socket.into())),
             peer_addr,
             session: None,
         })
@@ -208,7 +211,9 @@ impl AcceptedSocket {
         let peer = self.peer_addr.ip();
         peer.to_canonical().is_loopback()
             || match &self.socket {
-                Accepted::Real(socket) => socket.local_addr().is_ok_and(|it| it.ip() == peer),
+                Accepted::Real(socket) => SockRef::from(socket)
+                    .local_addr()
+                    .is_ok_and(|it| it.as_socket().is_some_and(|it| it.ip() == peer)),
                 Accepted::Simulated(_) => false,
             }
     }
@@ -222,7 +227,7 @@ impl AcceptedSocket {
     pub fn into_connection(self) -> io::Result<Connection> {
         let stream = match self.socket {
             Accepted::Real(socket) => {
-                socket.set_nodelay(true)?;
+                SockRef::from(&socket).set_tcp_nodelay(true)?;
                 Transport::Real(real::TcpStream::from_socket(socket), self.peer_addr)
             }
             Accepted::Simulated(socket) => Transport::Simulated(socket.into_stream()?),
@@ -295,9 +300,10 @@ impl Connection {
         };
         let session = stream.session.into_inner().map(RefCell::into_inner);
         match stream.transport {
-            Transport::Real(stream, _) => Ok(AcceptedSocket {
+            Transport::Real(stream, peer_addr) => Ok(AcceptedSocket {
+                peer_addr,
+                socket: Accepted::Real(stream.into_descriptor()?),
                 session,
-                ..AcceptedSocket::from_std(stream.duplicate()?)?
             }),
             Transport::Simulated(stream) => Ok(AcceptedSocket {
                 peer_addr: stream.peer_addr(),

@@ -10,9 +10,10 @@ use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, IntoRawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, IntoRawFd, OwnedFd};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::io::{AsyncRead, AsyncWrite};
@@ -25,10 +26,16 @@ use super::gate::gated;
 pub(crate) struct Socket(RefCell<glommio::net::TcpStream>);
 
 impl Socket {
-    pub(crate) fn new(socket: std::net::TcpStream) -> Self {
+    pub(crate) fn new(socket: Arc<OwnedFd>) -> Self {
+        let socket = Arc::into_inner(socket).expect("this engine shares no descriptor");
         // SAFETY: the descriptor is ours and is given away with its ownership.
         let stream = unsafe { glommio::net::TcpStream::from_raw_fd(socket.into_raw_fd()) };
         Self(RefCell::new(stream))
+    }
+
+    /// A duplicate, because glommio does not give a descriptor back.
+    pub(crate) fn into_descriptor(self) -> io::Result<Arc<OwnedFd>> {
+        self.as_fd().try_clone_to_owned().map(Arc::new)
     }
 
     pub(crate) async fn connect(address: SocketAddr) -> io::Result<Self> {

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::sync::Arc;
 
 use bytes::BufMut;
 use socket2::SockRef;
@@ -21,13 +22,13 @@ impl TcpStream {
         Socket::connect(address).await.map(Self)
     }
 
-    pub(crate) fn from_socket(socket: std::net::TcpStream) -> Self {
+    pub(crate) fn from_socket(socket: Arc<OwnedFd>) -> Self {
         Self(Socket::new(socket))
     }
 
-    /// Duplicates the descriptor. The copy belongs to no executor.
-    pub(crate) fn duplicate(&self) -> io::Result<std::net::TcpStream> {
-        Ok(self.0.as_fd().try_clone_to_owned()?.into())
+    /// Detaches the descriptor from this executor.
+    pub(crate) fn into_descriptor(self) -> io::Result<Arc<OwnedFd>> {
+        self.0.into_descriptor()
     }
 
     #[expect(unsafe_code, reason = "reads into memory that nobody has cleared")]

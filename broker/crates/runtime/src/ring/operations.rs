@@ -44,7 +44,7 @@ pub(super) enum Wait {
 pub(super) enum OwnedResources {
     Nothing,
     /// A socket poll may never complete, so it is cancelled.
-    Socket(Rc<OwnedFd>),
+    Socket(Arc<OwnedFd>),
     File(Arc<OwnedFd>),
     FileAndMemory(Arc<OwnedFd>, Rc<dyn Any>),
     /// An open returns a new descriptor, which must be closed.

@@ -9,7 +9,7 @@ use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -34,12 +34,16 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub(crate) fn new(socket: TcpStream) -> Self {
-        let socket = Rc::new(OwnedFd::from(socket));
+    pub(crate) fn new(socket: Arc<OwnedFd>) -> Self {
         Self {
-            incoming: Direction::new(Rc::clone(&socket), libc::POLLIN),
+            incoming: Direction::new(Arc::clone(&socket), libc::POLLIN),
             outgoing: Direction::new(socket, libc::POLLOUT),
         }
+    }
+
+    /// Never fails, as a duplicate would at the limit of open files.
+    pub(crate) fn into_descriptor(self) -> io::Result<Arc<OwnedFd>> {
+        Ok(self.incoming.socket)
     }
 
     pub(crate) async fn connect(address: SocketAddr) -> io::Result<Self> {
@@ -52,7 +56,7 @@ impl Socket {
             Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => return Err(error),
             _ => {}
         }
-        let socket = Self::new(socket.into());
+        let socket = Self::new(Arc::new(socket.into()));
         socket.outgoing.would_block.set(true);
         let failure =
             poll_fn(|context| socket.outgoing.poll(context, |it| it.take_error())).await?;
@@ -98,7 +102,7 @@ pub(crate) struct Acceptor(Direction);
 impl Acceptor {
     pub(crate) fn new(socket: TcpListener) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
-        Ok(Self(Direction::new(Rc::new(socket.into()), libc::POLLIN)))
+        Ok(Self(Direction::new(Arc::new(socket.into()), libc::POLLIN)))
     }
 
     pub(crate) fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<TcpStream>> {
@@ -108,7 +112,7 @@ impl Acceptor {
 
 /// The readiness state of one direction of a socket.
 struct Direction {
-    socket: Rc<OwnedFd>,
+    socket: Arc<OwnedFd>,
     events: libc::c_short,
     would_block: Cell<bool>,
     /// POLLRDHUP was reported.
@@ -118,7 +122,7 @@ struct Direction {
 }
 
 impl Direction {
-    fn new(socket: Rc<OwnedFd>, events: libc::c_short) -> Self {
+    fn new(socket: Arc<OwnedFd>, events: libc::c_short) -> Self {
         Self {
             socket,
             events,
@@ -157,7 +161,7 @@ impl Direction {
             unsafe {
                 Operation::start(
                     poll.build(),
-                    OwnedResources::Socket(Rc::clone(&self.socket)),
+                    OwnedResources::Socket(Arc::clone(&self.socket)),
                 )
             }
         });

@@ -2,8 +2,10 @@
 
 use std::cell::Cell;
 use std::future::{pending, poll_fn};
-use std::io::Read;
+use std::io::{Read, Write};
+use std::mem::MaybeUninit;
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::pin::pin;
@@ -13,6 +15,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use super::Socket;
 use crate::testing::launch_for_test;
 use crate::{
     BLOCK, BufferPool, Connection, ExecutorOptions, OpenMode, Storage, launch_shard, now, remote,
@@ -72,6 +75,29 @@ fn tasks_and_their_sockets_end_with_the_executor() {
         spawn(async move { connection.read(&mut [0]).await }).detach();
         yield_now().await;
         spawn(pending::<()>()).detach();
+        peer
+    });
+    assert_eq!(shard.join().unwrap().read(&mut [0]).unwrap(), 0);
+}
+
+/// At the limit of open files, a second descriptor could not be had.
+#[test]
+fn a_socket_leaves_its_executor_with_the_same_descriptor_while_a_read_is_pending() {
+    let shard = launch_for_test(|| async {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = Socket::connect(listener.local_addr().unwrap())
+            .await
+            .unwrap();
+        let (mut peer, mut spare) = (listener.accept().unwrap().0, [MaybeUninit::uninit(); 8]);
+        let before = socket.as_fd().as_raw_fd();
+        assert!(socket.receive(&mut spare).now_or_never().is_none());
+        yield_now().await;
+
+        let socket = Socket::new(socket.into_descriptor().unwrap());
+        assert_eq!(socket.as_fd().as_raw_fd(), before);
+        assert!(socket.receive(&mut spare).now_or_never().is_none());
+        peer.write_all(b"late").unwrap();
+        assert_eq!(socket.receive(&mut spare).await.unwrap(), 4);
         peer
     });
     assert_eq!(shard.join().unwrap().read(&mut [0]).unwrap(), 0);
