@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::backend::{self, Backend};
-use super::engine;
+use super::{IoEngine, engine};
 
 /// How an executor thread is set up.
 #[derive(Debug, Clone)]
@@ -75,6 +75,20 @@ where
     Fut: Future<Output = T> + 'static,
     T: Send + 'static,
 {
+    launch_shard_on(None, options, init)
+}
+
+/// Like [`launch_shard`], which uses io_uring if it can and else epoll, but may demand one of them.
+pub fn launch_shard_on<F, Fut, T>(
+    io_engine: Option<IoEngine>,
+    options: ExecutorOptions,
+    init: F,
+) -> io::Result<ShardThread<T>>
+where
+    F: FnOnce() -> Fut + Send + 'static,
+    Fut: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
     let (ready, started) = mpsc::sync_channel(1);
     let thread = std::thread::Builder::new()
         .name(options.name.clone())
@@ -86,7 +100,7 @@ where
                 let _ = runs.send(Ok(()));
                 init().await
             };
-            let output = pin(options.cpu).and_then(|()| engine::run(&options, root));
+            let output = pin(options.cpu).and_then(|()| engine::run(io_engine, &options, root));
             output.map_err(|error| ready.send(Err(error))).ok()
         })?;
     #[cfg(feature = "glommio")]

@@ -3,8 +3,8 @@
 //!
 //! Each type has two back ends: the real one, and a deterministic, seeded simulation. Free
 //! functions choose by the executor running on their thread, so the same broker code runs on both,
-//! and tests can inject power loss. The real back end uses io_uring through its `engine`: `ring` by
-//! default, or `on_glommio` with the `glommio` feature.
+//! and tests can inject power loss. The real back end does I/O through its `engine`: `ring` by
+//! default, on io_uring or epoll, or `on_glommio` with the `glommio` feature.
 //!
 //! Invariants:
 //! - Only this crate uses glommio, io-uring or `unsafe`.
@@ -17,6 +17,7 @@ mod buffer;
 mod canary;
 mod executor;
 mod fs;
+mod io_engine;
 mod memory;
 pub mod mesh;
 mod net;
@@ -46,19 +47,20 @@ use ring as engine;
 pub use buffer::{
     AlignedBuffer, AppendBuffer, BLOCK, BufferPool, BufferSlice, Charge, OutOfBudget,
 };
-pub use executor::{ExecutorOptions, ShardThread, available_cpus, launch_shard};
+pub use executor::{ExecutorOptions, ShardThread, available_cpus, launch_shard, launch_shard_on};
 pub use fs::{
     CachedFile, Device, DirEntry, File, FileEnd, FreeSpace, MAX_IO, OpenMode, Part, PartRead,
     SmallFile, Storage, TrailingBytes, first_reserve_file, is_full, is_media_error,
     is_out_of_descriptors, reserve_owner,
 };
+pub use io_engine::IoEngine;
 pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
 pub use net::{
     AcceptedSocket, ByLocalAddress, Connection, Listener, ListeningSocket, ReadHalf, WriteHalf,
 };
 pub use probe::{
     Finding, MachineReport, Severity, grow_descriptor_table, open_descriptors, probe_machine,
-    raise_open_files_limit, use_small_pages,
+    probe_machine_for, raise_open_files_limit, use_small_pages,
 };
 pub use read_buffer::ReadBuffer;
 pub use resource_limits::ResourceLimits;

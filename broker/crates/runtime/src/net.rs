@@ -1,7 +1,7 @@
 //! TCP listeners and connections, and connection migration between shards.
 //!
 //! A [`Connection`] is bound to its executor. An [`AcceptedSocket`] is unbound, and can be sent to
-//! the thread that should serve it. Data moves through non-blocking system calls; io_uring only
+//! the thread that should serve it. Data moves through non-blocking system calls; the executor only
 //! reports readiness. The kernel therefore never holds a caller's buffer, any future here may be
 //! dropped, and a cancelled read loses no data.
 //!

@@ -11,21 +11,15 @@ use std::mem::MaybeUninit;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use io_uring::{IoUring, Probe, opcode};
-
 use super::buffer::BLOCK;
 use super::fs::is_full;
+use super::io_engine::{IoEngine, create_ring, explain_ring_error};
 
 /// glommio refuses to start below this.
 const MEMLOCK_MIN: u64 = 512 << 10;
 
 /// Below this a broker with many partitions and connections runs out of descriptors.
 const OPEN_FILES_MIN: u64 = 65_536;
-
-const SECCOMP_REMEDY: &str = "Allow io_uring_setup, io_uring_enter and io_uring_register in the \
-    container's seccomp profile, or use none: `--security-opt seccomp=unconfined` with Docker, \
-    `security_opt: [seccomp=unconfined]` in a compose file, `seccompProfile: {type: Unconfined}` \
-    in a pod's securityContext.";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -67,6 +61,11 @@ impl MachineReport {
 
 /// Checks the kernel, the process's limits, and the file system of `data_dir`, which must exist.
 pub fn probe_machine(data_dir: &Path) -> MachineReport {
+    probe_machine_for(None, data_dir)
+}
+
+/// Like [`probe_machine`], for executors that may demand an engine.
+pub fn probe_machine_for(engine: Option<IoEngine>, data_dir: &Path) -> MachineReport {
     let mut report = MachineReport::default();
     if let Ok(version) = fs::read_to_string("/proc/sys/kernel/osrelease") {
         report.add(
@@ -75,7 +74,10 @@ pub fn probe_machine(data_dir: &Path) -> MachineReport {
             "",
         );
     }
-    probe_rings(&mut report);
+    // A seccomp filter may kill the process that only tries io_uring.
+    if engine != Some(IoEngine::Epoll) {
+        probe_ring(&mut report, engine.is_none() && !cfg!(feature = "glommio"));
+    }
     if cfg!(feature = "glommio") {
         probe_locked_memory(&mut report);
     }
@@ -84,105 +86,19 @@ pub fn probe_machine(data_dir: &Path) -> MachineReport {
     report
 }
 
-fn probe_rings(report: &mut MachineReport) {
-    let setting = fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
-    let ring = match IoUring::new(8) {
-        Ok(ring) => ring,
-        Err(error) => {
-            let (what, mend) = explain_setup_error(&error, setting.trim());
-            report.add(Severity::Blocker, what, mend);
-            return;
-        }
-    };
-    let mut needed = <IoUring>::builder();
-    let flag = if cfg!(feature = "glommio") {
-        // glommio creates an IOPOLL ring on every executor, even if the device cannot be polled.
-        needed.setup_iopoll();
-        "IORING_SETUP_IOPOLL"
-    } else {
-        needed.setup_single_issuer().setup_defer_taskrun();
-        "IORING_SETUP_DEFER_TASKRUN"
-    };
-    if let Err(error) = needed.build(8) {
-        report.add(
-            Severity::Blocker,
-            format!("The kernel refuses a ring with {flag}: {error}."),
-            "Use a kernel of 6.1 or later without a filter on io_uring.",
-        );
-    }
-    let mut known = Probe::new();
-    if let Err(error) = ring.submitter().register_probe(&mut known) {
-        report.add(
-            Severity::Blocker,
-            format!("The kernel does not tell which io_uring operations it has: {error}."),
-            "Use a kernel of 6.1 or later.",
-        );
-        return;
-    }
-    let missing: Vec<&str> = NEEDED_OPERATIONS
-        .iter()
-        .filter(|(code, _)| !known.is_supported(*code))
-        .map(|(_, name)| *name)
-        .collect();
-    if missing.is_empty() {
-        report.add(
+fn probe_ring(report: &mut MachineReport, may_fall_back: bool) {
+    match create_ring(8).map_err(|error| explain_ring_error(&error)) {
+        Ok(_) => report.add(
             Severity::Info,
             "io_uring has every operation the broker needs.",
             "",
-        );
-    } else {
-        report.add(
-            Severity::Blocker,
-            format!("The kernel's io_uring lacks {}.", missing.join(", ")),
-            "Use a kernel of 6.1 or later.",
-        );
-    }
-}
-
-/// Adds the remedy if an executor's ring exceeds a memlock limit that the probe's small ring fit.
-#[cfg(not(feature = "glommio"))]
-pub(crate) fn explain_ring_error(error: io::Error) -> io::Error {
-    if error.raw_os_error() != Some(libc::ENOMEM) {
-        return error;
-    }
-    let (what, mend) = explain_setup_error(&error, "");
-    io::Error::new(error.kind(), format!("{what} {mend}"))
-}
-
-/// Returns the cause and the remedy for a failed ring setup. `setting` is
-/// `kernel.io_uring_disabled`, or empty if the kernel lacks it.
-fn explain_setup_error(error: &io::Error, setting: &str) -> (String, String) {
-    match (error.raw_os_error(), setting) {
-        (_, "2") => (
-            "io_uring is switched off: sysctl kernel.io_uring_disabled is 2.".to_owned(),
-            "Run `sysctl kernel.io_uring_disabled=0` and keep it in /etc/sysctl.d.".to_owned(),
         ),
-        (Some(libc::EPERM), "1") => (
-            "io_uring is allowed to a group only: sysctl kernel.io_uring_disabled is 1.".to_owned(),
-            "Run `sysctl kernel.io_uring_disabled=0`, or add the broker's user to the group in \
-             kernel.io_uring_group."
-                .to_owned(),
+        Err((cause, remedy)) if may_fall_back => report.add(
+            Severity::Warning,
+            format!("{cause} The broker falls back to epoll, which is as durable but slower."),
+            remedy,
         ),
-        (Some(libc::EPERM | libc::EACCES), _) => (
-            "io_uring is forbidden to this process, most likely by a container's seccomp filter."
-                .to_owned(),
-            SECCOMP_REMEDY.to_owned(),
-        ),
-        // Podman's and CRI-O's filters return this for a call that they do not list.
-        (Some(libc::ENOSYS), _) => (
-            "The kernel has no io_uring, or a container's seccomp filter hides it.".to_owned(),
-            format!("Use a kernel of 6.1 or later with CONFIG_IO_URING. {SECCOMP_REMEDY}"),
-        ),
-        (Some(libc::ENOMEM), _) => (
-            "There is no locked memory left for a ring.".to_owned(),
-            "Raise the memlock limit: `ulimit -l unlimited`, `--ulimit memlock=-1` with Docker, or \
-             LimitMEMLOCK=infinity in the unit of the broker or of Kubernetes' container runtime."
-                .to_owned(),
-        ),
-        _ => (
-            format!("The kernel refuses an io_uring: {error}."),
-            "Use a kernel of 6.1 or later without a filter on io_uring.".to_owned(),
-        ),
+        Err((cause, remedy)) => report.add(Severity::Blocker, cause, remedy),
     }
 }
 
@@ -363,34 +279,6 @@ pub fn open_descriptors() -> io::Result<u64> {
     // Exclude the descriptor used for the listing.
     Ok((fs::read_dir("/proc/self/fd")?.count() as u64).saturating_sub(1))
 }
-
-/// The opcodes that either engine requires.
-const NEEDED_OPERATIONS: [(u8, &str); 24] = [
-    (opcode::AsyncCancel::CODE, "ASYNC_CANCEL"),
-    (opcode::Nop::CODE, "NOP"),
-    (opcode::Readv::CODE, "READV"),
-    (opcode::Writev::CODE, "WRITEV"),
-    (opcode::Fsync::CODE, "FSYNC"),
-    (opcode::ReadFixed::CODE, "READ_FIXED"),
-    (opcode::WriteFixed::CODE, "WRITE_FIXED"),
-    (opcode::PollAdd::CODE, "POLL_ADD"),
-    (opcode::PollRemove::CODE, "POLL_REMOVE"),
-    (opcode::SendMsg::CODE, "SENDMSG"),
-    (opcode::RecvMsg::CODE, "RECVMSG"),
-    (opcode::Timeout::CODE, "TIMEOUT"),
-    (opcode::TimeoutRemove::CODE, "TIMEOUT_REMOVE"),
-    (opcode::Accept::CODE, "ACCEPT"),
-    (opcode::LinkTimeout::CODE, "LINK_TIMEOUT"),
-    (opcode::Connect::CODE, "CONNECT"),
-    (opcode::Fallocate::CODE, "FALLOCATE"),
-    (opcode::OpenAt::CODE, "OPENAT"),
-    (opcode::Close::CODE, "CLOSE"),
-    (opcode::Statx::CODE, "STATX"),
-    (opcode::Read::CODE, "READ"),
-    (opcode::Write::CODE, "WRITE"),
-    (opcode::Send::CODE, "SEND"),
-    (opcode::Recv::CODE, "RECV"),
-];
 
 #[cfg(test)]
 mod tests;

@@ -20,11 +20,20 @@ use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 pub(super) use interrupt::interrupt_until;
 pub(super) use socket::{Acceptor, Socket};
 
-use super::executor::ExecutorOptions;
 use super::task::yield_to_ready_tasks;
+use super::{ExecutorOptions, IoEngine};
 
 /// Runs a future, and the tasks that it spawns, on this thread until it ends.
-pub(super) fn run<T>(options: &ExecutorOptions, root: impl Future<Output = T>) -> io::Result<T> {
+pub(super) fn run<T>(
+    engine: Option<IoEngine>,
+    options: &ExecutorOptions,
+    root: impl Future<Output = T>,
+) -> io::Result<T> {
+    if engine == Some(IoEngine::Epoll) {
+        return Err(io::Error::other(
+            "glommio has no epoll: unset `io.engine`, or build without the feature `glommio`",
+        ));
+    }
     let executor = LocalExecutorBuilder::new(Placement::Unbound)
         .name(&options.name)
         .io_memory(options.io_memory)
@@ -40,6 +49,10 @@ pub(super) fn run<T>(options: &ExecutorOptions, root: impl Future<Output = T>) -
         blocking::drain().await;
         output
     }))
+}
+
+pub(super) fn io_engine() -> IoEngine {
+    IoEngine::IoUring
 }
 
 pub(super) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {

@@ -38,18 +38,6 @@ fn a_directory_that_is_missing_is_a_blocker_with_its_name() {
 }
 
 #[test]
-fn a_rejected_ring_names_the_remedy() {
-    let rejected =
-        |code, setting| explain_setup_error(&io::Error::from_raw_os_error(code), setting).1;
-    assert!(rejected(libc::EPERM, "2").contains("sysctl kernel.io_uring_disabled=0"));
-    assert!(rejected(libc::EPERM, "1").contains("kernel.io_uring_group"));
-    assert!(rejected(libc::EPERM, "0").contains("seccomp"));
-    assert!(rejected(libc::ENOSYS, "").contains("6.1"));
-    assert!(rejected(libc::ENOSYS, "0").contains("seccomp"));
-    assert!(rejected(libc::ENOMEM, "0").contains("memlock"));
-}
-
-#[test]
 fn the_limit_of_open_files_is_raised_to_the_hard_one() {
     let raised = raise_open_files_limit().unwrap();
     assert_eq!(limit(libc::RLIMIT_NOFILE).unwrap(), (raised, raised));

@@ -1,4 +1,4 @@
-//! The event loop, which alternates between running tasks and polling io_uring.
+//! The event loop, which alternates between running tasks and polling for I/O.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -17,10 +17,10 @@ use futures_util::FutureExt;
 use rustix::event::{EventfdFlags, eventfd};
 use slab::Slab;
 
-use super::super::executor::ExecutorOptions;
 use super::blocking::BlockingThread;
 use super::operations::{Operations, Wait};
 use super::timers::Timers;
+use crate::{ExecutorOptions, IoEngine};
 
 /// How long tasks may run before I/O is polled again, so that a busy shard does not leave the disk
 /// idle.
@@ -57,12 +57,13 @@ struct Inbox {
 
 /// Runs a future, and the tasks that it spawns, on this thread until it ends.
 pub(crate) fn run<T: 'static>(
+    engine: Option<IoEngine>,
     options: &ExecutorOptions,
     root: impl Future<Output = T> + 'static,
 ) -> io::Result<T> {
     let wake_fd = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
     let executor = Rc::new(Executor {
-        operations: Operations::new(options.ring_depth, options.cpu, Arc::clone(&wake_fd))?,
+        operations: Operations::new(engine, options, &wake_fd)?,
         timers: Timers::default(),
         blocking: BlockingThread::start()?,
         ready: RefCell::default(),
@@ -100,6 +101,10 @@ pub(crate) fn run<T: 'static>(
 pub(super) fn current() -> Rc<Executor> {
     let current = CURRENT.with_borrow(Clone::clone);
     current.expect("called outside an executor: use launch_shard")
+}
+
+pub(crate) fn io_engine() -> IoEngine {
+    current().operations.engine()
 }
 
 pub(crate) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
@@ -206,10 +211,15 @@ impl Inbox {
         self.tasks.push(task);
         fence(Ordering::SeqCst);
         if self.is_asleep.swap(false, Ordering::Relaxed) {
-            let signalled = rustix::io::write(&self.wake_fd, &1_u64.to_ne_bytes());
-            signalled.expect("the eventfd counter cannot overflow");
+            unpark(&self.wake_fd);
         }
     }
+}
+
+/// Ends the current or the next wait of the executor that has this eventfd.
+pub(super) fn unpark(wake_fd: &OwnedFd) {
+    let signalled = rustix::io::write(wake_fd, &1_u64.to_ne_bytes());
+    signalled.expect("the eventfd counter cannot overflow");
 }
 
 /// Removes a task from `alive` on drop.

@@ -11,13 +11,11 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use io_uring::opcode;
-use io_uring::squeue::Entry;
-use io_uring::types::{Fd, FsyncFlags};
 use rustix::fs::{OFlags, fcntl_setfl, fstatfs};
 
 use super::super::buffer::BLOCK;
 use super::super::fs::OpenMode;
+use super::file_call::{FileCall, Transfer};
 use super::operations::{Operation, OwnedResources};
 use super::{Buffer, blocking};
 
@@ -32,9 +30,11 @@ impl File {
             OpenMode::CreateOrOpen => libc::O_RDWR | libc::O_CREAT,
         };
         let path = Rc::new(CString::new(path.as_os_str().as_bytes())?);
-        let open = opcode::OpenAt::new(Fd(libc::AT_FDCWD), path.as_ptr());
-        let open = open.flags(flags | libc::O_CLOEXEC).mode(0o666).build();
-        // SAFETY: the entry refers only to the path, which the operation owns.
+        let open = FileCall::Open {
+            path: path.as_ptr(),
+            flags: flags | libc::O_CLOEXEC,
+        };
+        // SAFETY: the call refers only to the path, which the operation owns.
         let opened = unsafe { Operation::start(open, OwnedResources::PathToOpen(path)) }.await?;
         // SAFETY: the descriptor is newly opened and has no other owner.
         let file = unsafe { OwnedFd::from_raw_fd(opened as RawFd) };
@@ -54,10 +54,10 @@ impl File {
     ) -> io::Result<usize> {
         assert!(part.end <= buffer.len(), "a part lies within the whole");
         let start = buffer.start().as_ptr().wrapping_add(part.start);
-        let write = opcode::Write::new(self.fd(), start, length(part.len())).offset(position);
+        let write = FileCall::Write(self.transfer(start.cast_const(), part.len(), position));
         let resources = OwnedResources::FileAndMemory(Arc::clone(&self.0), buffer);
-        // SAFETY: the entry refers only to the file and the buffer, which the operation owns.
-        unsafe { Operation::start(write.build(), resources) }.await
+        // SAFETY: the call refers only to the file and the buffer, which the operation owns.
+        unsafe { Operation::start(write, resources) }.await
     }
 
     /// As [`File::write`], for parts of several buffers.
@@ -76,27 +76,27 @@ impl File {
         });
         let memory: Rc<(Vec<_>, Vec<_>)> = Rc::new(parts.unzip());
         let vectors = &memory.0;
-        let write = opcode::Writev::new(self.fd(), vectors.as_ptr(), length(vectors.len()));
+        let write =
+            FileCall::WriteVectored(self.transfer(vectors.as_ptr(), vectors.len(), position));
         let resources = OwnedResources::FileAndMemory(Arc::clone(&self.0), memory);
         // SAFETY: the operation owns the file, the vectors and the buffers that they point to.
-        unsafe { Operation::start(write.offset(position).build(), resources) }.await
+        unsafe { Operation::start(write, resources) }.await
     }
 
     /// Reads whole blocks, at least one.
     pub(crate) async fn read(&self, position: u64, len: usize) -> io::Result<ReadBytes> {
         debug_assert!(len.is_multiple_of(BLOCK), "a direct read has whole blocks");
         let buffer = Rc::new(Buffer::new(len));
-        let read = opcode::Read::new(self.fd(), buffer.start().as_ptr(), length(len));
+        let read = FileCall::Read(self.transfer(buffer.start().as_ptr(), len, position));
         let resources = OwnedResources::FileAndMemory(Arc::clone(&self.0), buffer.clone());
         // SAFETY: the operation owns the file and the buffer, and nothing else accesses the buffer.
-        let len = unsafe { Operation::start(read.offset(position).build(), resources) }.await?;
+        let len = unsafe { Operation::start(read, resources) }.await?;
         Ok(ReadBytes { buffer, len })
     }
 
     pub(crate) async fn sync_data(&self) -> io::Result<()> {
-        let sync = opcode::Fsync::new(self.fd()).flags(FsyncFlags::DATASYNC);
-        // SAFETY: the entry refers only to this file.
-        unsafe { self.change(sync.build()) }.await
+        // SAFETY: the call refers only to this file.
+        unsafe { self.change(FileCall::SyncData(self.0.as_raw_fd())) }.await
     }
 
     /// Reserves space from the file's start up to `end`.
@@ -106,9 +106,9 @@ impl File {
         } else {
             0
         };
-        let allocate = opcode::Fallocate::new(self.fd(), end).mode(mode);
-        // SAFETY: the entry refers only to this file.
-        unsafe { self.change(allocate.build()) }.await
+        let fd = self.0.as_raw_fd();
+        // SAFETY: the call refers only to this file.
+        unsafe { self.change(FileCall::Allocate { fd, end, mode }) }.await
     }
 
     /// Uses the blocking thread, because io_uring has no ftruncate before Linux 6.9.
@@ -121,7 +121,7 @@ impl File {
         let Some(file) = Arc::into_inner(self.0) else {
             return Ok(()); // it is closed when the last abandoned operation ends
         };
-        let close = opcode::Close::new(Fd(file.into_raw_fd())).build();
+        let close = FileCall::Close(file.into_raw_fd());
         // SAFETY: we were the descriptor's only owner, and ownership passes to the operation.
         unsafe { Operation::start(close, OwnedResources::Nothing) }
             .await
@@ -129,16 +129,21 @@ impl File {
     }
 
     /// # Safety
-    /// `entry` must refer to no memory, and to no descriptor but this file's.
-    async unsafe fn change(&self, entry: Entry) -> io::Result<()> {
+    /// `call` must refer to no memory, and to no descriptor but this file's.
+    async unsafe fn change(&self, call: FileCall) -> io::Result<()> {
         // SAFETY: as the caller promises.
-        unsafe { Operation::start(entry, OwnedResources::File(Arc::clone(&self.0))) }
+        unsafe { Operation::start(call, OwnedResources::File(Arc::clone(&self.0))) }
             .await
             .map(drop)
     }
 
-    fn fd(&self) -> Fd {
-        Fd(self.0.as_raw_fd())
+    fn transfer<P>(&self, start: P, count: usize, position: u64) -> Transfer<P> {
+        Transfer {
+            fd: self.0.as_raw_fd(),
+            start,
+            count: u32::try_from(count).expect("a single I/O is bounded"),
+            position,
+        }
     }
 }
 
@@ -146,10 +151,6 @@ impl AsFd for File {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
-}
-
-fn length(bytes: usize) -> u32 {
-    u32::try_from(bytes).expect("a single I/O is bounded")
 }
 
 /// The result of one read.

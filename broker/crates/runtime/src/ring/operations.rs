@@ -1,10 +1,9 @@
-//! The io_uring instance and its in-flight operations.
+//! An executor's operations in flight, and the memory and descriptors that they own.
 
 #![expect(unsafe_code, reason = "the kernel is given addresses and descriptors")]
 
 use std::any::Any;
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::cell::RefCell;
 use std::future::Future;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::pin::Pin;
@@ -14,28 +13,34 @@ use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 use std::{io, mem};
 
-use io_uring::squeue::Entry;
-use io_uring::types::{Fd, SubmitArgs, Timespec};
-use io_uring::{EnterFlags, IoUring, cqueue, opcode};
 use slab::Slab;
 
+use super::epoll::Epoll;
 use super::executor::{Executor, current};
-use crate::probe::explain_ring_error;
+use super::file_call::FileCall;
+use super::uring::Uring;
+use crate::io_engine::explain_ring_error;
+use crate::{ExecutorOptions, IoEngine};
 
-/// The `user_data` of completions that belong to no [`Operation`].
-const WAKE_FD: u64 = u64::MAX;
-const CANCEL: u64 = u64::MAX - 1;
-
-/// One `io_uring_enter` posts at most about twenty completions, so after this many there may be
-/// more. `IORING_SQ_TASKRUN` is no substitute, because it can stay set when there are none.
-const COMPLETION_BATCH: usize = 16;
-
-/// How long `io_uring_enter` may block.
+/// How long [`Operations::enter`] may block.
 #[derive(Clone, Copy)]
 pub(super) enum Wait {
     No,
     Until(Instant),
     ForCompletion,
+}
+
+/// What a poll of a socket waits for.
+#[derive(Clone, Copy)]
+pub(super) enum Interest {
+    Readable,
+    Writable,
+}
+
+pub(super) struct Completion {
+    pub(super) key: usize,
+    /// A count, a descriptor or the events of poll(2); or the negated errno.
+    pub(super) result: i32,
 }
 
 /// The resources that an operation keeps alive. They also determine the cleanup if its future is
@@ -52,12 +57,13 @@ pub(super) enum OwnedResources {
 }
 
 pub(super) struct Operations {
-    ring: RefCell<IoUring>,
+    driver: RefCell<Driver>,
     slots: RefCell<Slab<Slot>>,
-    /// Entries not yet in the submission queue, in order.
-    unsubmitted: RefCell<VecDeque<Entry>>,
-    wake_fd: Arc<OwnedFd>,
-    is_wake_fd_armed: Cell<bool>,
+}
+
+enum Driver {
+    Uring(Uring),
+    Epoll(Epoll),
 }
 
 struct Slot {
@@ -72,104 +78,71 @@ enum State {
 }
 
 impl Operations {
-    /// Creates a single-issuer ring. Writing to the eventfd `wake_fd` interrupts its waits.
+    /// Without an `engine`, uses io_uring if it can. Writing to the eventfd `wake_fd` interrupts
+    /// a wait.
     pub(super) fn new(
-        entries: usize,
-        cpu: Option<usize>,
-        wake_fd: Arc<OwnedFd>,
+        engine: Option<IoEngine>,
+        options: &ExecutorOptions,
+        wake_fd: &Arc<OwnedFd>,
     ) -> io::Result<Self> {
-        let ring = IoUring::builder()
-            .setup_single_issuer()
-            .setup_defer_taskrun()
-            .setup_submit_all()
-            .build(u32::try_from(entries).map_err(io::Error::other)?)
-            .map_err(explain_ring_error)?;
-        if let Some(cpu) = cpu {
-            pin_io_workers(&ring, cpu);
-        }
+        let uring = || Uring::new(options.ring_depth, options.cpu, wake_fd).map(Driver::Uring);
+        let epoll = || Epoll::new(wake_fd).map(Driver::Epoll);
+        let driver = match engine {
+            Some(IoEngine::Epoll) => epoll(),
+            Some(IoEngine::IoUring) => uring().map_err(|error| {
+                let (cause, remedy) = explain_ring_error(&error);
+                io::Error::new(error.kind(), format!("{cause} {remedy}"))
+            }),
+            None => uring().or_else(|error| {
+                // The probe reports the other causes, but its one small ring may have fit.
+                if error.kind() == io::ErrorKind::OutOfMemory {
+                    let (cause, remedy) = explain_ring_error(&error);
+                    tracing::warn!("{} falls back to epoll. {cause} {remedy}", options.name);
+                }
+                epoll()
+            }),
+        };
         Ok(Self {
-            ring: RefCell::new(ring),
+            driver: RefCell::new(driver?),
             slots: RefCell::default(),
-            unsubmitted: RefCell::default(),
-            wake_fd,
-            is_wake_fd_armed: Cell::new(false),
         })
     }
 
-    /// Submits queued entries, and lets the kernel post completions.
+    pub(super) fn engine(&self) -> IoEngine {
+        match *self.driver.borrow() {
+            Driver::Uring(_) => IoEngine::IoUring,
+            Driver::Epoll(_) => IoEngine::Epoll,
+        }
+    }
+
+    /// Submits queued operations, and waits for a completion.
     pub(super) fn enter(&self, wait: Wait) {
-        let mut ring = self.ring.borrow_mut();
-        let mut unsubmitted = self.unsubmitted.borrow_mut();
-        if !self.is_wake_fd_armed.replace(true) {
-            // A multishot poll fires on every write, so the eventfd is never read.
-            let poll = opcode::PollAdd::new(Fd(self.wake_fd.as_raw_fd()), libc::POLLIN as u32);
-            unsubmitted.push_back(poll.multi(true).build().user_data(WAKE_FD));
-        }
-        let mut queue = ring.submission();
-        while let Some(entry) = unsubmitted.front() {
-            // SAFETY: the entry's slot owns its resources until completion; see `Operation::start`.
-            if unsafe { queue.push(entry) }.is_err() {
-                break;
-            }
-            unsubmitted.pop_front();
-        }
-        let count = queue.len() as u32;
-        drop(queue);
-        let left;
-        let (least, arguments) = match if unsubmitted.is_empty() {
-            wait
-        } else {
-            Wait::No
-        } {
-            Wait::No => (0, SubmitArgs::new()),
-            Wait::ForCompletion => (1, SubmitArgs::new()),
-            Wait::Until(deadline) => {
-                left = Timespec::from(deadline.saturating_duration_since(Instant::now()));
-                (1, SubmitArgs::new().timespec(&left))
-            }
-        };
-        let flags = (EnterFlags::GETEVENTS | EnterFlags::EXT_ARG).bits();
-        // SAFETY: `arguments` has the type that `EXT_ARG` requires, and outlives the call.
-        let entered = unsafe {
-            ring.submitter()
-                .enter(count, least, flags, Some(&arguments))
-        };
-        if let Err(error) = entered {
-            // Entries that were not submitted stay queued for the next call.
-            let passing = [libc::ETIME, libc::EINTR, libc::EBUSY, libc::EAGAIN];
-            let passes = error.raw_os_error().is_some_and(|it| passing.contains(&it));
-            assert!(passes, "io_uring_enter: {error}");
+        match &mut *self.driver.borrow_mut() {
+            Driver::Uring(it) => it.enter(wait),
+            Driver::Epoll(it) => it.enter(wait),
         }
     }
 
     /// Wakes the tasks of completed operations, and returns whether there were any.
     pub(super) fn wake_completed(&self) -> bool {
-        let mut count = self.take_completions();
-        let any = count > 0;
-        // This terminates, because no task runs to submit new operations.
-        while count >= COMPLETION_BATCH {
-            self.enter(Wait::No);
-            count = self.take_completions();
+        let mut any = false;
+        let end = |completion| {
+            any = true;
+            self.end(completion);
+        };
+        match &mut *self.driver.borrow_mut() {
+            Driver::Uring(it) => it.take_completions(end),
+            Driver::Epoll(it) => it.take_completions(end),
         }
         any
     }
 
-    fn take_completions(&self) -> usize {
-        let mut count = 0;
-        for ended in self.ring.borrow_mut().completion() {
-            match ended.user_data() {
-                WAKE_FD => self.is_wake_fd_armed.set(cqueue::more(ended.flags())),
-                CANCEL => {}
-                key => {
-                    self.end(key as usize, ended.result());
-                    count += 1;
-                }
-            }
-        }
-        count
+    fn insert(&self, resources: OwnedResources) -> usize {
+        let state = State::InFlight(Waker::noop().clone());
+        self.slots.borrow_mut().insert(Slot { state, resources })
     }
 
-    fn end(&self, key: usize, result: i32) {
+    fn end(&self, Completion { key, result }: Completion) {
         let before = mem::replace(
             &mut self.slots.borrow_mut()[key].state,
             State::Completed(result),
@@ -192,13 +165,11 @@ impl Operations {
             return;
         }
         slot.state = State::Abandoned;
-        if let OwnedResources::Socket(_) = slot.resources {
-            // An operation that reuses this key is submitted after the cancellation, so it is not
-            // affected.
-            let cancel = opcode::AsyncCancel::new(key as u64).build();
-            self.unsubmitted
-                .borrow_mut()
-                .push_back(cancel.user_data(CANCEL));
+        if let OwnedResources::Socket(socket) = &slot.resources {
+            match &mut *self.driver.borrow_mut() {
+                Driver::Uring(it) => it.cancel_poll(key),
+                Driver::Epoll(it) => it.cancel_poll(key, socket),
+            }
         }
     }
 
@@ -219,18 +190,7 @@ impl Drop for Operations {
     }
 }
 
-/// Pins the ring's io-wq workers, which run its fsyncs, to its own core, so that they never wait
-/// for another busy core.
-fn pin_io_workers(ring: &IoUring, cpu: usize) {
-    // SAFETY: an all-zero `cpu_set_t` is a valid empty set.
-    let mut cpus: libc::cpu_set_t = unsafe { mem::zeroed() };
-    // SAFETY: the thread was pinned with a set of this type, so `cpu` is in range.
-    unsafe { libc::CPU_SET(cpu, &mut cpus) };
-    // Best effort: affinity only affects performance.
-    let _ = ring.submitter().register_iowq_aff(&cpus);
-}
-
-/// A future for the result of one io_uring operation.
+/// A future for the result of one operation.
 pub(super) struct Operation {
     executor: Rc<Executor>,
     /// `None` once it has resolved.
@@ -241,18 +201,33 @@ impl Operation {
     /// Queues an operation for submission at the next I/O poll.
     ///
     /// # Safety
-    /// `resources` must keep every address and descriptor in `entry` valid. Memory that the kernel
+    /// `resources` must keep every address and descriptor in `call` valid. Memory that the kernel
     /// writes must not be accessed until the operation resolves.
-    pub(super) unsafe fn start(entry: Entry, resources: OwnedResources) -> Self {
+    pub(super) unsafe fn start(call: FileCall, resources: OwnedResources) -> Self {
         let executor = current();
-        let Operations {
-            slots, unsubmitted, ..
-        } = &executor.operations;
-        let state = State::InFlight(Waker::noop().clone());
-        let key = slots.borrow_mut().insert(Slot { state, resources });
-        unsubmitted
-            .borrow_mut()
-            .push_back(entry.user_data(key as u64));
+        let key = executor.operations.insert(resources);
+        // SAFETY: the slot keeps `resources` until the completion has been taken.
+        unsafe {
+            match &mut *executor.operations.driver.borrow_mut() {
+                Driver::Uring(it) => it.start_call(key, call),
+                Driver::Epoll(it) => it.start_call(key, call),
+            }
+        }
+        let key = Some(key);
+        Self { executor, key }
+    }
+
+    /// Resolves to the events of poll(2) once the socket is ready.
+    pub(super) fn poll_socket(socket: Arc<OwnedFd>, interest: Interest) -> Self {
+        let (executor, fd) = (current(), socket.as_raw_fd());
+        let key = executor.operations.insert(OwnedResources::Socket(socket));
+        // SAFETY: the slot keeps the socket open until the completion has been taken.
+        unsafe {
+            match &mut *executor.operations.driver.borrow_mut() {
+                Driver::Uring(it) => it.start_poll(key, fd, interest),
+                Driver::Epoll(it) => it.start_poll(key, fd, interest),
+            }
+        }
         let key = Some(key);
         Self { executor, key }
     }

@@ -1,26 +1,22 @@
-//! Sockets on non-blocking system calls. io_uring only reports readiness, so an idle connection
-//! holds no buffer, and dropping a future loses no data.
-
-#![expect(unsafe_code, reason = "the kernel is given descriptors")]
+//! Sockets on non-blocking system calls. The executor only reports readiness, so an idle
+//! connection holds no buffer, and dropping a future loses no data.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use io_uring::opcode;
-use io_uring::types::Fd;
 use socket2::{Domain, SockRef, Type};
 
 use super::super::real::send_now;
 use super::executor::current;
-use super::operations::{Operation, OwnedResources};
+use super::operations::{Interest, Operation};
 use super::sleep;
 
 /// The retry interval for sending on a full socket that the peer has half-closed. io_uring always
@@ -36,8 +32,8 @@ pub(crate) struct Socket {
 impl Socket {
     pub(crate) fn new(socket: Arc<OwnedFd>) -> Self {
         Self {
-            incoming: Direction::new(Arc::clone(&socket), libc::POLLIN),
-            outgoing: Direction::new(socket, libc::POLLOUT),
+            incoming: Direction::new(Arc::clone(&socket), Interest::Readable),
+            outgoing: Direction::new(socket, Interest::Writable),
         }
     }
 
@@ -102,7 +98,10 @@ pub(crate) struct Acceptor(Direction);
 impl Acceptor {
     pub(crate) fn new(socket: TcpListener) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
-        Ok(Self(Direction::new(Arc::new(socket.into()), libc::POLLIN)))
+        Ok(Self(Direction::new(
+            Arc::new(socket.into()),
+            Interest::Readable,
+        )))
     }
 
     pub(crate) fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<TcpStream>> {
@@ -113,7 +112,7 @@ impl Acceptor {
 /// The readiness state of one direction of a socket.
 struct Direction {
     socket: Arc<OwnedFd>,
-    events: libc::c_short,
+    interest: Interest,
     would_block: Cell<bool>,
     /// POLLRDHUP was reported.
     is_peer_closed: Cell<bool>,
@@ -122,10 +121,10 @@ struct Direction {
 }
 
 impl Direction {
-    fn new(socket: Arc<OwnedFd>, events: libc::c_short) -> Self {
+    fn new(socket: Arc<OwnedFd>, interest: Interest) -> Self {
         Self {
             socket,
-            events,
+            interest,
             would_block: Cell::new(false),
             is_peer_closed: Cell::new(false),
             wait: RefCell::new(None),
@@ -155,16 +154,8 @@ impl Direction {
 
     fn poll_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut wait = self.wait.borrow_mut();
-        let operation = wait.get_or_insert_with(|| {
-            let poll = opcode::PollAdd::new(Fd(self.socket.as_raw_fd()), self.events as u32);
-            // SAFETY: the entry refers only to the socket, which the operation owns.
-            unsafe {
-                Operation::start(
-                    poll.build(),
-                    OwnedResources::Socket(Arc::clone(&self.socket)),
-                )
-            }
-        });
+        let operation = wait
+            .get_or_insert_with(|| Operation::poll_socket(Arc::clone(&self.socket), self.interest));
         let events = ready!(operation.poll_unpin(context));
         *wait = None;
         self.would_block.set(false);

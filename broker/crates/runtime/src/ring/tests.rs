@@ -18,8 +18,8 @@ use futures_util::future::join_all;
 use super::Socket;
 use crate::testing::launch_for_test;
 use crate::{
-    BLOCK, BufferPool, Connection, ExecutorOptions, OpenMode, Storage, launch_shard, now, remote,
-    sleep, spawn, timeout, yield_now, yield_to_ready_tasks,
+    BLOCK, BufferPool, Connection, ExecutorOptions, IoEngine, OpenMode, Storage, launch_shard,
+    launch_shard_on, now, remote, sleep, spawn, timeout, yield_now, yield_to_ready_tasks,
 };
 
 /// A connection of this executor, and its peer.
@@ -166,4 +166,29 @@ fn timers_are_never_early_and_one_may_be_endless() {
         .await;
     });
     shard.join().unwrap();
+}
+
+/// epoll has one registration for both directions of a socket.
+#[test]
+fn on_epoll_a_sender_keeps_waiting_when_the_receiver_has_been_served() {
+    const BYTES: usize = 32 << 20;
+    let shard = launch_shard_on(
+        Some(IoEngine::Epoll),
+        ExecutorOptions::default(),
+        || async {
+            assert_eq!(IoEngine::current(), Some(IoEngine::Epoll));
+            let (connection, mut peer) = pair().await;
+            let (mut incoming, mut outgoing) = connection.split();
+            let sender = spawn(async move { outgoing.write_all(&vec![7; BYTES]).await });
+            let receiver = spawn(async move { incoming.read(&mut [0]).await });
+            yield_now().await;
+            peer.write_all(b"x").unwrap();
+            assert_eq!(receiver.await.unwrap(), 1);
+            let reader = std::thread::spawn(move || std::io::copy(&mut peer, &mut std::io::sink()));
+            sender.await.unwrap();
+            reader
+        },
+    );
+    let reader = shard.unwrap().join().unwrap();
+    assert_eq!(reader.join().unwrap().unwrap(), BYTES as u64);
 }

@@ -1,0 +1,169 @@
+//! An executor's io_uring, for both files and the readiness of sockets.
+//!
+//! With `IORING_SETUP_DEFER_TASKRUN`, the kernel does its completion work inside `io_uring_enter`
+//! and never interrupts a task.
+
+#![expect(unsafe_code, reason = "the kernel is given addresses and descriptors")]
+
+use std::collections::VecDeque;
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::sync::Arc;
+use std::time::Instant;
+use std::{io, mem};
+
+use io_uring::squeue::Entry;
+use io_uring::types::{Fd, SubmitArgs, Timespec};
+use io_uring::{EnterFlags, IoUring, cqueue, opcode};
+
+use super::file_call::FileCall;
+use super::operations::{Completion, Interest, Wait};
+use crate::io_engine::create_ring;
+
+/// The `user_data` of completions that belong to no operation.
+const WAKE_FD: u64 = u64::MAX;
+const CANCEL: u64 = u64::MAX - 1;
+/// Set in the `user_data` of a file operation, beside its key.
+const FILE_CALL: u64 = 1 << 62;
+
+/// One `io_uring_enter` posts at most about twenty completions, so after this many there may be
+/// more. `IORING_SQ_TASKRUN` is no substitute, because it can stay set when there are none.
+const COMPLETION_BATCH: usize = 16;
+
+pub(super) struct Uring {
+    ring: IoUring,
+    /// Entries not yet in the submission queue, in order.
+    unsubmitted: VecDeque<Entry>,
+    calls_in_flight: usize,
+    wake_fd: Arc<OwnedFd>,
+    is_wake_fd_armed: bool,
+}
+
+impl Uring {
+    /// Writing to the eventfd `wake_fd` interrupts its waits.
+    pub(super) fn new(
+        entries: usize,
+        cpu: Option<usize>,
+        wake_fd: &Arc<OwnedFd>,
+    ) -> io::Result<Self> {
+        let ring = create_ring(u32::try_from(entries).map_err(io::Error::other)?)?;
+        if let Some(cpu) = cpu {
+            pin_io_workers(&ring, cpu);
+        }
+        Ok(Self {
+            ring,
+            unsubmitted: VecDeque::new(),
+            calls_in_flight: 0,
+            wake_fd: Arc::clone(wake_fd),
+            is_wake_fd_armed: false,
+        })
+    }
+
+    /// # Safety
+    /// The call's addresses and descriptor must be valid until its completion has been taken.
+    pub(super) unsafe fn start_call(&mut self, key: usize, call: FileCall) {
+        self.calls_in_flight += 1;
+        let entry = call.into_entry().user_data(key as u64 | FILE_CALL);
+        self.unsubmitted.push_back(entry);
+    }
+
+    /// # Safety
+    /// The socket must be open until the poll's completion has been taken.
+    pub(super) unsafe fn start_poll(&mut self, key: usize, socket: RawFd, interest: Interest) {
+        let events = match interest {
+            Interest::Readable => libc::POLLIN,
+            Interest::Writable => libc::POLLOUT,
+        };
+        let poll = opcode::PollAdd::new(Fd(socket), events as u32).build();
+        self.unsubmitted.push_back(poll.user_data(key as u64));
+    }
+
+    /// A poll that reuses this key is submitted after the cancellation, so it is not affected.
+    pub(super) fn cancel_poll(&mut self, key: usize) {
+        let cancel = opcode::AsyncCancel::new(key as u64).build();
+        self.unsubmitted.push_back(cancel.user_data(CANCEL));
+    }
+
+    /// Submits queued entries, and lets the kernel post completions.
+    pub(super) fn enter(&mut self, wait: Wait) {
+        let (ring, unsubmitted) = (&mut self.ring, &mut self.unsubmitted);
+        if !mem::replace(&mut self.is_wake_fd_armed, true) {
+            // A multishot poll fires on every write, so the eventfd is never read.
+            let poll = opcode::PollAdd::new(Fd(self.wake_fd.as_raw_fd()), libc::POLLIN as u32);
+            unsubmitted.push_back(poll.multi(true).build().user_data(WAKE_FD));
+        }
+        let mut queue = ring.submission();
+        while let Some(entry) = unsubmitted.front() {
+            // SAFETY: as the callers of `start_call` and `start_poll` promise.
+            if unsafe { queue.push(entry) }.is_err() {
+                break;
+            }
+            unsubmitted.pop_front();
+        }
+        let count = queue.len() as u32;
+        drop(queue);
+        let left;
+        let (least, arguments) = match if unsubmitted.is_empty() {
+            wait
+        } else {
+            Wait::No
+        } {
+            Wait::No => (0, SubmitArgs::new()),
+            Wait::ForCompletion => (1, SubmitArgs::new()),
+            Wait::Until(deadline) => {
+                left = Timespec::from(deadline.saturating_duration_since(Instant::now()));
+                (1, SubmitArgs::new().timespec(&left))
+            }
+        };
+        let mut flags = EnterFlags::GETEVENTS | EnterFlags::EXT_ARG;
+        // Otherwise the kernel counts a wait for sockets as iowait. The flag needs Linux 6.15.
+        if self.calls_in_flight == 0 && ring.params().is_feature_no_iowait() {
+            flags |= EnterFlags::NO_IOWAIT;
+        }
+        // SAFETY: `arguments` has the type that `EXT_ARG` requires, and outlives the call.
+        let entered = unsafe {
+            ring.submitter()
+                .enter(count, least, flags.bits(), Some(&arguments))
+        };
+        if let Err(error) = entered {
+            // Entries that were not submitted stay queued for the next call.
+            let passing = [libc::ETIME, libc::EINTR, libc::EBUSY, libc::EAGAIN];
+            let passes = error.raw_os_error().is_some_and(|it| passing.contains(&it));
+            assert!(passes, "io_uring_enter: {error}");
+        }
+    }
+
+    pub(super) fn take_completions(&mut self, mut take: impl FnMut(Completion)) {
+        // This terminates, because no task runs to submit new operations.
+        while self.take_posted(&mut take) >= COMPLETION_BATCH {
+            self.enter(Wait::No);
+        }
+    }
+
+    fn take_posted(&mut self, mut take: impl FnMut(Completion)) -> usize {
+        let mut count = 0;
+        for ended in self.ring.completion() {
+            match ended.user_data() {
+                WAKE_FD => self.is_wake_fd_armed = cqueue::more(ended.flags()),
+                CANCEL => {}
+                data => {
+                    self.calls_in_flight -= usize::from(data & FILE_CALL != 0);
+                    let (key, result) = ((data & !FILE_CALL) as usize, ended.result());
+                    take(Completion { key, result });
+                    count += 1;
+                }
+            }
+        }
+        count
+    }
+}
+
+/// Pins the ring's io-wq workers, which run its fsyncs, to its own core, so that they never wait
+/// for another busy core.
+fn pin_io_workers(ring: &IoUring, cpu: usize) {
+    // SAFETY: an all-zero `cpu_set_t` is a valid empty set.
+    let mut cpus: libc::cpu_set_t = unsafe { mem::zeroed() };
+    // SAFETY: the thread was pinned with a set of this type, so `cpu` is in range.
+    unsafe { libc::CPU_SET(cpu, &mut cpus) };
+    // Best effort: affinity only affects performance.
+    let _ = ring.submitter().register_iowq_aff(&cpus);
+}
