@@ -70,7 +70,7 @@ use corelog_config::{BrokerConfig, ConfigError};
 use corelog_metadata::Incarnation;
 use corelog_protocol::ShardId;
 use corelog_runtime::{
-    Finding, MeshSender, Progress, Severity, grow_descriptor_table, probe_machine,
+    Finding, MeshSender, Progress, Severity, grow_descriptor_table, probe_machine_for,
     raise_open_files_limit, remote,
 };
 use corelog_shard::{ShardMessage, metadata_mesh_index};
@@ -205,7 +205,7 @@ impl Broker {
         if shards > 0 {
             config.journal_file_bytes = data_dir.fit_journals(&config, shards)?;
         }
-        probe(data_dir.path())?;
+        probe(&config, data_dir.path())?;
         if config.needs_machine_name() {
             config.machine_name = machine_name();
         }
@@ -423,8 +423,8 @@ impl Running {
     }
 }
 
-fn probe(data_dir: &Path) -> Result<(), StartError> {
-    let report = probe_machine(data_dir);
+fn probe(config: &BrokerConfig, data_dir: &Path) -> Result<(), StartError> {
+    let report = probe_machine_for(threads::demanded_engine(config), data_dir);
     let mut blockers = Vec::new();
     for Finding {
         severity,

@@ -40,7 +40,7 @@ pub enum CheckError {
     /// A broker cannot use this file or directory.
     #[error("{problem}")]
     Damaged { path: PathBuf, problem: String },
-    /// This machine cannot read the metadata, for example without io_uring. It may be intact.
+    /// This machine cannot read the metadata, for example without direct I/O. It may be intact.
     #[error("it was not checked: {cause}")]
     NotChecked { path: PathBuf, cause: String },
 }

@@ -9,9 +9,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use corelog_config::BrokerConfig;
+use corelog_config::{BrokerConfig, IoEngineChoice};
 use corelog_protocol::ShardId;
-use corelog_runtime::{ExecutorOptions, Progress, ShardThread, Storage, launch_shard, remote};
+use corelog_runtime::{
+    ExecutorOptions, IoEngine, Progress, ShardThread, Storage, launch_shard_on, remote,
+};
 use corelog_shard::StopPhase;
 
 use super::node::{AssembledNode, Lifecycle};
@@ -43,6 +45,7 @@ impl Threads {
     ) -> Result<Self, StartError> {
         assert_eq!(cpus.len(), node.shards.len(), "one CPU entry per shard");
         let (mut threads, mut begins) = (Vec::new(), Vec::new());
+        let engine = demanded_engine(config);
         let mut storage = || {
             let ((begin, may_begin), path) = (remote::channel(), data_dir.to_owned());
             begins.push(begin);
@@ -53,7 +56,8 @@ impl Threads {
         };
         for (setup, cpu) in node.shards.into_iter().zip(cpus) {
             let (shard, storage) = (setup.id, storage());
-            let thread = launch_shard(shard_options(config, shard, cpu), async move || {
+            let options = shard_options(config, shard, cpu);
+            let thread = launch_shard_on(engine, options, async move || {
                 if let Some(storage) = storage().await {
                     shard_thread::run(setup, storage, None).await;
                 }
@@ -61,7 +65,7 @@ impl Threads {
             threads.push(thread.map_err(|source| StartError::Executor { shard, source })?);
         }
         let (setup, storage) = (node.metadata, storage());
-        let thread = launch_shard(metadata_options(), async move || {
+        let thread = launch_shard_on(engine, metadata_options(), async move || {
             if let Some(storage) = storage().await {
                 metadata_thread::run(setup, storage).await;
             }
@@ -141,6 +145,14 @@ struct Unpark(Thread);
 impl Wake for Unpark {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
+    }
+}
+
+pub(super) fn demanded_engine(config: &BrokerConfig) -> Option<IoEngine> {
+    match config.io_engine {
+        IoEngineChoice::IoUring => Some(IoEngine::IoUring),
+        IoEngineChoice::Epoll => Some(IoEngine::Epoll),
+        _ => None,
     }
 }
 

@@ -493,6 +493,12 @@ config_table! {
             shard_io_memory_bytes: ByteSize = ByteSize::mib(10),
             Allowed::blocks(ByteSize::mib(1), ByteSize::gib(4));
 
+        /// `auto` falls back to `epoll` where io_uring is unavailable; with `io_uring`, the broker
+        /// does not start there.
+        "io.engine" =>
+            io_engine: IoEngineChoice = IoEngineChoice::Auto,
+            IoEngineChoice::ALLOWED;
+
         /// The size of a shard's io_uring submission queue.
         "shard.ring.entries" =>
             shard_ring_entries: usize = 256,

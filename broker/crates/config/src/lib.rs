@@ -25,6 +25,7 @@ mod endpoints;
 pub mod host;
 mod import_security;
 mod internal_topics;
+mod io_engine;
 mod kafka;
 mod layers;
 mod listen_address;
@@ -63,6 +64,7 @@ pub use description::{ConfigDescription, ValueSource, ValueType};
 pub use endpoints::Endpoints;
 pub use import_security::ImportSecurity;
 pub use internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use io_engine::IoEngineChoice;
 pub use layers::{ConfigError, ConfigLayers, Origin};
 pub use listen_address::ListenAddress;
 #[doc(hidden)]

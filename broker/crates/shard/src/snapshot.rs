@@ -1,6 +1,7 @@
 //! A snapshot of one shard's metrics, for `/metrics` and `/health`.
 
 use corelog_protocol::ShardId;
+use corelog_runtime::IoEngine;
 use corelog_runtime::thread_cpu_time;
 use corelog_telemetry::metrics::ShardSnapshot;
 
@@ -188,6 +189,11 @@ impl ShardState {
                 "memory_cache_bytes",
                 "Records that stay in memory for readers, and are evicted when memory is needed.",
                 self.storage.log().cache_bytes() as u64,
+            ),
+            (
+                "shard_uses_epoll",
+                "1 when the shard runs without io_uring; `corelog doctor` names the remedy.",
+                u64::from(IoEngine::current() == Some(IoEngine::Epoll)),
             ),
         ]);
         snapshot.gauges.extend([
