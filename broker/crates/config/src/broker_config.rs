@@ -7,7 +7,7 @@ use super::listener_overrides::ListenerOverrides;
 use super::table::config_table;
 use super::{
     Allowed, Assignors, ByteSize, Chosen, ClientAuth, ClusterNodes, ConnectionOverrides, Cores,
-    Endpoints, ImportSecurity, ListenAddress, ProcessRoles, SaslMechanisms, Secret,
+    Endpoints, ImportSecurity, IoEngineChoice, ListenAddress, ProcessRoles, SaslMechanisms, Secret,
     SecurityProtocol, SecurityProtocols, TopicConfig,
 };
 

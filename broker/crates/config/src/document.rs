@@ -82,7 +82,7 @@ const AREAS: [(&str, &[&str]); 14] = [
         ],
     ),
     ("Producers", &["shard.producers.max", "producer.id."]),
-    ("Shards", &["shard.", "partition."]),
+    ("Shards", &["shard.", "partition.", "io."]),
     ("Journal", &["journal.", "metadata.log."]),
     ("Retention and compaction", &["log."]),
     (

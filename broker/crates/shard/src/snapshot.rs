@@ -1,8 +1,7 @@
 //! A snapshot of one shard's metrics, for `/metrics` and `/health`.
 
 use corelog_protocol::ShardId;
-use corelog_runtime::IoEngine;
-use corelog_runtime::thread_cpu_time;
+use corelog_runtime::{IoEngine, thread_cpu_time};
 use corelog_telemetry::metrics::ShardSnapshot;
 
 use super::state::ShardState;
