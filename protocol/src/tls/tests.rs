@@ -1,8 +1,28 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod stores;
+mod trust;
+
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, PKCS_RSA_SHA256};
+use rustls::pki_types::CertificateDer;
+use rustls::sign::CertifiedKey;
 
 use super::*;
+
+const STORE: Option<&str> = Some("store-secret");
+const KEY: Option<&str> = Some("key-secret");
+
+fn fixture(name: &str) -> Vec<u8> {
+    std::fs::read(format!(
+        "{}/src/tls/fixtures/{name}",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .unwrap()
+}
+
+fn fixed_certificate(name: &str) -> CertificateDer<'static> {
+    certificates(&fixture(name)).unwrap().remove(0)
+}
 
 fn certificate_of(key: &KeyPair) -> String {
     CertificateParams::default().self_signed(key).unwrap().pem()
@@ -28,6 +48,9 @@ fn key_and_chain_are_found_in_any_layout() {
         format!("Bag Attributes\n  name: é\n{key}subject=CN=a\n{own}\n{issuer}the end"),
         format!("{}{}{}", key.trim(), own.trim(), issuer.trim()),
         format!("{key}{own}{issuer}").replace('\n', " \n    "),
+        format!("{key}{own}{issuer}").replace('\n', " "),
+        format!("{key}{own}{issuer}").replace('\n', ""),
+        format!("{key}{own}{issuer}").replace('\n', "\\n"),
     ] {
         assert_eq!(load(file).unwrap().cert, expected);
     }
@@ -74,7 +97,10 @@ fn each_mistake_has_its_own_error() {
         (format!("{own}{other}"), KeyFileError::KeyMismatch),
         (format!("{own}{key}{other}"), KeyFileError::SeveralKeys),
         (format!("{own}{key}{}", &own[..90]), KeyFileError::Damaged),
-        (format!("{own}{legacy}"), KeyFileError::EncryptedKey),
+        (
+            format!("{own}{legacy}"),
+            KeyFileError::UnsupportedEncryption,
+        ),
         (
             format!("{own}{key}").replace(" PRIVATE", " ENCRYPTED PRIVATE"),
             KeyFileError::EncryptedKey,
