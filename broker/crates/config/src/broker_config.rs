@@ -7,8 +7,8 @@ use super::listener_overrides::ListenerOverrides;
 use super::table::config_table;
 use super::{
     Allowed, Assignors, ByteSize, Chosen, ClientAuth, ClusterNodes, ConnectionOverrides, Cores,
-    Endpoints, ImportSecurity, IoEngineChoice, ListenAddress, ProcessRoles, SaslMechanisms, Secret,
-    SecurityProtocol, SecurityProtocols, TopicConfig,
+    Endpoints, ImportSecurity, IoEngineChoice, JaasFile, ListenAddress, ProcessRoles,
+    SaslMechanisms, Secret, SecurityProtocol, SecurityProtocols, TopicConfig,
 };
 
 /// Kafka's group timeouts are 32-bit.
@@ -304,7 +304,7 @@ config_table! {
             ssl_cipher_suites: Option<String> = None,
             Allowed::OptionalText("IANA names, separated by commas");
 
-        /// The mechanisms of the ports that use SASL.
+        /// The mechanisms of the ports that use SASL. May be empty if each has its own.
         "sasl.enabled.mechanisms" =>
             sasl_enabled_mechanisms: SaslMechanisms = SaslMechanisms::default(),
             SaslMechanisms::ALLOWED;
@@ -851,6 +851,12 @@ config_table! {
         /// The settings that begin with `listener.name.`, by their names in lower case.
         #[doc(hidden)]
         listener_overrides: ListenerOverrides = ListenerOverrides::default();
+        /// What `sasl.jaas.file` held at startup.
+        #[doc(hidden)]
+        jaas_file: Option<JaasFile> = None;
+        /// Names and passwords from an image's variables, created like those of `users.initial.file`.
+        #[doc(hidden)]
+        initial_users: Vec<(String, Secret)> = Vec::new();
         /// Which settings were set explicitly.
         chosen: Chosen = Chosen::default();
     }

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::kafka::{synonyms, unsupported, without_effect};
+use super::kafka::{Prefixed, synonyms, unsupported, without_effect};
 use super::layers::{key_names, nearest_key, topic_default};
+use super::security::JAAS_CONFIG;
 use super::table::config_table;
 use super::{Allowed, BrokerConfig, ConfigDescription, Key, TopicConfig, ValueSource};
 
@@ -154,9 +155,13 @@ pub enum SettingError {
 
 /// Advises a restart only if startup would apply the setting.
 fn instead(name: &str, nearest: &Option<&'static str>) -> String {
+    let key = Prefixed::parse(name)
+        .filter(Prefixed::is_read)
+        .map_or(name, |it| it.key);
+    let is_static = key == JAAS_CONFIG || key_names().any(|it| it == key);
     if let Some(nearest) = nearest {
         format!("did you mean `{nearest}`?")
-    } else if key_names().any(|it| it == name) || BrokerConfig::key_of_synonym(name).is_some() {
+    } else if is_static || BrokerConfig::key_of_synonym(name).is_some() {
         "start them with another value".to_owned()
     } else if let Some(found) = unsupported::find(name) {
         format!("it is not supported at all, as {}", found.reason)

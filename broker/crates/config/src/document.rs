@@ -183,9 +183,10 @@ fn kafkas_names(page: &mut String) {
     }
     page.push_str("\n| refused | unless | because |\n|---|---|---|\n");
     for row in unsupported::ALL {
-        let accepted = row
-            .accepted
-            .map_or("empty".to_owned(), |it| format!("`{it}`"));
+        let accepted = match row.accepted {
+            [] => "empty".to_owned(),
+            values => format!("`{}`", values.join("`, `")),
+        };
         let names = row.names.join("`, `");
         page.push_str(&format!("| `{names}` | {accepted} | {} |\n", row.reason));
     }

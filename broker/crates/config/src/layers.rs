@@ -3,6 +3,7 @@
 
 pub(crate) mod environment;
 mod file;
+mod images;
 mod roles;
 mod security;
 #[cfg(test)]
@@ -13,6 +14,7 @@ use std::fmt;
 
 use corelog_protocol::nearest_name;
 
+pub(crate) use self::file::read_text;
 use super::kafka::{self, ranges, synonyms, unsupported, without_effect};
 use super::table::{DidYouMean, InvalidValue};
 use super::{BrokerConfig, Key, TopicConfig};
@@ -62,6 +64,9 @@ pub enum ConfigError {
         key: String,
         reason: &'static str,
     },
+    /// A security setting or variable that cannot be used as it is written.
+    #[error("{origin}: {message}")]
+    Security { origin: Origin, message: String },
 }
 
 /// Collects values by key; [`ConfigLayers::build`] makes the configuration of them.
@@ -73,6 +78,9 @@ pub struct ConfigLayers {
     /// The entries that ask for a setting not to be 0.
     switched_on: BTreeMap<&'static str, Entry>,
     without_effect: BTreeSet<String>,
+    has_file: bool,
+    /// The last entry for each security setting, also if it has a prefix or an error.
+    security_entries: BTreeMap<String, Entry>,
     /// By name. They count only if the broker turns out to be secured.
     security_errors: BTreeMap<String, ConfigError>,
     warnings: Vec<String>,
@@ -126,6 +134,7 @@ impl ConfigLayers {
         let expects_controllers = is_kafkas("controller.listener.names");
         self.config.derive_cluster_nodes();
         self.check_security_entries()?;
+        self.config.read_jaas_file();
         self.config.validate()?;
         // Unknown names are passed over, so a misspelt list would make each node a cluster.
         if expects_controllers && !self.config.lists_nodes() {
@@ -175,8 +184,9 @@ impl ConfigLayers {
 
     fn set(&mut self, entry: &Entry) -> Result<(), ConfigError> {
         if kafka::is_for_security(&entry.name) {
-            self.set_security(entry);
-            return Ok(());
+            self.security_entries
+                .insert(entry.name.clone(), entry.clone());
+            return self.set_security(entry);
         }
         self.set_now(entry)
     }
@@ -341,6 +351,11 @@ impl Entry {
         ConfigError::Invalid { origin, error }
     }
 
+    fn unusable(&self, message: String) -> ConfigError {
+        let origin = self.origin.clone();
+        ConfigError::Security { origin, message }
+    }
+
     fn contradiction(&self, other: &Self) -> ConfigError {
         let what = format!("{self} and {other} are one setting, and differ: remove one of them");
         ConfigError::Contradiction { what }
@@ -371,10 +386,10 @@ impl fmt::Display for Entry {
     }
 }
 
-/// Not derived, which would show the secret.
+/// Without the value, which may be a secret under a misspelt name.
 impl fmt::Debug for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
+        write!(f, "`{}` ({})", self.name, self.origin)
     }
 }
 
@@ -396,7 +411,10 @@ pub(super) fn key_names() -> impl Iterator<Item = &'static str> {
 
 /// Suggests a broker setting for a topic-level or misspelled name. One of Kafka's is neither.
 pub(super) fn nearest_key(wanted: &str) -> Option<&'static str> {
-    if kafka::is_setting(wanted) {
+    let is_known = wanted.starts_with("listener.name.")
+        || wanted == super::security::JAAS_CONFIG
+        || key_names().any(|it| it == wanted);
+    if kafka::is_listed(wanted) || (kafka::is_for_security(wanted) && is_known) {
         return None;
     }
     let of_topics = TopicConfig::key(wanted).and_then(|key| key.broker_name);

@@ -77,6 +77,8 @@ pub use security::{
     ClientAuth, PortSecurity, SaslMechanisms, SecurityProtocol, SecurityProtocols, TlsFile,
     TlsListener, TlsSettings,
 };
+#[doc(hidden)]
+pub use security::{JaasFile, LoginModules};
 pub use table::{InvalidValue, Key};
 pub use topic_config::{
     CleanupPolicy, CompressionType, MIN_IN_SYNC, THROTTLED_REPLICAS, TopicConfig, TopicConfigError,

@@ -1,12 +1,17 @@
 //! Derives each port's security protocols and authentication from the settings.
-//! `broker/docs/tls.md` states the rules. No I/O.
+//! `broker/docs/tls.md` states the rules. The only I/O is the reading of the JAAS file.
 
 mod checks;
+mod jaas;
+mod login;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod values;
 
+pub(crate) use jaas::JAAS_CONFIG;
+pub use jaas::{JaasFile, LoginModules};
+pub(crate) use login::mechanism_override_name;
 pub use tls::{TlsFile, TlsListener, TlsSettings};
 pub use values::{ClientAuth, SaslMechanisms, SecurityProtocol, SecurityProtocols};
 
@@ -38,7 +43,7 @@ pub(crate) const PER_LISTENER: [&str; 16] = [
 const SENSITIVE: &[&str] = &[
     "cluster.secret",
     "cluster.secret.previous",
-    "sasl.jaas.config",
+    JAAS_CONFIG,
     tls::KEYSTORE_PASSWORD,
     tls::KEY_PASSWORD,
     tls::TRUSTSTORE_PASSWORD,

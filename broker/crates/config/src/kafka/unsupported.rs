@@ -2,17 +2,18 @@
 
 pub(crate) struct Unsupported {
     pub(crate) names: &'static [&'static str],
-    /// The value, besides the empty one, that asks for what Corelog does anyway.
-    pub(crate) accepted: Option<&'static str>,
+    /// The values, besides the empty one, that ask for what Corelog does anyway.
+    pub(crate) accepted: &'static [&'static str],
     pub(crate) reason: &'static str,
 }
+
+const LOGIN_CLASS: &str = "Java classes cannot be loaded, so logins would not pass its checks";
+const TLS_CLASS: &str = "TLS is not Java's here, so its checks would not be made";
 
 pub(crate) const ALL: &[Unsupported] = &[
     Unsupported {
         names: &["principal.builder.class"],
-        accepted: Some(
-            "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
-        ),
+        accepted: &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"],
         reason: "Java classes cannot be loaded, so users would have other names",
     },
     Unsupported {
@@ -20,38 +21,75 @@ pub(crate) const ALL: &[Unsupported] = &[
             "alter.config.policy.class.name",
             "create.topic.policy.class.name",
             "client.quota.callback.class",
+            "security.providers",
         ],
-        accepted: None,
+        accepted: &[],
         reason: "Java classes cannot be loaded, so its rules would not be enforced",
     },
     Unsupported {
+        names: &["sasl.server.callback.handler.class"],
+        accepted: &[
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+            "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+            "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
+            "org.apache.kafka.common.security.scram.internals.ScramServerCallbackHandler",
+        ],
+        reason: LOGIN_CLASS,
+    },
+    Unsupported {
+        names: &["sasl.oauthbearer.jwt.validator.class"],
+        accepted: &[
+            "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+            "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
+        ],
+        reason: LOGIN_CLASS,
+    },
+    Unsupported {
+        names: &["ssl.engine.factory.class"],
+        accepted: &[
+            "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory",
+            "org.apache.kafka.common.security.ssl.CommonNameLoggingSslEngineFactory",
+        ],
+        reason: TLS_CLASS,
+    },
+    Unsupported {
+        names: &["ssl.keymanager.algorithm", "ssl.trustmanager.algorithm"],
+        accepted: &["PKIX", "SunX509", "NewSunX509", "X509"],
+        reason: TLS_CLASS,
+    },
+    Unsupported {
+        names: &["ssl.provider"],
+        accepted: &["SunJSSE"],
+        reason: TLS_CLASS,
+    },
+    Unsupported {
         names: &["config.providers"],
-        accepted: None,
+        accepted: &[],
         reason: "placeholders in values would not be replaced",
     },
     Unsupported {
         names: &["replica.selector.class"],
-        accepted: Some("org.apache.kafka.common.replica.RackAwareReplicaSelector"),
+        accepted: &["org.apache.kafka.common.replica.RackAwareReplicaSelector"],
         reason: "consumers always read from a replica in their rack",
     },
     Unsupported {
         names: &["remote.log.storage.system.enable"],
-        accepted: Some("false"),
+        accepted: &["false"],
         reason: "there is no tiered storage, so all records would stay on the local disk",
     },
     Unsupported {
         names: &["transaction.two.phase.commit.enable"],
-        accepted: Some("false"),
+        accepted: &["false"],
         reason: "there is no two-phase commit",
     },
     Unsupported {
         names: &["group.consumer.migration.policy"],
-        accepted: Some("bidirectional"),
+        accepted: &["bidirectional"],
         reason: "a group can always change its protocol",
     },
     Unsupported {
         names: &["cordoned.log.dirs"],
-        accepted: None,
+        accepted: &[],
         reason: "the only data directory always takes new replicas",
     },
     Unsupported {
@@ -59,7 +97,7 @@ pub(crate) const ALL: &[Unsupported] = &[
             "listener.name.*.max.connections",
             "listener.name.*.max.connection.creation.rate",
         ],
-        accepted: Some("2147483647"),
+        accepted: &["2147483647"],
         reason: "connections are limited for the whole broker, not by listener",
     },
     Unsupported {
@@ -67,24 +105,25 @@ pub(crate) const ALL: &[Unsupported] = &[
             "leader.replication.throttled.rate",
             "follower.replication.throttled.rate",
         ],
-        accepted: Some("9223372036854775807"),
+        accepted: &["9223372036854775807"],
         reason: "throttles are dynamic settings, which `corelog config set` changes",
     },
     Unsupported {
         names: &["zookeeper.connect"],
-        accepted: None,
+        accepted: &[],
         reason: "brokers find each other by `controller.quorum.voters`, without which each is a cluster of its own",
     },
     Unsupported {
         names: &["zookeeper.metadata.migration.enable"],
-        accepted: Some("false"),
+        accepted: &["false"],
         reason: "ZooKeeper's metadata cannot be read",
     },
 ];
 
 pub(crate) fn find(name: &str) -> Option<&'static Unsupported> {
-    ALL.iter()
-        .find(|it| it.names.iter().any(|pattern| super::matches(pattern, name)))
+    let key = super::without_prefix(name);
+    let is_named = |pattern: &&str| *pattern == key || super::matches(pattern, name);
+    ALL.iter().find(|it| it.names.iter().any(is_named))
 }
 
 impl Unsupported {
@@ -93,6 +132,7 @@ impl Unsupported {
         value.is_empty()
             || self
                 .accepted
-                .is_some_and(|it| it.eq_ignore_ascii_case(value))
+                .iter()
+                .any(|it| it.eq_ignore_ascii_case(value))
     }
 }

@@ -79,15 +79,57 @@ pub(crate) const ALL: &[&str] = &[
     "metrics.recording.level",
     "metrics.sample.window.ms",
     "telemetry.max.bytes",
-    // Kerberos, JAAS and Java's keystores. The tables' rows take precedence over these patterns.
-    "delegation.token.*",
-    "listener.name.*",
-    "password.encoder.*",
-    "sasl.*",
-    "security.providers",
-    "ssl.*",
+    // No `sasl.` or `ssl.` name may be a pattern, which would hide a misspelt guard.
+    // How a node logs in to another: here by `cluster.secret`.
+    "sasl.client.callback.handler.class",
+    "sasl.login.callback.handler.class",
+    "sasl.login.class",
+    "sasl.login.connect.timeout.ms",
+    "sasl.login.read.timeout.ms",
+    "sasl.login.refresh.buffer.seconds",
+    "sasl.login.refresh.min.period.seconds",
+    "sasl.login.refresh.window.factor",
+    "sasl.login.refresh.window.jitter",
+    "sasl.login.retry.backoff.max.ms",
+    "sasl.login.retry.backoff.ms",
+    "sasl.mechanism",
+    "sasl.mechanism.controller.protocol",
+    "sasl.mechanism.inter.broker.protocol",
+    "sasl.oauthbearer.assertion.algorithm",
+    "sasl.oauthbearer.assertion.claim.aud",
+    "sasl.oauthbearer.assertion.claim.exp.seconds",
+    "sasl.oauthbearer.assertion.claim.iss",
+    "sasl.oauthbearer.assertion.claim.jti.include",
+    "sasl.oauthbearer.assertion.claim.nbf.seconds",
+    "sasl.oauthbearer.assertion.claim.sub",
+    "sasl.oauthbearer.assertion.file",
+    "sasl.oauthbearer.assertion.private.key.file",
+    "sasl.oauthbearer.assertion.private.key.passphrase",
+    "sasl.oauthbearer.assertion.template.file",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret",
+    "sasl.oauthbearer.header.urlencode",
+    "sasl.oauthbearer.jwt.retriever.class",
+    "sasl.oauthbearer.scope",
+    "sasl.oauthbearer.token.endpoint.url",
+    // Kerberos: GSSAPI cannot be enabled.
+    "sasl.kerberos.kinit.cmd",
+    "sasl.kerberos.min.time.before.relogin",
+    "sasl.kerberos.principal.to.local.rules",
+    "sasl.kerberos.service.name",
+    "sasl.kerberos.ticket.renew.jitter",
+    "sasl.kerberos.ticket.renew.window.factor",
+    // Details of tokens and TLS that keep no client out.
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
+    "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
+    "sasl.oauthbearer.scope.claim.name",
+    "ssl.allow.dn.changes",
+    "ssl.allow.san.changes",
+    "ssl.protocol",
+    "ssl.secure.random.implementation",
     // Details of features that are missing, and whose use fails with an error.
     "config.providers.*",
+    "delegation.token.*",
     "errors.deadletterqueue.*",
     "follower.fetch.last.tiered.offset.enable",
     "group.share.*",
@@ -110,10 +152,12 @@ pub(crate) const ALL: &[&str] = &[
     "inter.broker.protocol.version",
     "log.message.downconversion.enable",
     "log.message.format.version",
+    "password.encoder.*",
     "reserved.broker.max.id",
     "zookeeper.*",
 ];
 
 pub(crate) fn contains(name: &str) -> bool {
-    ALL.iter().any(|pattern| super::matches(pattern, name))
+    let key = super::without_prefix(name);
+    ALL.iter().any(|pattern| super::matches(pattern, key))
 }

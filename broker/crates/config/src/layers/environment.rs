@@ -1,16 +1,18 @@
 //! The layer of environment variables: Corelog's own, and those of Apache Kafka's image.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
+use super::images::{self, BITNAMI_PREFIX};
 use super::{ConfigError, ConfigLayers, Dialect, Entry, Origin};
+use crate::kafka::{is_for_security, without_prefix};
+use crate::{BrokerConfig, properties};
 
 const PREFIX: &str = "CORELOG_";
 /// What a container image presets.
 const IMAGE_PREFIX: &str = "CORELOG_IMAGE_";
 const TEST_PREFIX: &str = "CORELOG_TEST_";
 const KAFKA_PREFIX: &str = "KAFKA_";
-/// Bitnami's image has this in place of [`KAFKA_PREFIX`].
-const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
 /// Variables with the prefix that stand for flags, are the command-line tools', or describe a
 /// service named `corelog`.
@@ -51,6 +53,20 @@ impl ConfigLayers {
         &mut self,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(), ConfigError> {
+        self.kafka_environment_in(Path::new("/"), variables)
+    }
+
+    /// Whether [`ConfigLayers::kafka_environment`] may read the variable.
+    #[doc(hidden)]
+    pub fn is_kafkas_variable(name: &str) -> bool {
+        name.starts_with(KAFKA_PREFIX) || name == "CLUSTER_ID" || images::is_for_scripts(name)
+    }
+
+    pub(super) fn kafka_environment_in(
+        &mut self,
+        root: &Path,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(), ConfigError> {
         let variables = without_service_links(variables);
         for (variable, value) in &variables {
             let name = match variable.as_str() {
@@ -59,12 +75,8 @@ impl ConfigLayers {
                     .strip_prefix(BITNAMI_PREFIX)
                     .or(other.strip_prefix(KAFKA_PREFIX)),
             };
-            match name {
-                Some(_) if is_for_the_jvm(variable) => {
-                    self.without_effect.insert(variable.clone());
-                }
-                Some(name) => self.set(&entry(variable, name, value.trim(), Dialect::Kafka))?,
-                None => {}
+            if let Some(name) = name.filter(|_| !images::is_for_scripts(variable)) {
+                self.set(&kafka_entry(variable, name, value))?;
             }
         }
         // Apache's image listens on the advertised ports unless it is told otherwise.
@@ -74,7 +86,7 @@ impl ConfigLayers {
             let listeners = on_every_address(advertised);
             self.set(&entry(variable, "LISTENERS", &listeners, Dialect::Kafka))?;
         }
-        Ok(())
+        self.script_variables(&variables, root)
     }
 
     /// An image's preset overrides Corelog's names in a TOML file, which may have been written for
@@ -102,6 +114,34 @@ fn entry(variable: &str, name: &str, value: &str, dialect: Dialect) -> Entry {
     }
 }
 
+fn kafka_entry(variable: &str, name: &str, value: &str) -> Entry {
+    let mut entry = entry(variable, name, value.trim(), Dialect::Kafka);
+    if variable.starts_with(BITNAMI_PREFIX) {
+        // A listener named `SASL` keeps its `ssl.` settings.
+        for protocol in ["ssl", "plaintext"] {
+            let joined = entry
+                .name
+                .replace(&format!(".sasl.{protocol}."), &format!(".sasl_{protocol}."));
+            if without_prefix(&joined) == without_prefix(&entry.name) {
+                entry.name = joined;
+            }
+        }
+    }
+    if is_for_security(&entry.name) && BrokerConfig::is_sensitive(&entry.name) {
+        entry.value = as_property(&entry.value);
+    }
+    entry
+}
+
+/// Kafka's images paste values into a properties file, so passwords, JAAS and PEM text come with
+/// its escapes and continued lines.
+pub(super) fn as_property(value: &str) -> String {
+    match properties::parse(&format!("name={value}")).as_deref() {
+        Ok([only]) => only.value.clone(),
+        _ => value.to_owned(),
+    }
+}
+
 /// `_` stands for a dot, `__` for an underscore and `___` for a dash.
 pub(crate) fn setting_name(variable: &str) -> String {
     let name = variable.to_lowercase().replace("___", "-");
@@ -121,6 +161,10 @@ fn without_service_links(
 /// Whether Kubernetes or Docker made the variable for a neighbouring service of any name, such as
 /// `CORELOG_0_SERVICE_HOST` or `KAFKA_PORT_9092_TCP_ADDR`.
 fn is_service_link(variable: &str, value: &str) -> bool {
+    // A listener may have any name.
+    if variable.contains("_LISTENER_NAME_") && !variable.contains("_ENV_KAFKA_") {
+        return false;
+    }
     let begins_with_digit = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
     let mut after_port = variable
         .match_indices("_PORT")
@@ -130,14 +174,6 @@ fn is_service_link(variable: &str, value: &str) -> bool {
         // Settings end in these words too, so the value decides.
         || (variable.ends_with("_PORT") && value.contains("://"))
         || (variable.ends_with("_NAME") && value.starts_with('/'))
-}
-
-/// Whether Kafka's start scripts read the variable, and not its broker.
-fn is_for_the_jvm(variable: &str) -> bool {
-    ["_OPTS", "_JMX_", "_LOG4J_"]
-        .iter()
-        .any(|part| variable.contains(part))
-        || matches!(variable, "KAFKA_DEBUG" | "KAFKA_HOME" | "KAFKA_VERSION")
 }
 
 /// `A://a:1,B://b:2` becomes `A://0.0.0.0:1,B://0.0.0.0:2`.

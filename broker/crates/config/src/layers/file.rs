@@ -1,6 +1,9 @@
 //! The layer of the configuration file, which is TOML or a `server.properties`.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
 
 use super::{ConfigError, ConfigLayers, Dialect, Entry, Origin, key_names};
 use crate::kafka;
@@ -23,6 +26,7 @@ impl ConfigLayers {
 
     fn properties(&mut self, path: &str, text: &str) -> Result<(), ConfigError> {
         let origin = Origin::File(path.to_owned());
+        self.has_file = true;
         let malformed = |message| ConfigError::Properties {
             origin: origin.clone(),
             message,
@@ -60,6 +64,7 @@ impl ConfigLayers {
     /// as one dotted key or in tables.
     pub fn file(&mut self, path: &str, text: &str) -> Result<(), ConfigError> {
         let origin = Origin::File(path.to_owned());
+        self.has_file = true;
         let table: toml::Table = text.parse().map_err(|error| ConfigError::Toml {
             origin: origin.clone(),
             message: syntax_error(text, &error),
@@ -128,6 +133,21 @@ fn decode(bytes: &[u8]) -> String {
             Err(_) => rest.iter().copied().map(char::from).collect(),
         },
     }
+}
+
+/// Reads a file that a setting or variable names, in the encodings of the configuration file.
+pub(crate) fn read_text(path: &Path) -> io::Result<String> {
+    const MAX_BYTES: u64 = 4 << 20;
+    let mut bytes = Vec::new();
+    let size = File::open(path)?
+        .take(MAX_BYTES + 1)
+        .read_to_end(&mut bytes)?;
+    if size as u64 > MAX_BYTES {
+        return Err(io::Error::other(format!(
+            "it is larger than {MAX_BYTES} bytes"
+        )));
+    }
+    Ok(decode(&bytes))
 }
 
 fn looks_like_kafkas(text: &str) -> bool {

@@ -1,74 +1,100 @@
 //! Kafka's settings for TLS, SASL and ACLs. Kafka reads them only for a secured listener or an
-//! authorizer, so a value that is unusable here fails startup only then.
+//! authorizer, so one that is unusable or unknown here fails startup only then.
 
-use super::{ConfigError, ConfigLayers, Entry};
-use crate::security::{PER_LISTENER, override_name};
-use crate::{BrokerConfig, PLAINTEXT, kafka};
+use corelog_protocol::sasl::jaas;
 
-/// Settings that hold PEM text.
-const INLINE_PEM: [&str; 3] = [
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.truststore.certificates",
-];
+use super::{ConfigError, ConfigLayers, Dialect, Entry, key_names, nearest_key};
+use crate::BrokerConfig;
+use crate::kafka::{self, Prefixed, without_prefix};
+use crate::security::JAAS_CONFIG;
 
 impl ConfigLayers {
     /// Sets a security setting, and keeps its error for [`Self::check_security_entries`].
-    pub(super) fn set_security(&mut self, entry: &Entry) {
+    pub(super) fn set_security(&mut self, entry: &Entry) -> Result<(), ConfigError> {
         match self.try_set_security(entry) {
             Ok(()) => self.security_errors.remove(&entry.name),
+            Err(error @ ConfigError::UnknownKey { .. }) if entry.dialect == Dialect::Corelog => {
+                return Err(error);
+            }
             Err(error) => self.security_errors.insert(entry.name.clone(), error),
         };
+        Ok(())
     }
 
     fn try_set_security(&mut self, entry: &Entry) -> Result<(), ConfigError> {
-        let unsupported = |reason| ConfigError::Unsupported {
-            origin: entry.origin.clone(),
-            key: entry.name.clone(),
-            reason,
-        };
-        if INLINE_PEM.iter().any(|it| entry.name.ends_with(it)) && !entry.value.is_empty() {
-            return Err(unsupported(
-                "keys and certificates are read from `ssl.keystore.location` and `ssl.truststore.location`",
-            ));
+        let (name, key) = (&entry.name, without_prefix(&entry.name));
+        let row = key_names().find(|it| *it == key);
+        match (Prefixed::parse(name), row) {
+            (None, Some(_)) => return self.set_now(entry),
+            (Some(prefixed), Some(row)) if prefixed.is_read() => {
+                self.changed(row, &entry.value)
+                    .map_err(|it| entry.invalid(it))?;
+            }
+            (Some(prefixed), Some(_)) => {
+                let of = prefixed.mechanism.map_or("listener", |_| "mechanism");
+                return Err(entry.unusable(format!("`{name}`: `{key}` takes no prefix of a {of}")));
+            }
+            (Some(prefixed), None) if key == JAAS_CONFIG && prefixed.is_read() => {
+                if let Err(error) = jaas::parse_modules(&entry.value)
+                    && !entry.value.is_empty()
+                {
+                    return Err(entry.unusable(format!("the value of `{name}`, {error}")));
+                }
+            }
+            (_, None) if key == JAAS_CONFIG => {
+                self.warnings.push(format!(
+                    "{entry} is ignored, as in Kafka: it needs a prefix such as \
+                     `listener.name.sasl_ssl.plain.`, in a variable with `__` for `_` and `___` for `-`"
+                ));
+                return Ok(());
+            }
+            (_, None) if kafka::is_listed(key) => return self.ignore_or_refuse(entry),
+            (_, None) => {
+                return Err(ConfigError::UnknownKey {
+                    origin: entry.origin.clone(),
+                    key: name.clone(),
+                    nearest: nearest_key(key),
+                });
+            }
         }
-        let mut keys = BrokerConfig::KEYS.iter().map(|key| key.name);
-        let key = keys.find(|key| kafka::is_for_security(key) && entry.name.ends_with(key));
-        let Some(key) = key.filter(|_| entry.name.starts_with("listener.name.")) else {
-            return self.set_now(entry);
-        };
-        if !PER_LISTENER.contains(&key) {
-            return Err(unsupported(
-                "all listeners share this setting, so it takes no prefix",
-            ));
-        }
-        self.changed(key, &entry.value)
-            .map_err(|it| entry.invalid(it))?;
         let overrides = &mut self.config.listener_overrides;
-        overrides.insert(entry.name.to_ascii_lowercase(), entry.value.clone());
+        overrides.insert(name.to_ascii_lowercase(), entry.value.clone());
         Ok(())
     }
 
     pub(super) fn check_security_entries(&mut self) -> Result<(), ConfigError> {
         let config = &self.config;
+        let mut unused = Vec::new();
         for (name, error) in std::mem::take(&mut self.security_errors) {
-            if config.is_secured() || config.enforces_acls_by_default() {
+            if is_used(config, &name) || (lacks_listener(config, &name) && config.is_secured()) {
                 return Err(error);
             }
-            self.without_effect.insert(name);
+            unused.push(name);
         }
-        let ports = config.client_ports().into_iter();
-        let used: Vec<_> = ports
-            .filter(|(_, port)| port.protocols.is_secured())
-            .map(|(it, _)| it.name.unwrap_or(PLAINTEXT))
-            .chain(config.peer_tls_listeners().flatten())
-            .flat_map(|name| PER_LISTENER.map(|key| override_name(name, key)))
-            .collect();
-        let unused = config
+        for name in config
             .listener_overrides
             .keys()
-            .filter(|it| !used.contains(it));
-        self.without_effect.extend(unused.cloned());
+            .filter(|it| !is_used(config, it))
+        {
+            // Neither users nor the broker's own key keep anybody out.
+            let key = without_prefix(name);
+            let is_guard = key != JAAS_CONFIG && !key.starts_with("ssl.key");
+            if is_guard && lacks_listener(config, name) && config.is_secured() {
+                let what = format!(
+                    "`{name}` is for a listener that does not exist: remove it, or correct its name, \
+                     in a variable with `__` for `_` and `___` for `-`"
+                );
+                return Err(ConfigError::Contradiction { what });
+            }
+            unused.push(name.clone());
+        }
+        if !unused.is_empty() {
+            self.warnings.push(format!(
+                "no listener of this node has the name or the security protocol for these \
+                 settings, so they protect nothing: {}",
+                unused.join(", ")
+            ));
+        }
         let is_for_ports = |key: &&str| key.starts_with("ssl.") || key.starts_with("sasl.");
         let mut written = self.in_force.keys().copied().filter(is_for_ports);
         let built_in = BrokerConfig::default();
@@ -84,4 +110,33 @@ impl ConfigLayers {
         }
         Ok(())
     }
+}
+
+/// Whether this node has a port to which the setting would apply.
+fn is_used(config: &BrokerConfig, name: &str) -> bool {
+    match Prefixed::parse(name) {
+        Some(prefixed) => {
+            let controllers = config.controller_names().map(Some);
+            controllers
+                .map(|it| (it, config.native_port_security(it)))
+                .chain(config.login_ports())
+                .filter_map(|(listener, port)| listener.filter(|_| port.protocols.is_secured()))
+                .chain(config.peer_tls_listeners().flatten())
+                .any(|it| it.eq_ignore_ascii_case(prefixed.listener))
+        }
+        None if name.starts_with("sasl.") => config.uses_sasl(),
+        None => config.is_secured() || config.enforces_acls_by_default(),
+    }
+}
+
+/// Whether the prefix names a listener that is neither this node's nor in the protocol map.
+fn lacks_listener(config: &BrokerConfig, name: &str) -> bool {
+    Prefixed::parse(name).is_some_and(|prefixed| {
+        let map = config.protocol_map().unwrap_or_default();
+        let own = config.login_ports().into_iter().filter_map(|it| it.0);
+        let mut known = own
+            .chain(config.controller_names())
+            .chain(map.keys().map(String::as_str));
+        !known.any(|it| it.eq_ignore_ascii_case(prefixed.listener))
+    })
 }

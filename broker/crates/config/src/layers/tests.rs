@@ -259,8 +259,18 @@ fn kafkas_precedence_holds_and_is_reported() {
 fn a_promise_that_cannot_be_kept_is_refused_with_the_reason() {
     for row in unsupported::ALL {
         for name in row.names.iter().map(|it| it.replace('*', "inside")) {
-            assert_refused(properties(&format!("{name}=7")), row.reason);
-            properties(&format!("{name}={}", row.accepted.unwrap_or_default())).unwrap();
+            let is_guard = kafka::is_for_security(&name);
+            let protocol = if is_guard {
+                "SASL_PLAINTEXT"
+            } else {
+                "PLAINTEXT"
+            };
+            let with =
+                |value: &str| properties(&format!("security.protocols={protocol}\n{name}={value}"));
+            assert_refused(with("7"), row.reason);
+            for value in row.accepted.iter().chain(&[""]) {
+                with(value).unwrap();
+            }
         }
     }
     assert_refused(properties("log.dirs=/a,/b"), "a broker has only one");
@@ -268,10 +278,7 @@ fn a_promise_that_cannot_be_kept_is_refused_with_the_reason() {
 
 #[test]
 fn no_name_is_both_corelogs_and_only_kafkas() {
-    assert_eq!(
-        key_names().find(|name| kafka::is_setting(name) && !kafka::is_for_security(name)),
-        None
-    );
+    assert_eq!(key_names().find(|name| kafka::is_listed(name)), None);
     for synonym in synonyms::ALL {
         assert!(key_names().any(|name| name == synonym.key));
     }

@@ -9,7 +9,7 @@ impl BrokerConfig {
     pub(crate) fn check_security(&self) -> Result<(), String> {
         self.check_tls()?;
         self.check_nodes()?;
-        self.check_tokens()?;
+        self.check_logins()?;
         self.check_authorizer()
     }
 
@@ -73,26 +73,6 @@ impl BrokerConfig {
                  ACLs: {remedy}"
             )),
             false => Ok(()),
-        }
-    }
-
-    fn check_tokens(&self) -> Result<(), String> {
-        let required = [
-            (
-                "jwks.endpoint.url",
-                &self.sasl_oauthbearer_jwks_endpoint_url,
-            ),
-            ("expected.issuer", &self.sasl_oauthbearer_expected_issuer),
-            (
-                "expected.audience",
-                &self.sasl_oauthbearer_expected_audience,
-            ),
-        ];
-        match required.iter().find(|(_, value)| value.is_none()) {
-            Some((name, _)) if self.uses_mechanism("OAUTHBEARER") => Err(format!(
-                "OAUTHBEARER is enabled, and tokens cannot be verified: set `sasl.oauthbearer.{name}`"
-            )),
-            _ => Ok(()),
         }
     }
 

@@ -118,6 +118,46 @@ fn a_listener_has_its_own_files_and_nodes_trust_only_those_that_they_call() {
 }
 
 #[test]
+fn the_longest_prefix_of_a_login_setting_counts() {
+    use corelog_protocol::sasl::Mechanism::{OAuthBearer, Plain};
+    let config = configured(
+        "listeners=A://:1 listener.security.protocol.map=A:SASL_SSL sasl.enabled.mechanisms= \
+         listener.name.a.sasl.enabled.mechanisms=PLAIN listener.name.a.connections.max.reauth.ms=2 \
+         listener.name.a.plain.connections.max.reauth.ms=3 listener.name.a.sasl.oauthbearer.sub.claim.name=x \
+         listener.name.a.oauthbearer.sasl.oauthbearer.sub.claim.name=y",
+    )
+    .unwrap();
+    let ports = [(None, Plain), (Some("A"), OAuthBearer), (Some("A"), Plain)];
+    assert_eq!(
+        ports.map(|it| config.max_reauth_on(it.0, it.1).as_millis()),
+        [0, 2, 3]
+    );
+    let claim = |listener| {
+        config
+            .for_logins_on(listener)
+            .sasl_oauthbearer_sub_claim_name
+    };
+    assert_eq!([None, Some("A")].map(claim), ["sub", "y"]);
+}
+
+#[test]
+fn each_check_of_tokens_is_relaxed_only_by_the_setting_that_the_error_names() {
+    let mut settings = "security.protocols=SASL_SSL sasl.enabled.mechanisms=OAUTHBEARER".to_owned();
+    for (name, value) in [
+        ("jwks.endpoint.url", "HTTP://a.invalid"),
+        ("allow.unverified.issuer", "true"),
+        ("allow.unverified.audience", "true"),
+        ("allowed.urls", "file:/a"),
+        ("allowed.urls", "file:/a,HTTP://a.invalid"),
+    ] {
+        let error = configured(&settings).unwrap_err();
+        assert!(error.contains(name), "{error}");
+        settings += &format!(" sasl.oauthbearer.{name}={value}");
+    }
+    configured(&settings).unwrap();
+}
+
+#[test]
 fn an_unusable_setting_fails_only_a_secured_broker() {
     for (settings, words) in [
         ("ssl.keystore.location=", "corelog cert create"),
@@ -126,13 +166,10 @@ fn an_unusable_setting_fails_only_a_secured_broker() {
             "their authorities",
         ),
         ("ssl.client.auth=true", "one of `none`"),
-        ("ssl.keystore.key=hunter2", "are read from"),
         ("sasl.enabled.mechanisms=GSSAPI", "SCRAM-SHA-256"),
         ("sasl.enabled.mechanisms=OAUTHBEARER", "jwks.endpoint.url"),
-        (
-            "listener.name.a.ssl.principal.mapping.rules=DEFAULT",
-            "takes no prefix",
-        ),
+        ("listener.name.a.super.users=User:a", "takes no prefix"),
+        ("sasl.enabled.mechanisms=", "needs a mechanism"),
         ("super.users=alice", "User:alice;User:bob"),
         (
             "cluster.nodes=1@localhost:1,2@localhost:2",

@@ -111,7 +111,7 @@ impl From<SecurityProtocol> for SecurityProtocols {
     }
 }
 
-/// The SASL mechanisms that a port accepts; at least one.
+/// The SASL mechanisms that a port accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct SaslMechanisms(u8);
 
@@ -132,7 +132,7 @@ impl Default for SaslMechanisms {
 
 /// Reads and writes a set that has one bit for each of `$names`.
 macro_rules! set_of_names {
-    ($set:ty, $names:expr, $key:literal) => {
+    ($set:ty, $names:expr, $key:literal, $may_be_empty:literal) => {
         impl $set {
             pub fn names(self) -> impl Iterator<Item = &'static str> {
                 let all = $names.iter().enumerate();
@@ -166,7 +166,10 @@ macro_rules! set_of_names {
 
         impl ConfigValue for $set {
             fn parse(text: &str, _: &Allowed) -> Option<Self> {
-                text.parse().ok()
+                match text.trim() {
+                    "" if $may_be_empty => Some(Self(0)),
+                    _ => text.parse().ok(),
+                }
             }
 
             fn text(&self, _: &Allowed) -> String {
@@ -176,8 +179,8 @@ macro_rules! set_of_names {
     };
 }
 
-set_of_names!(SecurityProtocols, PROTOCOLS, "security.protocols");
-set_of_names!(SaslMechanisms, MECHANISMS, "sasl.enabled.mechanisms");
+set_of_names!(SecurityProtocols, PROTOCOLS, "security.protocols", false);
+set_of_names!(SaslMechanisms, MECHANISMS, "sasl.enabled.mechanisms", true);
 
 /// Whether TLS clients present a certificate: `ssl.client.auth`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
