@@ -21,10 +21,10 @@ pub mod config {
         Allowed, Assignor, Assignors, BrokerConfig, ByteSize, CLEANER_BACKOFF, Chosen,
         CleanupPolicy, ClientAuth, ClientMetricsConfig, ClusterNodes, ClusterNodesError,
         CompressionType, ConfigDescription, ConfigError, ConfigLayers, ConnectionOverrides,
-        Contradiction, Cores, CoresError, Endpoints, GroupConfig, InvalidValue, IoEngineChoice,
-        Key, ListenAddress, Origin, ProcessRoles, SaslMechanisms, Secret, SecurityProtocol,
-        SecurityProtocols, SettingError, Settings, TopicConfig, TopicConfigError, ValueSource,
-        ValueType,
+        Contradiction, Cores, CoresError, Endpoints, GroupConfig, ImportSecurity, InvalidValue,
+        IoEngineChoice, Key, ListenAddress, Origin, ProcessRoles, SaslMechanisms, Secret,
+        SecurityProtocol, SecurityProtocols, SettingError, Settings, TopicConfig, TopicConfigError,
+        ValueSource, ValueType,
     };
 }
 

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::path::Path;
 
+use corelog_client::{Admin, ClientConfig};
 use corelog_protocol::kafka::{GroupRecord, OffsetCommit};
 use corelog_protocol::native::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use corelog_protocol::record::{BatchBuilder, ProducerStamp, patch_base_offset};
@@ -13,6 +14,7 @@ use corelog_protocol::{
 use rustix::fs::{FlockOperation, fcntl_lock};
 use tempfile::TempDir;
 
+use crate::authentication;
 use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of};
 
 const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";
@@ -30,7 +32,8 @@ fn partition(dir: &Path, topic_id: &str, batch: &[u8]) {
 
 /// Writes the non-partition files that Kafka keeps in `log.dirs`.
 fn kafkas_own_files(dir: &Path) {
-    partition(&dir.join("__cluster_metadata-0"), THEIR_ID, b"not ours");
+    let no_op_record = batch_at(0, b"", Some(&[1, 20, 0, 0]), None);
+    partition(&dir.join("__cluster_metadata-0"), THEIR_ID, &no_op_record);
     fs::write(dir.join("meta.properties"), "version=1\ncluster.id=x\n").unwrap();
     fs::write(dir.join("recovery-point-offset-checkpoint"), "0\n0\n").unwrap();
     fs::write(dir.join(".lock"), "").unwrap();
@@ -172,6 +175,7 @@ fn a_broker_that_has_topics_takes_over_others() {
     for expected in [
         "ours-0",
         "import/refused",
+        "their ACLs and configs, and Kafka's users and quotas, are left behind",
         "missing=\"gap-0, gap-2\"",
         "data (partitions lie in it, such as deeper-0",
     ] {
@@ -199,4 +203,41 @@ fn nothing_is_taken_from_a_kafka_that_runs() {
     drop(lock);
     let broker = BrokerProcess::start(dir.path(), 1);
     broker.connect().topic("orders");
+}
+
+#[tokio::test]
+async fn kafkas_users_log_in_with_the_rights_that_they_had() {
+    let dir = TempDir::new().unwrap();
+    let import = dir.path().join("data/import");
+    partition(
+        &import.join("orders-0"),
+        "_EMEuJH2SvWcaXGgTGmsXQ",
+        &batch_of(["a"]),
+    );
+    let log = import.join("__cluster_metadata-0");
+    fs::create_dir(&log).unwrap();
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/kafka_metadata");
+    for file in fixture.read_dir().unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), log.join(file.file_name())).unwrap();
+    }
+    let settings = ["allow.everyone.if.no.acl.found=true"];
+    let broker = authentication::start(dir.path(), "SASL_PLAINTEXT", &settings);
+    for (user, password, is_allowed) in [
+        ("owner", "owner-password", true),
+        ("app", "app-password", false),
+        ("admin", authentication::PASSWORD, true),
+    ] {
+        let config = ClientConfig::new()
+            .set("bootstrap.servers", broker.native())
+            .set("security.protocol", "SASL_PLAINTEXT")
+            .set("sasl.username", user)
+            .set("sasl.password", password);
+        let admin = Admin::new(&config).await.unwrap();
+        let topics = admin.list_partitions(&["orders"]).await.unwrap();
+        assert_eq!(topics[0].is_ok(), is_allowed, "{user}");
+    }
+    assert!(authentication::plain(&broker, "former", "former-password").is_err());
+    let (_, reported) = broker.stop_with_stderr();
+    assert!(reported.contains("enforced: quota request_percentage user=<default>"));
+    assert!(!reported.contains("left behind"));
 }

@@ -6,10 +6,15 @@
 //! and the shards scan them once on opening (`recovery/adoption.rs`). This is crash safe: a
 //! directory still in `import/` whose partition has none in `data/` moves at the next startup.
 //! Directories of an existing topic move to `import/refused/`, so that deleting that topic does not
-//! trigger their import.
+//! trigger their import. No topic is created before Kafka's ACLs are in force (`security.rs`).
 
+#[cfg(test)]
+mod fixture;
 mod kafka_metadata;
 mod leftovers;
+mod metadata_log;
+mod metadata_record;
+mod security;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use corelog_authentication::InitialUsers;
+use corelog_config::{BrokerConfig, ImportSecurity};
 use corelog_controller::Controller;
 use corelog_log::{
     DATA_FOLDER, LOG_START_CHECKPOINT, LogStarts, PARTITION_METADATA, Recovered, encode_log_start,
@@ -32,6 +39,7 @@ use corelog_types::TopicPartition;
 
 use self::kafka_metadata::{KafkaMetadata, METADATA};
 use self::leftovers::{is_kafka_internal, warn_unrecognised};
+use self::security::SecurityImport;
 use crate::data_dir::IMPORT;
 
 const PARTITION_METADATA_BYTES_MAX: usize = 4096;
@@ -70,7 +78,9 @@ impl Import {
             return Ok(found);
         }
         let (mut dirs, mut others) = (Vec::new(), Vec::new());
-        for entry in storage.list(import).await? {
+        let (entries, metadata) = (storage.list(import).await?, format!("{METADATA}-0"));
+        let has_metadata = entries.iter().any(|it| it.name == metadata);
+        for entry in entries {
             if let Some((topic, partition)) = partition_of(&entry.name).filter(|_| entry.is_dir) {
                 let found = found.topics.entry(topic.to_owned()).or_default();
                 found.partitions.insert(partition);
@@ -99,14 +109,8 @@ impl Import {
         }
         warn_unrecognised(storage, others).await;
         found.read_ids(storage, &dirs).await;
-        if !found.topics.is_empty() {
-            let metadata = import.join(format!("{METADATA}-0"));
-            match KafkaMetadata::read(storage, &metadata).await {
-                Ok(kafka) => found.kafka = kafka,
-                Err(error) => tracing::warn!(
-                    "cannot read Kafka's topic configs, so they are not imported: {error}"
-                ),
-            }
+        if has_metadata {
+            found.kafka = KafkaMetadata::read(storage, &import.join(metadata)).await;
         }
         Ok(found)
     }
@@ -128,13 +132,15 @@ impl Import {
         }
     }
 
-    /// Creates the topics that do not exist yet.
-    pub(super) async fn create_topics(
+    /// Creates Kafka's ACLs, users and quotas, and then the topics that do not exist yet.
+    pub(super) async fn create_metadata(
         &mut self,
         storage: &Storage,
         controller: &Controller,
-        offsets_topic: &OffsetsTopicOptions,
-    ) {
+        config: &BrokerConfig,
+        initial_users: Option<&InitialUsers>,
+    ) -> io::Result<()> {
+        let offsets_topic = OffsetsTopicOptions::from(config);
         let image = controller.image();
         let found = self.topics.keys();
         let new: Vec<String> = found
@@ -160,9 +166,18 @@ impl Import {
                 }
             });
         }
-        if topics.is_empty() {
-            return;
+        let kafka = &self.kafka;
+        let security = SecurityImport {
+            storage,
+            controller,
+            config,
+            initial_users,
+            kafka,
+        };
+        if !security.run(!topics.is_empty()).await? || topics.is_empty() {
+            return Ok(());
         }
+        kafka.warn_left_behind(topics.iter().map(|it| (it.name.as_str(), it.id)));
         let command = Command::CreateTopics {
             topics,
             validate_only: false,
@@ -178,14 +193,20 @@ impl Import {
                 tracing::error!(%error, "cannot create the topics in `import`; the next startup retries");
             }
         }
+        Ok(())
     }
 
     /// Skips the import. In a cluster, the controller would assign partitions to brokers that lack
     /// their directories.
-    pub(super) fn leave(&mut self) {
-        if !std::mem::take(&mut self.topics).is_empty() {
+    pub(super) fn leave(&mut self, config: &BrokerConfig) {
+        let is_asked_for = matches!(
+            config.import_security,
+            ImportSecurity::All | ImportSecurity::Partial
+        );
+        let left = std::mem::take(self);
+        if !left.topics.is_empty() || (is_asked_for && left.kafka != KafkaMetadata::default()) {
             tracing::error!(
-                "skipping `import`: only a standalone broker imports partitions. Start one \
+                "skipping `import`: only a standalone broker imports. Start one \
                  without `cluster.nodes`, and let the others join it afterwards"
             );
         }

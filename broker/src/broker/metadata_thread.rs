@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_authentication::InitialUsers;
 use corelog_config::ConfigError;
 use corelog_controller::{BrokerHealth, Controller, JoinError, LocalNode, Node};
 use corelog_log::failure_marker;
@@ -19,7 +20,7 @@ use corelog_peer::{IncomingConnections, PeerAcceptor};
 use corelog_protocol::ShardId;
 use corelog_runtime::latest::Publisher;
 use corelog_runtime::{ListeningSocket, MeshPort, MeshSender, Storage, remote, spawn};
-use corelog_shard::{OffsetsTopicOptions, ShardMessage, StopPhase, StopReply};
+use corelog_shard::{ShardMessage, StopPhase, StopReply};
 use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
@@ -49,6 +50,8 @@ pub(super) struct Start {
     pub(super) cluster_id: Option<String>,
     /// `None` on a dedicated controller.
     pub(super) registration: Option<BrokerRegistration>,
+    /// An import creates them before it adds Kafka's users.
+    pub(super) initial_users: Option<InitialUsers>,
     pub(super) arrivals: IncomingConnections,
     pub(super) publisher: Publisher<MetadataImage>,
     pub(super) known: remote::ReplySender<StartupMetadata>,
@@ -158,12 +161,13 @@ async fn begin(
     let is_alone = controller.is_alone();
     if is_alone {
         controller.register_standalone(registration.clone()).await?;
-        let offsets_topic = OffsetsTopicOptions::from(&*local_node.config);
-        import
-            .create_topics(&storage, &controller, &offsets_topic)
+        let initial_users = start.initial_users.as_ref();
+        let created = import
+            .create_metadata(&storage, &controller, &local_node.config, initial_users)
             .await;
+        created.map_err(|error| first_shard_error(ShardError::Import(error)))?;
     } else {
-        import.leave();
+        import.leave(&local_node.config);
     }
     // Check before journal replay, which removes the marker.
     let has_disk_failed = !is_alone && failure_marker::exists(&storage).await.unwrap_or(true);

@@ -198,6 +198,7 @@ impl NodeParts {
                 start: metadata_thread::Start {
                     cluster_id: self.cluster_id,
                     registration: (shards > 0).then_some(registration),
+                    initial_users: None,
                     arrivals: endpoints.metadata,
                     publisher,
                     known: metadata_sender,
@@ -231,6 +232,7 @@ impl NodeParts {
 impl AssembledNode {
     /// Without this, the shards accept only SCRAM logins of stored users.
     pub(super) fn authenticate_with(&mut self, verifier: Verifier) {
+        self.metadata.start.initial_users = verifier.initial_users().cloned();
         let verifier = Arc::new(verifier);
         for shard in &mut self.shards {
             shard.verifier = Arc::clone(&verifier);

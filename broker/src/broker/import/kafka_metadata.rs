@@ -1,23 +1,27 @@
-//! Reads topics' partition counts and configs from a KRaft metadata log.
-//!
-//! Every Kafka broker keeps a copy in `__cluster_metadata-0`: the latest snapshot (`.checkpoint`)
-//! and the log after it, both made of record batches. A record's value starts with its type and
-//! version, followed by the fields of `TopicRecord.json`, `PartitionRecord.json` or
-//! `ConfigRecord.json` in Kafka's `metadata` module. Other types are ignored.
+//! What a KRaft metadata log says of topics, ACLs, SCRAM users and quotas.
 
-use std::collections::BTreeMap;
-use std::io;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use corelog_config::TopicConfig;
 use corelog_protocol::TopicId;
-use corelog_protocol::kafka::{ReadError, Reader};
-use corelog_protocol::record::split_batches;
 use corelog_runtime::Storage;
+use corelog_security::ScramCredential;
+
+use super::metadata_record::{AclId, KafkaAcl, KafkaEntity, MetadataRecord};
+use super::{join_names, metadata_log};
 
 pub(super) const METADATA: &str = "__cluster_metadata";
+// Of `ConfigResource.Type`.
+const TOPIC_RESOURCE: i8 = 2;
+const BROKER_RESOURCE: i8 = 4;
+/// How the names of those broker settings begin that admit or limit clients.
+const GUARD_PREFIXES: [&str; 5] = ["listener", "ssl.", "sasl.", "principal.", "max.connection"];
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct KafkaMetadata {
     /// The latest id of each topic name.
     ids: BTreeMap<String, TopicId>,
@@ -25,44 +29,68 @@ pub(super) struct KafkaMetadata {
     partitions: BTreeMap<TopicId, i32>,
     /// Config overrides by topic name.
     settings: BTreeMap<String, BTreeMap<String, String>>,
+    /// Name and broker of the dynamic settings with [`GUARD_PREFIXES`]. Values may be secret.
+    guards: BTreeSet<(String, String)>,
+    has_issued_tokens: bool,
+    pub(super) acls: BTreeMap<AclId, KafkaAcl>,
+    /// By user and mechanism. Each user has at least one.
+    pub(super) credentials: BTreeMap<String, BTreeMap<i8, ScramCredential>>,
+    pub(super) quotas: BTreeMap<(KafkaEntity, String), f64>,
+    /// Why all this may be incomplete or outdated.
+    pub(super) damage: Option<String>,
 }
 
-/// Each file is read into memory whole, so larger ones are rejected.
-const FILE_BYTES_MAX: u64 = 256 << 20;
-/// The limit on a batch's decompressed size.
-const BATCH_BYTES_MAX: usize = 64 << 20;
-const FRAME_VERSION: u32 = 1;
-const TOPIC_RECORD: u32 = 2;
-const PARTITION_RECORD: u32 = 3;
-const CONFIG_RECORD: u32 = 4;
-/// `ConfigResource.Type.TOPIC`
-const TOPIC_RESOURCE: i8 = 2;
-
 impl KafkaMetadata {
-    /// Reads the metadata partition's directory. Returns empty metadata if it does not exist.
-    pub(super) async fn read(storage: &Storage, dir: &Path) -> io::Result<Self> {
+    /// Reads the metadata partition's directory.
+    pub(super) async fn read(storage: &Storage, dir: &Path) -> Self {
         let mut metadata = Self::default();
-        if !storage.exists(dir).await? {
-            return Ok(metadata);
+        // KIP-868. One that is open at the end would be aborted by Kafka's next controller.
+        let mut transaction: Option<Vec<MetadataRecord>> = None;
+        let mut apply = |record| match (record, &mut transaction) {
+            (MetadataRecord::BeginTransaction, open) => *open = Some(Vec::new()),
+            (MetadataRecord::AbortTransaction, open) => *open = None,
+            (MetadataRecord::EndTransaction, open) => {
+                for record in open.take().unwrap_or_default() {
+                    metadata.apply(record);
+                }
+            }
+            (record, Some(pending)) => pending.push(record),
+            (record, None) => metadata.apply(record),
+        };
+        let replayed = metadata_log::replay(storage, dir, &mut apply).await;
+        metadata.damage = replayed.err();
+        metadata
+    }
+
+    /// Warns of what does not come with `topics`, which have these names and ids.
+    pub(super) fn warn_left_behind<'a>(
+        &self,
+        topics: impl Iterator<Item = (&'a str, Option<TopicId>)>,
+    ) {
+        if let Some(damage) = &self.damage {
+            tracing::warn!("Kafka's topic configs may be incomplete or outdated: {damage}");
         }
-        let names = storage.list(dir).await?.into_iter().map(|it| it.name);
-        let (snapshots, others): (Vec<_>, Vec<_>) =
-            names.partition(|name| name.ends_with(".checkpoint"));
-        let snapshot = snapshots.into_iter().next_back();
-        // A snapshot's name starts with its end offset.
-        let behind = snapshot
-            .as_deref()
-            .and_then(|name| name.get(..20)?.parse().ok());
-        let logs = others.into_iter().filter(|name| name.ends_with(".log"));
-        for (name, from) in snapshot
-            .map(|name| (name, 0))
-            .into_iter()
-            .chain(logs.map(|name| (name, behind.unwrap_or(0))))
-        {
-            let bytes = storage.read_file(&dir.join(name), FILE_BYTES_MAX).await?;
-            metadata.apply_batches(&bytes, from);
+        let unknown = topics.filter(|(name, id)| {
+            let known = self.ids.get(*name);
+            known.is_none_or(|known| id.is_some_and(|id| id != *known))
+        });
+        let topics = join_names(unknown.map(|(name, _)| name.to_owned()));
+        if !topics.is_empty() {
+            tracing::warn!(
+                topics,
+                "`import` has no `__cluster_metadata-0` that knows these topics, so their ACLs and configs, and Kafka's users and quotas, are left behind. If Kafka had ACLs, create them, or add that directory and restart with import.security=all"
+            );
         }
-        Ok(metadata)
+        let names: BTreeSet<_> = self.guards.iter().map(|(name, _)| name).collect();
+        if !names.is_empty() {
+            tracing::warn!(
+                names = join_names(names.into_iter().cloned()),
+                "Kafka's dynamic broker settings are not imported: add these to the configuration"
+            );
+        }
+        if self.has_issued_tokens {
+            tracing::warn!("Kafka's delegation tokens are not imported: create users instead");
+        }
     }
 
     /// The partition count, or `None` for an unknown topic.
@@ -91,166 +119,58 @@ impl KafkaMetadata {
             .collect()
     }
 
-    /// Applies the records from offset `from`, stopping at a torn batch.
-    fn apply_batches(&mut self, bytes: &[u8], from: i64) {
-        for batch in split_batches(bytes).map_while(Result::ok) {
-            if batch.is_control() || batch.verify_crc().is_err() {
-                continue;
-            }
-            let mut decompressed = Vec::new();
-            let Ok(records) = batch.records(&mut decompressed, BATCH_BYTES_MAX) else {
-                continue;
-            };
-            for record in records.map_while(Result::ok) {
-                if record.offset.get() < from {
-                    continue;
-                }
-                // An unparsable record has an irrelevant type, or comes from a newer Kafka.
-                let _ = self.apply(record.value.unwrap_or_default());
-            }
-        }
-    }
-
-    fn apply(&mut self, value: &[u8]) -> Result<(), ReadError> {
-        let mut reader = Reader::new(value);
-        reader.set_flexible(true);
-        if reader.unsigned_varint("frame version")? != FRAME_VERSION {
-            return Ok(());
-        }
-        let record_type = reader.unsigned_varint("type")?;
-        reader.unsigned_varint("version")?;
-        match record_type {
-            TOPIC_RECORD => {
-                let topic = reader.string("name")?;
-                let id = reader.uuid("topic id")?;
+    fn apply(&mut self, record: MetadataRecord) {
+        match record {
+            MetadataRecord::Topic { name, id } => {
                 // Drop the configs of any earlier topic with this name.
-                self.settings.remove(&topic);
-                self.ids.insert(topic, id);
+                self.settings.remove(&name);
+                self.ids.insert(name, id);
             }
-            PARTITION_RECORD => {
-                let partition = reader.int32("partition id")?;
-                let partitions = self.partitions.entry(reader.uuid("topic id")?);
-                let partitions = partitions.or_default();
-                *partitions = partition.saturating_add(1).max(*partitions);
+            MetadataRecord::Partition { index, topic } => {
+                let partitions = self.partitions.entry(topic).or_default();
+                *partitions = index.saturating_add(1).max(*partitions);
             }
-            CONFIG_RECORD if reader.int8("resource type")? == TOPIC_RESOURCE => {
-                let topic = reader.string("resource name")?;
-                let name = reader.string("name")?;
-                let settings = self.settings.entry(topic).or_default();
-                match reader.nullable_string("value")? {
-                    Some(value) => settings.insert(name, value),
-                    None => settings.remove(&name),
-                };
+            MetadataRecord::Config {
+                resource_type,
+                resource,
+                name,
+                value,
+            } => match resource_type {
+                TOPIC_RESOURCE => set(self.settings.entry(resource).or_default(), name, value),
+                BROKER_RESOURCE if GUARD_PREFIXES.iter().any(|it| name.starts_with(it)) => {
+                    match value {
+                        Some(_) => self.guards.insert((name, resource)),
+                        None => self.guards.remove(&(name, resource)),
+                    };
+                }
+                _ => {}
+            },
+            MetadataRecord::Acl { id, value } => set(&mut self.acls, id, value),
+            MetadataRecord::Credential {
+                user,
+                mechanism,
+                value,
+            } => {
+                let mut all = self.credentials.remove(&user).unwrap_or_default();
+                set(&mut all, mechanism, value);
+                if !all.is_empty() {
+                    self.credentials.insert(user, all);
+                }
             }
-            _ => {}
+            MetadataRecord::Quota { entity, key, value } => {
+                set(&mut self.quotas, (entity, key), value)
+            }
+            MetadataRecord::DelegationToken => self.has_issued_tokens = true,
+            MetadataRecord::BeginTransaction
+            | MetadataRecord::EndTransaction
+            | MetadataRecord::AbortTransaction => {}
         }
-        Ok(())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-    use corelog_protocol::record::BatchBuilder;
-    use corelog_protocol::{Compression, Timestamp};
-
-    use super::*;
-
-    /// Values as Apache Kafka 4.4 wrote them.
-    const TOPIC: &[u8] =
-        b"\x01\x02\x00\x07orders\xbb\x14B\xe0\x19aN\xfa\xa2J\xa2\xeb\xad\x96\xef\xe2\x00";
-    const RETENTION: &[u8] = b"\x01\x04\x00\x02\x07orders\rretention.ms\x03-1\x00";
-    const OF_THE_CLUSTER: &[u8] = b"\x01\x04\x00\x04\x01\x14min.insync.replicas\x021\x00";
-
-    fn config(topic: &str, name: &str, value: Option<&str>) -> Vec<u8> {
-        let text = |text: &str| [&[text.len() as u8 + 1], text.as_bytes()].concat();
-        let value = value.map_or(vec![0], text);
-        [&[1, 4, 0, 2][..], &text(topic), &text(name), &value, &[0]].concat()
-    }
-
-    fn partition(number: u8) -> Vec<u8> {
-        // The topic id follows the name in `TOPIC`. The last part is the replica list.
-        [
-            &[1, 3, 0, 0, 0, 0, number][..],
-            &TOPIC[10..26],
-            &[2, 0, 0, 0, 1],
-        ]
-        .concat()
-    }
-
-    fn metadata(values: &[&[u8]]) -> KafkaMetadata {
-        let mut batch = BatchBuilder::new(Compression::None, 1024);
-        for value in values {
-            batch
-                .append(Timestamp::now(), None, Some(value), &[])
-                .unwrap();
-        }
-        let mut metadata = KafkaMetadata::default();
-        // A torn batch follows.
-        let bytes = [&batch.finish(None)[..], &[0; 30]].concat();
-        metadata.apply_batches(&bytes, 0);
-        metadata
-    }
-
-    fn of_orders(values: &[&[u8]]) -> Vec<(String, String)> {
-        metadata(values).settings_of("orders", &[("retention.bytes", "-1")])
-    }
-
-    fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
-        let expected = expected.iter();
-        expected
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect()
-    }
-
-    #[test]
-    fn topics_keep_what_they_set_and_a_new_one_of_the_name_begins_anew() {
-        let compact = config("orders", "cleanup.policy", Some("compact"));
-        let unset = config("orders", "cleanup.policy", None);
-        let other = config("other", "segment.ms", Some("1000"));
-        let all = [OF_THE_CLUSTER, TOPIC, RETENTION, &compact, &other];
-        let kept = [
-            ("cleanup.policy", "compact"),
-            ("retention.bytes", "-1"),
-            ("retention.ms", "-1"),
-        ];
-        assert_eq!(of_orders(&all), pairs(&kept));
-        assert_eq!(
-            of_orders(&[&all[..], &[&unset]].concat()),
-            pairs(&kept[1..])
-        );
-        assert_eq!(
-            of_orders(&[&all[..], &[TOPIC]].concat()),
-            pairs(&kept[1..2])
-        );
-    }
-
-    #[test]
-    fn a_topic_has_the_partitions_that_were_recorded_of_it() {
-        let partitions = |values: &[&[u8]]| metadata(values).partitions_of("orders");
-        assert_eq!(partitions(&[RETENTION]), None);
-        assert_eq!(
-            partitions(&[&partition(0)]),
-            None,
-            "of a topic without a name"
-        );
-        let (first, last) = (partition(0), partition(7));
-        assert_eq!(partitions(&[TOPIC, &last, &first]), Some(8));
-        let mut another = TOPIC.to_vec();
-        another[12] ^= 1;
-        assert_eq!(
-            partitions(&[TOPIC, &last, &another]),
-            None,
-            "it has none yet"
-        );
-    }
-
-    #[test]
-    fn what_means_nothing_here_stays_behind() {
-        let unknown = config("orders", "remote.storage.enable", Some("true"));
-        let bytes = config("orders", "retention.bytes", Some("5000"));
-        let found = of_orders(&[&unknown, &bytes, b"\x01\x04\x00", b""]);
-        assert_eq!(found, pairs(&[("retention.bytes", "5000")]));
-    }
+fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    };
 }

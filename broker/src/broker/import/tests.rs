@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use corelog_config::BrokerConfig;
 use corelog_controller::testing::alone;
 use corelog_log::{JournalOptions, LogConfig, LogOptions, ShardLog, recover};
 use corelog_protocol::record::{BatchBuilder, patch_base_offset};
@@ -25,7 +24,7 @@ const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";
 type Extent = (i64, i64);
 
 /// Creates a partition directory with one segment at base offset 100.
-fn put_partition(disk: &SimulatedDisk, dir: &str, records: i64) {
+pub(super) fn put_partition(disk: &SimulatedDisk, dir: &str, records: i64) {
     let mut batch = BatchBuilder::new(Compression::None, 1024);
     for _ in 0..records {
         let appended = batch.append(Timestamp::new(1), None, Some(b"value"), &[]);
@@ -46,10 +45,10 @@ async fn start(storage: &Storage) -> BTreeMap<String, Extent> {
     let config = BrokerConfig::default();
     let (_node, controller) = alone::start(storage, 1).await.unwrap();
     let mut import = Import::find(storage).await.unwrap();
-    let offsets_topic = OffsetsTopicOptions::from(&config);
     import
-        .create_topics(storage, &controller, &offsets_topic)
-        .await;
+        .create_metadata(storage, &controller, &config, None)
+        .await
+        .unwrap();
     let image = controller.image();
     controller.close().await.unwrap();
     let topics = known_topics(&image, BROKER);
