@@ -36,8 +36,9 @@ async fn init(
     let current = current(request)?;
     let Some(transactional_id) = request.transactional_id else {
         context.access().check_idempotent_write()?;
-        let current = current.map(|it| (it.id, it.epoch));
-        let (id, epoch) = router.init_producer_id(current).await?;
+        // Always a new id, as in Kafka. Some clients name id 0 before they have one, and producers
+        // that shared an id would lose records as each other's duplicates.
+        let (id, epoch) = router.init_producer_id(None).await?;
         return Ok(ProducerIdAndEpoch { id, epoch });
     };
     let command = Command::Init {
