@@ -9,10 +9,10 @@ use regex::{Regex, RegexBuilder};
 
 use super::{GroupError, Topics};
 
-/// The longest pattern, in bytes.
-const PATTERN_BYTES_MAX: usize = 8 * 1024;
+/// The longest pattern, in bytes: the longest string of Kafka's protocol.
+const PATTERN_BYTES_MAX: usize = i16::MAX as usize;
 /// Limits the compiled size: a short pattern such as `(a{1000}){1000}` can be huge.
-const COMPILED_BYTES_MAX: usize = 1024 * 1024;
+const COMPILED_BYTES_MAX: usize = 2 << 20;
 
 /// Compiles an untrusted pattern.
 pub fn compile(pattern: &str) -> Result<Regex, GroupError> {
@@ -34,8 +34,37 @@ pub fn compile(pattern: &str) -> Result<Regex, GroupError> {
     };
     // Compile it unwrapped first: `a)|(b` is invalid, but valid inside parentheses. A trailing
     // comment in a verbose pattern hides the closing parenthesis, and so is rejected.
-    compiled(pattern)?;
+    let pattern = from_re2(pattern);
+    compiled(&pattern)?;
     compiled(&format!(r"\A(?:{pattern})\z"))
+}
+
+/// Rewrites the escapes that differ in RE2. `\Q…\E` quotes, as Java's `Pattern.quote` does. Classes
+/// are ASCII: with all of Unicode, `\w{1,249}` exceeds the size limit.
+fn from_re2(pattern: &str) -> String {
+    let (mut rewritten, mut rest) = (String::new(), pattern);
+    while let Some((before, after)) = rest.split_once('\\') {
+        rewritten += before;
+        let mut after = after.chars();
+        let escaped = after.next();
+        rest = after.as_str();
+        match escaped {
+            Some('Q') => {
+                let (quoted, after) = rest.split_once(r"\E").unwrap_or((rest, ""));
+                rewritten += &regex::escape(quoted);
+                rest = after;
+            }
+            Some('d') => rewritten += "[[:digit:]]",
+            Some('D') => rewritten += "[[:^digit:]]",
+            Some('w') => rewritten += "[[:word:]]",
+            Some('W') => rewritten += "[[:^word:]]",
+            other => {
+                rewritten.push('\\');
+                rewritten.extend(other);
+            }
+        }
+    }
+    rewritten + rest
 }
 
 /// The topics that match. Internal topics match only if the pattern contains `__`; otherwise `.*`
@@ -85,6 +114,25 @@ mod tests {
     }
 
     #[test]
+    fn escapes_mean_what_they_do_in_re2() {
+        let names = ["a-1", "a.1", "ax1"];
+        assert_eq!(meant(r"\Qa.\E\d", &names), ["a.1"]);
+        assert_eq!(meant(r"\Qa.1", &names), ["a.1"]);
+        assert_eq!(meant(r"\w{1,249}", &names), ["ax1"]);
+        assert_eq!(meant(r"[\w-.]+", &names), names);
+        assert_eq!(meant(r"\D\W1|a\\w", &names), ["a-1", "a.1"]);
+    }
+
+    #[test]
+    fn a_pattern_may_list_a_thousand_topics() {
+        let topics = Vec::from_iter((0..1000).map(|it| format!("{it}_of_the_inventory_tables")));
+        assert_eq!(
+            meant(&topics.join("|"), &[&topics[999], "other"]),
+            topics[999..]
+        );
+    }
+
+    #[test]
     fn a_pattern_means_internal_topics_only_if_it_speaks_of_them() {
         let names = ["__consumer_offsets", "log"];
         assert_eq!(meant(".*", &names), ["log"]);
@@ -96,6 +144,7 @@ mod tests {
         let long = "a".repeat(PATTERN_BYTES_MAX + 1);
         for pattern in [
             "[",
+            r"a\",
             "a)|(b",
             r"(a)\1",
             "(?=a)",
