@@ -1,7 +1,7 @@
 //! AlterConfigs, which replaces all of a resource's overrides, and IncrementalAlterConfigs
 //! (KIP-339). Both cover topics, brokers, groups, client metrics and loggers.
 
-use corelog_config::{ConfigDescription, ValueType};
+use corelog_config::{ConfigDescription, TopicConfig, ValueType};
 use corelog_metadata::command::{
     AlterSettings, AlterTopic, Command, ConfigChange, Outcome, TopicError,
 };
@@ -108,7 +108,19 @@ pub(in crate::kafka) async fn incrementally(
             .configs
             .iter()
             .map(|config| change(&effective, config));
-        let changes = changes.collect::<Result<_, _>>()?;
+        let mut changes: Vec<_> = changes.collect::<Result<_, _>>()?;
+        if let Resource::Topic(name) = asked {
+            // Deleting an unknown config is no error in Kafka. MirrorMaker deletes all that have
+            // their default in the source cluster, including those of other versions.
+            let is_set = |key: &str| {
+                image
+                    .topic(name)
+                    .is_some_and(|it| it.configs.contains_key(key))
+            };
+            changes.retain(|it| {
+                it.value.is_some() || TopicConfig::key(&it.name).is_some() || is_set(&it.name)
+            });
+        }
         Ok(alteration(context.nodes(&image), asked, changes))
     });
     let results = alter(context, alterations.collect(), request.validate_only).await;
