@@ -18,7 +18,11 @@ pub(super) async fn create(
     validate_only: bool,
 ) -> Result<Vec<Result<CreatedTopic, TopicError>>, ApiError> {
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let topics = topics.into_iter().filter(|it| !is_internal(&it.name));
+    // One that exists gets TOPIC_ALREADY_EXISTS, which scripts tolerate. It cannot be deleted.
+    let image = access.router().image();
+    let is_reserved =
+        |name: &str| is_internal(name) && image.topic(name).is_none_or(|it| !it.internal);
+    let topics = topics.into_iter().filter(|it| !is_reserved(&it.name));
     let command = Command::CreateTopics {
         topics: topics.collect(),
         validate_only,
@@ -28,7 +32,7 @@ pub(super) async fn create(
         other => return Err(wrong_outcome(other)),
     };
     let mut results = results.into_iter();
-    let results = names.iter().filter_map(|name| match is_internal(name) {
+    let results = names.iter().filter_map(|name| match is_reserved(name) {
         true => Some(Err(internal_topic_error(name))),
         false => results.next(),
     });

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use corelog_config::{
-    BrokerConfig, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
+    BrokerConfig, ByteSize, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
 };
 use corelog_protocol::BrokerId;
 
-use super::{ApplyError, MetadataImage, SettingsOwner, TopicImage, is_internal};
+use super::{ApplyError, MetadataImage, OFFSETS_TOPIC, SettingsOwner, TopicImage, is_internal};
 
 /// If `min.insync.replicas` is not set anywhere, partitions with at least this many replicas use
 /// [`IMPLICIT_MIN_ISR`]. Otherwise one broker alone could acknowledge acks=all.
@@ -216,6 +216,11 @@ fn resolve(
             compression_type: CompressionType::Producer,
             message_timestamp_before_max_ms: None,
             message_timestamp_after_max_ms: None,
+            // The group coordinator limits each group. A rejected batch would fail all of them.
+            max_message_bytes: match name {
+                OFFSETS_TOPIC => ByteSize::bytes(i32::MAX as u64),
+                _ => config.max_message_bytes,
+            },
             ..config
         })),
         Ok(config) => Ok(Arc::new(config)),

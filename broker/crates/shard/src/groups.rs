@@ -274,14 +274,19 @@ impl Router {
         }
     }
 
+    /// Creates `__consumer_offsets` unless it exists.
+    pub async fn ensure_offsets_topic(&self) -> Result<(), ApiError> {
+        let topic = || self.shard.coordinators.groups().topic.new_topic();
+        self.ensure_internal_topic(OFFSETS_TOPIC, topic).await
+    }
+
     /// Finds a group's coordinator, creating `__consumer_offsets` on first use.
     pub fn coordinator<'a>(
         &'a self,
         group_id: &'a GroupId,
     ) -> LocalBoxFuture<'a, Result<CoordinatorLocation, ApiError>> {
         Box::pin(async move {
-            let topic = || self.shard.coordinators.groups().topic.new_topic();
-            self.ensure_internal_topic(OFFSETS_TOPIC, topic).await?;
+            self.ensure_offsets_topic().await?;
             let partitioning = match self.image().kafka_group_partitioning {
                 true => KeyPartitioning::Absolute,
                 false => KeyPartitioning::Masked,

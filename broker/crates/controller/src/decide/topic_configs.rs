@@ -40,13 +40,22 @@ pub(super) fn alter_topic_configs(
     }
 }
 
-/// Internal topics must stay compacted, and must accept the coordinators' batch sizes.
+/// Internal topics must stay compacted, and must accept the coordinators' batch sizes. A fixed config
+/// may be set to its value, because AlterConfigs and declarative tools send all of them.
 pub(super) fn check_internal(topic: &TopicImage, alter: &AlterTopic) -> Result<(), TopicError> {
-    const FIXED: [&str; 2] = ["cleanup.policy", "max.message.bytes"];
-    // A commit or abort decision lost in a power failure would break the transaction's atomicity.
-    let holds_decisions = &*topic.name == TRANSACTIONS_TOPIC;
-    let mut names = alter.changes.iter().map(|change| change.name.as_str());
-    match names.find(|name| FIXED.contains(name) || (holds_decisions && *name == "durability")) {
+    let fixed: &[&str] = match &*topic.name {
+        // A commit or abort decision lost in a power failure would break the transaction's atomicity.
+        TRANSACTIONS_TOPIC => &["cleanup.policy", "max.message.bytes", "durability"],
+        _ => &["cleanup.policy"],
+    };
+    let changes = alter
+        .changes
+        .iter()
+        .filter(|it| it.value.as_ref() != topic.configs.get(&it.name));
+    match changes
+        .map(|it| it.name.as_str())
+        .find(|name| fixed.contains(name))
+    {
         Some(name) if topic.internal => Err(TopicError::named(
             &topic.name,
             ErrorCode::InvalidTopicException,

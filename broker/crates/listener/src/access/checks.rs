@@ -28,7 +28,7 @@ impl Access {
         self.check(operation, ResourceType::TransactionalId, id)
     }
 
-    pub(super) fn check_topic_creation(&self, name: &str) -> Result<(), ApiError> {
+    pub(crate) fn check_topic_creation(&self, name: &str) -> Result<(), ApiError> {
         match self
             .granted(ResourceType::Cluster, CLUSTER_NAME)
             .contains(Operation::Create)

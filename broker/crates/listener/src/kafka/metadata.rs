@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command::{Command, NewTopic, Outcome};
 use corelog_metadata::topic_name::check_name;
-use corelog_metadata::{MetadataImage, PartitionImage, TopicImage, is_internal};
+use corelog_metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage, TopicImage, is_internal};
 use corelog_protocol::kafka::messages::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -37,6 +37,11 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
         && server.config.auto_create_topics_enable
     {
         rejected = create_missing(context, asked).await;
+        if asked.iter().any(|it| it.name == Some(OFFSETS_TOPIC))
+            && let Err(code) = create_offsets_topic(context).await
+        {
+            rejected.insert(OFFSETS_TOPIC.to_owned(), code);
+        }
     }
     if let Some(asked) = &asked {
         reject_if_behind(context, asked, &mut rejected).await;
@@ -147,6 +152,22 @@ fn remove_denied<'a>(
         false
     });
     denied
+}
+
+/// Lag monitors such as Burrow read this topic, and may start before the first group.
+async fn create_offsets_topic(context: &RequestContext) -> Result<(), ErrorCode> {
+    let router = &context.server().router;
+    if router.image().topic(OFFSETS_TOPIC).is_some() {
+        return Ok(());
+    }
+    context
+        .access()
+        .check_topic_creation(OFFSETS_TOPIC)
+        .map_err(|it| it.code)?;
+    router
+        .ensure_offsets_topic()
+        .await
+        .map_err(|_| ErrorCode::LeaderNotAvailable)
 }
 
 /// Auto-creates missing topics. Returns the errors by name.

@@ -10,7 +10,8 @@ use crate::Router;
 use crate::replicas::PartitionSlot;
 use crate::state::ShardState;
 
-/// `max.message.bytes` of the internal topics. One change to a large group must fit in a batch.
+/// `max.message.bytes` of the internal topics. For `__consumer_offsets`, only older brokers
+/// enforce it.
 const MAX_DECISION_BYTES: usize = 16 << 20;
 
 /// Where a group or a transactional id is coordinated.
