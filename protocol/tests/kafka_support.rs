@@ -71,7 +71,7 @@ fn remark(api: KafkaApi) -> &'static str {
         KafkaApi::ListTransactions => {
             "RE2-style patterns. With `kafka.shard.listeners` a node reports its own shards"
         }
-        KafkaApi::DescribeTransactions => "At most 2,000 ids in one request",
+        KafkaApi::DescribeTransactions => "An id that is named twice is described once",
         KafkaApi::FindCoordinator => "Of groups and transactions. There are none of share groups",
         KafkaApi::DescribeGroups => {
             "Of classic groups, as in Kafka; the others by ConsumerGroupDescribe"
@@ -84,7 +84,7 @@ fn remark(api: KafkaApi) -> &'static str {
             "Responds when the partitions are served. An assignment chooses brokers, not shards"
         }
         KafkaApi::DescribeConfigs => {
-            "Topics, the asked broker, its loggers, groups and client metrics; at most 2,000 in one request"
+            "Topics, the asked broker, its loggers, groups and client metrics"
         }
         KafkaApi::AlterConfigs | KafkaApi::IncrementalAlterConfigs => {
             "As DescribeConfigs, and of any registered broker. Static broker settings are rejected"

@@ -74,6 +74,11 @@ impl Writer {
         self.flexible
     }
 
+    /// The number of bytes written.
+    pub(crate) fn position(&self) -> usize {
+        self.out.len()
+    }
+
     /// The bytes written.
     ///
     /// # Panics
@@ -211,6 +216,15 @@ impl Writer {
     /// Bytes.
     pub fn bytes(&mut self, field: &'static str, value: &[u8]) -> Result<(), WriteError> {
         self.nullable_bytes(field, Some(value))
+    }
+
+    /// The length of an array, whose elements the caller writes.
+    pub(crate) fn array_length(
+        &mut self,
+        field: &'static str,
+        length: usize,
+    ) -> Result<(), WriteError> {
+        self.length(field, Some(length), LENGTH_MAX, Self::int32)
     }
 
     /// An array that may be null; `element` writes one of its elements.

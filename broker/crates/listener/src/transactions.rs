@@ -11,7 +11,7 @@ use corelog_types::{ApiError, ProducerIdAndEpoch, TopicPartition, TransactionalI
 
 use crate::access::Access;
 
-/// The most ids per DescribeTransactions request.
+/// The most ids per native DescribeTransactions request.
 pub(super) const DESCRIBED_MAX: usize = 2000;
 /// How many ids of one request are queried concurrently.
 pub(super) const CONCURRENT_IDS: usize = 64;

@@ -257,7 +257,7 @@ fn a_client_s_marker_may_only_abort_and_aborts_the_whole_transaction() {
 }
 
 #[test]
-fn one_request_describes_2000_ids_and_writes_as_many_markers() {
+fn one_request_describes_all_its_ids_and_writes_2000_markers() {
     let dir = TempDir::new().unwrap();
     let broker = start(dir.path());
     let mut client = KafkaClient::connect(broker.kafka());
@@ -267,7 +267,7 @@ fn one_request_describes_2000_ids_and_writes_as_many_markers() {
     };
     let body = client.ask(KafkaApi::DescribeTransactions, 0, &request);
     let described = DescribeTransactionsResponse::decode(&body, 0).unwrap();
-    assert_eq!(described.transaction_states.len(), 2000);
+    assert_eq!(described.transaction_states.len(), names.len());
     let request = WriteTxnMarkersRequest {
         markers: vec![WritableTxnMarker {
             topics: vec![WritableTxnMarkerTopic {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{
-    KafkaApi, KafkaMessage, RequestHeader, Writer, encode_response_header,
+    KafkaApi, KafkaMessage, RequestHeader, WriteError, Writer, encode_response_header,
 };
 use corelog_replica::partition::{Batches, FetchedData};
 
@@ -19,8 +19,7 @@ use crate::close::CloseReason;
 use crate::flow::ReadInFlight;
 use crate::receive_budget::ReceiveCharge;
 
-/// A parked JoinGroup or SyncGroup may hold this much outside the receive budget. Sized for a
-/// thousand waiting members.
+/// A request that waits with a copy of its body may hold this much outside the receive budget.
 const UNCOUNTED_COPY: usize = 64 << 10;
 
 /// A request and its connection, as passed to a handler.
@@ -115,6 +114,11 @@ impl RequestContext {
         }
     }
 
+    /// Hands over what the body is still charged.
+    pub(super) fn take_charge(&mut self) -> Option<ReceiveCharge> {
+        self.charge.take()
+    }
+
     pub(super) fn server(&self) -> &Rc<Server> {
         &self.connection.server
     }
@@ -167,12 +171,25 @@ impl RequestContext {
         response: &impl KafkaMessage<'a>,
         records: Vec<FetchedData>,
     ) -> Response {
+        let mut writer = self.begin_reply(version);
+        let written = response.encode(&mut writer, version);
+        self.finish_reply(written.map(|()| writer), records)
+    }
+
+    /// A frame with the response's header, for a handler that encodes the body itself.
+    pub(super) fn begin_reply(&self, version: i16) -> Writer {
         let mut writer = Writer::frame();
         encode_response_header(&mut writer, self.api, version, self.correlation_id);
-        let written = response
-            .encode(&mut writer, version)
-            .and_then(|()| writer.finish_frame());
-        match written {
+        writer
+    }
+
+    /// Completes a frame of [`RequestContext::begin_reply`].
+    pub(super) fn finish_reply(
+        &self,
+        written: Result<Writer, WriteError>,
+        records: Vec<FetchedData>,
+    ) -> Response {
+        match written.and_then(Writer::finish_frame) {
             Ok(pieces) => Response::Reply(Reply { pieces, records }),
             Err(error) => Response::Close(CloseReason::UnencodableResponse {
                 api: self.api,

@@ -1,15 +1,16 @@
 //! DescribeConfigs. Dynamic configs come from the metadata image, static ones from startup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use corelog_config::{ClientMetricsConfig, ConfigDescription, GroupConfig, ValueSource};
 use corelog_metadata::SettingsOwner;
 use corelog_protocol::ErrorCode;
+use corelog_protocol::kafka::messages::DescribeConfigsRequest;
 use corelog_protocol::kafka::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
-    DescribeConfigsSynonym,
+    DescribeConfigsSynonym, ResponseEncoder,
 };
-use corelog_protocol::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use corelog_protocol::kafka::{WriteError, Writer};
 use corelog_runtime::yield_now;
 use corelog_security::Operation;
 use corelog_telemetry::logging;
@@ -21,8 +22,9 @@ use crate::close::CloseReason;
 use crate::configs::{kafka_configs, static_config};
 use crate::kafka::context::{RequestContext, Response};
 
-/// The most resources per request. With documentation, that is a response of about 20 MB.
-const RESOURCES_MAX: usize = 2000;
+/// The response's room for what a request can name without end: duplicates, brokers and groups.
+/// Distinct topics have as much again, or `socket.request.max.bytes` if that is more.
+const RESPONSE_BYTES: usize = 24 << 20;
 
 /// A config, and its value without the topic's override.
 struct Setting {
@@ -39,20 +41,36 @@ enum Described {
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeConfigsRequest<'_> = context.decode()?;
-    let mut described = Vec::with_capacity(request.resources.len());
-    for (number, resource) in request.resources.iter().enumerate() {
-        described.push(match number {
-            ..RESOURCES_MAX => describe(context, resource, request.include_documentation),
-            _ => Err(ApiError::new(
+    Ok(context.finish_reply(encode(context, &request).await, Vec::new()))
+}
+
+async fn encode(
+    context: &RequestContext,
+    request: &DescribeConfigsRequest<'_>,
+) -> Result<Writer, WriteError> {
+    let mut writer = context.begin_reply(context.version);
+    let mut encoder = ResponseEncoder::new(&mut writer, context.version, request.resources.len())?;
+    let request_bytes = context.server().config.socket_request_max_bytes.as_usize();
+    let (mut for_topics, mut for_others) = (RESPONSE_BYTES.max(request_bytes), RESPONSE_BYTES);
+    let mut topics = HashSet::new();
+    for resource in &request.resources {
+        let is_new_topic =
+            resource.resource_type == settings::TOPIC && topics.insert(resource.resource_name);
+        let (room, when_full) = match is_new_topic {
+            true => (
+                &mut for_topics,
+                "the response exceeds socket.request.max.bytes",
+            ),
+            false => (&mut for_others, "the response is full"),
+        };
+        let described = match *room {
+            0 => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
-                format!("a request may name at most {RESOURCES_MAX} resources: ask in several"),
+                format!("{when_full}: ask for less"),
             )),
-        });
-        yield_now().await;
-    }
-    let results = request.resources.iter().zip(&described);
-    let results = results.map(|(resource, described)| {
-        let (configs, rejection) = match described {
+            _ => describe(context, resource, request.include_documentation),
+        };
+        let (configs, rejection) = match &described {
             Ok(Described::Settings(settings)) => {
                 let settings = settings.iter();
                 let (kind, with_synonyms) = (resource.resource_type, request.include_synonyms);
@@ -62,19 +80,19 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
             Ok(Described::Levels(levels)) => (levels.iter().map(level).collect(), None),
             Err(rejection) => (Vec::new(), Some(rejection)),
         };
-        DescribeConfigsResult {
+        let bytes = encoder.push(&DescribeConfigsResult {
             error_code: rejection
                 .map_or(ErrorCode::None.code(), |it| context.record_error(it.code)),
             error_message: rejection.map(|it| &*it.message),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,
             configs,
-        }
-    });
-    Ok(context.reply(&DescribeConfigsResponse {
-        results: results.collect(),
-        ..Default::default()
-    }))
+        })?;
+        *room = room.saturating_sub(bytes);
+        yield_now().await;
+    }
+    encoder.finish()?;
+    Ok(writer)
 }
 
 fn describe(
@@ -145,10 +163,10 @@ fn levels(resource: &DescribeConfigsResource<'_>) -> Vec<(String, &'static str)>
     levels
 }
 
-/// Unknown keys are ignored, as in Kafka.
+/// As in Kafka, an empty list asks for all keys, and unknown keys are ignored.
 fn is_wanted(resource: &DescribeConfigsResource<'_>, name: &str) -> bool {
     let keys = resource.configuration_keys.as_deref();
-    keys.is_none_or(|keys| keys.contains(&name))
+    keys.is_none_or(|keys| keys.is_empty() || keys.contains(&name))
 }
 
 fn level<'a>((logger, level): &'a (String, &'static str)) -> DescribeConfigsResourceResult<'a> {
@@ -161,7 +179,9 @@ fn level<'a>((logger, level): &'a (String, &'static str)) -> DescribeConfigsReso
 }
 
 /// The settings whose default is null in Kafka, and empty here.
-const NULL_IF_UNSET: [&str; 4] = [
+const NULL_IF_UNSET: &[&str] = &[
+    "broker.rack",
+    "inter.broker.listener.name",
     "ssl.keystore.location",
     "ssl.truststore.location",
     "sasl.oauthbearer.expected.issuer",

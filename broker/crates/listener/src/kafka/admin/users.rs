@@ -22,22 +22,13 @@ use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
 use crate::security_admin::{credential, duplicate_credential, error_code, error_message};
 
-/// The most users that a request may ask about by name.
-const NAMES_MAX: usize = 2000;
-
 /// A mechanism's code, and its new credential unless it is deleted.
 type Alteration<'a> = (i8, Option<&'a ScramCredentialUpsertion<'a>>);
 
 pub(in crate::kafka) fn describe(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeUserScramCredentialsRequest<'_> = context.decode()?;
     let mut names = request.users.unwrap_or_default();
-    let mut checked = context.access().check_cluster(Operation::Describe);
-    if checked.is_ok() && names.len() > NAMES_MAX {
-        checked = Err(ApiError::new(
-            ErrorCode::InvalidRequest,
-            "too many users in one request: split it",
-        ));
-    }
+    let checked = context.access().check_cluster(Operation::Describe);
     let image = context.server().router.image();
     let failed = |user, code, message| DescribeUserScramCredentialsResult {
         user,

@@ -12,26 +12,33 @@ use futures_util::{StreamExt, stream};
 
 use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
-use crate::transactions::{CONCURRENT_IDS, DESCRIBED_MAX, by_topic, describe};
+use crate::transactions::{CONCURRENT_IDS, by_topic, describe};
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeTransactionsRequest<'_> = context.decode()?;
     let router = &context.server().router;
-    // The response has no top-level error, so excess ids are dropped. Duplicates are too: one id
-    // may have thousands of partitions.
+    // Duplicates are dropped: one id may have thousands of partitions.
     let mut seen = HashSet::new();
     let asked = request.transactional_ids.into_iter();
-    let asked = asked.filter(|id| seen.insert(*id)).take(DESCRIBED_MAX);
+    let asked = asked.filter(|id| seen.insert(*id));
     let described: Vec<_> = stream::iter(asked)
-        .map(async |id| (id, describe(context.access(), id).await))
+        .map(async |id| {
+            (
+                id,
+                describe(context.access(), id)
+                    .await
+                    .map(Box::new)
+                    .map_err(|it| it.code),
+            )
+        })
         .buffered(CONCURRENT_IDS)
         .collect()
         .await;
     let image = router.image();
     let states = described.iter().map(|(id, described)| match described {
         Ok(description) => state(&image, description),
-        Err(rejection) => TransactionState {
-            error_code: context.record_error(rejection.code),
+        Err(code) => TransactionState {
+            error_code: context.record_error(*code),
             transactional_id: id,
             ..Default::default()
         },
