@@ -8,6 +8,8 @@ use std::hash::Hash;
 
 /// The number of duplicates that are answered. First occurrences do not count.
 const MAX_DUPLICATES: usize = 100;
+/// The total size of the duplicates that [`limit_bytes`] keeps.
+const MAX_DUPLICATE_BYTES: usize = 16 << 20;
 
 /// Removes the duplicates beyond [`MAX_DUPLICATES`], and keeps the order of the other entries.
 pub(super) fn limit<T, K: Eq + Hash>(entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
@@ -26,6 +28,22 @@ pub(super) fn limit_partitions<'a, K: Eq + Hash>(
         let seen = seen_by_topic.entry(topic).or_default();
         partitions.retain(|partition| seen.insert(*partition) || admit(&mut duplicates));
     }
+}
+
+/// Like [`limit`], for large entries of a response. `measure` returns an entry's key and size.
+pub(super) fn limit_bytes<T, K: Eq + Hash>(
+    entries: &mut Vec<T>,
+    measure: impl Fn(&T) -> (K, usize),
+) {
+    let mut seen = HashSet::new();
+    let mut total = 0;
+    entries.retain(|entry| {
+        let (key, bytes) = measure(entry);
+        seen.insert(key) || {
+            total += bytes;
+            total <= MAX_DUPLICATE_BYTES
+        }
+    });
 }
 
 fn admit(duplicates: &mut usize) -> bool {

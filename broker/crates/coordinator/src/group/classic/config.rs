@@ -4,7 +4,7 @@ use corelog_config::ByteSize;
 
 use super::error::ClassicError;
 
-/// Classic group limits. Defaults match Kafka's. `max_metadata` is not configurable yet.
+/// Classic group limits. The defaults of Kafka's settings match Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicConfig {
     /// `group.min.session.timeout.ms`
@@ -17,10 +17,11 @@ pub struct ClassicConfig {
     /// `group.max.size`: limits members and, separately, pending members (GROUP_MAX_SIZE_REACHED).
     /// By default `max_metadata` is the effective limit, since every member counts against it.
     pub max_members: usize,
-    /// `group.metadata.max.bytes`: limits the total size of the members' ids and subscriptions
-    /// (GROUP_MAX_SIZE_REACHED) and, separately, of their assignments (UNKNOWN_SERVER_ERROR, as in
-    /// Kafka when the group's record is too large).
+    /// Limits the memory for the members' ids and all their protocols (GROUP_MAX_SIZE_REACHED).
     pub max_metadata: ByteSize,
+    /// Limits the group's record, with one protocol and the assignment of each member. A JoinGroup
+    /// gets GROUP_MAX_SIZE_REACHED, and a SyncGroup UNKNOWN_SERVER_ERROR as in Kafka.
+    pub max_record: ByteSize,
 }
 
 impl Default for ClassicConfig {
@@ -30,7 +31,8 @@ impl Default for ClassicConfig {
             max_session_timeout: Duration::from_secs(30 * 60),
             initial_rebalance_delay: Duration::from_secs(3),
             max_members: i32::MAX as usize,
-            max_metadata: ByteSize::mib(4),
+            max_metadata: ByteSize::mib(64),
+            max_record: ByteSize::mib(32),
         }
     }
 }

@@ -4,6 +4,9 @@ use corelog_config::ByteSize;
 use corelog_protocol::ErrorCode;
 use corelog_types::{GroupId, MemberId};
 
+const SIZE_REMEDY: &str = "split it, use group.protocol=consumer, or raise shard.memory.bytes and \
+                           offsets.topic.segment.bytes";
+
 /// Why a classic group rejected a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClassicError {
@@ -48,10 +51,10 @@ pub enum ClassicError {
     #[error("the group has group.max.size={max} members")]
     GroupFull { max: usize },
 
-    #[error("the subscriptions of the group would take more than group.metadata.max.bytes={max}")]
+    #[error("the subscriptions of the group would exceed {max}; {SIZE_REMEDY}")]
     MetadataTooLarge { max: ByteSize },
 
-    #[error("the assignments take more than group.metadata.max.bytes={max}; assign less")]
+    #[error("with its assignments the group would exceed {max}; {SIZE_REMEDY}")]
     AssignmentsTooLarge { max: ByteSize },
 
     #[error("group `{0}` has members; stop them first")]

@@ -116,18 +116,32 @@ impl ClassicGroup {
             let instance_id = request.instance_id.as_ref()?;
             self.instances.get(instance_id)
         });
-        let others = self.members.iter().filter(|(id, _)| Some(*id) != replaced);
-        let others: usize = others.map(|(_, member)| member.metadata_bytes()).sum();
-        let unused: usize = self
+        let pending: usize = self
             .pending_members
             .keys()
             .map(|id| id.as_str().len())
             .sum();
-        let max = self.config.max_metadata;
-        match others + unused + request.metadata_bytes() > max.as_usize() {
-            true => Err(ClassicError::MetadataTooLarge { max }),
-            false => Ok(()),
+        let (mut metadata, mut record) =
+            (pending + request.metadata_bytes(), request.record_bytes());
+        for (id, member) in &self.members {
+            record += id.as_str().len() + member.assignment.len();
+            if Some(id) != replaced {
+                metadata += member.metadata_bytes();
+                record += member.record_bytes();
+            }
         }
+        for (bytes, max) in [
+            (metadata, self.config.max_metadata),
+            (record, self.config.max_record),
+        ] {
+            if bytes > max.as_usize() {
+                // The response has no field for a message.
+                let error = ClassicError::MetadataTooLarge { max };
+                tracing::warn!(group = %self.id, "a member is rejected: {error}");
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     fn join_without_id(

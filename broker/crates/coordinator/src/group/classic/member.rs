@@ -207,15 +207,25 @@ impl Member {
         self.respond_to_sync(|| Err(error.clone()), outcome);
     }
 
-    /// The size charged against `group.metadata.max.bytes`.
+    /// The size charged against `max_metadata`.
     pub(super) fn metadata_bytes(&self) -> usize {
         let instance_id = self.instance_id.as_deref();
         let texts = [&self.client_id, &self.client_host];
         metadata_bytes(instance_id, texts, &self.protocols)
     }
+
+    /// The size charged against `max_record`, apart from the assignment.
+    pub(super) fn record_bytes(&self) -> usize {
+        self.metadata_bytes() - unrecorded_bytes(&self.protocols)
+    }
 }
 
 impl JoinRequest {
+    /// The [`Member::record_bytes`] of the member that this request would create.
+    pub(super) fn record_bytes(&self) -> usize {
+        self.metadata_bytes() - unrecorded_bytes(&self.protocols)
+    }
+
     /// The [`Member::metadata_bytes`] of the member that this request would create.
     pub(in crate::group) fn metadata_bytes(&self) -> usize {
         let instance_id = self.instance_id.as_deref();
@@ -236,7 +246,7 @@ pub(in crate::group) fn shared_names<'a>(
     })
 }
 
-/// Copies the metadata: a slice would pin the whole request frame for the member's lifetime.
+/// Copies the metadata, so that the request's memory is released while the member lives on.
 pub(in crate::group) fn copied(mut protocols: Vec<Protocol>) -> Vec<Protocol> {
     for protocol in &mut protocols {
         protocol.metadata = Bytes::copy_from_slice(&protocol.metadata);
@@ -244,7 +254,7 @@ pub(in crate::group) fn copied(mut protocols: Vec<Protocol>) -> Vec<Protocol> {
     protocols
 }
 
-/// The size charged against `group.metadata.max.bytes` for a member with these fields.
+/// The size charged against `max_metadata` for a member with these fields.
 pub(in crate::group) fn metadata_bytes(
     instance_id: Option<&str>,
     texts: [&String; 2],
@@ -255,4 +265,10 @@ pub(in crate::group) fn metadata_bytes(
         + instance_id.map_or(0, str::len)
         + texts.map(String::len).iter().sum::<usize>()
         + protocols.iter().map(bytes).sum::<usize>()
+}
+
+/// The metadata of all protocols but the largest: a record holds only the selected one.
+fn unrecorded_bytes(protocols: &[Protocol]) -> usize {
+    let sizes = protocols.iter().map(|it| it.metadata.len());
+    sizes.clone().sum::<usize>() - sizes.max().unwrap_or(0)
 }

@@ -109,10 +109,19 @@ impl ClassicGroup {
                 (assignment.member_id, bytes)
             })
             .collect();
-        let max = self.config.max_metadata;
-        if assigned.values().map(Bytes::len).sum::<usize>() > max.as_usize() {
+        let max = self.config.max_record;
+        let members = self
+            .members
+            .iter()
+            .map(|(id, it)| id.as_str().len() + it.record_bytes());
+        if members
+            .chain(assigned.values().map(Bytes::len))
+            .sum::<usize>()
+            > max.as_usize()
+        {
+            let error = ClassicError::AssignmentsTooLarge { max };
+            tracing::warn!(group = %self.id, "the leader is rejected: {error}");
             if let Some(member) = self.members.get_mut(leader) {
-                let error = ClassicError::AssignmentsTooLarge { max };
                 member.respond_to_sync(|| Err(error), outcome);
             }
             self.prepare_rebalance(at, "the assignments are too large", outcome);

@@ -26,7 +26,7 @@ impl Default for ConsumerGroupConfig {
             heartbeat_interval: Duration::from_secs(5),
             max_size: i32::MAX as usize,
             assignors: Assignors::default(),
-            member_metadata_bytes_max: 256 * 1024,
+            member_metadata_bytes_max: 4 << 20,
         }
     }
 }

@@ -109,15 +109,6 @@ impl ConsumerGroup {
             .collect()
     }
 
-    /// True while a member reads the topic, so that its offsets may not be deleted.
-    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        let mut members = self.state.members.values();
-        members.any(|member| {
-            let mut names = self.state.subscribed_names(&member.metadata);
-            names.any(|name| name == topic)
-        })
-    }
-
     /// Replays a record. After the last one, call [`ConsumerGroup::loaded`].
     ///
     /// # Panics

@@ -16,20 +16,25 @@ use super::{
     Change, ClassicMember, ConsumerGroup, ConsumerGroupConfig, CurrentAssignment, GroupMetadata,
     MemberMetadata, MemberState, Partitions, Record, TargetAssignmentMetadata, Topics,
 };
-use crate::group::classic::{ClassicConfig, ClassicGroup, MigratingMember, MigratingMembers};
+use crate::group::classic::{
+    ClassicConfig, ClassicGroup, MigratingMember, MigratingMembers, metadata_bytes,
+};
 
 impl ConsumerGroup {
     /// Upgrades a classic group, keeping its assignments, and returns the records. `None` if the
-    /// members cannot be converted, for example if they are not consumers or their assignments
-    /// overlap.
+    /// members cannot be converted, for example if they are not consumers, their assignments
+    /// overlap, or their records would not fit in one batch.
     pub(crate) fn migrated(
         classic: &ClassicGroup,
+        limits: &ClassicConfig,
         config: Arc<ConsumerGroupConfig>,
         now: Instant,
         topics: &Topics,
     ) -> Option<(Self, Vec<Record>)> {
         let members = classic.migrating_members()?;
-
+        if members.iter().map(upgraded_bytes).sum::<usize>() > limits.max_record.as_usize() {
+            return None;
+        }
         let epoch = classic.generation();
         let mut group = Self::new(classic.id().clone(), config);
         let mut records = Records::new();
@@ -108,7 +113,8 @@ impl ConsumerGroup {
         if self.is_empty()
             || !all.all(|member| member.metadata.classic.is_some())
             || self.state.members.len() > config.max_members
-            || self.classic_bytes(None) > config.max_metadata.as_usize()
+            // The other half is for the assignments.
+            || self.classic_bytes(None) > config.max_record.as_usize() / 2
         {
             return None;
         }
@@ -136,6 +142,15 @@ impl ConsumerGroup {
         records.extend(ended);
         records
     }
+}
+
+/// Roughly the size of a member's records: all protocols, the topics of the first, and the assignment
+/// as both target and current.
+fn upgraded_bytes(member: &MigratingMember) -> usize {
+    let texts = [&member.client_id, &member.client_host];
+    metadata_bytes(member.instance_id.as_deref(), texts, &member.protocols)
+        + member.protocols.first().map_or(0, |it| it.metadata.len())
+        + 2 * member.assignment.len()
 }
 
 /// Decodes a classic member's assignment. `None` if it is malformed or has user data: such members,

@@ -179,7 +179,7 @@ impl Heartbeat {
         let (bytes, most) = (bytes_of(&metadata), config.member_metadata_bytes_max);
         if bytes > most {
             return Err(invalid(format!(
-                "a member's metadata may have at most {most} bytes, not {bytes}"
+                "a member's metadata may have at most {most} bytes, not {bytes}, unless shard.memory.bytes is raised"
             )));
         }
         Ok(metadata)

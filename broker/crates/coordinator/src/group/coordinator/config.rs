@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_config::BrokerConfig;
+use corelog_config::{BrokerConfig, ByteSize};
 
 use crate::group::classic::ClassicConfig;
 use crate::group::consumer::ConsumerGroupConfig;
@@ -41,20 +41,23 @@ impl Default for CoordinatorConfig {
 
 impl From<&BrokerConfig> for CoordinatorConfig {
     fn from(config: &BrokerConfig) -> Self {
+        let max_record = max_group_record(config);
         Self {
             consumer: Arc::new(ConsumerGroupConfig {
                 session_timeout: config.group_consumer_session_timeout,
                 heartbeat_interval: config.group_consumer_heartbeat_interval,
                 max_size: config.group_consumer_max_size as usize,
                 assignors: config.group_consumer_assignors.clone(),
-                ..ConsumerGroupConfig::default()
+                member_metadata_bytes_max: max_record.as_usize() / 8,
             }),
             classic: ClassicConfig {
                 min_session_timeout: config.group_min_session_timeout,
                 max_session_timeout: config.group_max_session_timeout,
                 initial_rebalance_delay: config.group_initial_rebalance_delay,
                 max_members: config.group_max_size as usize,
-                ..ClassicConfig::default()
+                // Clients offer two assignors by default, each with the whole subscription.
+                max_metadata: ByteSize::bytes(2 * max_record.get()),
+                max_record,
             },
             offsets_retention: Duration::from_secs(
                 60 * u64::from(config.offsets_retention_minutes),
@@ -65,4 +68,11 @@ impl From<&BrokerConfig> for CoordinatorConfig {
             connections_max_idle: config.connections_max_idle,
         }
     }
+}
+
+/// A group's record must fit in a segment, and in the memory for appending, loading and compacting.
+fn max_group_record(config: &BrokerConfig) -> ByteSize {
+    let of_memory = config.shard_memory_bytes.get() / 8;
+    let of_segment = config.offsets_topic_segment_bytes.get() / 2;
+    ByteSize::bytes(of_memory.min(of_segment)).max(ByteSize::mib(8))
 }

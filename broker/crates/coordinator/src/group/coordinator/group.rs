@@ -1,5 +1,6 @@
 //! One group: its offsets, and its classic or consumer membership state machine.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use corelog_metadata::TOPIC_NAME_BYTES_MAX;
@@ -292,7 +293,7 @@ impl Group {
             // An OffsetFetch from a non-member returns no offsets, not an error.
             Command::FetchOffsets {
                 by, topics: asked, ..
-            } if by.epoch.is_none() => Ok(Response::Offsets(
+            } if by.epoch.is_none() || by.member_id.is_none() => Ok(Response::Offsets(
                 Offsets::default().fetch(asked, false, topics),
             )),
             Command::Heartbeat(Heartbeat { member_id, .. })
@@ -349,7 +350,8 @@ impl Group {
                 return Err(unknown_member(group_id, &heartbeat.member_id));
             }
             Members::Classic(classic) if classic.state() != classic::GroupState::Empty => {
-                let migrated = ConsumerGroup::migrated(classic, config, now, topics);
+                let migrated =
+                    ConsumerGroup::migrated(classic, &scope.config.classic, config, now, topics);
                 migrated.ok_or_else(|| CoordinatorError::IsClassic(group_id.clone()))?
             }
             _ => (ConsumerGroup::new(group_id.clone(), config), Vec::new()),
@@ -371,8 +373,9 @@ impl Group {
         topics: Vec<(String, Vec<PartitionIndex>)>,
         records: &mut Vec<GroupRecord>,
     ) -> Vec<Result<(), CoordinatorError>> {
+        let subscribed = self.subscribed_topics();
         let deleted = topics.into_iter().map(|(topic, partitions)| {
-            if self.reads(&topic) {
+            if subscribed.as_ref().is_none_or(|it| it.contains(&topic)) {
                 return Err(CoordinatorError::Subscribed { topic });
             }
             for partition in partitions {
@@ -383,18 +386,14 @@ impl Group {
         deleted.collect()
     }
 
-    /// Whether a member subscribes to the topic. Assumed true if classic members' subscriptions are
-    /// unknown.
-    pub(super) fn reads(&self, topic: &str) -> bool {
+    /// The topics that members subscribe to. `None` if classic members' subscriptions are unknown.
+    fn subscribed_topics(&self) -> Option<BTreeSet<String>> {
         match &self.members {
-            Members::None => false,
-            Members::Consumer(group) => group.is_subscribed_to(topic),
-            Members::Classic(group) => match group.subscribed_topics(subscription) {
-                Some(topics) => topics.contains(topic),
-                None => !matches!(
-                    group.state(),
-                    classic::GroupState::Empty | classic::GroupState::Dead
-                ),
+            Members::None => Some(BTreeSet::new()),
+            Members::Consumer(group) => Some(group.subscribed_topics()),
+            Members::Classic(group) => match group.state() {
+                classic::GroupState::Empty | classic::GroupState::Dead => Some(BTreeSet::new()),
+                _ => group.subscribed_topics(subscription),
             },
         }
     }

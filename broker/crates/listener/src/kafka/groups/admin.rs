@@ -1,5 +1,7 @@
 //! ListGroups, DescribeGroups and DeleteGroups.
 
+use std::collections::HashSet;
+
 use corelog_coordinator::group::classic::{GroupDescription, GroupState};
 use corelog_coordinator::group::coordinator::{self, Command, Description, GroupKind};
 use corelog_protocol::ErrorCode;
@@ -90,8 +92,14 @@ pub(in crate::kafka) async fn describe(context: &RequestContext) -> Result<Respo
         response.authorized_operations = operations::of_group(access, group, is_asked);
         response
     });
+    let mut groups: Vec<_> = groups.collect();
+    duplicates::limit_bytes(&mut groups, |group| {
+        let members = group.members.iter();
+        let bytes = members.map(|it| it.member_metadata.len() + it.member_assignment.len());
+        (group.group_id, bytes.sum())
+    });
     Ok(context.reply(&DescribeGroupsResponse {
-        groups: groups.collect(),
+        groups,
         ..Default::default()
     }))
 }
@@ -159,7 +167,9 @@ fn described_group<'a>(
 }
 
 pub(in crate::kafka) async fn delete(context: &RequestContext) -> Result<Response, CloseReason> {
-    let request: DeleteGroupsRequest<'_> = context.decode()?;
+    let mut request: DeleteGroupsRequest<'_> = context.decode()?;
+    let mut seen = HashSet::new();
+    request.groups_names.retain(|group| seen.insert(*group));
     let access = context.access();
     let results: Vec<_> = stream::iter(&request.groups_names)
         .map(|group| groups::delete(access, group))

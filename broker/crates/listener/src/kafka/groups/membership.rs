@@ -12,12 +12,14 @@ use corelog_protocol::kafka::messages::{
     HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
+use corelog_runtime::{Task, remote, spawn};
 use corelog_types::{ApiError, GroupId, MemberId};
 
 use super::{call_coordinator, client_host, new_uuid, optional_member};
 use crate::close::CloseReason;
 use crate::groups::{check_text, group_id, member_id};
 use crate::kafka::context::{RequestContext, Response};
+use crate::receive_budget::ReceiveCharge;
 
 pub(in crate::kafka) async fn join(mut context: RequestContext) -> Result<Response, CloseReason> {
     /// The first version with MEMBER_ID_REQUIRED (KIP-394).
@@ -37,7 +39,10 @@ pub(in crate::kafka) async fn join(mut context: RequestContext) -> Result<Respon
     // The request may be parked for a whole rebalance timeout.
     context.release_copied_body();
     let result = match parsed {
-        Ok((group, join)) => {
+        Ok((group, mut join)) => {
+            let _charged = context
+                .take_charge()
+                .map(|it| charge_until_taken(it, &mut join));
             let _waits = context.read_in_flight();
             call_coordinator(&context, group, Command::Join(join, new_uuid())).await
         }
@@ -78,6 +83,32 @@ pub(in crate::kafka) async fn join(mut context: RequestContext) -> Result<Respon
         members: members.collect(),
         ..Default::default()
     }))
+}
+
+/// Holds `charge` until the coordinator drops the request's metadata, having rejected it or copied
+/// it into the group. Held for the whole rebalance, it would keep a large group's other members,
+/// and producers, from being read.
+fn charge_until_taken(charge: ReceiveCharge, join: &mut classic::JoinRequest) -> Task<()> {
+    struct Watched {
+        metadata: Bytes,
+        _alive: remote::ReplySender<()>,
+    }
+    impl AsRef<[u8]> for Watched {
+        fn as_ref(&self) -> &[u8] {
+            &self.metadata
+        }
+    }
+    let (alive, dropped) = remote::channel();
+    if let Some(protocol) = join.protocols.first_mut() {
+        protocol.metadata = Bytes::from_owner(Watched {
+            metadata: std::mem::take(&mut protocol.metadata),
+            _alive: alive,
+        });
+    }
+    spawn(async move {
+        let _ = dropped.await;
+        drop(charge);
+    })
 }
 
 fn parse_join(

@@ -168,6 +168,7 @@ fn a_member_without_time_to_rebalance_is_gone_soon() {
 fn small() -> Fixture {
     Fixture::with(ClassicConfig {
         max_metadata: ByteSize::bytes(1_000),
+        max_record: ByteSize::bytes(1_000),
         ..ClassicConfig::default()
     })
 }
@@ -197,6 +198,30 @@ fn subscriptions_share_a_budget() {
         ..with(800, 1)
     });
     assert_eq!(fixture.joined(again).generation, 2);
+}
+
+#[test]
+fn one_protocol_of_each_member_counts_for_the_record() {
+    let mut fixture = Fixture::with(ClassicConfig {
+        max_record: ByteSize::bytes(10_000),
+        ..ClassicConfig::default()
+    });
+    let subscription = "x".repeat(4_000);
+    let joins = ["a", "b", "c"].map(|client| {
+        fixture.send_join(JoinRequest {
+            protocols: vec![
+                protocol("range", &subscription),
+                protocol("sticky", &subscription),
+            ],
+            requires_known_member_id: false,
+            ..join(client)
+        })
+    });
+    assert_eq!(fixture.rejected(joins[2]), ErrorCode::GroupMaxSizeReached);
+    fixture.pass(seconds(6));
+    let [leader, follower] = [0, 1].map(|index| fixture.membership(joins[index]));
+    let sync = fixture.send_sync(&leader, &[(&follower.0, &subscription)]);
+    assert_eq!(fixture.rejected(sync), ErrorCode::UnknownServerError);
 }
 
 #[test]

@@ -16,8 +16,8 @@ fn a_pattern_means_the_topics_that_exist_and_those_that_will() {
     let mut fixture = Fixture::new(&[("log-1", 1), ("orders", 1), ("__consumer_offsets", 1)]);
     let reply = fixture.send(&subscribe_by("log-.*")).unwrap();
     assert_eq!(reply.assignment, Some(fixture.cluster.partitions("log-1")));
-    assert!(fixture.group.is_subscribed_to("log-1"));
-    assert!(!fixture.group.is_subscribed_to("orders"));
+    assert!(fixture.group.subscribed_topics().contains("log-1"));
+    assert!(!fixture.group.subscribed_topics().contains("orders"));
 
     fixture.cluster.create("log-2", 2);
     let both = &fixture.cluster.partitions("log-1") | &fixture.cluster.partitions("log-2");
