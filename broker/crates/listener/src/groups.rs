@@ -22,8 +22,8 @@ pub(super) const CONCURRENT_GROUPS: usize = 64;
 const COMMIT_BYTES_MAX: usize = 4 << 20;
 /// An upper bound on an offset record's size, excluding its strings.
 const OFFSET_BYTES: usize = 80;
-/// The most offsets per OffsetDelete, whose tombstones must also fit in one batch.
-const DELETED_AT_ONCE_MAX: usize = 4096;
+/// The maximum size of one OffsetDelete's tombstones, which also go in one batch.
+const DELETION_BYTES_MAX: usize = 8 << 20;
 
 pub(super) fn group_id(group: &str) -> Result<GroupId, ApiError> {
     match group {
@@ -123,6 +123,7 @@ pub(super) fn commit_of(
         offset,
         leader_epoch,
         metadata,
+        retention_ms: None,
     })
 }
 
@@ -149,9 +150,10 @@ pub(super) fn check_commit_bytes(group: &GroupId, commits: &[Commit]) -> Result<
 /// Rejects an OffsetDelete that would not fit in a batch. `topics` yields names and partition
 /// counts.
 pub(super) fn check_deletion<'a>(
+    group: &str,
     topics: impl Iterator<Item = (&'a str, usize)>,
 ) -> Result<(), ApiError> {
-    let mut offsets = 0;
+    let mut bytes = 0;
     for (name, partitions) in topics {
         if name.len() > TOPIC_NAME_BYTES_MAX {
             return Err(ApiError::new(
@@ -162,14 +164,14 @@ pub(super) fn check_deletion<'a>(
                 ),
             ));
         }
-        offsets += partitions;
+        bytes += partitions * (group.len() + name.len() + OFFSET_BYTES);
     }
-    if offsets > DELETED_AT_ONCE_MAX {
+    if bytes > DELETION_BYTES_MAX {
         return Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!(
-                "the request names {offsets} partitions, at most {DELETED_AT_ONCE_MAX} are allowed: \
-                 delete fewer at a time"
+                "the deletion takes {bytes} bytes in the log, at most {DELETION_BYTES_MAX} are allowed: \
+                 delete fewer offsets at a time"
             ),
         ));
     }

@@ -114,6 +114,7 @@ async fn commit(router: &Router, number: usize, offset: i64) -> Result<(), ApiEr
         leader_epoch: None,
         // Large, so that a test fills a segment quickly.
         metadata: "so far".repeat(600),
+        retention_ms: None,
     };
     let command = Command::CommitOffsets {
         by: MemberIdentity::default(),

@@ -51,7 +51,7 @@ pub enum Command {
         /// `None`: every offset of the group.
         topics: Option<Vec<(String, Vec<PartitionIndex>)>>,
     },
-    /// OffsetDelete. Each topic appears once.
+    /// OffsetDelete.
     DeleteOffsets {
         topics: Vec<(String, Vec<PartitionIndex>)>,
     },
@@ -88,6 +88,8 @@ pub struct Commit {
     pub leader_epoch: Option<LeaderEpoch>,
     /// Opaque client metadata.
     pub metadata: String,
+    /// Replaces `offsets.retention.minutes`. Only versions 2 to 4 of Kafka's OffsetCommit have it.
+    pub retention_ms: Option<i64>,
 }
 
 /// The response to a [`Command`].

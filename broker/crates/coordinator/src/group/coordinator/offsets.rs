@@ -21,8 +21,7 @@ pub struct OffsetAndMetadata {
     pub leader_epoch: Option<LeaderEpoch>,
     pub metadata: String,
     pub committed_at: Timestamp,
-    /// An explicit expiration time, which overrides the retention. Clients before Kafka 2.1 could
-    /// set it.
+    /// An explicit expiration time, which overrides the retention.
     pub expires_at: Option<Timestamp>,
 }
 
@@ -196,7 +195,9 @@ impl Offsets {
             leader_epoch: commit.leader_epoch,
             metadata: commit.metadata,
             commit_timestamp: Timestamp::new(unix_millis),
-            expire_timestamp: None,
+            expire_timestamp: commit
+                .retention_ms
+                .map(|ms| Timestamp::new(unix_millis.saturating_add(ms.max(0)))),
             // Older monitoring tools cannot parse a record with a topic id.
             topic_id: TopicId::ZERO,
         };

@@ -1,6 +1,6 @@
 //! CreateTopics.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use corelog_metadata::command::{CreatedTopic, NewTopic};
 use corelog_protocol::kafka::messages::create_topics::{
@@ -108,11 +108,13 @@ fn new_topic(nodes: NodeMap<'_>, asked: &CreatableTopic<'_>) -> Result<NewTopic,
             nodes.stored_value(config.name, value),
         ))
     };
+    // As in Kafka, the last value of a name counts.
+    let configs: BTreeMap<_, _> = asked.configs.iter().map(config).collect::<Result<_, _>>()?;
     Ok(NewTopic {
         name: asked.name.to_owned(),
         partitions,
         replication_factor,
-        configs: asked.configs.iter().map(config).collect::<Result<_, _>>()?,
+        configs: configs.into_iter().collect(),
         id: None,
         assignment,
     })

@@ -1,9 +1,8 @@
 //! OffsetCommit, and the parts shared with TxnOffsetCommit.
 //!
 //! Valid offsets are committed even if others fail. The response has only per-partition error
-//! codes.
-
-use std::borrow::Cow;
+//! codes. Of several offsets for one partition the last counts: librdkafka passes on whatever list
+//! the application has collected.
 
 use corelog_coordinator::group::coordinator::{Command, Commit};
 use corelog_metadata::TopicImage;
@@ -12,19 +11,21 @@ use corelog_protocol::kafka::messages::offset_commit::{
     OffsetCommitResponseTopic,
 };
 use corelog_protocol::kafka::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
+use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex};
 use corelog_security::Operation;
 use corelog_types::ApiError;
 
 use super::{call_coordinator, claim};
 use crate::close::CloseReason;
-use crate::groups::{check_commit_bytes, check_named_once, commit_of, group_id_or_none};
+use crate::groups::{check_commit_bytes, commit_of, group_id_or_none};
 use crate::kafka::context::{RequestContext, Response};
 
 /// Older versions get ILLEGAL_GENERATION for an unknown group.
 const FIRST_WITH_GROUP_NOT_FOUND: i16 = 9;
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 10;
+/// The `retention_time_ms` that leaves expiry to the broker.
+const DEFAULT_RETENTION: i64 = -1;
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: OffsetCommitRequest<'_> = context.decode()?;
@@ -37,7 +38,11 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
         &request.topics,
         context.version >= FIRST_WITH_IDS,
     );
-    let command = |commits| {
+    let command = |mut commits: Vec<Commit>| {
+        for commit in &mut commits {
+            commit.retention_ms =
+                Some(request.retention_time_ms).filter(|it| *it != DEFAULT_RETENTION);
+        }
         let by = claim(
             Some(request.member_id),
             request.group_instance_id,
@@ -106,10 +111,7 @@ impl ValidatedOffsets {
             errors.collect()
         });
         let own_errors = own_errors.collect();
-        (
-            Self(check_each_is_named_once(topics).map(|()| commits)),
-            own_errors,
-        )
+        (Self(Ok(commits)), own_errors)
     }
 
     /// Builds a command from the offsets and sends it to the group's coordinator.
@@ -127,19 +129,6 @@ impl ValidatedOffsets {
         }
         Ok(())
     }
-}
-
-fn check_each_is_named_once(topics: &[OffsetCommitRequestTopic<'_>]) -> Result<(), ApiError> {
-    check_named_once(topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter();
-        let valid = partitions.filter_map(|it| PartitionIndex::from_sentinel(it.partition_index));
-        // Depending on the version, a topic has a name or an id.
-        let name = match topic.topic_id {
-            TopicId::ZERO => Cow::Borrowed(topic.name),
-            id => Cow::Owned(id.to_string()),
-        };
-        (name, valid)
-    }))
 }
 
 fn check_commit(

@@ -20,9 +20,7 @@ use futures_util::{StreamExt, stream};
 use super::{NO_EPOCH, call_coordinator, claim};
 use crate::close::CloseReason;
 use crate::duplicates;
-use crate::groups::{
-    self, CONCURRENT_GROUPS, PartitionsByTopic, check_deletion, check_named_once, group_id_or_none,
-};
+use crate::groups::{self, CONCURRENT_GROUPS, PartitionsByTopic, check_deletion, group_id_or_none};
 use crate::kafka::context::{RequestContext, Response};
 
 /// From this version on OffsetFetch names topics by their ids.
@@ -361,20 +359,14 @@ fn parse_deletion(
     request: &OffsetDeleteRequest<'_>,
 ) -> Result<(GroupId, PartitionsByTopic), ApiError> {
     let sizes = request.topics.iter();
-    check_deletion(sizes.map(|topic| (topic.name, topic.partitions.len())))?;
-    let topics: Vec<(&str, Vec<PartitionIndex>)> = request
-        .topics
-        .iter()
-        .map(|topic| {
-            let partitions = topic.partitions.iter();
-            let valid =
-                partitions.filter_map(|it| PartitionIndex::from_sentinel(it.partition_index));
-            (topic.name, valid.collect())
-        })
-        .collect();
-    let named = topics.iter();
-    check_named_once(named.map(|(name, partitions)| (*name, partitions.iter().copied())))?;
-    let topics = topics.into_iter();
-    let topics = topics.map(|(name, partitions)| (name.to_owned(), partitions));
+    check_deletion(
+        request.group_id,
+        sizes.map(|topic| (topic.name, topic.partitions.len())),
+    )?;
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter();
+        let valid = partitions.filter_map(|it| PartitionIndex::from_sentinel(it.partition_index));
+        (topic.name.to_owned(), valid.collect())
+    });
     Ok((group_id_or_none(request.group_id)?, topics.collect()))
 }

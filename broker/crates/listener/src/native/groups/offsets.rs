@@ -377,7 +377,7 @@ pub(in crate::native) async fn delete_offsets(
 fn parse_deletion(request: &OffsetDeleteRequest) -> Result<(GroupId, PartitionsByTopic), ApiError> {
     let sizes = request.topics.iter();
     let sizes = sizes.map(|topic| (&*topic.name, topic.partitions.len()));
-    groups::check_deletion(sizes)?;
+    groups::check_deletion(&request.group, sizes)?;
     let named = request.topics.iter();
     let named = named.map(|topic| (&topic.name, topic.partitions.iter().copied()));
     check_named_once(named)?;

@@ -45,6 +45,7 @@ async fn send_over(
             offset,
             leader_epoch: None,
             metadata: String::new(),
+            retention_ms: None,
         }],
         producer: producer(id),
         txn_producer: TransactionalProducer {

@@ -107,6 +107,7 @@ async fn process(
         offset: found.next,
         leader_epoch: None,
         metadata: transaction.to_string(),
+        retention_ms: None,
     };
     producer
         .commit_offsets(&group(), member.identity(), vec![commit])

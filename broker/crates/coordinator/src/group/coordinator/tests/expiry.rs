@@ -37,6 +37,23 @@ fn an_unused_offset_expires_and_its_group_with_the_last_one() {
 }
 
 #[test]
+fn a_commits_own_retention_replaces_the_brokers() {
+    let mut fixture = fixture();
+    let commits = [(0, 600_000), (1, 7_200_000), (2, i64::MAX)].map(|(partition, ms)| Commit {
+        retention_ms: Some(ms),
+        ..commit("orders", partition, 5)
+    });
+    fixture
+        .commit("g", MemberIdentity::default(), &commits)
+        .unwrap();
+    for (minutes, left) in [(9, 3), (2, 2), (100, 2), (10, 1)] {
+        fixture.move_coordinator();
+        fixture.advance_clock(minutes * MINUTE);
+        assert_eq!(fixture.committed("g").len(), left);
+    }
+}
+
+#[test]
 fn what_a_member_reads_does_not_expire() {
     let mut fixture = fixture();
     let all = [commit("orders", 0, 5), commit("payments", 0, 6)];

@@ -58,6 +58,7 @@ pub(super) fn commit(topic: &str, index: i32, offset: i64) -> Commit {
         offset,
         leader_epoch: None,
         metadata: String::new(),
+        retention_ms: None,
     }
 }
 
