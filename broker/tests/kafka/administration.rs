@@ -31,7 +31,7 @@ pub(super) const BROKER: i8 = 4;
 pub(super) const LOGGERS: i8 = 8;
 const GROUP: i8 = 32;
 
-fn topic<'a>(name: &'a str, partitions: i32) -> CreatableTopic<'a> {
+pub(super) fn topic<'a>(name: &'a str, partitions: i32) -> CreatableTopic<'a> {
     CreatableTopic {
         name,
         num_partitions: partitions,
@@ -40,7 +40,7 @@ fn topic<'a>(name: &'a str, partitions: i32) -> CreatableTopic<'a> {
     }
 }
 
-fn create(client: &mut KafkaClient, topics: Vec<CreatableTopic<'_>>) -> Vec<ErrorCode> {
+pub(super) fn create(client: &mut KafkaClient, topics: Vec<CreatableTopic<'_>>) -> Vec<ErrorCode> {
     let request = CreateTopicsRequest {
         topics,
         ..Default::default()

@@ -26,21 +26,21 @@ use super::KafkaClient;
 use super::client::fetch_of;
 use crate::harness::{BrokerProcess, until};
 
-const GROUP: &str = "billing";
+pub(super) const GROUP: &str = "billing";
 /// Disables the initial rebalance delay.
 const SETTINGS: &str = "group.initial.rebalance.delay.ms = 0\n";
 
 /// A JoinGroup result.
 #[derive(Debug, PartialEq, Eq)]
-struct Joined {
-    error: ErrorCode,
+pub(super) struct Joined {
+    pub(super) error: ErrorCode,
     generation: i32,
     leader: String,
-    member: String,
-    members: Vec<String>,
+    pub(super) member: String,
+    pub(super) members: Vec<String>,
 }
 
-fn join_of<'a>(member_id: &'a str, instance: Option<&'a str>) -> JoinGroupRequest<'a> {
+pub(super) fn join_of<'a>(member_id: &'a str, instance: Option<&'a str>) -> JoinGroupRequest<'a> {
     JoinGroupRequest {
         group_id: GROUP,
         session_timeout_ms: 20_000,
@@ -56,7 +56,7 @@ fn join_of<'a>(member_id: &'a str, instance: Option<&'a str>) -> JoinGroupReques
     }
 }
 
-fn joined(body: &[u8]) -> Joined {
+pub(super) fn joined(body: &[u8]) -> Joined {
     let response = JoinGroupResponse::decode(body, 7).unwrap();
     Joined {
         error: ErrorCode::from_code(response.error_code).unwrap(),
@@ -71,7 +71,7 @@ fn joined(body: &[u8]) -> Joined {
     }
 }
 
-fn join(client: &mut KafkaClient, member: &str, instance: Option<&str>) -> Joined {
+pub(super) fn join(client: &mut KafkaClient, member: &str, instance: Option<&str>) -> Joined {
     joined(&client.ask(KafkaApi::JoinGroup, 7, &join_of(member, instance)))
 }
 
@@ -82,7 +82,10 @@ fn join_anew(client: &mut KafkaClient) -> Joined {
     join(client, &drawn.member, None)
 }
 
-fn sync_of<'a>(joined: &'a Joined, assignments: &[(&'a str, &'a [u8])]) -> SyncGroupRequest<'a> {
+pub(super) fn sync_of<'a>(
+    joined: &'a Joined,
+    assignments: &[(&'a str, &'a [u8])],
+) -> SyncGroupRequest<'a> {
     let assignments = assignments.iter();
     SyncGroupRequest {
         group_id: GROUP,
@@ -100,13 +103,13 @@ fn sync_of<'a>(joined: &'a Joined, assignments: &[(&'a str, &'a [u8])]) -> SyncG
     }
 }
 
-fn synced(body: &[u8]) -> (ErrorCode, Vec<u8>) {
+pub(super) fn synced(body: &[u8]) -> (ErrorCode, Vec<u8>) {
     let response = SyncGroupResponse::decode(body, 5).unwrap();
     let error = ErrorCode::from_code(response.error_code).unwrap();
     (error, response.assignment.to_vec())
 }
 
-fn heartbeat(client: &mut KafkaClient, joined: &Joined) -> ErrorCode {
+pub(super) fn heartbeat(client: &mut KafkaClient, joined: &Joined) -> ErrorCode {
     let request = HeartbeatRequest {
         group_id: GROUP,
         generation_id: joined.generation,
@@ -132,7 +135,7 @@ fn leave(client: &mut KafkaClient, member_id: &str) -> (i16, i16) {
     (response.error_code, response.members[0].error_code)
 }
 
-fn commit_of(member: Option<&Joined>, offset: i64) -> OffsetCommitRequest<'_> {
+pub(super) fn commit_of(member: Option<&Joined>, offset: i64) -> OffsetCommitRequest<'_> {
     OffsetCommitRequest {
         group_id: GROUP,
         generation_id_or_member_epoch: member.map_or(-1, |it| it.generation),
@@ -155,13 +158,13 @@ fn commit(client: &mut KafkaClient, member: Option<&Joined>, offset: i64) -> Err
     commit_error(client, asked)
 }
 
-fn commit_error(client: &mut KafkaClient, asked: i32) -> ErrorCode {
+pub(super) fn commit_error(client: &mut KafkaClient, asked: i32) -> ErrorCode {
     let body = client.response_to(asked, KafkaApi::OffsetCommit, 8);
     let response = OffsetCommitResponse::decode(&body, 8).unwrap();
     ErrorCode::from_code(response.topics[0].partitions[0].error_code).unwrap()
 }
 
-fn committed(client: &mut KafkaClient) -> (i64, Option<String>) {
+pub(super) fn committed(client: &mut KafkaClient) -> (i64, Option<String>) {
     let request = OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
             group_id: GROUP,
@@ -184,7 +187,7 @@ fn committed(client: &mut KafkaClient) -> (i64, Option<String>) {
     )
 }
 
-fn start(dir: &TempDir) -> BrokerProcess {
+pub(super) fn start(dir: &TempDir) -> BrokerProcess {
     BrokerProcess::start_with(dir.path(), 2, SETTINGS)
 }
 

@@ -8,6 +8,7 @@ mod cluster;
 mod connection_limits;
 mod consumer;
 mod groups;
+mod large_groups;
 mod large_produces;
 mod many_shards;
 pub(crate) mod migration;
@@ -17,6 +18,7 @@ mod produce_and_fetch;
 mod sessions;
 mod sharded_fetches;
 mod transactions;
+mod unusual_requests;
 
 pub(crate) use client::KafkaClient;
 use client::stamped;

@@ -8,7 +8,7 @@ OWN = {"ClusterId", "TopicId", "Host", "Port", "LogDir", "ErrorMessage", "BatchI
 
 # Fields that identify a list item.
 IDENTITY = ["ApiKey", "ResourceType", "ResourceName", "Name", "Topic", "TopicName", "GroupId", "PartitionIndex", "PartitionId",
-            "MemberId"]
+            "MemberId", "User"]
 
 # Lists whose order is significant.
 ORDERED = {"Synonyms", "RecordErrors"}
@@ -17,7 +17,7 @@ ORDERED = {"Synonyms", "RecordErrors"}
 # A missing version of any other API is a difference.
 NOT_SERVED = "38|39|40|41|7[6-9]|8[013-9]|9[0-4]"
 OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
-    "advertised.listeners", "listeners", "listener.security.protocol.map", "inter.broker.listener.name", "broker.rack",
+    "advertised.listeners", "listeners", "listener.security.protocol.map",
     "log.dir", "log.dirs", "background.threads", "num.io.threads", "num.network.threads",
     "num.recovery.threads.per.data.dir", "max.connections", "log.cleaner.io.max.bytes.per.second",
     "group.initial.rebalance.delay.ms", "group.coordinator.rebalance.protocols", "sasl.enabled.mechanisms",
@@ -44,9 +44,9 @@ REASONS = [
     ("^DescribeConfigs 10", r"Configs\[(share|streams|errors)", "there are no groups of these kinds"),
     # Settings.
     ("", r"Configs\[(durability|flush\.bytes)\]$", "settings of Corelog's own"),
-    ("", r"Configs\[min\.insync\.replicas\]", "Kafka 4.4 sets it for all brokers when it is formatted; the value is the same"),
-    ("^DescribeConfigs", r"Synonyms$", "Kafka leaves out those that it has in hours"),
-    ("^DescribeConfigs", r"ConfigType$", "whole numbers and texts of different sizes read alike"),
+    ("", r"Configs\[min\.insync\.replicas\](\.ConfigSource|\.Synonyms)?$", "Kafka 4.4 sets it for all brokers when it is formatted; the value is the same"),
+    ("^DescribeConfigs [12] ", r"\[(errors|flush|remote|retention|segment|\w+\.replication)\.[^\]]*\]\.Synonyms$", "Kafka leaves out a default that it has in hours, or that no broker setting supplies"),
+    ("^DescribeConfigs (9|10) ", r"ConfigType$", "whole numbers and texts of different sizes read alike"),
     ("^CreateTopics (25|34)|^Metadata 6|^DescribeLogDirs 1", r"gzip\.level-0|retention\.ms-1d", "taken here, refused by Kafka"),
     ("^DescribeLogDirs 1", r"segment\.index\.bytes-4", "Kafka makes the topic and cannot open it"),
     ("^CreateTopics 3 ", r"TopicId$", "a topic that was only checked has no id yet"),
@@ -58,7 +58,7 @@ REASONS = [
     ("^Produce 15", r"RecordErrors$", "the error holds for the whole batch, and says so"),
     ("^Produce 17", r"ErrorCode$", "Kafka does not know what to say about a codec that does not exist"),
     ("^Produce (20|sequences-./repeated)", r"LogAppendTimeMs$", "a producer keeps the time that it gave a batch which was stored before"),
-    (r"^Fetch \d", r"AbortedTransactions$", "none, either way"),
+    ("^Fetch [56] ", r"AbortedTransactions$", "of an unknown partition: none, either way"),
     # Transactions.
     ("^ApiVersions", r"ApiKeys\[24\]\.MaxVersion$", "AddPartitionsToTxn from version 4 on is for brokers among themselves"),
     ("^(InitProducerId zombie-./successor|DescribeTransactions zombie-./fenced)", r"ProducerEpoch$", "Kafka raises it once to fence, and again when the successor asks anew"),
@@ -71,9 +71,8 @@ REASONS = [
     ("^DescribeQuorum", r"ReplicaDirectoryId$", "the compared Kafka has a static quorum, whose voters have no directory id"),
     ("^ElectLeaders", r"ReplicaElectionResults\[[^\]]*\]$", "topics of which no partition needed an election"),
     # Groups.
-    ("^SyncGroup", r"ErrorCode$", "the type of the protocol is missing, which no client leaves out"),
+    ("^SyncGroup 1 v5", r"ErrorCode$", "the type of the protocol is missing, which no client leaves out"),
     ("^ConsumerGroup", r"Epoch$", "epochs mean nothing but their order"),
-    ("^ConsumerGroupDescribe", r"SubscribedTopicRegex$", "none, either way"),
     ("^ListGroups", r"Groups\[empty\]$", "a refused member leaves no group behind"),
     ("^DeleteGroups", r"\[offsets\]\.ErrorCode$", "a group goes with its last offset"),
 ]

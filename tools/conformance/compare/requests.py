@@ -28,6 +28,7 @@ def everything(ask):
     administration(ask)
     groups(ask)
     committed(ask)
+    unusual(ask)
     deletions(ask)
 
 
@@ -312,6 +313,33 @@ def committed(ask):
     look("offsets", name="missing")
     ask("OffsetDelete", {"GroupId": "offsets", "Topics": [{"Name": "orders", "Partitions": [{"PartitionIndex": 0}, {"PartitionIndex": 9}]}]})
     ask("OffsetDelete", {"GroupId": "missing", "Topics": []})
+
+
+def unusual(ask):
+    """Requests that look like mistakes, but that real clients and tools send."""
+    ask.step("InitProducerId", "names-an-id", {"TransactionalId": None, "ProducerId": 0, "ProducerEpoch": 0})
+    repeated = topic("repeated", retention__ms="1000")
+    repeated["Configs"].append({"Name": "retention.ms", "Value": "2000"})
+    ask.step("CreateTopics", "repeated", {"Topics": [repeated, topic("__consumer_offsets")], "timeoutMs": 10_000})
+    ask.step("DescribeConfigs", "many", {"Resources": [
+        {"ResourceType": 2, "ResourceName": name, "ConfigurationKeys": []} for name in [*map(str, range(2100)), "two-7"]]})
+    for name, key, operation, value in [("orders", "message.format.version", 1, None),
+                                        ("__consumer_offsets", "cleanup.policy", 0, "compact"),
+                                        ("__consumer_offsets", "max.message.bytes", 0, "20000000")]:
+        ask.step("IncrementalAlterConfigs", key, {"Resources": [{
+            "ResourceType": 2, "ResourceName": name, "Configs": [{"Name": key, "ConfigOperation": operation, "Value": value}]}]})
+    offsets = [{"PartitionIndex": index, "CommittedOffset": offset} for index, offset in [(0, 9), (1, 1), (0, 5)]]
+    ask.step("OffsetCommit", "repeated", {"GroupId": "repeated", "Topics": [{"Name": "orders", "Partitions": offsets}]}, 9)
+    ask.step("OffsetDelete", "repeated", {
+        "GroupId": "repeated", "Topics": [{"Name": "orders", "Partitions": [{"PartitionIndex": 1}]}] * 2})
+    ask.step("OffsetFetch", "repeated", {"Groups": [{"GroupId": "repeated", "Topics": None}]})
+    ask.step("DeleteGroups", "repeated", {"GroupsNames": ["repeated"] * 2})
+    ask.step("OffsetFetch", "epoch-0", {"Groups": [{"GroupId": "missing", "MemberId": "", "MemberEpoch": 0, "Topics": None}]})
+    ask.step("DescribeTransactions", "many", {"TransactionalIds": [str(it) for it in range(2100)]})
+    ask.step("DescribeUserScramCredentials", "many", {"Users": [{"Name": str(it)} for it in range(2100)]})
+    ask.step("ConsumerGroupHeartbeat", "re2", {
+        "GroupId": "re2", "MemberId": "member", "RebalanceTimeoutMs": 30_000, "TopicPartitions": [],
+        "SubscribedTopicRegex": r"\Qno.such\E[\w-.]{1,200}"})
 
 
 def deletions(ask):
