@@ -110,6 +110,7 @@ const AREAS: [(&str, &[&str]); 14] = [
             "allow.",
             "authorizer.",
             "audit.",
+            "import.",
         ],
     ),
     ("Metrics", &["metrics."]),

@@ -71,15 +71,12 @@ impl ConfigLayers {
             }
             unused.push(name);
         }
-        for name in config
-            .listener_overrides
-            .keys()
-            .filter(|it| !is_used(config, it))
-        {
-            // Neither users nor the broker's own key keep anybody out.
-            let key = without_prefix(name);
-            let is_guard = key != JAAS_CONFIG && !key.starts_with("ssl.key");
-            if is_guard && lacks_listener(config, name) && config.is_secured() {
+        let overrides = config.listener_overrides.iter();
+        for (name, value) in overrides.filter(|(name, _)| !is_used(config, name)) {
+            if config.is_secured()
+                && lacks_listener(config, name)
+                && may_restrict(config, name, value)
+            {
                 let what = format!(
                     "`{name}` is for a listener that does not exist: remove it, or correct its name, \
                      in a variable with `__` for `_` and `___` for `-`"
@@ -126,6 +123,19 @@ fn is_used(config: &BrokerConfig, name: &str) -> bool {
         }
         None if name.starts_with("sasl.") => config.uses_sasl(),
         None => config.is_secured() || config.enforces_acls_by_default(),
+    }
+}
+
+/// Whether a setting with a prefix may keep out a client that the shared settings let in.
+fn may_restrict(config: &BrokerConfig, name: &str, value: &str) -> bool {
+    match without_prefix(name) {
+        // The shared value does not apply to SASL_SSL.
+        "ssl.client.auth" => !value.eq_ignore_ascii_case("none"),
+        key if key.starts_with("ssl.key") => false,
+        key => BrokerConfig::key(key).is_some_and(|row| {
+            let mut own = config.clone();
+            row.set(&mut own, value).is_err() || own != *config
+        }),
     }
 }
 

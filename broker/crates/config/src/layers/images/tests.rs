@@ -143,6 +143,17 @@ fn a_guard_that_cannot_be_honoured_stops_a_secured_broker_and_is_never_listed_as
 }
 
 #[test]
+fn a_setting_for_no_listener_may_repeat_the_shared_value() {
+    let variable = format!("{SSL}|KAFKA_LISTENER_NAME_SASL_SSL_SASL_ENABLED_MECHANISMS=PLAIN");
+    assert!(load(&variable, &[]).is_err());
+    load(
+        &format!("{variable}|KAFKA_SASL_ENABLED_MECHANISMS=PLAIN"),
+        &[],
+    )
+    .unwrap();
+}
+
+#[test]
 fn a_jaas_setting_precedes_the_listeners_section_which_precedes_the_common_one() {
     let file =
         ["a.", "b.", ""].map(|it| format!("{it}KafkaServer {{ {PLAIN} user_{it}x=hunter2; }};"));
