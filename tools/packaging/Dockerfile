@@ -1,7 +1,8 @@
 # Made by build.sh, which puts the binaries beside it. How to run it: broker/docs/containers.md
 FROM debian:stable-slim
-# For health checks such as `nc -z localhost 9092`.
-RUN apt-get update && apt-get install --yes --no-install-recommends netcat-openbsd \
+# The authorities verify the server of OAUTHBEARER's keys. netcat is for health checks such as
+# `nc -z localhost 9092`.
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates netcat-openbsd \
     && rm -r /var/lib/apt/lists/*
 # Existing volumes belong to 999. Group 0 serves platforms that pick the user, such as OpenShift.
 RUN groupadd --system --gid 999 corelog \

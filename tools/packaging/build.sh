@@ -85,6 +85,7 @@ Section: net
 Priority: optional
 Installed-Size: $(du -sk --exclude=DEBIAN "$root" | cut -f 1)
 Depends: $(libraries)passwd
+Recommends: ca-certificates
 Description: log broker that speaks Kafka's protocol
  A durable, partitioned log in which each CPU core owns its partitions:
  io_uring, direct I/O, no page cache. Kafka's clients connect to it as they do

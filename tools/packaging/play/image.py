@@ -8,6 +8,8 @@ from pathlib import Path
 
 from checks import require, require_known, run
 
+AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
+
 
 class Image:
     def __init__(self, dockerfile: Path, binaries: Path, directory: Path) -> None:
@@ -43,7 +45,9 @@ class Image:
     def _apply(self, instruction: str, argument: str, context: list[Path]) -> None:
         match instruction:
             case "RUN" if argument.startswith("apt-get"):
-                pass
+                if "ca-certificates" in argument.split():
+                    (self.root / AUTHORITIES).parent.mkdir(parents=True)
+                    shutil.copy(Path("/", AUTHORITIES), self.root / AUTHORITIES)
             case "RUN":
                 run("chroot", str(self.root), "/bin/sh", "-c", argument)
             case "COPY":
