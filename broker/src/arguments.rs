@@ -93,7 +93,7 @@ impl Arguments {
             layers.file_of_any_format(&name, &bytes)?;
         }
         let is_read = |name: &&str| {
-            let is_kafkas = name.starts_with("KAFKA_") || *name == "CLUSTER_ID";
+            let is_kafkas = ConfigLayers::is_kafkas_variable(name);
             name.starts_with("CORELOG_") || (is_kafkas && self.kafka_environment)
         };
         let mut texts = Vec::new();
@@ -104,7 +104,7 @@ impl Arguments {
             };
             match value.into_string() {
                 Ok(value) => texts.push((name.to_owned(), value)),
-                Err(value) => bail!("{name}: {value:?} is not UTF-8"),
+                Err(_) => bail!("{name}: the value is not UTF-8"),
             }
         }
         layers.environment(texts.clone())?;

@@ -67,6 +67,7 @@ use std::time::Duration;
 
 use corelog_authentication::Verifier;
 use corelog_config::{BrokerConfig, ConfigError};
+use corelog_listener::AuditFile;
 use corelog_metadata::Incarnation;
 use corelog_protocol::ShardId;
 use corelog_runtime::{
@@ -180,6 +181,7 @@ impl Broker {
         should_cancel: impl Fn() -> bool,
         report: impl Fn(&Progress, Duration),
     ) -> Result<Option<Self>, StartError> {
+        config.read_jaas_file();
         config.validate()?;
         let Resources {
             mut cpus,
@@ -235,12 +237,13 @@ impl Broker {
             progress: progress.clone(),
         };
         let mut node = parts.assemble().map_err(listen_error(&config.listen))?;
-        node.authenticate_with(verifier);
-        if let Some(path) = &config.audit_file {
-            node.audit_to(path)?;
-        }
+        let verifier = Arc::new(verifier);
+        node.authenticate_with(&verifier);
+        let audit_file = config.audit_file.as_ref().map(|path| node.audit_to(path));
         let exposure = node.watch_exposure();
         let ask = MeshStatsSource {
+            verifier,
+            audit_file: audit_file.transpose()?,
             certificates,
             exposure: exposure.clone(),
             mesh: node.lifecycle.mesh(),
@@ -343,6 +346,8 @@ impl Drop for Broker {
 
 /// Queries the shards and the metadata thread over the mesh, for the HTTP thread.
 struct MeshStatsSource {
+    verifier: Arc<Verifier>,
+    audit_file: Option<Arc<AuditFile>>,
     certificates: Certificates,
     exposure: Exposure,
     mesh: MeshSender<ShardMessage>,
@@ -390,8 +395,14 @@ impl StatsSource for MeshStatsSource {
         })
     }
 
-    fn certificate_troubles(&self) -> Vec<String> {
-        self.certificates.troubles()
+    fn security_troubles(&self) -> Vec<String> {
+        let mut troubles = self.certificates.troubles();
+        troubles.extend(self.verifier.troubles());
+        if self.audit_file.as_ref().is_some_and(|it| it.is_failing()) {
+            troubles
+                .push("audit events are lost: audit.file cannot be written; see the log".into());
+        }
+        troubles
     }
 
     fn cluster(&self) -> Option<remote::ReplyReceiver<ClusterSnapshot>> {

@@ -17,6 +17,11 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Returns when the users exist, or after [`MAX_WAIT`] while a task keeps trying.
 pub(super) async fn create_initial_users(router: Router, verifier: Arc<Verifier>) {
     let Some(initial) = verifier.initial_users() else {
+        if verifier.needs_stored_users() && !router.image().security.has_users() {
+            tracing::warn!(
+                "the cluster has no users, which SCRAM needs, and PLAIN without JAAS: run `corelog --local DIR user create NAME`, or set users.initial.file"
+            );
+        }
         return;
     };
     let has_users = |image: &MetadataImage| image.security.has_users();

@@ -231,11 +231,10 @@ impl NodeParts {
 
 impl AssembledNode {
     /// Without this, the shards accept only SCRAM logins of stored users.
-    pub(super) fn authenticate_with(&mut self, verifier: Verifier) {
+    pub(super) fn authenticate_with(&mut self, verifier: &Arc<Verifier>) {
         self.metadata.start.initial_users = verifier.initial_users().cloned();
-        let verifier = Arc::new(verifier);
         for shard in &mut self.shards {
-            shard.verifier = Arc::clone(&verifier);
+            shard.verifier = Arc::clone(verifier);
         }
     }
 
@@ -248,7 +247,7 @@ impl AssembledNode {
     }
 
     /// Sends the shards' audit events to a file instead of the log.
-    pub(super) fn audit_to(&mut self, path: &Path) -> Result<(), StartError> {
+    pub(super) fn audit_to(&mut self, path: &Path) -> Result<Arc<AuditFile>, StartError> {
         let file = AuditFile::open(path).map_err(|source| StartError::AuditFile {
             path: path.to_owned(),
             source,
@@ -257,7 +256,7 @@ impl AssembledNode {
         for shard in &mut self.shards {
             shard.audit_file = Some(Arc::clone(&file));
         }
-        Ok(())
+        Ok(file)
     }
 }
 

@@ -52,6 +52,11 @@ pub(super) fn evaluate(collected: &ShardSnapshots, cluster: Option<ClusterSnapsh
         }
     });
     reasons.extend(unusable);
+    if collected.has_lost_audit_events {
+        let reason = "audit events were lost recently: audit.file is slow or unwritable, or clients \
+                      flood the audit log";
+        reasons.push(reason.to_owned());
+    }
     reasons.extend(cluster.troubles);
     Health {
         status: match (has_failed, reasons.is_empty()) {
@@ -125,7 +130,7 @@ mod tests {
         };
         let shards = ShardSnapshots {
             shards: vec![full(0), full(1)],
-            silent: Vec::new(),
+            ..ShardSnapshots::default()
         };
         let health = evaluate(&shards, Some(ClusterSnapshot::default()));
         assert!(health.is_ok(), "reads go on");
@@ -136,10 +141,7 @@ mod tests {
 
     #[test]
     fn a_node_is_ready_by_its_own_replicas_whatever_the_others_lack() {
-        let shards = ShardSnapshots {
-            shards: Vec::new(),
-            silent: Vec::new(),
-        };
+        let shards = ShardSnapshots::default();
         let mut cluster = ClusterSnapshot {
             troubles: vec!["voter 3 does not answer".to_owned()],
             ..ClusterSnapshot::default()

@@ -5,6 +5,7 @@
 //! hung shard is reported as unresponsive and cannot hang the request. The server starts before the
 //! shards; during startup it only reports progress.
 
+mod audit_losses;
 mod health;
 mod listener;
 mod snapshots;

@@ -11,6 +11,8 @@ use corelog_telemetry::metrics::{
 };
 use futures_util::future::{join, join_all};
 
+use super::audit_losses::AuditLosses;
+
 /// After this long a shard counts as unresponsive. Even a busy shard responds within milliseconds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -30,7 +32,8 @@ pub(crate) trait StatsSource: Send + Sync + 'static {
         None
     }
 
-    fn certificate_troubles(&self) -> Vec<String> {
+    /// Of certificates, the keys of tokens and the audit file.
+    fn security_troubles(&self) -> Vec<String> {
         Vec::new()
     }
 }
@@ -44,6 +47,7 @@ pub(super) struct StatsCollector {
     ask: Box<dyn StatsSource>,
     /// By shard.
     last_stats: Mutex<Vec<CachedStats>>,
+    audit_losses: Mutex<AuditLosses>,
 }
 
 /// A shard's last reported values for the metrics that are summed across shards.
@@ -53,10 +57,12 @@ struct CachedStats {
     figures: Arc<ShardStats>,
 }
 
+#[derive(Default)]
 pub(super) struct ShardSnapshots {
     pub(super) shards: Vec<ShardSnapshot>,
     /// Shards that did not respond in time.
     pub(super) silent: Vec<ShardId>,
+    pub(super) has_lost_audit_events: bool,
 }
 
 impl StatsCollector {
@@ -73,6 +79,7 @@ impl StatsCollector {
             series_max,
             start,
             ask: Box::new(ask),
+            audit_losses: Mutex::default(),
             last_stats: Mutex::new(vec![CachedStats::default(); shards]),
         }
     }
@@ -83,16 +90,19 @@ impl StatsCollector {
     }
 
     pub(super) async fn collect(&self) -> ShardSnapshots {
-        let mut collected = ShardSnapshots {
-            shards: Vec::new(),
-            silent: Vec::new(),
-        };
+        let mut collected = ShardSnapshots::default();
         for response in self.query_all(|shard| self.ask.snapshot(shard)).await {
             match response {
                 Ok(snapshot) => collected.shards.push(snapshot),
                 Err(shard) => collected.silent.push(shard),
             }
         }
+        let mut losses = self
+            .audit_losses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        collected.has_lost_audit_events =
+            losses.are_recent(&collected.shards, self.begun.elapsed());
         collected
     }
 
@@ -103,7 +113,7 @@ impl StatsCollector {
         }
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask.cluster()?);
         let mut cluster = response.await.ok()?.ok()?;
-        cluster.troubles.extend(self.ask.certificate_troubles());
+        cluster.troubles.extend(self.ask.security_troubles());
         Some(cluster)
     }
 

@@ -5,7 +5,7 @@ use corelog_protocol::security::{Acl, AclMode, Operation, ResourceType};
 use serde_json::{Value, json};
 
 use super::fixture::{ANONYMOUS, Enforcing};
-use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Health, NewTopicBuilder, batch_of, until};
 
 #[test]
 fn logins_changes_and_missing_rights_are_audited() {
@@ -57,6 +57,20 @@ fn logins_changes_and_missing_rights_are_audited() {
     ] {
         assert!(!counts(fields.clone()).is_empty(), "{fields} in {lines:#?}");
     }
+}
+
+#[test]
+fn health_tells_of_an_audit_file_that_takes_no_more() {
+    let directory = tempfile::tempdir().unwrap();
+    let broker = BrokerProcess::start_with(directory.path(), 1, "audit.file = '/dev/full'");
+    broker
+        .connect()
+        .create_topic(NewTopicBuilder::new("orders", 1));
+    until(|| {
+        Health::read(broker.http())
+            .body
+            .contains("audit events are lost")
+    });
 }
 
 #[test]

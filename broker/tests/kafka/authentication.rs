@@ -1,5 +1,7 @@
 //! SASL in Kafka's protocol. `tools/conformance/security` runs real clients.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use corelog_protocol::kafka::messages::alter_user_scram_credentials::{
@@ -19,7 +21,7 @@ use tempfile::TempDir;
 
 use super::client::{KafkaClient, frame, metadata_of};
 use crate::authentication::{PASSWORD, assert_no_secret, plain, start};
-use crate::harness::{self, until};
+use crate::harness::{self, Health, until};
 
 const PLAIN: SaslHandshakeRequest<'_> = SaslHandshakeRequest { mechanism: "PLAIN" };
 
@@ -195,7 +197,8 @@ fn describe_configs_shows_no_secret_in_either_protocol() {
         "cluster.secret=hunter2-new",
         "cluster.secret.previous=hunter2-old",
         "ssl.key.password=hunter2",
-        "listener.name.plaintext.plain.sasl.jaas.config=hunter2",
+        "listener.name.plaintext.scram-sha-512.sasl.jaas.config=\
+         org.apache.kafka.common.security.scram.ScramLoginModule required password=hunter2;",
     ];
     let broker = start(dir.path(), "SASL_PLAINTEXT", &settings);
     let mut client = KafkaClient::connect(broker.kafka());
@@ -230,6 +233,66 @@ fn describe_configs_shows_no_secret_in_either_protocol() {
     output += &String::from_utf8_lossy(&body);
     output += &broker.stop_with_stderr().1;
     assert_no_secret(&output, &["hunter2", PASSWORD]);
+}
+
+#[test]
+fn plain_accepts_only_the_users_that_jaas_now_lists_for_the_listener() {
+    let dir = TempDir::new().unwrap();
+    let file = dir.path().join("jaas.conf");
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    for listed in ["bob", "carol"] {
+        let text = format!(
+            "plaintext.KafkaServer {{ {module} user_{listed}='{PASSWORD}'; }};\r\n\
+             KafkaServer {{ {module} user_dave='{PASSWORD}'; }};"
+        );
+        std::fs::write(&file, text).unwrap();
+        let settings = [
+            &format!("sasl.jaas.file={}", file.display()),
+            "connection.failed.authentication.delay.ms=0",
+            "listener.name.plaintext.plain.connections.max.reauth.ms=60000",
+        ];
+        let broker = start(dir.path(), "SASL_PLAINTEXT", &settings);
+        for user in ["alice", "bob", "carol", "dave"] {
+            let login = log_in(&mut KafkaClient::connect(broker.kafka()), user, PASSWORD);
+            assert_eq!(login == (0, 60_000), user == listed, "{user}");
+            assert_eq!(plain(&broker, user, PASSWORD).is_ok(), user == "dave");
+        }
+        assert!(plain(&broker, "dave", "wrong").is_err());
+        assert_no_secret(&broker.stop_with_stderr().1, &[PASSWORD]);
+    }
+}
+
+#[test]
+fn health_is_degraded_until_the_keys_of_tokens_arrive() {
+    let (dir, issuer) = (
+        TempDir::new().unwrap(),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let url = format!("http://{}/keys", issuer.local_addr().unwrap());
+    let settings = [
+        "sasl.enabled.mechanisms=OAUTHBEARER",
+        "sasl.oauthbearer.expected.issuer=a",
+        "sasl.oauthbearer.expected.audience=b",
+        &format!("sasl.oauthbearer.jwks.endpoint.url={url}"),
+        &format!("sasl.oauthbearer.allowed.urls={url}"),
+    ];
+    let broker = start(dir.path(), "SASL_PLAINTEXT", &settings);
+    until(|| {
+        Health::read(broker.http())
+            .body
+            .contains("no token is accepted")
+    });
+    issuer.set_nonblocking(true).unwrap();
+    until(|| {
+        if let Ok((mut stream, _)) = issuer.accept() {
+            let mut request = BufReader::new(&stream).lines().map_while(Result::ok);
+            if request.any(|line| line.is_empty()) {
+                let keys = r#"{"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB"}]}"#;
+                let _ = write!(stream, "HTTP/1.0 200 OK\r\n\r\n{keys}");
+            }
+        }
+        Health::read(broker.http()).body.contains("\"ok\"")
+    });
 }
 
 #[test]

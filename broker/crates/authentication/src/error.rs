@@ -25,6 +25,10 @@ pub enum LoginError {
         user: String,
         mechanism: ScramMechanism,
     },
+    #[error("this listener's JAAS configuration, which alone counts for PLAIN, has no such user")]
+    UnknownJaasUser,
+    #[error("wrong password for user {user:?}: compare it with this listener's JAAS configuration")]
+    WrongJaasPassword { user: String },
     #[error("the token {0}")]
     Token(&'static str),
     #[error("the client certificate's subject cannot be read: issue a new certificate")]
@@ -52,7 +56,9 @@ impl LoginError {
     /// The user that the client named, if it exists.
     pub fn user(&self) -> Option<&str> {
         match self {
-            Self::WrongPassword { user } | Self::NoCredential { user, .. } => Some(user),
+            Self::WrongPassword { user }
+            | Self::WrongJaasPassword { user }
+            | Self::NoCredential { user, .. } => Some(user),
             _ => None,
         }
     }
@@ -62,14 +68,14 @@ impl LoginError {
 #[derive(Debug, thiserror::Error)]
 #[error("{setting}: {problem}")]
 pub struct SettingError {
-    setting: &'static str,
+    setting: String,
     problem: String,
 }
 
 impl SettingError {
-    pub(crate) fn new(setting: &'static str, problem: impl ToString) -> Self {
+    pub(crate) fn new(setting: &str, problem: impl ToString) -> Self {
         Self {
-            setting,
+            setting: setting.to_owned(),
             problem: problem.to_string(),
         }
     }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use corelog_config::BrokerConfig;
 use corelog_protocol::sasl::{MIN_ITERATIONS, ScramCredential, ScramMechanism};
-use corelog_protocol::security::Acl;
+use corelog_protocol::security::{Acl, ResourceType};
 use corelog_security::{Credentials, Principal};
 use serde::Deserialize;
 
@@ -31,8 +32,30 @@ struct Entry {
 }
 
 impl InitialUsers {
+    /// `None` unless the file is set, or an image's variables name users.
+    pub(crate) fn of(config: &BrokerConfig) -> Result<Option<Self>, SettingError> {
+        let mut initial = match &config.users_initial_file {
+            Some(path) => Self::read(path)?,
+            None if config.initial_users.is_empty() => return Ok(None),
+            None => Self::default(),
+        };
+        for (name, password) in &config.initial_users {
+            if !initial.users.iter().any(|it| it.0 == *name) {
+                let added = initial.add(name, password.as_str());
+                added.map_err(|problem| SettingError::new("KAFKA_CLIENT_USERS", problem))?;
+            }
+        }
+        // An ACL for every topic or group would close them all to the other users.
+        if config.allow_everyone_if_no_acl_found {
+            initial
+                .acls
+                .retain(|it| it.resource_type == ResourceType::Cluster);
+        }
+        Ok(Some(initial))
+    }
+
     /// A missing file has no users, so that it can be deleted after the first start.
-    pub(crate) fn read(path: &Path) -> Result<Self, SettingError> {
+    fn read(path: &Path) -> Result<Self, SettingError> {
         let parsed = match read_file(path, MAX_FILE_BYTES) {
             Ok(bytes) => Self::parse(&bytes),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
@@ -55,27 +78,32 @@ impl InitialUsers {
         })?;
         let mut initial = Self::default();
         for (name, entry) in entries {
-            if is_reserved(&name) {
-                return Err(format!("the name {name:?} is reserved: choose another"));
-            }
-            if entry.password.is_empty() {
-                return Err(format!("the password of user {name:?} is empty"));
-            }
+            initial.add(&name, &entry.password)?;
             if entry.administrator {
                 initial
                     .acls
                     .extend(Acl::administrator(Principal::user(&name).as_str()));
             }
-            let credentials = ScramMechanism::ALL.iter().map(|&mechanism| {
-                let (password, salt) = (entry.password.as_bytes(), random_bytes());
-                (
-                    mechanism,
-                    ScramCredential::from_password(mechanism, password, &salt, MIN_ITERATIONS),
-                )
-            });
-            initial.users.push((name, credentials.collect()));
         }
         Ok(initial)
+    }
+
+    fn add(&mut self, name: &str, password: &str) -> Result<(), String> {
+        if is_reserved(name) {
+            return Err(format!("the name {name:?} is reserved: choose another"));
+        }
+        if password.is_empty() {
+            return Err(format!("the password of user {name:?} is empty"));
+        }
+        let credentials = ScramMechanism::ALL.iter().map(|&mechanism| {
+            let (password, salt) = (password.as_bytes(), random_bytes());
+            (
+                mechanism,
+                ScramCredential::from_password(mechanism, password, &salt, MIN_ITERATIONS),
+            )
+        });
+        self.users.push((name.to_owned(), credentials.collect()));
+        Ok(())
     }
 }
 
@@ -91,6 +119,22 @@ mod tests {
         let initial = InitialUsers::parse(text).unwrap();
         assert_eq!(initial.users.len(), 2);
         assert_eq!(initial.acls, Acl::administrator("User:a"));
+    }
+
+    #[test]
+    fn an_administrator_closes_no_topic_that_is_open_without_acls() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "[a]\npassword = 'x'\nadministrator = true").unwrap();
+        let config = BrokerConfig {
+            users_initial_file: Some(file.path().into()),
+            allow_everyone_if_no_acl_found: true,
+            ..BrokerConfig::default()
+        };
+        let acls = InitialUsers::of(&config).unwrap().unwrap().acls;
+        assert_eq!(
+            Vec::from_iter(acls.iter().map(|it| it.resource_type)),
+            [ResourceType::Cluster]
+        );
     }
 
     #[test]

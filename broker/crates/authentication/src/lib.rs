@@ -6,6 +6,8 @@
 
 mod error;
 mod initial_users;
+mod jaas_users;
+mod listener_checks;
 mod mapping_rules;
 mod passwords;
 mod subject;

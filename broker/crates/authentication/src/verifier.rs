@@ -11,19 +11,24 @@ use corelog_protocol::sasl::{
 };
 use corelog_security::{Principal, SecurityImage};
 
-use crate::mapping_rules::MappingRules;
+use crate::listener_checks::{ListenerChecks, PlainUsers};
 use crate::passwords::PasswordChecker;
 use crate::subject::subject_of;
-use crate::tokens::TokenValidator;
+use crate::tokens::KeyCaches;
 use crate::{InitialUsers, LoginError, SALT_BYTES, SettingError, hex, random_bytes};
 
 /// A broker's means of checking credentials. The default has no threads and accepts only stored
 /// users by SCRAM, which suits simulations.
+///
+/// A `listener` is the one whose prefix applies to the client's port, if any.
 #[derive(Default)]
 pub struct Verifier {
-    mapping_rules: MappingRules,
+    listeners: Vec<ListenerChecks>,
+    /// For a port that `listeners` lacks.
+    unlisted: ListenerChecks,
+    needs_stored_users: bool,
     passwords: Option<PasswordChecker>,
-    tokens: Option<TokenValidator>,
+    token_keys: KeyCaches,
     initial_users: Option<InitialUsers>,
     local_password: Option<String>,
     /// Derived on first use, since most runs never need it.
@@ -68,7 +73,7 @@ pub enum Account {
     Stored { id: u64 },
     /// The super user whose password is in the data directory.
     Local,
-    /// By the issuer of a token.
+    /// By the issuer of a token, or in a JAAS configuration.
     External,
 }
 
@@ -89,29 +94,25 @@ impl Exchange {
 impl Verifier {
     /// Reads the files that `config` names, and starts the threads that its mechanisms need.
     pub fn start(config: &BrokerConfig) -> Result<Self, SettingError> {
-        let uses = |mechanism: Mechanism| config.uses_mechanism(mechanism.name());
-        let passwords = uses(Mechanism::Plain)
-            .then(PasswordChecker::start)
-            .transpose();
+        let mut token_keys = KeyCaches::default();
+        let listeners = ListenerChecks::start_all(config, &mut token_keys)?;
+        let checks_stored = listeners
+            .iter()
+            .any(|it| matches!(it.plain, Some(PlainUsers::Stored)));
+        let passwords = checks_stored.then(PasswordChecker::start).transpose();
+        let is_used = |&it: &ScramMechanism| config.uses_mechanism(Mechanism::from(it).name());
         Ok(Self {
-            mapping_rules: match config.is_secured() {
-                true => MappingRules::parse(&config.ssl_principal_mapping_rules)?,
-                false => MappingRules::default(),
-            },
+            listeners,
+            unlisted: ListenerChecks::default(),
+            needs_stored_users: checks_stored || ScramMechanism::ALL.iter().any(is_used),
             passwords: passwords.map_err(|error| {
                 SettingError::new(
                     "sasl.enabled.mechanisms",
                     format!("cannot start the thread for PLAIN: {error}"),
                 )
             })?,
-            tokens: uses(Mechanism::OAuthBearer)
-                .then(|| TokenValidator::start(config))
-                .transpose()?,
-            initial_users: config
-                .users_initial_file
-                .as_deref()
-                .map(InitialUsers::read)
-                .transpose()?,
+            token_keys,
+            initial_users: InitialUsers::of(config)?,
             local_password: Some(hex(&random_bytes())),
             local_credential: OnceLock::new(),
         })
@@ -122,28 +123,48 @@ impl Verifier {
         self.local_password.as_deref()
     }
 
-    /// `None` unless `users.initial.file` is set.
+    /// `None` unless the configuration names some.
     pub fn initial_users(&self) -> Option<&InitialUsers> {
         self.initial_users.as_ref()
     }
 
+    /// Whether a port has a mechanism that only stored users can use.
+    pub fn needs_stored_users(&self) -> bool {
+        self.needs_stored_users
+    }
+
+    /// What keeps valid credentials from being accepted, for `/health`.
+    pub fn troubles(&self) -> Vec<String> {
+        self.token_keys.troubles().map(str::to_owned).collect()
+    }
+
+    fn checks_of(&self, listener: Option<&str>) -> &ListenerChecks {
+        let own = self.listeners.iter().find(|it| it.is_for(listener));
+        own.unwrap_or(&self.unlisted)
+    }
+
     /// The principal of a certificate that TLS has verified.
-    pub fn principal_of(&self, certificate: &[u8]) -> Result<Principal, LoginError> {
+    pub fn principal_of(
+        &self,
+        listener: Option<&str>,
+        certificate: &[u8],
+    ) -> Result<Principal, LoginError> {
         let subject = subject_of(certificate).ok_or(LoginError::UnreadableSubject)?;
-        let name = self.mapping_rules.apply(&subject);
+        let name = self.checks_of(listener).mapping_rules.apply(&subject);
         external_principal(name.ok_or(LoginError::NoMappingRule(subject))?)
     }
 
     /// Evaluates the client's next SASL message.
     pub async fn evaluate(
         &self,
+        listener: Option<&str>,
         exchange: Exchange,
         message: &[u8],
         image: &SecurityImage,
     ) -> Result<Step, LoginError> {
         match exchange.0 {
-            State::First(Mechanism::Plain) => self.verify_password(message, image).await,
-            State::First(Mechanism::OAuthBearer) => self.verify_token(message).await,
+            State::First(Mechanism::Plain) => self.verify_password(listener, message, image).await,
+            State::First(Mechanism::OAuthBearer) => self.verify_token(listener, message).await,
             State::First(mechanism) => {
                 let mechanism = mechanism.scram().ok_or(NOT_ENABLED)?;
                 let first = ClientFirst::parse(message)?;
@@ -174,10 +195,21 @@ impl Verifier {
 
     async fn verify_password(
         &self,
+        listener: Option<&str>,
         message: &[u8],
         image: &SecurityImage,
     ) -> Result<Step, LoginError> {
         let PlainMessage { user, password, .. } = PlainMessage::parse(message)?;
+        let users = self.checks_of(listener).plain.as_ref().ok_or(NOT_ENABLED)?;
+        if let PlainUsers::Jaas(users) = users {
+            users.verify(user, password)?;
+            let login = Login {
+                principal: Principal::user(user),
+                account: Account::External,
+                valid_for: None,
+            };
+            return Ok(Step::Done(Vec::new(), login));
+        }
         let mechanism = [ScramMechanism::Sha512, ScramMechanism::Sha256]
             .into_iter()
             .find(|&it| image.credential(user, it).is_some())
@@ -194,9 +226,17 @@ impl Verifier {
         }
     }
 
-    async fn verify_token(&self, message: &[u8]) -> Result<Step, LoginError> {
+    async fn verify_token(
+        &self,
+        listener: Option<&str>,
+        message: &[u8],
+    ) -> Result<Step, LoginError> {
         let message = BearerMessage::parse(message)?;
-        let validator = self.tokens.as_ref().ok_or(NOT_ENABLED)?;
+        let validator = self
+            .checks_of(listener)
+            .tokens
+            .as_ref()
+            .ok_or(NOT_ENABLED)?;
         let (subject, valid_for) = validator.validate(message.token).await?;
         if message.authorization_id.is_some_and(|id| id != subject) {
             return Err(SaslError::AuthorizationId.into());

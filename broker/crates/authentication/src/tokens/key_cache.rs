@@ -1,17 +1,15 @@
-//! The latest key set, and the thread that refreshes it: periodically, and when a token names an
-//! unknown key. A failed fetch keeps the previous keys.
+//! The latest key set, and the thread that refreshes it: periodically, and when no key verifies
+//! a token. A failed fetch keeps the previous keys.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_runtime::{now, remote};
-use jsonwebtoken::Header;
+use corelog_runtime::{Instant, now, remote};
 use tokio::sync::{mpsc, watch};
 
 use super::key_set::KeySet;
 use super::key_source::{KeySource, read_key_file};
-use crate::LoginError;
 
 /// The logins that may wait for a fetch. More are told to retry.
 const MAX_WAITING: usize = 1024;
@@ -19,10 +17,18 @@ const MAX_WAITING: usize = 1024;
 /// Asks for a fetch. The reply tells whether one was made and succeeded.
 type FetchRequest = remote::ReplySender<bool>;
 
-/// The thread ends when this is dropped.
-pub(super) struct KeyCache {
-    keys: watch::Receiver<Arc<KeySet>>,
+/// The thread ends when the last clone is dropped.
+#[derive(Clone)]
+pub(crate) struct KeyCache {
+    fetched: watch::Receiver<Fetched>,
     requests: mpsc::Sender<FetchRequest>,
+}
+
+#[derive(Default)]
+struct Fetched {
+    keys: Arc<KeySet>,
+    /// Whether the last fetch succeeded.
+    is_current: bool,
 }
 
 impl KeyCache {
@@ -33,10 +39,13 @@ impl KeyCache {
         refresh: Duration,
         min_interval: Duration,
     ) -> io::Result<Self> {
-        if let KeySource::File(path) = &source {
-            read_key_file(path)?;
-        }
-        let (publisher, keys) = watch::channel(Arc::default());
+        let (publisher, fetched) = watch::channel(match &source {
+            KeySource::File(path) => Fetched {
+                keys: Arc::new(read_key_file(path)?),
+                is_current: true,
+            },
+            KeySource::Server(..) => Fetched::default(),
+        });
         let (requests, receiver) = mpsc::channel(MAX_WAITING);
         let fetcher = Fetcher {
             source,
@@ -50,40 +59,48 @@ impl KeyCache {
         std::thread::Builder::new()
             .name("token-keys".to_owned())
             .spawn(move || runtime.block_on(fetcher.run(receiver)))?;
-        Ok(Self { keys, requests })
+        Ok(Self { fetched, requests })
     }
 
-    /// The current keys, after a request to refresh them if none fits `header`.
-    pub(super) async fn for_token(&self, header: &Header) -> Result<Arc<KeySet>, LoginError> {
-        let keys = self.current();
-        if keys.candidates(header).next().is_some() {
-            return Ok(keys);
-        }
+    pub(super) fn current(&self) -> Arc<KeySet> {
+        Arc::clone(&self.fetched.borrow().keys)
+    }
+
+    /// Asks for a fetch. Returns whether one was made and succeeded.
+    pub(super) async fn refresh(&self) -> bool {
         let (request, is_fresh) = remote::channel();
-        let is_fresh = self.requests.try_send(request).is_ok() && is_fresh.await.unwrap_or(false);
-        let keys = self.current();
-        // Only fresh keys justify a final rejection: the issuer may just have rotated its own.
-        if is_fresh || keys.candidates(header).next().is_some() {
-            return Ok(keys);
-        }
-        Err(LoginError::KeysUnavailable)
+        self.requests.try_send(request).is_ok() && is_fresh.await.unwrap_or(false)
     }
 
-    fn current(&self) -> Arc<KeySet> {
-        Arc::clone(&self.keys.borrow())
+    pub(super) fn trouble(&self) -> Option<&'static str> {
+        let fetched = self.fetched.borrow();
+        Some(match (fetched.keys.is_empty(), fetched.is_current) {
+            (false, true) => return None,
+            (true, true) => {
+                "no token is accepted: sasl.oauthbearer.jwks.endpoint.url lists no public signing key"
+            }
+            (true, false) => {
+                "no token is accepted: no keys have come from sasl.oauthbearer.jwks.endpoint.url; see the log"
+            }
+            (false, false) => {
+                "the keys of tokens may be outdated: sasl.oauthbearer.jwks.endpoint.url cannot be fetched; see the log"
+            }
+        })
     }
 }
 
 struct Fetcher {
     source: KeySource,
-    publisher: watch::Sender<Arc<KeySet>>,
+    publisher: watch::Sender<Fetched>,
     refresh: Duration,
     min_interval: Duration,
 }
 
 impl Fetcher {
     async fn run(self, mut requests: mpsc::Receiver<FetchRequest>) {
-        let mut has_succeeded = self.fetch().await;
+        let was_read = self.publisher.borrow().is_current;
+        let mut has_succeeded = was_read || self.fetch().await;
+        let mut requested_at: Option<Instant> = None;
         let mut fetched_at = now();
         loop {
             let interval = if has_succeeded {
@@ -97,10 +114,12 @@ impl Fetcher {
                 Ok(request) => request,
                 Err(_) => None,
             };
-            let is_due = request.is_none() || fetched_at.elapsed() >= self.min_interval;
+            let is_due = request.is_none()
+                || requested_at.is_none_or(|it| it.elapsed() >= self.min_interval);
             if is_due {
                 has_succeeded = self.fetch().await;
                 fetched_at = now();
+                requested_at = request.as_ref().map(|_| fetched_at).or(requested_at);
             }
             if let Some(request) = request {
                 let _ = request.send(is_due && has_succeeded);
@@ -111,11 +130,15 @@ impl Fetcher {
     async fn fetch(&self) -> bool {
         match self.source.fetch().await {
             Ok(keys) => {
-                self.publisher.send_replace(Arc::new(keys));
+                self.publisher.send_replace(Fetched {
+                    keys: Arc::new(keys),
+                    is_current: true,
+                });
                 true
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot fetch the keys that sign tokens, so only those fetched before are accepted: check sasl.oauthbearer.jwks.endpoint.url, and SSL_CERT_FILE for a private certificate authority");
+                self.publisher.send_modify(|it| it.is_current = false);
                 false
             }
         }

@@ -1,20 +1,23 @@
-//! Loads a key set from a file or over HTTPS.
+//! Loads a key set from a file or a web server.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_protocol::tls::Trust;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Bytes;
 use hyper::header::{ACCEPT, HOST, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::key_caches::Authorities;
 use super::key_set::KeySet;
 use crate::read_file;
 
@@ -23,47 +26,47 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) enum KeySource {
     File(PathBuf),
-    Https(Uri, TlsConnector),
+    /// Without TLS only if the configuration allows that URL.
+    Server(Uri, Option<TlsConnector>),
 }
 
 impl KeySource {
-    pub(super) fn parse(url: &str) -> io::Result<Self> {
+    pub(super) fn parse(url: &str, trusted: Authorities) -> io::Result<Self> {
         if let Some(path) = url.strip_prefix("file://").or(url.strip_prefix("file:")) {
             return Ok(Self::File(path.into()));
         }
-        let is_https = |uri: &Uri| {
-            uri.scheme_str() == Some("https")
+        let is_usable = |uri: &Uri| {
+            matches!(uri.scheme_str(), Some("http" | "https"))
                 && uri.authority().is_some_and(|it| !it.as_str().contains('@'))
         };
         let uri = url
             .parse()
             .ok()
-            .filter(is_https)
+            .filter(is_usable)
             .ok_or_else(|| io::Error::other("expected https://HOST/PATH or file:///PATH"))?;
-        let mut authorities = RootCertStore::empty();
-        authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        if authorities.is_empty() {
+        if uri.scheme_str() == Some("http") {
+            return Ok(Self::Server(uri, None));
+        }
+        let trusted = trusted.unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
+        if trusted.is_empty() {
             return Err(io::Error::other(
                 "this system has no certificate authorities: install ca-certificates, or set SSL_CERT_FILE",
             ));
         }
-        Self::https(uri, authorities)
-    }
-
-    pub(super) fn https(uri: Uri, authorities: RootCertStore) -> io::Result<Self> {
         let config = ClientConfig::builder_with_provider(corelog_protocol::tls::provider())
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
-            .with_root_certificates(authorities)
+            .dangerous()
+            .with_custom_certificate_verifier(Trust::new(&trusted).server_verifier(true))
             .with_no_client_auth();
-        Ok(Self::Https(uri, Arc::new(config).into()))
+        Ok(Self::Server(uri, Some(Arc::new(config).into())))
     }
 
     pub(super) async fn fetch(&self) -> io::Result<KeySet> {
         match self {
             Self::File(path) => read_key_file(path),
-            Self::Https(uri, tls) => {
-                parse(&tokio::time::timeout(FETCH_TIMEOUT, get(uri, tls)).await??)
+            Self::Server(uri, tls) => {
+                parse(&tokio::time::timeout(FETCH_TIMEOUT, download(uri, tls.as_ref())).await??)
             }
         }
     }
@@ -80,17 +83,24 @@ fn parse(json: &[u8]) -> io::Result<KeySet> {
         .ok_or_else(|| io::Error::other("expected a JSON Web Key Set, {\"keys\": [...]}"))
 }
 
-/// Follows no redirect: only the configuration decides where keys come from.
-async fn get(uri: &Uri, tls: &TlsConnector) -> io::Result<Bytes> {
+async fn download(uri: &Uri, tls: Option<&TlsConnector>) -> io::Result<Bytes> {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let port = uri.port_u16().unwrap_or(tls.map_or(80, |_| 443));
+    let socket = TcpStream::connect((host, port)).await?;
+    let Some(tls) = tls else {
+        return get(uri, socket).await;
+    };
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let socket = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
-    let stream = TokioIo::new(tls.connect(name, socket).await?);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(stream)
+    get(uri, tls.connect(name, socket).await?).await
+}
+
+/// Follows no redirect: only the configuration decides where keys come from.
+async fn get(uri: &Uri, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<Bytes> {
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(io::Error::other)?;
     let request = Request::get(uri.path_and_query().map_or("/", |it| it.as_str()))
-        .header(HOST, uri.authority().map_or(host, |it| it.as_str()))
+        .header(HOST, uri.authority().map_or("", |it| it.as_str()))
         .header(ACCEPT, "application/jwk-set+json, application/json")
         .header(USER_AGENT, "corelog")
         .body(String::new())

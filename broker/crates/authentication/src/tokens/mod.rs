@@ -3,6 +3,7 @@
 //! Keys come only from the configured source. Keys and URLs in a token's header are ignored.
 
 mod key_cache;
+mod key_caches;
 mod key_set;
 mod key_source;
 #[cfg(test)]
@@ -13,16 +14,15 @@ use std::time::Duration;
 use corelog_config::BrokerConfig;
 use corelog_security::canary::{Canary, is_planted};
 use jsonwebtoken::errors::{Error, ErrorKind};
-use jsonwebtoken::{AlgorithmFamily, Validation};
+use jsonwebtoken::{AlgorithmFamily, Header, Validation};
 use serde_json::Value;
 
 use self::key_cache::KeyCache;
-use self::key_source::KeySource;
-use crate::{LoginError, SettingError};
+pub(crate) use self::key_caches::KeyCaches;
+use self::key_set::KeySet;
+use crate::LoginError;
 
-/// Clients cannot cause fetches more often than this. Also the pause after a failed fetch.
-const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(10);
-
+const WRONG_SIGNATURE: LoginError = LoginError::Token("has a wrong signature");
 const NOT_SIGNED: LoginError =
     LoginError::Token("is not a JWT with an RS, PS, ES256, ES384 or EdDSA signature");
 const UNKNOWN_KEY: LoginError =
@@ -36,32 +36,27 @@ pub(crate) struct TokenValidator {
 }
 
 impl TokenValidator {
-    pub(crate) fn start(config: &BrokerConfig) -> Result<Self, SettingError> {
-        let url = config.sasl_oauthbearer_jwks_endpoint_url.as_deref();
-        let refresh = config.sasl_oauthbearer_jwks_endpoint_refresh;
-        let keys = KeySource::parse(url.unwrap_or_default())
-            .and_then(|source| KeyCache::start(source, refresh, MIN_FETCH_INTERVAL))
-            .map_err(|error| SettingError::new("sasl.oauthbearer.jwks.endpoint.url", error))?;
-        Ok(Self::new(config, keys))
-    }
-
-    fn new(config: &BrokerConfig, keys: KeyCache) -> Self {
-        let audiences = config
-            .sasl_oauthbearer_expected_audience
-            .as_deref()
-            .unwrap_or_default();
-        let audiences = audiences
-            .split(',')
-            .map(str::trim)
-            .filter(|it| !it.is_empty());
-        // Times are checked against the runtime's clock instead.
+    pub(crate) fn new(config: &BrokerConfig, keys: KeyCache) -> Self {
+        let issuer = config.sasl_oauthbearer_expected_issuer.as_deref();
+        let audiences = config.sasl_oauthbearer_expected_audience.as_deref();
+        // Times are checked against the runtime's clock instead. As in Kafka, an expected issuer or
+        // audience counts even where it may be left out.
         let mut validation = Validation {
             validate_exp: false,
+            validate_aud: audiences.is_some() || !config.sasl_oauthbearer_allow_unverified_audience,
             ..Validation::default()
         };
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
-        validation.set_issuer(config.sasl_oauthbearer_expected_issuer.as_slice());
-        validation.set_audience(&audiences.collect::<Vec<_>>());
+        let mut required = vec!["exp"];
+        if issuer.is_some() || !config.sasl_oauthbearer_allow_unverified_issuer {
+            required.push("iss");
+            validation.set_issuer(issuer.as_slice());
+        }
+        if validation.validate_aud {
+            required.push("aud");
+            let audiences = audiences.unwrap_or_default().split(',').map(str::trim);
+            validation.set_audience(&Vec::from_iter(audiences.filter(|it| !it.is_empty())));
+        }
+        validation.set_required_spec_claims(&required);
         Self {
             keys,
             validation,
@@ -112,13 +107,26 @@ impl TokenValidator {
                 "has critical header extensions, which are not supported",
             ));
         }
-        let keys = self.keys.for_token(&header).await?;
+        let decode = || self.decode(token, &header, &self.keys.current());
+        match decode() {
+            // The issuer may just have added a key, or replaced one under its id.
+            Err(error) if error == UNKNOWN_KEY || error == WRONG_SIGNATURE => {}
+            decided => return decided,
+        }
+        let is_fresh = self.keys.refresh().await;
+        match decode() {
+            Err(error) if error == UNKNOWN_KEY && !is_fresh => Err(LoginError::KeysUnavailable),
+            decided => decided,
+        }
+    }
+
+    fn decode(&self, token: &str, header: &Header, keys: &KeySet) -> Result<Value, LoginError> {
         let validation = Validation {
             algorithms: vec![header.alg],
             ..self.validation.clone()
         };
         let mut failure = UNKNOWN_KEY;
-        for key in keys.candidates(&header) {
+        for key in keys.candidates(header) {
             match jsonwebtoken::decode(token, key, &validation) {
                 Ok(decoded) => return Ok(decoded.claims),
                 Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => {
@@ -134,7 +142,7 @@ impl TokenValidator {
 /// The library's own messages may quote parts of the token.
 fn explain(error: Error) -> LoginError {
     LoginError::Token(match error.kind() {
-        ErrorKind::InvalidSignature => "has a wrong signature",
+        ErrorKind::InvalidSignature => return WRONG_SIGNATURE,
         ErrorKind::InvalidIssuer => "is not from sasl.oauthbearer.expected.issuer",
         ErrorKind::InvalidAudience => "is not for sasl.oauthbearer.expected.audience",
         ErrorKind::MissingRequiredClaim(_) | ErrorKind::InvalidClaimFormat(_) => {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use corelog_security::canary::plant;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
-use rustls::{RootCertStore, ServerConfig};
+use rustls::ServerConfig;
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use super::key_source::MAX_KEY_SET_BYTES;
+use super::key_source::{KeySource, MAX_KEY_SET_BYTES};
 use super::*;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -54,7 +54,7 @@ impl Issuer {
             sasl_oauthbearer_expected_audience: Some("a, b".to_owned()),
             ..BrokerConfig::default()
         };
-        let source = KeySource::parse(&format!("file://{}", file.path().display())).unwrap();
+        let source = KeySource::parse(&format!("file://{}", file.path().display()), None).unwrap();
         let keys = KeyCache::start(source, HOUR, min_interval).unwrap();
         (TokenValidator::new(&config, keys), file)
     }
@@ -145,6 +145,7 @@ async fn an_unknown_key_causes_a_fetch_unless_there_just_was_one() {
         let accepts =
             async |issuer: &Issuer| validator.validate(&issuer.token(json!({}))).await.is_ok();
         assert!(accepts(&old).await);
+        assert!(!accepts(&new).await);
         std::fs::write(&file, new.key_set()).unwrap();
         assert_eq!(accepts(&new).await, is_fetched);
         assert_eq!(accepts(&old).await, !is_fetched);
@@ -161,13 +162,48 @@ async fn a_failed_fetch_keeps_the_keys_and_is_retriable() {
     let (validator, file) = issuer.validator(Duration::ZERO);
     let token = issuer.token(json!({}));
     assert!(validator.validate(&token).await.is_ok());
+    assert_eq!(validator.keys.trouble(), None);
     std::fs::write(&file, "{\"keys\": [").unwrap();
     let unknown = Issuer::new("new").token(json!({}));
     assert_eq!(
         validator.validate(&unknown).await,
         Err(LoginError::KeysUnavailable)
     );
+    assert!(validator.keys.trouble().unwrap().contains("outdated"));
     assert!(validator.validate(&token).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_key_that_is_replaced_under_its_id_is_fetched() {
+    let (old, new) = (Issuer::new("1"), Issuer::new("1"));
+    let (validator, file) = old.validator(HOUR);
+    std::fs::write(&file, new.key_set()).unwrap();
+    assert!(validator.validate(&new.token(json!({}))).await.is_ok());
+    assert_eq!(
+        validator.validate(&old.token(json!({}))).await,
+        Err(WRONG_SIGNATURE)
+    );
+}
+
+#[tokio::test]
+async fn a_claim_that_may_be_unverified_is_still_checked_if_it_is_expected() {
+    let issuer = Issuer::new("1");
+    let (strict, _file) = issuer.validator(HOUR);
+    for (checked, unchecked) in [("iss", "aud"), ("aud", "iss")] {
+        let config = BrokerConfig {
+            sasl_oauthbearer_expected_issuer: (checked == "iss").then(|| "issuer".to_owned()),
+            sasl_oauthbearer_expected_audience: (checked == "aud").then(|| "b".to_owned()),
+            sasl_oauthbearer_allow_unverified_issuer: true,
+            sasl_oauthbearer_allow_unverified_audience: true,
+            ..BrokerConfig::default()
+        };
+        let validator = TokenValidator::new(&config, strict.keys.clone());
+        for value in [Value::Null, json!("other")] {
+            let [good, bad] = [unchecked, checked].map(|claim| issuer.token(json!({claim: value})));
+            assert!(validator.validate(&good).await.is_ok());
+            assert!(validator.validate(&bad).await.is_err());
+        }
+    }
 }
 
 /// Fetches from a server on loopback that responds once.
@@ -195,9 +231,9 @@ async fn fetch(status: u16, body: &str, is_trusted: bool) -> Result<(), String> 
         stream.write_all(response.as_bytes()).await?;
         stream.shutdown().await
     });
-    let mut authorities = RootCertStore::empty();
-    authorities.add_parsable_certificates(is_trusted.then(|| own.cert.der().clone()));
-    let source = KeySource::https(url.parse().unwrap(), authorities).unwrap();
+    let other = rcgen::generate_simple_self_signed([]).unwrap();
+    let trusted = if is_trusted { own } else { other };
+    let source = KeySource::parse(&url, Some(vec![trusted.cert.der().clone()])).unwrap();
     source
         .fetch()
         .await
@@ -219,5 +255,5 @@ async fn keys_come_only_from_a_trusted_https_server() {
         let error = fetched.unwrap_err();
         assert!(error.contains(problem), "{error}");
     }
-    assert!(KeySource::parse("http://issuer.invalid/keys").is_err());
+    assert!(KeySource::parse("ftp://issuer.invalid/keys", None).is_err());
 }

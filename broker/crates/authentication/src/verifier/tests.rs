@@ -30,12 +30,20 @@ async fn challenged(user: &str, image: &SecurityImage) -> (ScramChallenge, Excha
     let client = ScramClient::new(SHA_256, user, b"random");
     let (verifier, exchange) = (Verifier::default(), Exchange::new(SHA_256.into()));
     match verifier
-        .evaluate(exchange, &client.first_message(), image)
+        .evaluate(None, exchange, &client.first_message(), image)
         .await
     {
         Ok(Step::Challenge(challenge, next)) => (client.read_challenge(&challenge).unwrap(), next),
         _ => panic!("every user is challenged"),
     }
+}
+
+fn started(settings: &[&str]) -> Verifier {
+    let mut layers = corelog_config::ConfigLayers::new();
+    for (name, value) in settings.iter().filter_map(|it| it.split_once('=')) {
+        layers.flag(name, value).unwrap();
+    }
+    Verifier::start(&layers.build().unwrap()).unwrap()
 }
 
 fn account(step: Step) -> Account {
@@ -73,7 +81,9 @@ async fn a_challenge_does_not_outlive_its_password() {
         let (challenge, exchange) = challenged("alice", &before).await;
         let salted = SHA_256.salted_password(b"old", challenge.salt(), MIN_ITERATIONS);
         let (proof, _) = challenge.respond(&salted);
-        let step = Verifier::default().evaluate(exchange, &proof, after).await;
+        let step = Verifier::default()
+            .evaluate(None, exchange, &proof, after)
+            .await;
         assert_eq!(step.map(account), expected);
     }
 }
@@ -81,9 +91,11 @@ async fn a_challenge_does_not_outlive_its_password() {
 #[tokio::test]
 async fn plain_accepts_only_the_password_of_a_stored_user() {
     let verifier = Verifier {
-        passwords: Some(PasswordChecker::start().unwrap()),
         local_password: Some("secret".to_owned()),
-        ..Verifier::default()
+        ..started(&[
+            "security.protocols=SASL_PLAINTEXT",
+            "sasl.enabled.mechanisms=PLAIN",
+        ])
     };
     let image = with_alice("secret");
     for (user, password, expected) in [
@@ -92,9 +104,24 @@ async fn plain_accepts_only_the_password_of_a_stored_user() {
         (LOCAL_USER, "secret", Err(LoginError::UnknownUser)),
     ] {
         let message = plain_message(user, password);
-        let step = verifier.evaluate(Exchange::new(Mechanism::Plain), &message, &image);
+        let step = verifier.evaluate(None, Exchange::new(Mechanism::Plain), &message, &image);
         assert_eq!(step.await.map(account), expected);
     }
+}
+
+#[test]
+fn a_listener_has_its_own_mapping_rules() {
+    let verifier = started(&[
+        "listeners=A://:1,B://:2",
+        "listener.security.protocol.map=A:SSL,B:SSL",
+        "ssl.keystore.location=k",
+        "ssl.principal.mapping.rules=RULE:^.*$/shared/",
+        "listener.name.b.ssl.principal.mapping.rules=RULE:^.*$/own/",
+    ]);
+    let certificate = rcgen::generate_simple_self_signed([]).unwrap().cert;
+    let principals =
+        ["A", "B"].map(|it| verifier.principal_of(Some(it), certificate.der()).unwrap());
+    assert_eq!(principals, ["shared", "own"].map(Principal::user));
 }
 
 #[test]

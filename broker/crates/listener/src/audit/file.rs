@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
@@ -19,7 +19,13 @@ type Entry = (String, u64);
 #[derive(Debug)]
 pub struct AuditFile {
     writer: Option<(SyncSender<Entry>, JoinHandle<()>)>,
-    lost: Arc<AtomicU64>,
+    lost: Arc<Losses>,
+}
+
+#[derive(Default, Debug)]
+struct Losses {
+    events: AtomicU64,
+    is_failing: AtomicBool,
 }
 
 impl AuditFile {
@@ -27,7 +33,7 @@ impl AuditFile {
     pub fn open(path: &Path) -> io::Result<Self> {
         open(path)?;
         let (queue, entries) = sync_channel(QUEUED_LINES_MAX);
-        let lost = Arc::<AtomicU64>::default();
+        let lost = Arc::<Losses>::default();
         let (path, unwritten) = (path.to_owned(), Arc::clone(&lost));
         let thread = thread::Builder::new().name("audit".to_owned());
         let thread = thread.spawn(move || write_all(&path, &entries, &unwritten))?;
@@ -37,18 +43,23 @@ impl AuditFile {
         })
     }
 
+    /// Whether the last write failed.
+    pub fn is_failing(&self) -> bool {
+        self.lost.is_failing.load(Ordering::Relaxed)
+    }
+
     /// Never waits. A line that does not fit into the queue is lost.
     pub(super) fn append(&self, line: String, events: u64) {
         if let Some((queue, _)) = &self.writer
             && queue.try_send((line, events)).is_err()
         {
-            self.lost.fetch_add(events, Ordering::Relaxed);
+            self.lost.events.fetch_add(events, Ordering::Relaxed);
         }
     }
 
     /// The events lost since the last call.
     pub(super) fn take_lost(&self) -> u64 {
-        self.lost.swap(0, Ordering::Relaxed)
+        self.lost.events.swap(0, Ordering::Relaxed)
     }
 }
 
@@ -61,9 +72,9 @@ impl Drop for AuditFile {
     }
 }
 
-fn write_all(path: &Path, entries: &Receiver<Entry>, lost: &AtomicU64) {
-    let mut is_failing = false;
+fn write_all(path: &Path, entries: &Receiver<Entry>, lost: &Losses) {
     for first in entries {
+        let is_failing = lost.is_failing.load(Ordering::Relaxed);
         // A failed write may have left half a line.
         let mut text = String::from(if is_failing { "\n" } else { "" });
         let mut events = 0;
@@ -78,13 +89,13 @@ fn write_all(path: &Path, entries: &Receiver<Entry>, lost: &AtomicU64) {
         // Opened for every write, so that rotation needs no signal.
         let written = open(path).and_then(|mut file| file.write_all(text.as_bytes()));
         if let Err(error) = &written {
-            lost.fetch_add(events, Ordering::Relaxed);
+            lost.events.fetch_add(events, Ordering::Relaxed);
             if !is_failing {
                 let path = path.display();
                 tracing::error!(%error, "audit events are lost until audit.file {path} is writable");
             }
         }
-        is_failing = written.is_err();
+        lost.is_failing.store(written.is_err(), Ordering::Relaxed);
     }
 }
 

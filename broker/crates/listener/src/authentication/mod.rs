@@ -134,7 +134,12 @@ impl Authenticator {
     pub(crate) fn frame_limit(&self) -> Option<usize> {
         let is_admitted = self.is_logged_in()
             || (self.mechanism.get().is_none() && self.transport().check_without_sasl().is_ok());
-        (!is_admitted).then(|| self.config.sasl_server_max_receive_size.as_usize())
+        (!is_admitted).then(|| self.max_receive_size())
+    }
+
+    fn max_receive_size(&self) -> usize {
+        let listener = self.transport().listener();
+        self.config.sasl_max_receive_size_on(listener).as_usize()
     }
 
     /// Checks that a request or push may be served. The first request of a client that has not
@@ -180,7 +185,9 @@ impl Authenticator {
         let transport = self.transport();
         transport.check_without_sasl()?;
         let principal = match transport.certificate() {
-            Some(certificate) => self.verifier.principal_of(certificate)?,
+            Some(certificate) => self
+                .verifier
+                .principal_of(transport.listener(), certificate)?,
             None => Principal::anonymous(),
         };
         self.identify(principal, None)?;
@@ -248,20 +255,21 @@ impl Authenticator {
             "a SASL message came before a mechanism was chosen",
         ))?;
         // A re-authentication is not subject to the frame limit.
-        if message.len() > self.config.sasl_server_max_receive_size.as_usize() {
+        if message.len() > self.max_receive_size() {
             return Err(AuthenticationError::Login(
                 SaslError::Malformed("length").into(),
             ));
         }
         let users = Arc::clone(&self.router.image().security);
-        let (token, session_lifetime_ms) =
-            match self.verifier.evaluate(exchange, message, &users).await? {
-                Step::Challenge(token, exchange) => {
-                    self.exchange.replace(Some(exchange));
-                    (token, 0)
-                }
-                Step::Done(token, login) => (token, self.start_session(login)?),
-            };
+        let listener = self.transport().listener();
+        let step = self.verifier.evaluate(listener, exchange, message, &users);
+        let (token, session_lifetime_ms) = match step.await? {
+            Step::Challenge(token, exchange) => {
+                self.exchange.replace(Some(exchange));
+                (token, 0)
+            }
+            Step::Done(token, login) => (token, self.start_session(login)?),
+        };
         Ok(SaslReply {
             token,
             session_lifetime_ms,
@@ -271,7 +279,12 @@ impl Authenticator {
     /// Returns the session's lifetime as in [`SaslReply`].
     fn start_session(&self, login: Login) -> Result<u32, AuthenticationError> {
         self.identify(login.principal, Some(login.account))?;
-        let configured = Some(self.config.connections_max_reauth).filter(|it| !it.is_zero());
+        let max_reauth = |it| self.config.max_reauth_on(self.transport().listener(), it);
+        let configured = self
+            .mechanism
+            .get()
+            .map(max_reauth)
+            .filter(|it| !it.is_zero());
         let shortest = configured.into_iter().chain(login.valid_for).min();
         let lifetime = shortest.map(|it| it.clamp(Duration::from_millis(1), MAX_SESSION));
         self.expires_at.set(lifetime.map(|it| now() + it));

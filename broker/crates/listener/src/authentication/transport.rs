@@ -8,6 +8,8 @@ use super::AuthenticationError;
 
 pub(crate) struct Transport {
     port: PortSecurity,
+    /// The listener whose settings for logins apply.
+    listener: Option<Box<str>>,
     pub(super) is_tls: bool,
     /// The client is on this machine.
     pub(super) is_local: bool,
@@ -16,15 +18,20 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub(crate) fn new(socket: &Socket, port: PortSecurity) -> Self {
+    pub(crate) fn new(socket: &Socket, port: PortSecurity, listener: Option<&str>) -> Self {
         Self {
             port,
+            listener: listener.map(Box::from),
             is_tls: socket.is_tls(),
             is_local: socket.is_local(),
             certificate: socket
                 .peer_certificate()
                 .filter(|_| port.client_auth != ClientAuth::None),
         }
+    }
+
+    pub(super) fn listener(&self) -> Option<&str> {
+        self.listener.as_deref()
     }
 
     pub(super) fn certificate(&self) -> Option<&[u8]> {

@@ -92,12 +92,10 @@ impl ProtocolConnection for Connection {
             &self.server.options.names,
             &self.server.config,
         );
-        let port = self
-            .server
-            .config
-            .kafka_port_security(self.local_address.listener());
-        self.authenticator
-            .set_transport(Transport::new(&socket, port));
+        let (config, name) = (&self.server.config, self.local_address.listener());
+        let port = config.kafka_port_security(name);
+        let transport = Transport::new(&socket, port, config.kafka_login_listener(name));
+        self.authenticator.set_transport(transport);
         if let Origin::Established(state) = origin {
             self.resume(state);
         }

@@ -102,12 +102,10 @@ impl ProtocolConnection for Connection {
             &self.server.options.names,
             &self.server.config,
         );
-        let port = self
-            .server
-            .config
-            .native_port_security(self.local_address.listener());
-        self.authenticator
-            .set_transport(Transport::new(&socket, port));
+        let (config, name) = (&self.server.config, self.local_address.listener());
+        let port = config.native_port_security(name);
+        let transport = Transport::new(&socket, port, config.native_login_listener(name));
+        self.authenticator.set_transport(transport);
         let framing = NativeFraming::new(self.server.options.frame_limits);
         let mut frames = FrameBuffer::new(bytes_read, framing);
         frames.set_login_limit(self.authenticator.frame_limit());
