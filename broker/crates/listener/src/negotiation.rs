@@ -13,6 +13,8 @@ use corelog_runtime::tls::HandshakeError;
 use corelog_runtime::{Connection as Socket, Instant, Task, spawn, timeout};
 use corelog_shard::{ConnectionPermit, ListenerKind, MigratedConnection};
 
+use super::access::Access;
+use super::authentication::CERTIFICATE;
 use super::close::CloseReason;
 use super::options::ListenerOptions;
 use super::server::{Origin, ProtocolConnection, Server};
@@ -38,7 +40,7 @@ pub(super) enum NegotiationError {
          max.connections if so many clients connect at once"
     )]
     Evicted(usize),
-    #[error("the authority of the client's certificate has left ssl.truststore.location")]
+    #[error("the client's certificate or its authority has left ssl.truststore.location")]
     Distrusted,
     #[error("the connection belongs to no listener")]
     UnknownListener,
@@ -143,7 +145,17 @@ impl Negotiator {
             return Some(new);
         }
         let (router, peer) = (&server.router, new.socket.peer_addr());
-        let record = |close| server.record_close(peer, &close);
+        let record = |close| {
+            if let CloseReason::Negotiation(error) = &close
+                && let NegotiationError::Handshake(error) = &**error
+                && error.is_rejected_certificate()
+            {
+                let protocol = if is_native { "native" } else { "kafka" };
+                let access = Access::new(&server.authorizer, protocol, peer);
+                access.audit_failed_login(CERTIFICATE, None, error);
+            }
+            server.record_close(peer, &close);
+        };
         let detected = self.detect(&server.options, &mut new, is_native).await;
         detected.map_err(record).ok()?;
         if !new.socket.is_handshaking() {

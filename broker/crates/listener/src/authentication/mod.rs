@@ -27,7 +27,7 @@ use crate::close::CloseReason;
 use crate::server::{ProtocolConnection, Server};
 
 /// The method of a login by client certificate, in metrics and the audit log.
-const CERTIFICATE: &str = "SSL";
+pub(crate) const CERTIFICATE: &str = "SSL";
 const ANONYMOUS: &str = "ANONYMOUS";
 /// A longer session overflows the 32-bit millisecond timers of some clients.
 const MAX_SESSION: Duration = Duration::from_millis(i32::MAX as u64);

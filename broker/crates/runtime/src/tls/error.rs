@@ -16,6 +16,16 @@ pub enum HandshakeError {
     Tls(#[from] Error),
 }
 
+impl HandshakeError {
+    /// Whether this side has rejected the other's certificate, or the lack of one.
+    pub fn is_rejected_certificate(&self) -> bool {
+        matches!(
+            self,
+            Self::Tls(Error::InvalidCertificate(_) | Error::NoCertificatesPresented)
+        )
+    }
+}
+
 fn remedy(error: &Error) -> &'static str {
     match error {
         Error::NoCertificatesPresented => {
@@ -23,7 +33,11 @@ fn remedy(error: &Error) -> &'static str {
         }
         Error::InvalidCertificate(reason) => match reason {
             Invalid::UnknownIssuer | Invalid::BadSignature => {
-                "add the authority of the other side's certificate to `ssl.truststore.location`"
+                "add the authority of the other side's certificate to `ssl.truststore.location`: a CA, \
+                 and for X.509 version 1 the direct issuer. Or add that certificate itself"
+            }
+            Invalid::UnsupportedSignatureAlgorithmContext { .. } => {
+                "sign the other side's certificate with SHA-256 or stronger"
             }
             Invalid::Expired
             | Invalid::ExpiredContext { .. }
