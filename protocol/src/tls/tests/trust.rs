@@ -205,3 +205,19 @@ fn clients_are_told_the_issuers_unless_there_are_too_many() {
     assert_eq!(Trust::new(&pinned[..20]).issuer_hints().len(), 20);
     assert!(Trust::new(&pinned).issuer_hints().is_empty());
 }
+
+#[test]
+fn a_damaged_certificate_with_extensions_is_rejected() {
+    let root = issue("root", None, ca);
+    let own = issue("ann", Some(&root), |it| {
+        constrained(it);
+        it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        it.use_authority_key_identifier_extension = true;
+    });
+    let trust = trusting(&root);
+    for (seed, changed) in stores::mutations(own.der()) {
+        let changed = CertificateDer::from(changed);
+        let verified = trust.verify_client(&changed, &[], UnixTime::now());
+        assert_eq!(verified.is_ok(), changed == *own.der(), "seed {seed}");
+    }
+}
