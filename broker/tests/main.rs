@@ -27,6 +27,7 @@ mod idempotent_producers;
 mod import;
 mod interop;
 mod kafka;
+mod keystores;
 mod kill_loop;
 mod large_produces;
 mod many_connections;

@@ -20,7 +20,7 @@ use crate::harness::{
 use crate::kafka::migration::{create_and_produce, until_migrated};
 
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0];
-const METADATA: [u8; 18] = [0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+pub(crate) const METADATA: [u8; 18] = [0, 0, 0, 14, 0, 3, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
 const MUTUAL: &str = "security.protocols = 'SSL'\nssl.client.auth = 'required'";
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);

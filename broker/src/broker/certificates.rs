@@ -4,57 +4,34 @@
 //! The files are polled on a thread of their own, because they may be on a slow mount.
 
 mod files;
+mod reloader;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 use std::{io, slice, thread};
 
-use corelog_config::host::is_wildcard;
 use corelog_config::{BrokerConfig, ClientAuth, TlsSettings};
-use corelog_runtime::tls::{ClientCertificate, NodeTls, TlsContext};
-use corelog_runtime::unix_millis;
-use rustls::client::verify_server_name;
-use rustls::pki_types::ServerName;
-use rustls::server::ParsedCertificate;
+use corelog_runtime::tls::{ClientCertificate, NodeTls, ReloadRequest, ReloadSender, TlsContext};
+use corelog_runtime::{now, unix_millis};
 
 use super::StartError;
 use super::sockets::Sockets;
-use files::{KeyFiles, OwnCertificate};
+use reloader::{Reloader, State};
+use warnings::validity_warnings;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The node is degraded for this long before its certificate expires, or for the last quarter of a
-/// short-lived one's lifetime.
-const EXPIRY_WARNING_SECONDS: i64 = 7 * 24 * 3600;
+const MAX_QUEUED_RELOADS: usize = 16;
 
-/// The credentials in use. They are reloaded until this is dropped.
+/// The credentials in use. They are reloaded until this and its [`NodeTls`] are dropped.
 pub(super) struct Certificates {
     /// Ports with equal settings share one.
     states: Vec<Arc<State>>,
-    _stop: mpsc::Sender<()>,
-}
-
-struct State {
-    settings: TlsSettings,
-    context: TlsContext,
-    status: Mutex<Status>,
-}
-
-struct Status {
-    certificate: OwnCertificate,
-    /// Why the files' present contents are not in use.
-    rejection: Option<String>,
-}
-
-struct Reloader {
-    /// The advertised hosts, which the certificate should name.
-    hosts: BTreeSet<String>,
-    state: Arc<State>,
-    in_use: KeyFiles,
-    last_read: Result<KeyFiles, String>,
+    reloads: ReloadSender,
 }
 
 impl Certificates {
@@ -64,27 +41,22 @@ impl Certificates {
             reloaders.push(Reloader::new(settings, hosts).map_err(StartError::Tls)?);
         }
         let states = Vec::from_iter(reloaders.iter().map(|it| Arc::clone(&it.state)));
-        let (stop, stopped) = mpsc::channel();
-        let poll = move || {
-            while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                reloaders.iter_mut().for_each(Reloader::poll);
-            }
-        };
+        let (reloads, requests) = mpsc::sync_channel(MAX_QUEUED_RELOADS);
+        let config = config.clone();
+        let poll = move || keep_reloading(&config, &mut reloaders, &requests);
         if !states.is_empty() {
             thread::Builder::new()
                 .name("certificates".to_owned())
                 .spawn(poll)
                 .map_err(|error| StartError::Machine(format!("a thread did not start: {error}")))?;
         }
-        Ok(Self {
-            states,
-            _stop: stop,
-        })
+        Ok(Self { states, reloads })
     }
 
     /// Gives each socket its listener's credentials.
     pub(super) fn assign(&self, config: &BrokerConfig, sockets: &Sockets) -> io::Result<NodeTls> {
         let mut tls = NodeTls::default();
+        tls.reloads = Some(self.reloads.clone());
         let kafka = sockets.kafka.iter().map(Vec::as_slice);
         let bound = kafka.chain(sockets.native.iter().map(slice::from_ref));
         for (sockets, listener) in bound.zip(config.tls_listeners()) {
@@ -126,7 +98,7 @@ impl Certificates {
         let ends = self
             .states
             .iter()
-            .map(|it| *it.status().certificate.validity.end());
+            .map(|it| *it.status().loaded.own().validity.end());
         Some(ends.min()? - unix_seconds())
     }
 
@@ -135,7 +107,7 @@ impl Certificates {
         let mut troubles = BTreeSet::new();
         for state in &self.states {
             let status = state.status();
-            troubles.extend(validity_warning(&status.certificate, unix_seconds()));
+            troubles.extend(validity_warnings(&status.loaded, unix_seconds()));
             troubles.extend(status.rejection.clone());
         }
         Vec::from_iter(troubles)
@@ -147,9 +119,10 @@ fn distinct_settings(config: &BrokerConfig) -> Vec<(TlsSettings, BTreeSet<String
     let listeners = config.tls_listeners().into_iter().flatten();
     let listeners = listeners.map(|it| (it.settings, it.advertised_host.map(str::to_owned)));
     let peer_host = || config.peer_address(0).host().to_owned();
-    let peers = config
-        .peer_tls()
-        .map(|it| (it, config.lists_other_nodes().then(peer_host)));
+    let peers = config.peer_tls().map(|it| {
+        let is_checked = it.checks_host && config.lists_other_nodes();
+        (it, is_checked.then(peer_host))
+    });
     let mut distinct: Vec<(TlsSettings, BTreeSet<String>)> = Vec::new();
     for (settings, host) in listeners.chain(peers) {
         match distinct.iter_mut().find(|(it, _)| *it == settings) {
@@ -160,117 +133,32 @@ fn distinct_settings(config: &BrokerConfig) -> Vec<(TlsSettings, BTreeSet<String
     distinct
 }
 
-impl State {
-    fn status(&self) -> MutexGuard<'_, Status> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Reloader {
-    fn new(settings: TlsSettings, hosts: BTreeSet<String>) -> Result<Self, String> {
-        let files = KeyFiles::read(&settings)?;
-        let (credentials, certificate) = files.parse(&settings)?;
-        warn_about(&certificate, &hosts);
-        Ok(Self {
-            hosts,
-            state: Arc::new(State {
-                settings,
-                context: TlsContext::new(credentials),
-                status: Mutex::new(Status {
-                    certificate,
-                    rejection: None,
-                }),
-            }),
-            last_read: Ok(files.clone()),
-            in_use: files,
-        })
-    }
-
-    /// Acts only on contents that it has read twice: a file that is being written may end after any
-    /// certificate, and look complete.
-    fn poll(&mut self) {
-        let read = KeyFiles::read(&self.state.settings);
-        if read != self.last_read {
-            self.last_read = read;
-            return;
+fn keep_reloading(
+    config: &BrokerConfig,
+    reloaders: &mut [Reloader],
+    requests: &Receiver<ReloadRequest>,
+) {
+    let mut polled = now();
+    loop {
+        match requests.recv_timeout(POLL_INTERVAL.saturating_sub(polled.elapsed())) {
+            Ok(request) => {
+                let settings = config.tls_of_listener(&request.listener);
+                let named = reloaders
+                    .iter_mut()
+                    .find(|it| Some(&it.state.settings) == settings.as_ref());
+                if let Some(reloader) = named {
+                    // The client may have gone.
+                    let _ = request.reply.send(reloader.reload(request.validate_only));
+                }
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
         }
-        let rejection = read.and_then(|files| self.adopt(files)).err();
-        let rejection = rejection.map(|it| format!("the previous certificates stay in use: {it}"));
-        let mut status = self.state.status();
-        if let Some(new) = rejection.as_ref().filter(|_| rejection != status.rejection) {
-            tracing::error!("{new}");
+        if polled.elapsed() >= POLL_INTERVAL {
+            reloaders.iter_mut().for_each(Reloader::poll);
+            polled = now();
         }
-        status.rejection = rejection;
     }
-
-    fn adopt(&mut self, files: KeyFiles) -> Result<(), String> {
-        if files == self.in_use {
-            return Ok(());
-        }
-        let (credentials, certificate) = files.parse(&self.state.settings)?;
-        let mut status = self.state.status();
-        let is_new = certificate.der != status.certificate.der;
-        if is_new && !certificate.validity.contains(&unix_seconds()) {
-            return Err(format!(
-                "the new certificate of `{}` has expired or is not valid yet: check its dates and the clock",
-                certificate.setting
-            ));
-        }
-        if is_new && status.certificate.is_trusted && !certificate.is_trusted {
-            return Err(format!(
-                "unlike the old certificate of `{}`, the new one does not verify against the truststore: \
-                 append its intermediate certificates. To change the authority, update the truststore or restart",
-                certificate.setting
-            ));
-        }
-        self.state.context.renew(credentials);
-        tracing::info!(setting = %certificate.setting, "reloaded the certificates");
-        warn_about(&certificate, &self.hosts);
-        status.certificate = certificate;
-        self.in_use = files;
-        Ok(())
-    }
-}
-
-fn warn_about(certificate: &OwnCertificate, hosts: &BTreeSet<String>) {
-    if let Some(warning) = validity_warning(certificate, unix_seconds()) {
-        tracing::warn!("{warning}");
-    }
-    for host in missing_names(certificate, hosts) {
-        tracing::warn!(
-            setting = %certificate.setting,
-            "this node advertises {host}, which its certificate does not name, so whoever connects there \
-             will reject it: add it to the certificate's subjectAltName, or advertise another host"
-        );
-    }
-}
-
-fn validity_warning(certificate: &OwnCertificate, now: i64) -> Option<String> {
-    let (from, until) = certificate.validity.clone().into_inner();
-    let problem = match until - now {
-        _ if now < from => "is not valid yet".to_owned(),
-        ..0 => "has expired".to_owned(),
-        left if left < EXPIRY_WARNING_SECONDS.min((until - from) / 4) => {
-            format!("expires within {} h", left / 3600 + 1)
-        }
-        _ => return None,
-    };
-    Some(format!(
-        "this node's certificate {problem}: replace the file of `{}`, which needs no restart",
-        certificate.setting
-    ))
-}
-
-fn missing_names(certificate: &OwnCertificate, hosts: &BTreeSet<String>) -> BTreeSet<String> {
-    let parsed = ParsedCertificate::try_from(&certificate.der);
-    let is_named = |host: &str| match (&parsed, ServerName::try_from(host.trim_matches(['[', ']'])))
-    {
-        (Ok(parsed), Ok(name)) => verify_server_name(parsed, &name).is_ok(),
-        _ => false,
-    };
-    let mut hosts = hosts.clone();
-    hosts.retain(|host| !is_wildcard(host) && !is_named(host));
-    hosts
 }
 
 fn unix_seconds() -> i64 {

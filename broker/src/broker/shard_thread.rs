@@ -173,6 +173,7 @@ async fn run_unboxed(
     } = setup;
     let mut options = ListenerOptions::from(&*config);
     options.tls = tls.ports;
+    options.certificate_reloads = tls.reloads;
     options.names = listener_names;
     files.bound(&mut options);
     options.quota_buckets = quota_buckets;

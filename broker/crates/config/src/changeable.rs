@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::kafka::{Prefixed, synonyms, unsupported, without_effect};
 use super::layers::{key_names, nearest_key, topic_default};
-use super::security::JAAS_CONFIG;
+use super::security::{JAAS_CONFIG, STORE_REMEDY};
 use super::table::config_table;
 use super::{Allowed, BrokerConfig, ConfigDescription, Key, TopicConfig, ValueSource};
 
@@ -159,7 +159,9 @@ fn instead(name: &str, nearest: &Option<&'static str>) -> String {
         .filter(Prefixed::is_read)
         .map_or(name, |it| it.key);
     let is_static = key == JAAS_CONFIG || key_names().any(|it| it == key);
-    if let Some(nearest) = nearest {
+    if BrokerConfig::is_store_setting(name) {
+        STORE_REMEDY.to_owned()
+    } else if let Some(nearest) = nearest {
         format!("did you mean `{nearest}`?")
     } else if is_static || BrokerConfig::key_of_synonym(name).is_some() {
         "start them with another value".to_owned()

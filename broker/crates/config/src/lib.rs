@@ -75,7 +75,7 @@ pub use process_roles::ProcessRoles;
 pub use secret::Secret;
 pub use security::{
     ClientAuth, PortSecurity, SaslMechanisms, SecurityProtocol, SecurityProtocols, TlsFile,
-    TlsListener, TlsSettings,
+    TlsListener, TlsSettings, TlsSource,
 };
 #[doc(hidden)]
 pub use security::{JaasFile, LoginModules};

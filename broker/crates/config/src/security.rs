@@ -12,7 +12,8 @@ mod values;
 pub(crate) use jaas::JAAS_CONFIG;
 pub use jaas::{JaasFile, LoginModules};
 pub(crate) use login::mechanism_override_name;
-pub use tls::{TlsFile, TlsListener, TlsSettings};
+pub(crate) use tls::STORE_REMEDY;
+pub use tls::{TlsFile, TlsListener, TlsSettings, TlsSource};
 pub use values::{ClientAuth, SaslMechanisms, SecurityProtocol, SecurityProtocols};
 
 use super::value::ConfigValue;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_authentication::Verifier;
 use corelog_config::{BrokerConfig, ByteSize};
 use corelog_protocol::native::FrameLimits;
-use corelog_runtime::tls::TlsPorts;
+use corelog_runtime::tls::{ReloadSender, TlsPorts};
 
 use crate::{AuditFile, ListenerNames, QuotaBuckets};
 
@@ -43,6 +43,7 @@ pub struct ListenerOptions {
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: usize,
     pub tls: TlsPorts,
+    pub certificate_reloads: Option<ReloadSender>,
     /// From accept to the last byte of Hello.
     pub hello_timeout: Duration,
     /// The longest pause inside a frame.
@@ -99,6 +100,7 @@ impl From<&BrokerConfig> for ListenerOptions {
             max_fetch_bytes: in_memory(config.fetch_max_bytes),
             offset_metadata_max_bytes: config.offset_metadata_max_bytes as usize,
             tls: TlsPorts::default(),
+            certificate_reloads: None,
             hello_timeout: config.connection_hello_timeout,
             frame_timeout: config.connection_stall_timeout,
             // Lenient by default: a consumer may not read while it processes records.

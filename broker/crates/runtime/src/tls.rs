@@ -13,7 +13,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub use context::{ClientCertificate, Credentials, TlsContext};
+pub use context::{ClientCertificate, Credentials, TlsContext, Verifiers};
 pub use error::HandshakeError;
 pub(crate) use session::Session;
 pub(crate) use stream::TlsStream;
@@ -29,6 +29,19 @@ pub struct NodeTls {
     pub ports: TlsPorts,
     /// For calling other nodes.
     pub outgoing: Option<TlsContext>,
+    pub reloads: Option<ReloadSender>,
+}
+
+/// Reaches the thread that reads the key files. A shard must use only `try_send`.
+pub type ReloadSender = std::sync::mpsc::SyncSender<ReloadRequest>;
+
+/// Asks that a listener's key files be read now.
+#[derive(Debug)]
+pub struct ReloadRequest {
+    pub listener: String,
+    pub validate_only: bool,
+    /// Gets the reason if the files cannot be used.
+    pub reply: crate::remote::ReplySender<Result<(), String>>,
 }
 
 /// Whether a stream begins with a ClientHello (RFC 8446, sections 4 and 5.1); `None` until enough

@@ -2,21 +2,15 @@
 
 use std::fmt::Display;
 use std::fs::File;
-use std::io::Read;
-use std::ops::RangeInclusive;
+use std::io::{self, Read};
+use std::path::Path;
 use std::sync::Arc;
 
-use corelog_config::{TlsFile, TlsSettings};
-use corelog_protocol::tls;
-use corelog_runtime::tls::Credentials;
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::version::{TLS12, TLS13};
-use rustls::{RootCertStore, SupportedCipherSuite};
-use x509_cert::Certificate;
-use x509_cert::der::Decode;
+use corelog_config::{Secret, TlsFile, TlsSettings, TlsSource};
+use corelog_protocol::tls::{self, Certificate, KeyFileError, Passwords, Trust};
+use corelog_runtime::tls::{Credentials, Verifiers};
+use rustls::pki_types::UnixTime;
+use rustls::sign::CertifiedKey;
 
 /// Many times a system's whole bundle of authorities.
 const MAX_FILE_BYTES: u64 = 4 << 20;
@@ -31,19 +25,18 @@ pub(super) struct KeyFiles {
 
 #[derive(Clone, PartialEq)]
 struct KeyFile {
-    source: TlsFile,
+    origin: TlsFile,
     bytes: Vec<u8>,
 }
 
-/// This node's certificate, without its chain.
-pub(super) struct OwnCertificate {
-    /// The setting that names its file.
-    pub(super) setting: String,
-    pub(super) der: CertificateDer<'static>,
-    /// In Unix seconds.
-    pub(super) validity: RangeInclusive<i64>,
-    /// Whether its chain leads to an authority of the truststore, which may be for clients alone.
-    pub(super) is_trusted: bool,
+/// What the files hold, decrypted.
+pub(super) struct Loaded {
+    pub(super) keystore: TlsFile,
+    /// This node's certificate, then its issuers in the keystore and the truststores.
+    pub(super) path: Vec<Certificate>,
+    pub(super) truststores: Vec<(TlsFile, Vec<Certificate>)>,
+    key: CertifiedKey,
+    trust: Arc<Trust>,
 }
 
 impl KeyFiles {
@@ -57,116 +50,132 @@ impl KeyFiles {
         })
     }
 
-    pub(super) fn parse(
-        &self,
-        settings: &TlsSettings,
-    ) -> Result<(Credentials, OwnCertificate), String> {
-        let keystore = &self.keystore;
-        let chain = keystore.parse(tls::certificates)?;
-        let key = self
-            .key
-            .as_ref()
-            .unwrap_or(keystore)
-            .parse(tls::private_key)?;
-        let key = tls::certified_key(chain, key).map_err(|it| keystore.error(it))?;
-        let mut roots = RootCertStore::empty();
-        for truststore in &self.truststores {
-            roots.extend(truststore.parse(tls::authorities)?.roots);
+    pub(super) fn parse(&self, settings: &TlsSettings) -> Result<Arc<Loaded>, String> {
+        let key = self.certified_key(settings.key_password.as_ref().map(Secret::as_str))?;
+        let chain = self.keystore.named(Certificate::parse_all(&key.cert))?;
+        let (mut trusted, mut truststores) = (Vec::new(), Vec::new());
+        for file in &self.truststores {
+            let found = file.named(tls::truststore(&file.bytes, file.password()))?;
+            truststores.push((
+                file.origin.clone(),
+                file.named(Certificate::parse_all(&found))?,
+            ));
+            trusted.extend(found);
         }
-        let der = key.cert[0].clone();
-        let parsed = Certificate::from_der(&der)
-            .map_err(|it| keystore.error(tls::KeyFileError::InvalidCertificate(it.to_string())))?;
-        let validity = parsed.tbs_certificate().validity();
-        let [from, until] = [validity.not_before, validity.not_after]
-            .map(|it| it.to_unix_duration().as_secs().cast_signed());
+        let trust = Trust::new(&trusted);
+        let path = chain[0].path(&chain, trust.certificates());
+        Ok(Arc::new(Loaded {
+            keystore: self.keystore.origin.clone(),
+            path: path.into_iter().cloned().collect(),
+            truststores,
+            key,
+            trust,
+        }))
+    }
 
-        let is_trusted = verify_chain(&key.cert, &roots).is_ok();
-
-        let mut versions = vec![&TLS13, &TLS12];
-        versions.retain(|it| {
-            is_listed(
-                &settings.versions,
-                &format!("{:?}", it.version).replace('_', "."),
-            )
-        });
-        let mut provider = CryptoProvider::clone(&tls::provider());
-        let supported = Vec::from_iter(provider.cipher_suites.iter().map(iana_name)).join(", ");
-        provider
-            .cipher_suites
-            .retain(|it| is_listed(&settings.cipher_suites, &iana_name(it)));
-        // A client that offers a version without a suite would fail instead of using the other.
-        versions.retain(|version| {
-            let mut suites = provider.cipher_suites.iter();
-            suites.any(|it| {
-                it.version() == *version && it.usable_for_signature_algorithm(key.key.algorithm())
-            })
-        });
-        let credentials = Credentials::new(key, roots, &Arc::new(provider), &versions).map_err(|_| {
-            format!(
-                "`ssl.enabled.protocols` and `ssl.cipher.suites` leave no cipher suite for this key: choose \
-                 among TLSv1.2 and TLSv1.3, and among {supported}"
-            )
-        })?;
-        Ok((
-            credentials,
-            OwnCertificate {
-                setting: keystore.source.setting.clone(),
-                der,
-                validity: from..=until,
-                is_trusted,
-            },
-        ))
+    fn certified_key(&self, key_password: Option<&str>) -> Result<CertifiedKey, String> {
+        let store = &self.keystore;
+        let Some(key) = &self.key else {
+            let passwords = Passwords::new(store.password(), key_password);
+            return store.named(tls::keystore(&store.bytes, passwords));
+        };
+        let chain = store.named(tls::certificates(&store.bytes))?;
+        let key = key.named(tls::decrypted_key(
+            &key.bytes,
+            key_password.or(store.password()),
+        ))?;
+        store.named(tls::certified_key(chain, key))
     }
 }
 
-fn verify_chain(chain: &[CertificateDer<'_>], roots: &RootCertStore) -> Result<(), rustls::Error> {
-    let own = ParsedCertificate::try_from(&chain[0])?;
-    let algorithms = tls::provider().signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&own, roots, &chain[1..], UnixTime::now(), algorithms)
-}
+impl Loaded {
+    pub(super) fn own(&self) -> &Certificate {
+        &self.path[0]
+    }
 
-/// A list that is not set has every name.
-fn is_listed(list: &Option<String>, name: &str) -> bool {
-    list.as_ref().is_none_or(|list| {
-        list.split(',')
-            .any(|it| it.trim().eq_ignore_ascii_case(name))
-    })
-}
+    /// Whether the chain verifies against the truststore, which may be for clients alone.
+    pub(super) fn is_trusted(&self) -> bool {
+        let chain = &self.key.cert;
+        self.trust
+            .verify_server(&chain[0], &chain[1..], None, UnixTime::now())
+            .is_ok()
+    }
 
-fn iana_name(suite: &SupportedCipherSuite) -> String {
-    format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
+    pub(super) fn credentials(&self, settings: &TlsSettings) -> Result<Credentials, String> {
+        let (provider, versions) = tls::restricted(
+            settings.versions.as_deref(),
+            settings.cipher_suites.as_deref(),
+            Some(self.key.key.algorithm()),
+        );
+        let trusted = self.trust.certificates().iter();
+        let verifiers = Verifiers {
+            trusted: trusted.map(|it| it.der.clone()).collect(),
+            server: self.trust.server_verifier(settings.checks_host),
+            requested_client: self.trust.client_verifier(false),
+            required_client: self.trust.client_verifier(true),
+        };
+        Credentials::new(self.key.clone(), verifiers, &provider, &versions).map_err(|_| {
+            format!(
+                "`ssl.enabled.protocols` and `ssl.cipher.suites` leave no cipher suite for this key: choose \
+                 among TLSv1.2 and TLSv1.3, and among {}",
+                tls::suite_names()
+            )
+        })
+    }
 }
 
 impl KeyFile {
-    fn read(source: &TlsFile) -> Result<Self, String> {
-        let TlsFile { setting, path, .. } = source;
-        if path.to_string_lossy().contains("-----BEGIN") {
-            return Err(format!(
-                "`{setting}` holds PEM text: write that to a file, and name the file"
-            ));
-        }
-        let mut file = Self {
-            source: source.clone(),
-            bytes: Vec::new(),
+    fn read(origin: &TlsFile) -> Result<Self, String> {
+        let bytes = match &origin.source {
+            TlsSource::Inline(text) => text.as_bytes().to_vec(),
+            TlsSource::Path(path) if path.to_string_lossy().contains("-----BEGIN") => {
+                return Err(format!(
+                    "`{}` holds PEM text: write that to a file, and name the file",
+                    origin.setting
+                ));
+            }
+            TlsSource::Path(path) => read_bounded(path).map_err(|error| {
+                unusable(
+                    origin,
+                    format!("{error}: name a key file that the broker's user may read"),
+                )
+            })?,
         };
-        match File::open(path).and_then(|it| it.take(MAX_FILE_BYTES).read_to_end(&mut file.bytes)) {
-            Ok(length) if (length as u64) < MAX_FILE_BYTES => Ok(file),
-            Ok(_) => Err(file.error("it is too large: name a PEM file")),
-            Err(error) => Err(file.error(format!(
-                "{error}: name a file that the broker's user may read"
-            ))),
-        }
+        Ok(Self {
+            origin: origin.clone(),
+            bytes,
+        })
     }
 
-    fn parse<T>(&self, parse: fn(&[u8]) -> Result<T, tls::KeyFileError>) -> Result<T, String> {
-        parse(&self.bytes).map_err(|it| self.error(it))
+    fn password(&self) -> Option<&str> {
+        self.origin.password.as_ref().map(Secret::as_str)
     }
 
-    fn error(&self, reason: impl Display) -> String {
-        format!(
-            "cannot use {} (`{}`): {reason}",
-            self.source.path.display(),
-            self.source.setting
-        )
+    /// Adds the file and its setting to an error.
+    fn named<T>(&self, result: Result<T, KeyFileError>) -> Result<T, String> {
+        result.map_err(|it| unusable(&self.origin, it))
+    }
+}
+
+fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a pipe would wait for a writer.
+    if !path.metadata()?.is_file() {
+        return Err(io::Error::other("it is no regular file"));
+    }
+    let mut bytes = Vec::new();
+    match File::open(path)?
+        .take(MAX_FILE_BYTES)
+        .read_to_end(&mut bytes)? as u64
+    {
+        MAX_FILE_BYTES => Err(io::Error::other("it is too large")),
+        _ => Ok(bytes),
+    }
+}
+
+fn unusable(file: &TlsFile, reason: impl Display) -> String {
+    let setting = &file.setting;
+    match &file.source {
+        TlsSource::Path(path) => format!("cannot use {} (`{setting}`): {reason}", path.display()),
+        TlsSource::Inline(_) => format!("cannot use `{setting}`: {reason}"),
     }
 }

@@ -9,6 +9,7 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
+use super::warnings::{EXPIRY_WARNING_SECONDS, missing_names};
 use super::*;
 
 fn keystore(last_year: i32) -> String {
@@ -16,6 +17,18 @@ fn keystore(last_year: i32) -> String {
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params.not_after = date_time_ymd(last_year, 1, 1);
     key.serialize_pem() + &params.self_signed(&key).unwrap().pem()
+}
+
+fn key() -> KeyPair {
+    KeyPair::generate().unwrap()
+}
+
+fn authority(name: &str, last_year: i32) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after = date_time_ymd(last_year, 1, 1);
+    params
 }
 
 fn started() -> (TempDir, Reloader) {
@@ -39,11 +52,11 @@ fn reloader_of(keystore: PathBuf, truststore: Option<PathBuf>) -> Reloader {
 
 /// Polls twice, and returns whether the certificate has changed.
 fn reloads(reloader: &mut Reloader) -> bool {
-    let before = reloader.state.status().certificate.der.clone();
+    let before = reloader.state.status().loaded.own().der.clone();
     reloader.poll();
-    assert_eq!(reloader.state.status().certificate.der, before);
+    assert_eq!(reloader.state.status().loaded.own().der, before);
     reloader.poll();
-    reloader.state.status().certificate.der != before
+    reloader.state.status().loaded.own().der != before
 }
 
 #[test]
@@ -83,15 +96,8 @@ fn an_unusable_file_changes_nothing_and_is_reported_until_it_is_mended() {
 
 #[test]
 fn a_renewal_that_lacks_its_intermediate_certificate_changes_nothing() {
-    let authority = |name: &str| {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params
-    };
-    let key = || KeyPair::generate().unwrap();
-    let root = CertifiedIssuer::self_signed(authority("root"), key()).unwrap();
-    let middle = CertifiedIssuer::signed_by(authority("middle"), key(), &root).unwrap();
+    let root = CertifiedIssuer::self_signed(authority("root", 3000), key()).unwrap();
+    let middle = CertifiedIssuer::signed_by(authority("middle", 3000), key(), &root).unwrap();
     let [old, new] = [key(), key()].map(|key| {
         let certificate = CertificateParams::default().signed_by(&key, &middle);
         key.serialize_pem() + &certificate.unwrap().pem()
@@ -113,12 +119,14 @@ fn a_renewal_that_lacks_its_intermediate_certificate_changes_nothing() {
 #[test]
 fn missing_names_and_the_last_week_are_reported() {
     let (_directory, reloader) = started();
-    let certificate = &reloader.state.status().certificate;
+    let loaded = &reloader.state.status().loaded;
+    let certificate = loaded.own();
     assert_eq!(
         Vec::from_iter(missing_names(certificate, &reloader.hosts)),
         ["other"]
     );
-    let warning = |left: i64| validity_warning(certificate, certificate.validity.end() - left);
+    let warning =
+        |left: i64| validity_warnings(loaded, certificate.validity.end() - left).pop_first();
     assert_eq!(warning(EXPIRY_WARNING_SECONDS), None);
     assert!(warning(4000).unwrap().contains("within 2 h"));
     assert!(warning(-1).unwrap().contains("has expired"));
@@ -146,4 +154,77 @@ fn versions_and_suites_must_leave_one_for_the_key() {
             "{suites}"
         );
     }
+}
+
+#[test]
+fn an_expired_issuer_or_truststore_is_reported_and_an_unrelated_authority_is_not() {
+    let directory = tempfile::tempdir().unwrap();
+    let [own, trusted] = ["own", "trusted"].map(|it| directory.path().join(it));
+    let in_truststore = "has expired: replace the file of `ssl.truststore.location`";
+    let in_keystore = in_truststore.replace("trust", "key");
+    for ([root, middle, other], trusts_root, expected) in [
+        ([3000, 3000, 2001], true, None),
+        (
+            [3000, 2001, 3000],
+            true,
+            Some(format!("CN=middle {in_keystore}")),
+        ),
+        (
+            [2001, 3000, 3000],
+            true,
+            Some(format!("CN=root {in_truststore}")),
+        ),
+        (
+            [3000, 3000, 2001],
+            false,
+            Some(format!("CN=other {in_truststore}")),
+        ),
+    ] {
+        let root = CertifiedIssuer::self_signed(authority("root", root), key()).unwrap();
+        let middle = CertifiedIssuer::signed_by(authority("middle", middle), key(), &root).unwrap();
+        let other = authority("other", other).self_signed(&key()).unwrap();
+        let key = key();
+        let leaf = CertificateParams::default()
+            .signed_by(&key, &middle)
+            .unwrap();
+        fs::write(&own, key.serialize_pem() + &leaf.pem() + &middle.pem()).unwrap();
+        let root = if trusts_root {
+            root.pem()
+        } else {
+            String::new()
+        };
+        fs::write(&trusted, other.pem() + &root).unwrap();
+        let certificates = Certificates {
+            states: vec![reloader_of(own.clone(), Some(trusted.clone())).state],
+            reloads: mpsc::sync_channel(1).0,
+        };
+        let expected =
+            expected.map(|it| format!("the certificate of {it}, which needs no restart"));
+        assert_eq!(certificates.troubles(), expected.as_slice());
+    }
+}
+
+#[test]
+fn a_requested_reload_acts_at_once_unless_it_only_validates() {
+    let (directory, mut reloader) = started();
+    let own = directory.path().join("own");
+    let before = reloader.state.status().loaded.own().der.clone();
+    fs::write(&own, keystore(3000)).unwrap();
+    for validate_only in [true, false] {
+        reloader.reload(validate_only).unwrap();
+        assert_eq!(
+            reloader.state.status().loaded.own().der == before,
+            validate_only
+        );
+    }
+    fs::File::create(&own).unwrap().set_len(1 << 23).unwrap();
+    assert!(reloader.reload(true).unwrap_err().contains("too large"));
+    fs::remove_file(&own).unwrap();
+    symlink("/dev/zero", &own).unwrap();
+    assert!(
+        reloader
+            .reload(true)
+            .unwrap_err()
+            .contains("no regular file")
+    );
 }

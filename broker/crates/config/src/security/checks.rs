@@ -7,6 +7,7 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 
 impl BrokerConfig {
     pub(crate) fn check_security(&self) -> Result<(), String> {
+        self.check_tls_sources()?;
         self.check_tls()?;
         self.check_nodes()?;
         self.check_logins()?;
@@ -98,13 +99,13 @@ impl BrokerConfig {
 fn check_files(settings: &TlsSettings, verifies: bool, place: &str) -> Result<(), String> {
     if settings.keystore.is_none() {
         return Err(format!(
-            "TLS {place} needs a certificate: set `ssl.keystore.location` to a PEM file with the \
+            "TLS {place} needs a certificate: set `ssl.keystore.location` to a file with the \
              key and its chain. `corelog cert create` makes one"
         ));
     }
     if verifies && settings.truststores.is_empty() {
         return Err(format!(
-            "certificates cannot be verified {place}: set `ssl.truststore.location` to a PEM file \
+            "certificates cannot be verified {place}: set `ssl.truststore.location` to a file \
              with their authorities"
         ));
     }

@@ -100,7 +100,11 @@ fn a_listener_has_its_own_files_and_nodes_trust_only_those_that_they_call() {
     let all = listeners.map(|it| it.settings).chain(config.peer_tls());
     let paths = all.map(|it| {
         let files = it.keystore.iter().chain(&it.key).chain(&it.truststores);
-        Vec::from_iter(files.map(|it| it.path.to_str().unwrap())).join(" ")
+        Vec::from_iter(files.map(|it| match &it.source {
+            TlsSource::Path(path) => path.to_str().unwrap(),
+            TlsSource::Inline(text) => text.as_str(),
+        }))
+        .join(" ")
     });
     // IN, OUT, `listen`, C, and between nodes.
     assert_eq!(

@@ -43,7 +43,17 @@ impl Connection {
         context: &TlsContext,
         host: &str,
     ) -> Result<(), HandshakeError> {
-        self.begin(Session::client(context, host)?);
+        self.begin(Session::client(context, host, false)?);
+        self.complete_handshake().await
+    }
+
+    /// As [`Self::connect_tls`], and presents the context's certificate if the server asks for one.
+    pub async fn connect_tls_with_certificate(
+        &mut self,
+        context: &TlsContext,
+        host: &str,
+    ) -> Result<(), HandshakeError> {
+        self.begin(Session::client(context, host, true)?);
         self.complete_handshake().await
     }
 

@@ -4,15 +4,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, UnbufferedClientConnection};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, UnbufferedServerConnection, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{
-    CertificateError, ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion,
-};
+use rustls::{CertificateError, ClientConfig, Error, ServerConfig, SupportedProtocolVersion};
 
 use super::canary::{Canary, accept_any_certificate, is_planted};
 use super::stream::{Queue, in_turn};
@@ -39,24 +38,28 @@ pub enum ClientCertificate {
 
 /// One version of a node's key, chain and authorities.
 pub struct Credentials {
-    roots: Arc<RootCertStore>,
+    verifiers: Verifiers,
     client: Arc<ClientConfig>,
+    client_with_certificate: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    /// `None` without authorities.
-    mutual: Option<MutualTls>,
+    server_requesting: Arc<ServerConfig>,
+    server_requiring: Arc<ServerConfig>,
 }
 
-struct MutualTls {
-    verifier: Arc<dyn ClientCertVerifier>,
-    requested: Arc<ServerConfig>,
-    required: Arc<ServerConfig>,
+/// How the other side's certificate is verified.
+pub struct Verifiers {
+    /// When one of these is removed, connected clients are verified again.
+    pub trusted: Arc<[CertificateDer<'static>]>,
+    pub server: Arc<dyn ServerCertVerifier>,
+    pub requested_client: Arc<dyn ClientCertVerifier>,
+    pub required_client: Arc<dyn ClientCertVerifier>,
 }
 
 /// The authorities against which a server's handshake verifies its client.
 #[derive(Clone)]
 pub(super) struct ClientTrust {
     context: TlsContext,
-    roots: Arc<RootCertStore>,
+    trusted: Arc<[CertificateDer<'static>]>,
 }
 
 impl TlsContext {
@@ -86,20 +89,28 @@ impl TlsContext {
         let credentials = self.0.credentials.current();
         let config = match wanted {
             ClientCertificate::NotRequested => &credentials.server,
-            ClientCertificate::Requested => &credentials.mutual()?.requested,
-            ClientCertificate::Required => &credentials.mutual()?.required,
+            ClientCertificate::Requested => &credentials.server_requesting,
+            ClientCertificate::Required => &credentials.server_requiring,
         };
         let trust = ClientTrust {
             context: self.clone(),
-            roots: Arc::clone(&credentials.roots),
+            trusted: Arc::clone(&credentials.verifiers.trusted),
         };
         Ok((UnbufferedServerConnection::new(Arc::clone(config))?, trust))
     }
 
-    pub(super) fn client(&self, host: &str) -> Result<UnbufferedClientConnection, Error> {
+    pub(super) fn client(
+        &self,
+        host: &str,
+        with_certificate: bool,
+    ) -> Result<UnbufferedClientConnection, Error> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
         let name = name.map_err(|_| CertificateError::NotValidForName)?;
-        let mut config = Arc::clone(&self.0.credentials.current().client);
+        let credentials = self.0.credentials.current();
+        let mut config = Arc::clone(match with_certificate {
+            true => &credentials.client_with_certificate,
+            false => &credentials.client,
+        });
         if is_planted(Canary::NodeCertificateUnchecked) {
             accept_any_certificate(Arc::make_mut(&mut config));
         }
@@ -120,11 +131,11 @@ impl Credentials {
     /// `provider` has no cipher suite for `versions`.
     pub fn new(
         key: CertifiedKey,
-        roots: RootCertStore,
+        verifiers: Verifiers,
         provider: &Arc<CryptoProvider>,
         versions: &[&'static SupportedProtocolVersion],
     ) -> Result<Self, Error> {
-        let (key, roots) = (Arc::new(SingleCertAndKey::from(key)), Arc::new(roots));
+        let key = Arc::new(SingleCertAndKey::from(key));
         let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
             .with_protocol_versions(versions)?;
         let server = |verifier: Arc<dyn ClientCertVerifier>| {
@@ -135,39 +146,28 @@ impl Credentials {
             config.send_tls13_tickets = 0;
             Arc::new(config)
         };
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
-        let lenient = verifier.clone().allow_unauthenticated().build().ok();
-        let mutual = verifier
-            .build()
-            .ok()
-            .zip(lenient)
-            .map(|(verifier, lenient)| MutualTls {
-                requested: server(lenient),
-                required: server(Arc::clone(&verifier)),
-                verifier,
-            });
         let mut client = ClientConfig::builder_with_provider(Arc::clone(provider))
             .with_protocol_versions(versions)?
-            .with_root_certificates(Arc::clone(&roots))
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::clone(&verifiers.server))
             .with_no_client_auth();
         client.resumption = Resumption::disabled();
+        let mut with_certificate = client.clone();
+        with_certificate.client_auth_cert_resolver = key.clone();
         Ok(Self {
-            roots,
             client: Arc::new(client),
+            client_with_certificate: Arc::new(with_certificate),
             server: server(WebPkiClientVerifier::no_client_auth()),
-            mutual,
+            server_requesting: server(Arc::clone(&verifiers.requested_client)),
+            server_requiring: server(Arc::clone(&verifiers.required_client)),
+            verifiers,
         })
-    }
-
-    fn mutual(&self) -> Result<&MutualTls, CertificateError> {
-        self.mutual.as_ref().ok_or(CertificateError::UnknownIssuer)
     }
 
     fn verify_client(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
         let (own, issuers) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
-        self.mutual()?
-            .verifier
+        self.verifiers
+            .required_client
             .verify_client_cert(own, issuers, UnixTime::now())
             .map(drop)
     }
@@ -182,17 +182,14 @@ impl ClientTrust {
         count.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Resolves once an authority has been removed, and the remaining ones reject `chain`.
+    /// Resolves once a trusted certificate has been removed, and the remaining ones reject `chain`.
     pub(super) async fn withdrawn(mut self, chain: Vec<CertificateDer<'static>>) {
         let mut renewals = self.context.0.credentials.subscribe();
         let mut current = renewals.latest();
         loop {
-            let has_all = Arc::ptr_eq(&self.roots, &current.roots)
-                || self
-                    .roots
-                    .roots
-                    .iter()
-                    .all(|it| current.roots.roots.contains(it));
+            let trusted = &current.verifiers.trusted;
+            let has_all = Arc::ptr_eq(&self.trusted, trusted)
+                || self.trusted.iter().all(|it| trusted.contains(it));
             if !has_all
                 && in_turn(Queue::New, || current.verify_client(&chain))
                     .await
@@ -200,7 +197,7 @@ impl ClientTrust {
             {
                 return;
             }
-            self.roots = Arc::clone(&current.roots);
+            self.trusted = Arc::clone(trusted);
             current = renewals
                 .changed()
                 .await

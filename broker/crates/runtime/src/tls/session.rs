@@ -55,8 +55,15 @@ impl Session {
         Ok(Self::new(Side::Server(connection, trust), bytes_read))
     }
 
-    pub(crate) fn client(context: &TlsContext, host: &str) -> Result<Self, Error> {
-        Ok(Self::new(Side::Client(context.client(host)?), &[]))
+    pub(crate) fn client(
+        context: &TlsContext,
+        host: &str,
+        with_certificate: bool,
+    ) -> Result<Self, Error> {
+        Ok(Self::new(
+            Side::Client(context.client(host, with_certificate)?),
+            &[],
+        ))
     }
 
     fn new(side: Side, received: &[u8]) -> Self {

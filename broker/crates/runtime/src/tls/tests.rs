@@ -29,7 +29,7 @@ fn context() -> TlsContext {
 }
 
 fn sessions(context: &TlsContext) -> (Session, Session) {
-    let mut client = Session::client(context, HOST).unwrap();
+    let mut client = Session::client(context, HOST, false).unwrap();
     client.advance(Outgoing::Nothing).unwrap();
     (
         client,

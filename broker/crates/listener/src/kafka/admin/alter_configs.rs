@@ -14,8 +14,8 @@ use corelog_security::Operation;
 use corelog_telemetry::logging::{self, LevelError};
 use corelog_types::ApiError;
 
-use super::rejection;
 use super::settings::{self, Resource};
+use super::{certificate_reload, rejection};
 use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
 use crate::kafka::nodes::NodeMap;
@@ -166,7 +166,12 @@ async fn alter(
     for (position, alteration) in alterations.into_iter().enumerate() {
         match alteration {
             Ok(Alteration::Topic(alter)) => topics.push((position, alter)),
-            Ok(Alteration::Settings(alter)) => owners.push((position, alter)),
+            Ok(Alteration::Settings(alter)) => {
+                match certificate_reload::apply(context, alter, validate_only).await {
+                    Ok(rest) => owners.extend(rest.map(|it| (position, it))),
+                    Err(rejection) => results[position] = Some(rejection),
+                }
+            }
             Ok(Alteration::Levels(levels)) => {
                 results[position] = set_levels(&levels, validate_only).err();
                 if !validate_only {

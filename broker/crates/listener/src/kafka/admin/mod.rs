@@ -9,6 +9,7 @@ mod alter_configs;
 mod alter_replica_log_dirs;
 mod assignment;
 mod broker_names;
+mod certificate_reload;
 mod create_partitions;
 mod create_topics;
 mod delete_records;
