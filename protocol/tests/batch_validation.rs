@@ -186,19 +186,13 @@ fn marks_that_only_a_broker_sets_are_rejected() {
 }
 
 #[test]
-fn timestamps_out_of_range_are_rejected_and_a_missing_largest_one_is_reported() {
+fn times_before_1970_are_valid_and_a_missing_largest_one_is_reported() {
     for (base_timestamp, max_timestamp) in [(-2, 5), (6, -2), (i64::MIN, i64::MIN)] {
         let batch = forged(|header| {
             header.base_timestamp.set(base_timestamp);
             header.max_timestamp.set(max_timestamp);
         });
-        assert_eq!(
-            validated(&batch),
-            Err(BatchError::Timestamps {
-                base_timestamp,
-                max_timestamp
-            })
-        );
+        assert_eq!(validated(&batch), Ok(()));
     }
     for (base_timestamp, max_timestamp, is_there) in
         [(-1, -1, true), (5, 5, true), (6, 5, false), (0, -1, false)]

@@ -251,14 +251,14 @@ fn batches_that_are_none_are_rejected_and_nothing_is_written() {
         (
             "a length beyond the bytes",
             with(8, &[0x7f; 4]),
-            ErrorCode::CorruptMessage,
+            ErrorCode::InvalidRecord,
         ),
         (
             "a length below any header",
             with(8, &[0, 0, 0, 3]),
             ErrorCode::CorruptMessage,
         ),
-        ("an end too early", short, ErrorCode::CorruptMessage),
+        ("an end too early", short, ErrorCode::InvalidRecord),
         ("a small old message", old, ErrorCode::InvalidRecord),
         ("nothing", Vec::new(), ErrorCode::InvalidRecord),
     ] {

@@ -5,6 +5,7 @@ mod authentication;
 mod bad_input;
 mod client;
 mod cluster;
+mod compressed_batches;
 mod connection_limits;
 mod consumer;
 mod groups;

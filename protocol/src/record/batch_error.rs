@@ -76,7 +76,7 @@ pub enum BatchError {
     /// A producer set the delete horizon, which is the compaction's to set.
     #[error("record batch carries a delete horizon, which only a broker sets")]
     DeleteHorizon,
-    /// A timestamp is below -1.
+    /// Never returned: times before 1970 are valid, as in Kafka.
     #[error("record batch timestamps {base_timestamp} to {max_timestamp} are out of range")]
     Timestamps {
         /// The field's value.

@@ -12,9 +12,9 @@ use super::lz4_frame::{self, Lz4FrameError, Outcome};
 use crate::Compression;
 
 /// The start of snappy-java's stream framing: magic, version 1, compatible version 1.
-const XERIAL_HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
+pub(super) const XERIAL_HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 /// Only the magic is checked on reading: snappy-java's versions have all been compatible.
-const XERIAL_MAGIC_BYTES: usize = 8;
+pub(super) const XERIAL_MAGIC_BYTES: usize = 8;
 /// snappy-java's default block, which Kafka uses.
 const XERIAL_BLOCK_BYTES: usize = 32 * 1024;
 /// Snappy expands 3 bytes to at most 64, so a higher claimed ratio is invalid.
@@ -125,32 +125,34 @@ fn decompress_snappy(
     }
     let mut rest = input.get(XERIAL_HEADER.len()..).unwrap_or_default();
     while !rest.is_empty() {
-        let available = rest.len().saturating_sub(4);
-        let Some(length) = rest.split_off(..4) else {
-            return Err(CompressionError::SnappyBlock {
-                length: 4,
-                available: rest.len(),
-            });
-        };
-        let length = i32::from_be_bytes(length.try_into().expect("four bytes were taken"));
-        let block = usize::try_from(length)
-            .ok()
-            .and_then(|n| rest.split_off(..n));
-        let Some(block) = block else {
-            return Err(CompressionError::SnappyBlock { length, available });
-        };
-        decompress_snappy_block(block, limit, out)?;
+        decompress_snappy_block(take_xerial_block(&mut rest)?, limit, out)?;
     }
     Ok(())
 }
 
-fn decompress_snappy_block(
+pub(super) fn take_xerial_block<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], CompressionError> {
+    let available = rest.len().saturating_sub(4);
+    let Some(length) = rest.split_off(..4) else {
+        return Err(CompressionError::SnappyBlock {
+            length: 4,
+            available: rest.len(),
+        });
+    };
+    let length = i32::from_be_bytes(length.try_into().expect("four bytes were taken"));
+    let block = usize::try_from(length)
+        .ok()
+        .and_then(|n| rest.split_off(..n));
+    block.ok_or(CompressionError::SnappyBlock { length, available })
+}
+
+/// The size of a block's output, if that is possible, and within `limit` after `produced` bytes.
+pub(super) fn snappy_output_bytes(
     block: &[u8],
+    produced: usize,
     limit: usize,
-    out: &mut Vec<u8>,
-) -> Result<(), CompressionError> {
+) -> Result<usize, CompressionError> {
     let claimed = snap::raw::decompress_len(block)?;
-    if claimed > limit - out.len() {
+    if claimed > limit - produced {
         return Err(CompressionError::TooLarge { limit });
     }
     if claimed > block.len().saturating_mul(SNAPPY_MAX_EXPANSION) {
@@ -159,8 +161,16 @@ fn decompress_snappy_block(
             input: block.len(),
         });
     }
+    Ok(claimed)
+}
+
+fn decompress_snappy_block(
+    block: &[u8],
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), CompressionError> {
     let start = out.len();
-    out.resize(start + claimed, 0);
+    out.resize(start + snappy_output_bytes(block, start, limit)?, 0);
     snap::raw::Decoder::new().decompress(block, &mut out[start..])?;
     Ok(())
 }

@@ -9,9 +9,9 @@
 const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
 const VERSION: u8 = 0b01;
 /// A back-reference reaches at most this far, over block boundaries when blocks are linked.
-const WINDOW_BYTES: usize = 64 * 1024;
+pub(super) const WINDOW_BYTES: usize = 64 * 1024;
 /// A compressed byte stands for at most this many: a run-length byte of 255.
-const MAX_EXPANSION: usize = 255;
+pub(super) const MAX_EXPANSION: usize = 255;
 /// The initial ratio of output to input size, and the growth factor. The buffer must be zeroed
 /// first, and few blocks reach the maximum expansion.
 const USUAL_EXPANSION: usize = 4;
@@ -57,11 +57,17 @@ pub(super) enum Outcome {
     LimitExceeded,
 }
 
-struct Descriptor {
-    linked: bool,
+pub(super) struct Descriptor {
+    pub(super) linked: bool,
     block_checksums: bool,
     content_checksum: bool,
-    max_block: usize,
+    pub(super) max_block: usize,
+}
+
+pub(super) struct Block<'a> {
+    pub(super) bytes: &'a [u8],
+    pub(super) is_compressed: bool,
+    pub(super) checksum: Option<&'a [u8]>,
 }
 
 /// Decompresses the frames in `input`, one after the other, to the end of `out`, which grows to
@@ -79,14 +85,11 @@ pub(super) fn decompress(
         {
             return Ok(Outcome::LimitExceeded);
         }
-        if descriptor.content_checksum {
-            take(&mut input, 4)?;
-        }
     }
     Ok(Outcome::Complete)
 }
 
-fn read_descriptor(input: &mut &[u8]) -> Result<Descriptor, Lz4FrameError> {
+pub(super) fn read_descriptor(input: &mut &[u8]) -> Result<Descriptor, Lz4FrameError> {
     if take(input, 4)? != MAGIC {
         return Err(Lz4FrameError::Magic);
     }
@@ -116,6 +119,33 @@ fn read_descriptor(input: &mut &[u8]) -> Result<Descriptor, Lz4FrameError> {
     })
 }
 
+/// Takes the next block, or else the end of the frame.
+pub(super) fn take_block<'a>(
+    input: &mut &'a [u8],
+    descriptor: &Descriptor,
+) -> Result<Option<Block<'a>>, Lz4FrameError> {
+    const UNCOMPRESSED: u32 = 1 << 31;
+    let word = u32::from_le_bytes(take(input, 4)?.try_into().expect("four bytes were taken"));
+    if word == 0 {
+        if descriptor.content_checksum {
+            take(input, 4)?;
+        }
+        return Ok(None);
+    }
+    let (length, limit) = ((word & !UNCOMPRESSED) as usize, descriptor.max_block);
+    if length > limit {
+        return Err(Lz4FrameError::BlockTooLong { length, limit });
+    }
+    Ok(Some(Block {
+        bytes: take(input, length)?,
+        is_compressed: word & UNCOMPRESSED == 0,
+        checksum: descriptor
+            .block_checksums
+            .then(|| take(input, 4))
+            .transpose()?,
+    }))
+}
+
 fn decompress_blocks(
     input: &mut &[u8],
     descriptor: &Descriptor,
@@ -123,37 +153,21 @@ fn decompress_blocks(
     limit: usize,
     out: &mut Vec<u8>,
 ) -> Result<Outcome, Lz4FrameError> {
-    const UNCOMPRESSED: u32 = 1 << 31;
-    loop {
-        let word = take(input, 4)?;
-        let word = u32::from_le_bytes(word.try_into().expect("four bytes were taken"));
-        if word == 0 {
-            return Ok(Outcome::Complete);
-        }
-        let length = (word & !UNCOMPRESSED) as usize;
-        if length > descriptor.max_block {
-            return Err(Lz4FrameError::BlockTooLong {
-                length,
-                limit: descriptor.max_block,
-            });
-        }
-        let block = take(input, length)?;
-        if descriptor.block_checksums {
-            take(input, 4)?;
-        }
+    while let Some(block) = take_block(input, descriptor)? {
         let capacity = limit - out.len();
-        if word & UNCOMPRESSED != 0 {
-            if length > capacity {
+        if !block.is_compressed {
+            if block.bytes.len() > capacity {
                 return Ok(Outcome::LimitExceeded);
             }
-            out.extend_from_slice(block);
+            out.extend_from_slice(block.bytes);
             continue;
         }
-        let outcome = decompress_block(block, descriptor, frame_start, capacity, out)?;
+        let outcome = decompress_block(block.bytes, descriptor, frame_start, capacity, out)?;
         if outcome == Outcome::LimitExceeded {
             return Ok(outcome);
         }
     }
+    Ok(Outcome::Complete)
 }
 
 /// Decompresses one block to the end of `out`, which may grow by `capacity`.

@@ -1,7 +1,7 @@
 //! Record batches, version 2 (magic 2): the unit on the wire, in memory and on disk.
 //!
-//! A broker reads headers in place ([`BatchView`]) and never decodes records on the way of a
-//! produce or a fetch. Producers build batches ([`BatchBuilder`]), consumers and tools read the
+//! A broker reads headers in place ([`BatchView`]) and only scans the records of a produce,
+//! to validate them. Producers build batches ([`BatchBuilder`]), consumers and tools read the
 //! records ([`DecodedBatch`], [`BatchView::records`]). `docs/record_batch.md` shows the bytes; the
 //! source is Kafka's implementation guide, section "Record Batch" (KIP-98).
 
@@ -17,6 +17,8 @@ mod lz4_frame;
 mod patch;
 mod recompress;
 mod records;
+#[doc(hidden)]
+pub mod scan;
 mod split;
 pub(crate) mod varint;
 mod view;

@@ -149,6 +149,7 @@ pub(super) struct RecordsInfo {
 }
 
 impl RecordsInfo {
+    #[inline]
     pub(super) fn of(batch: &BatchView<'_>) -> Self {
         Self {
             base_offset: batch.base_offset(),
@@ -162,13 +163,21 @@ impl RecordsInfo {
         }
     }
 
+    #[inline]
     pub(super) fn count(&self) -> u32 {
         self.count
     }
 
+    #[inline]
+    pub(super) fn timestamp(&self, delta: i64) -> Result<Timestamp, RecordProblem> {
+        let created = self.base_timestamp.get().checked_add(delta);
+        let timestamp = self.append_time.or(created.map(Timestamp::new));
+        timestamp.ok_or(RecordProblem::TimestampDelta { delta })
+    }
+
     /// The next record's offset is within the batch, and above the one before.
     #[inline]
-    fn check_delta(&self, delta: i32, least: &mut i64) -> Result<(), RecordProblem> {
+    pub(super) fn check_delta(&self, delta: i32, least: &mut i64) -> Result<(), RecordProblem> {
         if i64::from(delta) < *least || delta > self.last_offset_delta {
             return Err(RecordProblem::OffsetDelta { delta });
         }
@@ -192,7 +201,9 @@ impl BatchView<'_> {
 pub(super) fn check_lengths(mut plain: &[u8], info: &RecordsInfo) -> Result<(), RecordError> {
     let mut least_delta = 0;
     for index in 0..info.count {
-        check_record(&mut plain, &mut least_delta, info)
+        take_body(&mut plain)
+            .and_then(|body| check_body(body, false))
+            .and_then(|fields| info.check_delta(fields.offset_delta, &mut least_delta))
             .map_err(|problem| RecordError { index, problem })?;
     }
     match plain.len() {
@@ -204,18 +215,26 @@ pub(super) fn check_lengths(mut plain: &[u8], info: &RecordsInfo) -> Result<(), 
     }
 }
 
-#[inline]
-fn check_record(
-    plain: &mut &[u8],
-    least_delta: &mut i64,
-    info: &RecordsInfo,
-) -> Result<(), RecordProblem> {
-    let mut body = take_body(plain)?;
+/// What validation needs of a record.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RecordFields {
+    pub(super) timestamp_delta: i64,
+    pub(super) offset_delta: i32,
+    pub(super) has_key: bool,
+}
+
+/// Checks that a record's fields exactly fill `body`.
+#[inline(always)]
+pub(super) fn check_body(
+    mut body: &[u8],
+    utf8_header_keys: bool,
+) -> Result<RecordFields, RecordProblem> {
     take(&mut body, 1)?;
-    take_varlong(&mut body)?;
-    let delta = take_varint(&mut body)?;
-    info.check_delta(delta, least_delta)?;
-    take_nullable(&mut body)?;
+    let fields = RecordFields {
+        timestamp_delta: take_varlong(&mut body)?,
+        offset_delta: take_varint(&mut body)?,
+        has_key: take_nullable(&mut body)?.is_some(),
+    };
     take_nullable(&mut body)?;
     let headers = take_varint(&mut body)?;
     if headers < 0 {
@@ -223,11 +242,14 @@ fn check_record(
     }
     for _ in 0..headers {
         let length = take_varint(&mut body)?;
-        take(&mut body, length)?;
+        let key = take(&mut body, length)?;
+        if utf8_header_keys && str::from_utf8(key).is_err() {
+            return Err(RecordProblem::HeaderKey);
+        }
         take_nullable(&mut body)?;
     }
     match body.len() {
-        0 => Ok(()),
+        0 => Ok(fields),
         count => Err(RecordProblem::TrailingBytes { count }),
     }
 }
@@ -299,16 +321,7 @@ impl<'a> RecordIter<'a> {
         let headers = Headers::read(body, header_count)?;
 
         self.info.check_delta(delta, &mut self.least_delta)?;
-        let created = self.info.base_timestamp.get().checked_add(timestamp_delta);
-        let timestamp = match (self.info.append_time, created) {
-            (Some(append_time), _) => append_time,
-            (None, Some(created)) => Timestamp::new(created),
-            (None, None) => {
-                return Err(RecordProblem::TimestampDelta {
-                    delta: timestamp_delta,
-                });
-            }
-        };
+        let timestamp = self.info.timestamp(timestamp_delta)?;
         Ok(Record {
             // The batch's last offset is in range, and the delta is within the batch.
             offset: Offset::new(self.info.base_offset.get() + i64::from(delta)),
@@ -362,7 +375,7 @@ fn take<'a>(bytes: &mut &'a [u8], length: i32) -> Result<&'a [u8], RecordProblem
 
 /// Takes a record's length prefix and body.
 #[inline]
-fn take_body<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], RecordProblem> {
+pub(super) fn take_body<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], RecordProblem> {
     let length = take_varint(bytes)?;
     take(bytes, length)
 }

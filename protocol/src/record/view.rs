@@ -65,8 +65,8 @@ impl<'a> BatchView<'a> {
     }
 
     /// Performs the leader's checks that need no record decoding: the CRC, at least one record,
-    /// consecutive offsets, a known codec, no broker-only attributes, valid timestamps and
-    /// consistent producer fields.
+    /// consecutive offsets, a known codec, no broker-only attributes and consistent producer
+    /// fields.
     ///
     /// The caller decides whether a transactional batch is allowed.
     ///
@@ -105,14 +105,6 @@ impl<'a> BatchView<'a> {
         }
         if attributes.has_delete_horizon() {
             return Err(BatchError::DeleteHorizon);
-        }
-        let base_timestamp = self.header.base_timestamp.get();
-        let max_timestamp = self.header.max_timestamp.get();
-        if base_timestamp.min(max_timestamp) < Timestamp::NONE.get() {
-            return Err(BatchError::Timestamps {
-                base_timestamp,
-                max_timestamp,
-            });
         }
         self.validate_producer()
     }

@@ -15,8 +15,14 @@ const codec = (compress, decompress) => () => ({
   compress: async encoder => Buffer.from(compress(encoder.buffer)),
   decompress: async buffer => Buffer.from(decompress(buffer))
 })
+// lz4js declares linked blocks, which Kafka rejects. These batches fit one block, so the descriptor can say otherwise.
+const lz4Independent = bytes => {
+  const frame = lz4.compress(bytes)
+  frame.set([0x60, 0x70, 0x73], 4)
+  return frame
+}
 CompressionCodecs[CompressionTypes.Snappy] = snappy
-CompressionCodecs[CompressionTypes.LZ4] = codec(lz4.compress, lz4.decompress)
+CompressionCodecs[CompressionTypes.LZ4] = codec(lz4Independent, lz4.decompress)
 CompressionCodecs[CompressionTypes.ZSTD] = codec(zlib.zstdCompressSync, zlib.zstdDecompressSync)
 
 const kafka = new Kafka({ clientId: 'somebody', brokers: [bootstrap], logLevel: logLevel.NOTHING, retry: { retries: 5 } })

@@ -108,8 +108,7 @@ config_table! {
             compression_zstd_level: i32 = 3,
             Allowed::integer(-131_072, 22);
 
-        /// The largest decompressed batch, where the broker inspects records. Capped at 32 MiB,
-        /// against decompression bombs.
+        /// The largest record in a compressed batch, where the broker validates its records.
         "max.decompressed.message.bytes" as "max.decompressed.message.bytes" =>
             max_decompressed_message_bytes: ByteSize = LARGEST_ARRAY,
             Allowed::bytes(ByteSize::bytes(1), LARGEST_ARRAY);

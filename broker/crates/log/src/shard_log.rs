@@ -5,6 +5,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_protocol::record::BatchView;
+use corelog_protocol::record::scan::{ScanError, ScanRules, ScannedRecord};
 use corelog_protocol::{Offset, ShardId};
 use corelog_runtime::{BufferPool, Charge, FreeSpace, Permit, Storage, timeout};
 use corelog_telemetry::metrics::HistogramSnapshot;
@@ -266,6 +268,18 @@ impl ShardLog {
     #[doc(hidden)]
     pub async fn acquire_rewrite_permit(&self) -> Permit {
         self.resources().rewriting.acquire(1).await
+    }
+
+    /// Visits the records of a compressed batch until `visit` returns false, and lets the shard's
+    /// other tasks run meanwhile.
+    #[doc(hidden)]
+    pub async fn scan_compressed(
+        &self,
+        batch: &BatchView<'_>,
+        rules: ScanRules,
+        visit: impl FnMut(ScannedRecord) -> bool,
+    ) -> Result<(), ScanError> {
+        self.resources().scanner.scan(batch, rules, visit).await
     }
 
     /// The limit for an append that grows after it is received. A larger one could wait for memory

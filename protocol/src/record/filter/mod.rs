@@ -200,7 +200,10 @@ impl Filter {
         if batch.timestamp_type() == TimestampType::CreateTime
             && let Some(max_timestamp) = survivors.max_timestamp
         {
-            header.max_timestamp.set(max_timestamp.get());
+            // As in Kafka, times before 1970 do not count.
+            header
+                .max_timestamp
+                .set(max_timestamp.max(Timestamp::NONE).get());
         }
         seal(header, &mut out[start..]);
         Ok(())

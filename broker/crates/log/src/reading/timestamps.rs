@@ -1,20 +1,14 @@
 //! Offset lookup by timestamp, for ListOffsets.
 
-use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView, split_batches};
-use corelog_protocol::{Offset, Timestamp, TimestampType};
+use corelog_protocol::record::scan::{ScanRules, ScannedRecord, scan_uncompressed};
+use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
+use corelog_protocol::{Compression, Offset, Timestamp, TimestampType};
 use corelog_runtime::yield_now;
 use futures_util::future::LocalBoxFuture;
 use zerocopy::FromBytes;
 
 use crate::ReadError;
 use crate::partition::PartitionLog;
-
-/// The most bytes of one batch that a lookup decompresses.
-const LARGEST_DECOMPRESSED: usize = 32 << 20;
-/// The decompression limit is `DECOMPRESSED_RATIO` times the batch size, but at least this. For a
-/// batch that exceeds it, the header's timestamp is used.
-const SMALLEST_DECOMPRESSED: usize = 1 << 20;
-const DECOMPRESSED_RATIO: usize = 32;
 
 impl PartitionLog {
     /// The first record at or after `timestamp` among those below `until`, with its own timestamp.
@@ -98,7 +92,7 @@ impl PartitionLog {
         const STEP_BYTES: usize = 256 << 10;
         let mut at = from;
         while at < until {
-            // One at a time: the copy is not charged until there is memory to decompress it too.
+            // One at a time: the copy is not charged until the read is released.
             let _only_one = self.resources.searching.acquire(1).await;
             let read = self.read(at, until, STEP_BYTES).await?;
             if read.is_empty() {
@@ -106,17 +100,13 @@ impl PartitionLog {
             }
             let bytes = read.to_bytes();
             drop(read);
-            let memory = &self.resources.memory;
-            let sizes = split_batches(&bytes).map_while(|it| Some(it.ok()?.size_in_bytes()));
-            let limit = decompressed_limit(sizes.max().unwrap_or(0), memory.reads.budget());
-            let _charge = memory.charge_read(bytes.len() + limit).await;
+            let _charge = self.resources.memory.charge_read(bytes.len()).await;
             let mut rest = &bytes[..];
             while !rest.is_empty() {
                 let (batch, after) = self.parse(rest, at)?;
                 if batch.max_timestamp() >= timestamp {
-                    let limit = decompressed_limit(batch.size_in_bytes(), memory.reads.budget());
                     yield_now().await;
-                    let found = first_record_at(&batch, timestamp, from, limit);
+                    let found = self.first_record_at(&batch, timestamp, from).await;
                     if found.is_some() {
                         return Ok(found);
                     }
@@ -126,6 +116,36 @@ impl PartitionLog {
             }
         }
         Ok(None)
+    }
+
+    /// The first record of `batch` at or after both `timestamp` and `from`. Falls back to the batch's
+    /// first offset if it was stored without validation, and is malformed.
+    async fn first_record_at(
+        &self,
+        batch: &BatchView<'_>,
+        timestamp: Timestamp,
+        from: Offset,
+    ) -> Option<(Timestamp, Offset)> {
+        let whole = (batch.max_timestamp(), batch.base_offset().max(from));
+        let is_dense = i64::from(batch.record_count()) == i64::from(batch.last_offset_delta()) + 1;
+        if is_dense && batch.timestamp_type() == TimestampType::LogAppendTime {
+            return Some(whole);
+        }
+        let mut found = None;
+        let mut visit = |record: ScannedRecord| {
+            let offset = Offset::new(batch.base_offset().get() + i64::from(record.offset_delta));
+            if record.timestamp >= timestamp && offset >= from {
+                found.get_or_insert((record.timestamp, offset));
+            }
+            found.is_none()
+        };
+        let scanner = &self.resources.scanner;
+        let scanned = match batch.compression() {
+            _ if batch.record_count() == 0 => Ok(()),
+            Some(Compression::None) => scan_uncompressed(batch, false, |record| _ = visit(record)),
+            _ => scanner.scan(batch, ScanRules::default(), visit).await,
+        };
+        found.or(scanned.is_err().then_some(whole))
     }
 
     fn parse<'a>(
@@ -139,37 +159,4 @@ impl PartitionLog {
             reason: format!("offset {at}: {error}"),
         })
     }
-}
-
-/// The decompression limit for a batch of `size` bytes, capped at a quarter of `budget`.
-fn decompressed_limit(size: usize, budget: usize) -> usize {
-    let limit = size.saturating_mul(DECOMPRESSED_RATIO);
-    limit
-        .clamp(SMALLEST_DECOMPRESSED, LARGEST_DECOMPRESSED)
-        .min(budget / 4)
-}
-
-/// The first record of `batch` at or after both `timestamp` and `from`. Falls back to the batch's
-/// first offset if its records cannot be decoded, which only clients check.
-fn first_record_at(
-    batch: &BatchView<'_>,
-    timestamp: Timestamp,
-    from: Offset,
-    limit: usize,
-) -> Option<(Timestamp, Offset)> {
-    let whole = Some((batch.max_timestamp(), batch.base_offset().max(from)));
-    let is_dense = i64::from(batch.record_count()) == i64::from(batch.last_offset_delta()) + 1;
-    if is_dense && batch.timestamp_type() == TimestampType::LogAppendTime {
-        return whole;
-    }
-    let mut scratch = Vec::new();
-    let Ok(mut records) = batch.records(&mut scratch, limit) else {
-        return whole;
-    };
-    records.find_map(|record| match record {
-        Ok(record) if record.timestamp >= timestamp && record.offset >= from => {
-            Some((record.timestamp, record.offset))
-        }
-        _ => None,
-    })
 }

@@ -29,7 +29,7 @@ pub(crate) struct Memory {
     pub(crate) cache: Cache,
     /// Tails, including their cached data.
     pub(crate) tails: BufferPool,
-    /// The buffers of reads, including copies and decompressed batches.
+    /// The buffers of reads, including copies.
     pub(crate) reads: BufferPool,
     pub(crate) compaction: BufferPool,
     /// A separate pool for journal groups. Tail memory is freed only after journal writes, so

@@ -4,6 +4,7 @@
 //! progress through [`CommitQueue`], [`WriteOutQueue`] and [`CheckpointRequests`].
 
 mod append_rate;
+mod batch_scanner;
 mod cache;
 mod cache_extension;
 mod checkpoints;
@@ -32,6 +33,7 @@ use corelog_telemetry::metrics::Histogram;
 use super::{Generation, LogFailure, LogOptions};
 
 pub(crate) use append_rate::AppendRate;
+use batch_scanner::BatchScanner;
 pub(crate) use cache::{CacheEntry, CacheSize, CachedLog, Need, Needs};
 pub(crate) use checkpoints::CheckpointRequests;
 pub(crate) use commit_queue::{CommitQueue, ControlEntry};
@@ -75,8 +77,9 @@ pub(crate) struct Resources {
     pub(crate) adopting: Semaphore,
     /// Serializes recompression of produced batches.
     pub(crate) rewriting: Semaphore,
-    /// Serializes timestamp lookups, which need memory to decompress.
+    /// Serializes timestamp lookups, which copy what they read.
     pub(crate) searching: Semaphore,
+    pub(crate) scanner: BatchScanner,
 }
 
 impl Resources {
@@ -114,6 +117,7 @@ impl Resources {
             adopting: Semaphore::new(1),
             rewriting: Semaphore::new(1),
             searching: Semaphore::new(1),
+            scanner: BatchScanner::new(pool.budget()),
         })
     }
 

@@ -9,6 +9,7 @@ mod cache;
 mod closing;
 mod closing_on_full_disks;
 mod compaction;
+mod compressed_batches;
 mod copies;
 mod damaged_journals;
 mod damaged_reads;

@@ -1,25 +1,23 @@
 //! The leader's append path: validates one produce or transaction marker taken from the mailbox,
 //! deduplicates it, and appends it to the log.
 
-use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 
-use bytes::Bytes;
 use corelog_log::{AppendError, Producers, RevocableBatches};
 use corelog_protocol::{Acks, ErrorCode, LeaderEpoch, Offset, Timestamp};
-use corelog_runtime::{Elapsed, Instant, Permit, beside, now, timeout, unix_millis};
+use corelog_runtime::{now, timeout, unix_millis};
 use corelog_types::{ApiError, Marker};
 use futures_util::FutureExt;
 
 use super::batches::Batches;
 use super::log_validator::AppendOrigin;
-use super::mailbox::{Origin, QueuedProduce};
+use super::mailbox::{Origin, ProduceProtocol, QueuedProduce};
+use super::preparation::Preparation;
 use super::producers::{Duplicates, check_sequences};
 use super::replica::{Appended, DuplicateProduce, RoleGeneration};
 use super::reply::ProduceReply;
 use super::request::{ProduceCommand, Produced};
-use super::rewriting::{Rewriting, rewritten};
 use super::verification::{check_unknown_producer, verify_or_park};
 use super::{
     PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send_completions,
@@ -28,9 +26,17 @@ use super::{
 pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     let command = &produce.command;
     let metrics = &inner.metrics;
-    let origin = match produce.origin {
-        Origin::Coordinator => AppendOrigin::Coordinator,
-        _ => AppendOrigin::Client,
+    let origin = match (&produce.origin, produce.protocol) {
+        (Origin::Coordinator, _) => AppendOrigin::Coordinator,
+        (_, ProduceProtocol::Native) => AppendOrigin::Client,
+        (
+            _,
+            ProduceProtocol::Kafka {
+                validates_compressed,
+            },
+        ) => AppendOrigin::KafkaClient {
+            validates_compressed,
+        },
     };
     // acks=all does not wait for the lease: a deposed leader cannot get the ISR's acknowledgements.
     // It fails below only if the lease has expired and the metadata is outdated too.
@@ -92,16 +98,20 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     };
     let (leader_epoch, role_generation) = inner.leadership();
     let _rewriting;
-    if checked.rewriting != Rewriting::None {
-        let received = batches.into_bytes();
-        let rewritten = rewrite(inner, checked.rewriting, received, time, command.deadline);
-        (_rewriting, batches) = match rewritten.await {
-            Ok((permit, stored)) => (permit, Bytes::from(stored).into()),
+    if checked.needs_scan || checked.needs_recompression {
+        let preparation = Preparation {
+            inner,
+            origin,
+            role_generation,
+            time,
+            acks: command.acks,
+            deadline: command.deadline,
+        };
+        // Boxed, so that this future does not enlarge every partition's task.
+        (_rewriting, batches) = match Box::pin(preparation.run(&checked, batches)).await {
+            Ok(prepared) => prepared,
             Err(rejection) => return inner.reject(reply, rejection),
         };
-        if let Some(rejection) = inner.deposed_since(role_generation) {
-            return inner.reject(reply, rejection);
-        }
     }
     let bytes = batches.len() as u64;
     let base_offset = inner.log.log_end_offset();
@@ -124,7 +134,7 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     });
     // Coordinator appends never time out. A coordinator reloads its log after an error, and would
     // miss an append that completed later.
-    let has_deadline = matches!(origin, AppendOrigin::Client) && command.acks != Acks::None;
+    let has_deadline = origin != AppendOrigin::Coordinator && command.acks != Acks::None;
     let mut reply = Some(reply);
     let appended = match appending.as_mut().now_or_never() {
         Some(appended) => appended,
@@ -267,34 +277,6 @@ pub(super) async fn append_marker(
     send_completions(&mut completions);
 }
 
-/// Returns the batches in their stored form. Recompression can greatly expand the input, so the
-/// shard allows one at a time; the caller holds the returned permit until the append is done.
-async fn rewrite(
-    inner: &PartitionInner,
-    rewriting: Rewriting,
-    batches: Bytes,
-    time: Timestamp,
-    deadline: Instant,
-) -> Result<(Option<Permit>, Vec<u8>), ApiError> {
-    if rewriting == Rewriting::SetMaxTimestamp {
-        let rules = inner.replica.borrow().rules().clone();
-        let stored = rewritten(&rules, &batches, time, batches.len())?;
-        return Ok((None, stored));
-    }
-    let left = deadline.duration_since(now());
-    let permit = timeout(left, inner.shard_log.acquire_rewrite_permit()).await;
-    let permit = permit.map_err(|Elapsed| not_appended_in_time())?;
-    let rules = inner.replica.borrow().rules().clone();
-    let max_bytes = inner.shard_log.largest_append();
-    let stored = beside(move || rewritten(&rules, &batches, time, max_bytes));
-    let stored = stored.await.map_err(not_rewritten)??;
-    // Do not append after the deadline: the producer has timed out and will retry.
-    match deadline <= now() {
-        true => Err(not_appended_in_time()),
-        false => Ok((Some(permit), stored)),
-    }
-}
-
 /// Acknowledges duplicate batches once the originals are as durable as a new append would have to
 /// be.
 fn respond_to_retry(
@@ -338,7 +320,7 @@ impl PartitionInner {
 
     /// Returns an error if the role changed while an append was waiting. The appended records stay
     /// in the log under the old leader epoch, and are truncated if the next leader lacks them.
-    fn deposed_since(&self, role_generation: RoleGeneration) -> Option<ApiError> {
+    pub(super) fn deposed_since(&self, role_generation: RoleGeneration) -> Option<ApiError> {
         self.replica
             .borrow()
             .check_role_generation(role_generation)
@@ -360,12 +342,6 @@ fn still_appending() -> ApiError {
         "the records have waited for the disk or for memory (shard.memory.bytes) until the deadline, and may still \
          be appended",
     )
-}
-
-fn not_rewritten(error: io::Error) -> ApiError {
-    let reason = format!("cannot recompress for the topic's compression.type: {error}");
-    // The worker thread could not be spawned. That is transient, so use a retriable error.
-    ApiError::new(ErrorCode::KafkaStorageError, reason)
 }
 
 #[warn(clippy::wildcard_enum_match_arm)]

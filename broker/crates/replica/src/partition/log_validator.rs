@@ -1,19 +1,13 @@
 //! Validates produced batches against the topic's configuration, like Kafka's `LogValidator`.
 //!
-//! Normally only batch headers and the lengths of uncompressed records are read. Records are
-//! decoded in two cases: on compacted topics, where each needs a key, and when
-//! `message.timestamp.before.max.ms` is set, because a header holds the first and the largest
-//! timestamp but not the smallest. The bytes stay unchanged unless [`rewriting`](super::rewriting)
-//! applies.
+//! [`LogValidator::check`] does all that needs no waiting: headers and uncompressed records.
+//! Compressed records are left to [`LogValidator::scan`].
 
-use corelog_protocol::record::{BatchError, BatchView, RecordError, split_batches};
+use corelog_protocol::record::{BatchError, BatchView, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
-use corelog_types::{ApiError, RecordRejection};
+use corelog_types::ApiError;
 
-use super::rewriting::{Codec, Rewriting};
-
-/// Maximum number of per-record errors reported for a rejected batch.
-const MAX_RECORD_ERRORS: usize = 100;
+use super::rewriting::Codec;
 
 /// The rules of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,8 +24,8 @@ pub(crate) struct LogValidator {
     pub(crate) compacted: bool,
     /// `compression.type`, unless it is `producer`.
     pub(crate) codec: Option<Codec>,
-    /// Limit on the decompressed size of a batch whose records have to be decoded.
-    pub(crate) max_decompressed_bytes: usize,
+    /// `max.decompressed.message.bytes`: the largest record of a compressed batch.
+    pub(crate) max_record_bytes: usize,
 }
 
 /// Summary of batches that passed validation.
@@ -44,16 +38,38 @@ pub(crate) struct CheckedBatches {
     pub(crate) has_transactional: bool,
     /// The timestamp to set on each batch, if the topic uses `LogAppendTime`.
     pub(crate) append_time: Option<Timestamp>,
-    /// See [`LogValidator::rewrite`].
-    pub(crate) rewriting: Rewriting,
+    /// Some batches have compressed records to validate, or a wrong max timestamp.
+    pub(crate) needs_scan: bool,
+    /// Some batches are not in the topic's codec.
+    pub(crate) needs_recompression: bool,
 }
 
 /// The source of an append, which determines how it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AppendOrigin {
+    /// A client of the native protocol.
     Client,
+    KafkaClient {
+        validates_compressed: bool,
+    },
     /// The group coordinator. Its transactional batches carry no sequence numbers.
     Coordinator,
+}
+
+impl AppendOrigin {
+    pub(super) fn validates_compressed(self) -> bool {
+        matches!(self, Self::KafkaClient { validates_compressed } if validates_compressed)
+    }
+
+    /// Like [`reject_batch`], with Kafka's error codes for Kafka's clients.
+    fn reject(self, error: BatchError) -> ApiError {
+        let code = match (self, error) {
+            (Self::KafkaClient { .. }, BatchError::Truncated { .. }) => ErrorCode::InvalidRecord,
+            (Self::KafkaClient { .. }, BatchError::LogAppendTime) => ErrorCode::InvalidTimestamp,
+            _ => return reject_batch(error),
+        };
+        ApiError::new(code, error.to_string())
+    }
 }
 
 impl LogValidator {
@@ -68,11 +84,11 @@ impl LogValidator {
         let mut records = 0;
         let mut has_sequences = false;
         let mut has_transactional = false;
-        let mut rewriting = Rewriting::None;
+        let (mut needs_scan, mut needs_recompression) = (false, false);
         for batch in split_batches(payload) {
-            let batch = batch.map_err(reject_batch)?;
-            self.check_batch(origin, &batch, now)?;
-            rewriting = rewriting.max(self.rewriting(&batch));
+            let batch = batch.map_err(|error| origin.reject(error))?;
+            needs_scan |= self.check_batch(origin, &batch, now)?;
+            needs_recompression |= self.other_codec(&batch).is_some();
             records += u64::from(batch.record_count());
             has_sequences |= batch.producer_id().is_some();
             has_transactional |= batch.is_transactional();
@@ -88,7 +104,8 @@ impl LogValidator {
             has_sequences,
             has_transactional,
             append_time: (self.timestamp_type == TimestampType::LogAppendTime).then_some(now),
-            rewriting,
+            needs_scan,
+            needs_recompression,
         })
     }
 
@@ -106,36 +123,41 @@ impl LogValidator {
         ))
     }
 
+    /// Returns whether the batch needs a scan.
     fn check_batch(
         &self,
         origin: AppendOrigin,
         batch: &BatchView<'_>,
         now: Timestamp,
-    ) -> Result<(), ApiError> {
+    ) -> Result<bool, ApiError> {
         // Check the size first: the CRC of an oversized batch is expensive.
         self.check_size(batch.size_in_bytes())?;
         match batch.validate() {
             // `validate` checks the producer fields last, so everything else has passed.
             Err(BatchError::Producer { sequence: -1, .. })
                 if origin == AppendOrigin::Coordinator => {}
-            validated => validated.map_err(reject_batch)?,
+            validated => validated.map_err(|error| origin.reject(error))?,
         }
-        let checks_times = self.timestamp_type == TimestampType::CreateTime;
-        if checks_times {
-            self.check_timestamp(batch.base_timestamp(), now)?;
-            self.check_timestamp(batch.max_timestamp(), now)?;
+        if batch.compression() == Some(Compression::None) {
+            return Ok(self.check_uncompressed(batch, now)?.is_some());
         }
-        // `i64::MAX` means no limit.
-        let checks_each_time = checks_times && self.timestamp_before_max_ms != i64::MAX;
-        if self.compacted || checks_each_time {
-            self.check_records(batch, checks_each_time.then_some(now))
-        } else if batch.compression() == Some(Compression::None) {
-            // A record with a wrong length would block consumers at this offset forever. Compressed
-            // records are not checked: decompression costs more than the rest of the append.
-            batch.check_lengths().map_err(|error| reject_record(&error))
-        } else {
-            Ok(())
+        if self.decompresses(origin, batch) {
+            return Ok(true);
         }
+        self.check_timestamp(batch.max_timestamp(), now)?;
+        Ok(false)
+    }
+
+    /// Whether the records of a compressed batch are validated.
+    pub(super) fn decompresses(&self, origin: AppendOrigin, batch: &BatchView<'_>) -> bool {
+        // A header lacks the smallest timestamp. `i64::MAX` means no limit.
+        let needs_times = self.timestamp_before_max_ms != i64::MAX
+            || !batch.has_max_timestamp()
+            || batch.max_timestamp() < Timestamp::NONE;
+        origin.validates_compressed()
+            || self.compacted
+            || self.other_codec(batch).is_some()
+            || (needs_times && self.timestamp_type == TimestampType::CreateTime)
     }
 
     /// Records without a timestamp pass, as in Kafka.
@@ -144,7 +166,7 @@ impl LogValidator {
         timestamp: Timestamp,
         now: Timestamp,
     ) -> Result<(), ApiError> {
-        if timestamp == Timestamp::NONE {
+        if timestamp == Timestamp::NONE || self.timestamp_type == TimestampType::LogAppendTime {
             return Ok(());
         }
         let age = now.get().saturating_sub(timestamp.get());
@@ -163,45 +185,6 @@ impl LogValidator {
             ),
         ))
     }
-
-    /// Checks each record's key on a compacted topic, and its timestamp if `now` is given.
-    fn check_records(&self, batch: &BatchView<'_>, now: Option<Timestamp>) -> Result<(), ApiError> {
-        let mut decompressed = Vec::new();
-        let records = batch
-            .records(&mut decompressed, self.max_decompressed_bytes)
-            .map_err(|error| ApiError::new(ErrorCode::InvalidRecord, error.to_string()))?;
-        let mut rejected: Vec<RecordRejection> = Vec::new();
-        let mut code = ErrorCode::InvalidRecord;
-        for (index, record) in (0..).zip(records) {
-            let record = record.map_err(|error| reject_record(&error))?;
-            let reason = if self.compacted && record.key.is_none() {
-                "it has no key, and the topic is compacted".to_owned()
-            } else if let Some(now) = now
-                && let Err(rejection) = self.check_timestamp(record.timestamp, now)
-            {
-                code = rejection.code;
-                rejection.message.into_owned()
-            } else {
-                continue;
-            };
-            rejected.push(RecordRejection { index, reason });
-            if rejected.len() == MAX_RECORD_ERRORS {
-                break;
-            }
-        }
-        match rejected.is_empty() {
-            true => Ok(()),
-            false => Err(ApiError::of_records(code, rejected)),
-        }
-    }
-}
-
-fn reject_record(error: &RecordError) -> ApiError {
-    let record = RecordRejection {
-        index: error.index.cast_signed(),
-        reason: format!("it cannot be read: {}", error.problem),
-    };
-    ApiError::of_records(ErrorCode::InvalidRecord, vec![record])
 }
 
 /// Rejects message formats 0 and 1 (before Kafka 0.11), whose magic byte is at the same position as

@@ -9,7 +9,7 @@
 //!
 //! | modules | purpose |
 //! |---|---|
-//! | `appending`, `log_validator`, `producers` | Produce: validation and deduplication |
+//! | `appending`, `log_validator`, `record_validator`, `producers` | Produce: validation and deduplication |
 //! | `verification`, `transactions` | transaction verification |
 //! | `reading`, `fetch_handle` | Fetch and ListOffsets |
 //! | `roles` | transitions between leader and follower |
@@ -42,8 +42,10 @@ mod lease_probes;
 mod log_summary;
 mod log_validator;
 mod mailbox;
+mod preparation;
 mod producers;
 mod reading;
+mod record_validator;
 mod replica;
 mod replica_config;
 mod replication;

@@ -9,10 +9,6 @@ use super::log_validator::LogValidator;
 use super::replica::ReplicaConfig;
 use super::rewriting::Codec;
 
-/// Hard cap, whatever the topic allows. A small batch can declare any decompressed size, and the
-/// memory is allocated before that can be verified.
-const MAX_DECOMPRESSED_BYTES: usize = 32 << 20;
-
 impl From<&TopicConfig> for ReplicaConfig {
     fn from(config: &TopicConfig) -> Self {
         Self {
@@ -25,10 +21,7 @@ impl From<&TopicConfig> for ReplicaConfig {
                 timestamp_after_max_ms: millis(config.message_timestamp_after_max_ms),
                 compacted: config.cleanup_policy.compact,
                 codec: codec(config),
-                max_decompressed_bytes: config
-                    .max_decompressed_message_bytes
-                    .as_usize()
-                    .min(MAX_DECOMPRESSED_BYTES),
+                max_record_bytes: config.max_decompressed_message_bytes.as_usize(),
             },
         }
     }

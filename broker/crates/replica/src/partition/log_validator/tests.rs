@@ -1,13 +1,15 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use corelog_log::testing::rig;
 use corelog_protocol::record::{
     BATCH_HEADER_BYTES, BatchBuilder, ProducerStamp, patch_max_timestamp, split_batches,
 };
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
+use corelog_runtime::Simulator;
 use corelog_types::ApiError;
 
 use super::{AppendOrigin, LogValidator};
-use crate::partition::rewriting::{Codec, Rewriting};
+use crate::partition::rewriting::{Codec, rewritten};
 
 pub(crate) const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 
@@ -19,7 +21,7 @@ pub(crate) fn rules() -> LogValidator {
         timestamp_after_max_ms: 3_600_000,
         compacted: false,
         codec: None,
-        max_decompressed_bytes: 1 << 20,
+        max_record_bytes: 1 << 20,
     }
 }
 
@@ -144,19 +146,9 @@ fn the_timestamp_of_every_record_counts() {
             builder.finish(None).to_vec()
         };
         let now = NOW.get();
-        assert!(
-            rules
-                .check(AppendOrigin::Client, &batch(&[now, now - 1000, now]), NOW)
-                .is_ok()
-        );
-        let without_time = [now, Timestamp::NONE.get(), now];
-        assert!(
-            rules
-                .check(AppendOrigin::Client, &batch(&without_time), NOW)
-                .is_ok()
-        );
-        let old = batch(&[now, now - 1001, now]);
-        let rejection = rules.check(AppendOrigin::Client, &old, NOW).unwrap_err();
+        assert!(stored(&rules, &batch(&[now, now - 1000, now])).is_ok());
+        assert!(stored(&rules, &batch(&[now, Timestamp::NONE.get(), now])).is_ok());
+        let rejection = stored(&rules, &batch(&[now, now - 1001, now])).unwrap_err();
         assert_eq!(rejection.code, ErrorCode::InvalidTimestamp);
         assert_eq!(
             rejection.message,
@@ -206,11 +198,86 @@ fn records_that_do_not_fill_their_batch_are_rejected_under_a_right_crc() {
 
 /// The batches as a topic with these rules stores them.
 fn stored(rules: &LogValidator, batches: &[u8]) -> Result<Vec<u8>, ApiError> {
-    let mut out = Vec::new();
-    for batch in split_batches(batches) {
-        rules.rewrite(&batch.unwrap(), NOW, &mut out)?;
+    stored_from(AppendOrigin::Client, rules, batches)
+}
+
+fn stored_from(
+    origin: AppendOrigin,
+    rules: &LogValidator,
+    batches: &[u8],
+) -> Result<Vec<u8>, ApiError> {
+    let mut corrected = None;
+    if rules.check(origin, batches, NOW)?.needs_scan {
+        let mut simulator = Simulator::new(1);
+        let storage = rig::storage(&simulator);
+        corrected = simulator.run(async {
+            let rig = rig::start(storage, rig::small_options(), &[]).await;
+            rules.scan(&rig.shard, origin, batches, NOW).await
+        })?;
     }
-    Ok(out)
+    rewritten(rules, corrected.as_deref().unwrap_or(batches), usize::MAX)
+}
+
+const KAFKA: AppendOrigin = AppendOrigin::KafkaClient {
+    validates_compressed: true,
+};
+
+/// Records of 200 bytes at `first` and after it, under any max timestamp.
+fn timed(compression: Compression, first: i64, deltas: &[i64], max: i64) -> Vec<u8> {
+    const BASE_TIMESTAMP: std::ops::Range<usize> = 27..35;
+    let mut builder = BatchBuilder::new(compression, 256);
+    for delta in [0].iter().chain(deltas) {
+        builder
+            .append(NOW.saturating_add(*delta), None, Some(&[7; 200]), &[])
+            .unwrap();
+    }
+    let mut batch = builder.finish(None).to_vec();
+    batch[BASE_TIMESTAMP].copy_from_slice(&first.to_be_bytes());
+    patch_max_timestamp(&mut batch, Timestamp::new(max));
+    batch
+}
+
+#[test]
+fn a_wrong_max_timestamp_is_corrected_and_times_before_1970_count_as_none() {
+    let now = NOW.get();
+    for &codec in Compression::ALL {
+        for (first, claimed, right) in [
+            (now, now + 10, now + 50),
+            (now, i64::MAX, now + 50),
+            (-900, -850, -1),
+            (-20, 30, 30),
+        ] {
+            let batch = |max| timed(codec, first, &[50, 10], max);
+            assert_eq!(
+                stored_from(KAFKA, &rules(), &batch(claimed)),
+                Ok(batch(right))
+            );
+        }
+        let hidden = timed(codec, now, &[3_600_001, 0], now);
+        let rejection = stored_from(KAFKA, &rules(), &hidden).unwrap_err();
+        assert_eq!(rejection.code, ErrorCode::InvalidTimestamp);
+        assert_eq!(rejection.records.unwrap()[0].index, 1);
+    }
+}
+
+#[test]
+fn the_limit_on_decompressed_bytes_applies_to_each_record() {
+    let batch = timed(Compression::Zstd, 5, &[0; 9], 5);
+    let stored = |max_record_bytes| {
+        stored_from(
+            KAFKA,
+            &LogValidator {
+                max_record_bytes,
+                ..rules()
+            },
+            &batch,
+        )
+    };
+    assert!(stored(207).is_ok());
+    assert_eq!(
+        stored(206).unwrap_err().message,
+        "record 0 decompresses to 207 bytes, more than max.decompressed.message.bytes=206"
+    );
 }
 
 /// Timestamp lookups need the max timestamp, so the leader computes it if the producer omitted it.
@@ -232,20 +299,12 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
             stored(&rules(), &both),
             Ok([right.clone(), right.clone()].concat())
         );
-        let rewriting = |batches: &[u8]| {
-            rules()
-                .check(AppendOrigin::Client, batches, NOW)
+        assert!(
+            !rules()
+                .check(AppendOrigin::Client, &right, NOW)
                 .unwrap()
-                .rewriting
-        };
-        assert_eq!(rewriting(&right), Rewriting::None);
-        let is_open = compression == Compression::None;
-        let expected = if is_open {
-            Rewriting::SetMaxTimestamp
-        } else {
-            Rewriting::Recompress
-        };
-        assert_eq!(rewriting(&both), expected);
+                .needs_scan
+        );
         // The computed timestamp is validated like one that the producer sent.
         let strict = LogValidator {
             timestamp_after_max_ms: -1,
@@ -258,12 +317,11 @@ fn a_batch_without_its_largest_timestamp_gets_it() {
             timestamp_type: TimestampType::LogAppendTime,
             ..rules()
         };
-        assert_eq!(
-            stamping
+        assert!(
+            !stamping
                 .check(AppendOrigin::Client, &wrong, NOW)
                 .unwrap()
-                .rewriting,
-            Rewriting::None
+                .needs_scan
         );
     }
 }
@@ -281,18 +339,10 @@ fn a_topic_with_a_codec_stores_every_batch_in_it() {
             codec: Some(Codec { compression, level }),
             ..rules()
         };
-        let same = of(compression);
-        assert_eq!(
-            rules
-                .check(AppendOrigin::Client, &same, NOW)
-                .unwrap()
-                .rewriting,
-            Rewriting::None
-        );
         for &other in Compression::ALL {
             let both = [of(other), of(compression)].concat();
             let checked = rules.check(AppendOrigin::Client, &both, NOW).unwrap();
-            assert_eq!(checked.rewriting == Rewriting::None, other == compression);
+            assert_eq!(checked.needs_recompression, other != compression);
             for batch in split_batches(&stored(&rules, &both).unwrap()) {
                 let batch = batch.unwrap();
                 batch.validate().unwrap();

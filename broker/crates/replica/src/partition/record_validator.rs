@@ -1,0 +1,168 @@
+//! Validates the records inside produced batches, and corrects a batch's max timestamp by them, as
+//! Kafka does. Retention and timestamp lookups rely on that field.
+
+use corelog_log::ShardLog;
+use corelog_protocol::record::scan::{ScanError, ScanRules, ScannedRecord, scan_uncompressed};
+use corelog_protocol::record::{BatchView, patch_max_timestamp, split_batches};
+use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
+use corelog_types::{ApiError, RecordRejection};
+
+use super::log_validator::{AppendOrigin, LogValidator, reject_batch};
+use super::rewriting::MAX_BUFFERED_BYTES;
+
+/// Maximum number of per-record errors reported for a rejected batch.
+const MAX_RECORD_ERRORS: usize = 100;
+
+/// Checks the records of one batch.
+struct RecordValidator<'a> {
+    rules: &'a LogValidator,
+    now: Timestamp,
+    /// Timestamps within these bounds are valid.
+    earliest: Timestamp,
+    latest: Timestamp,
+    /// Never below -1: as in Kafka, times before 1970 do not count.
+    max_timestamp: Timestamp,
+    rejected: Vec<RecordRejection>,
+    code: ErrorCode,
+}
+
+impl LogValidator {
+    /// Returns the right max timestamp if the batch has a wrong one.
+    pub(super) fn check_uncompressed(
+        &self,
+        batch: &BatchView<'_>,
+        now: Timestamp,
+    ) -> Result<Option<Timestamp>, ApiError> {
+        let mut validator = RecordValidator::new(self, now);
+        scan_uncompressed(batch, self.compacted, |record| validator.check(record))
+            .map_err(|error| self.reject_scan(&error))?;
+        validator.finish(batch)
+    }
+
+    /// Completes [`LogValidator::check`]. Returns a copy of `payload` if it needed a correction.
+    pub(super) async fn scan(
+        &self,
+        log: &ShardLog,
+        origin: AppendOrigin,
+        payload: &[u8],
+        now: Timestamp,
+    ) -> Result<Option<Vec<u8>>, ApiError> {
+        let (mut corrected, mut start) = (None, 0);
+        for batch in split_batches(payload) {
+            let batch = batch.map_err(reject_batch)?;
+            let correction = if batch.compression() == Some(Compression::None) {
+                self.check_uncompressed(&batch, now)?
+            } else if self.decompresses(origin, &batch) {
+                let mut validator = RecordValidator::new(self, now);
+                let scan = log.scan_compressed(&batch, self.scan_rules(origin), |record| {
+                    validator.check(record);
+                    validator.rejected.len() < MAX_RECORD_ERRORS
+                });
+                scan.await.map_err(|error| self.reject_scan(&error))?;
+                validator.finish(&batch)?
+            } else {
+                None
+            };
+            let end = start + batch.size_in_bytes();
+            if let Some(max_timestamp) = correction {
+                let copy = corrected.get_or_insert_with(|| payload.to_vec());
+                patch_max_timestamp(&mut copy[start..end], max_timestamp);
+            }
+            start = end;
+        }
+        Ok(corrected)
+    }
+
+    fn scan_rules(&self, origin: AppendOrigin) -> ScanRules {
+        let mut rules = ScanRules {
+            max_record_bytes: self.max_record_bytes,
+            strict_framing: origin.validates_compressed(),
+            ..ScanRules::default()
+        };
+        if self.compacted {
+            // Otherwise compaction could not read the batch.
+            rules.max_bytes = MAX_BUFFERED_BYTES;
+            rules.utf8_header_keys = true;
+        }
+        rules
+    }
+
+    /// The CRC was right, so a retry cannot help.
+    #[cold]
+    fn reject_scan(&self, error: &ScanError) -> ApiError {
+        let message = match error {
+            ScanError::Record(error) => {
+                let record = RecordRejection {
+                    index: error.index.cast_signed(),
+                    reason: format!("it cannot be read: {}", error.problem),
+                };
+                return ApiError::of_records(ErrorCode::InvalidRecord, vec![record]);
+            }
+            ScanError::RecordTooLarge { .. } => format!(
+                "{error}, more than max.decompressed.message.bytes={}",
+                self.max_record_bytes
+            ),
+            ScanError::WindowTooLarge { .. } => {
+                format!("{error}: send smaller batches, or lower the compression level")
+            }
+            _ => format!("the batch cannot be decompressed: {error}"),
+        };
+        ApiError::new(ErrorCode::InvalidRecord, message)
+    }
+}
+
+impl<'a> RecordValidator<'a> {
+    fn new(rules: &'a LogValidator, now: Timestamp) -> Self {
+        let (before, after) = match rules.timestamp_type {
+            TimestampType::CreateTime => {
+                (rules.timestamp_before_max_ms, rules.timestamp_after_max_ms)
+            }
+            TimestampType::LogAppendTime => (i64::MAX, i64::MAX),
+        };
+        Self {
+            rules,
+            now,
+            earliest: now.saturating_add(-before),
+            latest: now.saturating_add(after),
+            max_timestamp: Timestamp::NONE,
+            rejected: Vec::new(),
+            code: ErrorCode::InvalidRecord,
+        }
+    }
+
+    #[inline]
+    fn check(&mut self, record: ScannedRecord) {
+        let time = record.timestamp;
+        self.max_timestamp = self.max_timestamp.max(time);
+        if time < self.earliest || time > self.latest || (self.rules.compacted && !record.has_key) {
+            self.check_unusual(record);
+        }
+    }
+
+    #[cold]
+    fn check_unusual(&mut self, record: ScannedRecord) {
+        if self.rejected.len() == MAX_RECORD_ERRORS {
+            return;
+        }
+        let reason = if self.rules.compacted && !record.has_key {
+            "it has no key, and the topic is compacted".to_owned()
+        } else if let Err(rejection) = self.rules.check_timestamp(record.timestamp, self.now) {
+            self.code = rejection.code;
+            rejection.message.into_owned()
+        } else {
+            return;
+        };
+        let index = record.index.cast_signed();
+        self.rejected.push(RecordRejection { index, reason });
+    }
+
+    fn finish(self, batch: &BatchView<'_>) -> Result<Option<Timestamp>, ApiError> {
+        if !self.rejected.is_empty() {
+            return Err(ApiError::of_records(self.code, self.rejected));
+        }
+        // With `LogAppendTime`, the append overwrites the field anyway.
+        let is_wrong = self.rules.timestamp_type == TimestampType::CreateTime
+            && batch.max_timestamp() != self.max_timestamp;
+        Ok(is_wrong.then_some(self.max_timestamp))
+    }
+}
