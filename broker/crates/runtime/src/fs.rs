@@ -13,6 +13,7 @@ mod reserve;
 
 mod cached_file;
 mod caches;
+mod file_times;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,6 +31,7 @@ use super::sim::{SimulatedDisk, SimulatedFile};
 mod small_files;
 
 pub use cached_file::CachedFile;
+pub use file_times::FileTimes;
 pub use small_files::{FileEnd, Part, PartRead, SmallFile, TrailingBytes};
 
 /// The largest single write. Larger ones add no throughput and delay the I/O queued after them.

@@ -49,8 +49,8 @@ pub use buffer::{
 };
 pub use executor::{ExecutorOptions, ShardThread, available_cpus, launch_shard, launch_shard_on};
 pub use fs::{
-    CachedFile, Device, DirEntry, File, FileEnd, FreeSpace, MAX_IO, OpenMode, Part, PartRead,
-    SmallFile, Storage, TrailingBytes, first_reserve_file, is_full, is_media_error,
+    CachedFile, Device, DirEntry, File, FileEnd, FileTimes, FreeSpace, MAX_IO, OpenMode, Part,
+    PartRead, SmallFile, Storage, TrailingBytes, first_reserve_file, is_full, is_media_error,
     is_out_of_descriptors, reserve_owner,
 };
 pub use io_engine::IoEngine;

@@ -294,6 +294,9 @@ impl Checkpointer {
             &finished,
         )
         .await;
+        for segment in written.segments() {
+            segment.save_last_append(storage).await;
+        }
         let (log, log_snapshot) = (written.log, written.log_snapshot);
         if log_snapshot.start.next_offset == log.log_end_offset() {
             log.cache_idle_tail();

@@ -234,6 +234,8 @@ impl<'a> Job<'a> {
         };
         match finished.await {
             Ok(Some(cleaned)) => {
+                let storage = &self.compaction.resources.storage;
+                cleaned.inherit_age(sources, storage).await;
                 let swapped = swap(self.compaction, self.log, sources, cleaned).await;
                 // Segment deletion was blocked during the swap.
                 self.log.retire_below_log_start();

@@ -28,6 +28,28 @@ pub(super) struct Cleaned {
     pub(super) checksums: Checksums,
 }
 
+impl Cleaned {
+    /// Without timestamps, the file's modification time is its age, which compaction must not renew.
+    pub(super) async fn inherit_age(&self, sources: &[Rc<Segment>], storage: &Storage) {
+        if !matches!(self.index.largest_timestamp(), Some(..0)) {
+            return;
+        }
+        let mut newest = None;
+        for source in sources {
+            // An unknown time must not let records expire early.
+            let Some(time) = source.last_append_ms(storage).await else {
+                return;
+            };
+            newest = newest.max(Some(time));
+        }
+        if let Some(time) = newest
+            && let Err(error) = storage.set_modified(&self.path, time).await
+        {
+            tracing::debug!(%error, "the cleaned segment keeps its later modification time");
+        }
+    }
+}
+
 /// A cleaned segment under construction. It has no file while it is identical to its first source.
 pub(super) struct Output<'a> {
     compaction: &'a Compaction,

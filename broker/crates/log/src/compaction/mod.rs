@@ -353,7 +353,7 @@ impl Compaction {
                 .take_while(|it| !is_dirty(it))
                 .count();
             while let Some(segment) = candidate.segments.get(old_enough) {
-                let largest = self.shard_segments.indexes.largest_timestamp(segment);
+                let largest = self.shard_segments.indexes.newest_time(segment);
                 // Treat an unreadable segment as old, so that the compaction reports the error.
                 let largest = largest.await.unwrap_or(i64::MIN);
                 if is_too_young(&candidate.config, largest, now) {

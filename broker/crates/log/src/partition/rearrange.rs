@@ -52,6 +52,13 @@ impl PartitionLog {
         indexes.largest_timestamp(&segment).await
     }
 
+    /// Like [`PartitionLog::largest_timestamp`], or else the time of the segment's last append.
+    #[doc(hidden)]
+    pub async fn newest_time(&self, base_offset: Offset) -> Option<i64> {
+        let segment = self.state().segments().get(&base_offset).cloned()?;
+        self.shard_segments.indexes.newest_time(&segment).await
+    }
+
     /// Durably advances the log start offset to `to`, capped at the [high
     /// watermark](PartitionLog::set_high_watermark) if one was set, and returns the resulting
     /// offset. Segments entirely below it are deleted later, including the active one if all its

@@ -52,6 +52,15 @@ impl IndexCache {
         segment.index.borrow().largest_timestamp()
     }
 
+    /// The time from which retention and the compaction lag count: the segment's largest timestamp,
+    /// or its last append if it has none.
+    pub(crate) async fn newest_time(&self, segment: &Rc<Segment>) -> Option<i64> {
+        match self.largest_timestamp(segment).await? {
+            ..0 => segment.last_append_ms(&self.storage).await,
+            largest => Some(largest),
+        }
+    }
+
     /// Marks a closed segment's index as recently used, and evicts others beyond the limit. Ignores
     /// a segment that is not fully written out, whose index would be reloaded from stale data.
     pub(crate) fn mark_used(&self, segment: &Rc<Segment>) {

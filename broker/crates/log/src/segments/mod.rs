@@ -13,6 +13,7 @@ mod read_ahead;
 mod read_ahead_budget;
 mod removal;
 mod segment;
+mod write_times;
 
 use std::rc::Rc;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_runtime::{
-    BLOCK, Device, File, MAX_IO, OpenMode, Permit, Semaphore, Storage, random_u64,
+    BLOCK, Device, File, MAX_IO, OpenMode, Permit, Semaphore, Storage, random_u64, unix_millis,
 };
 use zerocopy::FromBytes;
 
@@ -21,6 +21,7 @@ use super::checksums::{self, Checksums};
 use super::first_crc::FirstCrc;
 use super::index::SegmentIndex;
 use super::open_files::{FileGuard, OpenFiles, SegmentFile};
+use super::write_times::WriteTimes;
 use crate::transactions;
 
 const SMALLEST_STEP: u64 = 64 << 10;
@@ -93,6 +94,7 @@ pub(crate) struct Segment {
     may_have_holes: Cell<bool>,
     /// When its first record was appended, in wall-clock milliseconds.
     pub(crate) first_append_ms: Cell<Option<i64>>,
+    pub(crate) write_times: WriteTimes,
     /// This segment's fraction of `segment.jitter.ms`, in units of 2^-32.
     jitter: u32,
     /// The maximum timestamp of the first batch, read lazily.
@@ -143,6 +145,7 @@ impl Segment {
             allocated: Cell::new(0),
             may_have_holes: Cell::new(false),
             first_append_ms: Cell::new(None),
+            write_times: WriteTimes::default(),
             jitter: (random_u64() >> 32) as u32,
             first_timestamp: Cell::new(None),
             first_crc: Cell::new(None),
@@ -252,6 +255,10 @@ impl Segment {
             .observe(position, size, last_offset, max_timestamp);
         self.checksums.borrow_mut().observe(end, header);
         self.size.set(end);
+        let last_append = &self.write_times.last_append_ms;
+        if max_timestamp < 0 || last_append.get().is_some() {
+            last_append.set(Some(unix_millis()));
+        }
         if position == 0 {
             let header = BatchHeader::ref_from_prefix(header).ok();
             self.first_crc
@@ -475,6 +482,9 @@ impl Segment {
         // Not the base timestamp: compaction may have put the delete horizon there.
         let header = BatchHeader::ref_from_bytes(&bytes).ok()?;
         let timestamp = header.max_timestamp.get();
+        if timestamp < 0 {
+            self.load_write_times(storage).await?;
+        }
         // A truncation during the read may have removed the batch.
         if self.index_revision.get() == revision {
             self.first_timestamp.set(Some(timestamp));
@@ -483,10 +493,12 @@ impl Segment {
     }
 
     /// The segment's creation time in wall-clock milliseconds, if known. For a loaded segment this
-    /// is its first batch's timestamp, once read.
+    /// is its first batch's timestamp, once read, or else the file's creation time.
     pub(crate) fn created_at_ms(&self) -> Option<i64> {
-        let first = self.first_timestamp.get().filter(|first| *first >= 0);
-        first.or(self.first_append_ms.get())
+        match self.first_timestamp.get() {
+            Some(..0) => self.write_times.created_ms.get(),
+            first => first.or(self.first_append_ms.get()),
+        }
     }
 
     /// Whether the segment was loaded with data and its first timestamp has not been read.

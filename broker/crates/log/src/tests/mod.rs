@@ -31,3 +31,4 @@ mod rearranging;
 mod recreated;
 mod suspects;
 mod transactions;
+mod without_timestamps;

@@ -65,8 +65,8 @@ impl Partition {
             .retention
             .get()
             .apply(extent, now, async |segment| {
-                let newest = log.largest_timestamp(segment.base_offset).await;
-                newest.filter(|newest| *newest >= 0).map(Timestamp::new)
+                let newest = log.newest_time(segment.base_offset).await;
+                newest.map(Timestamp::new)
             })
             .await;
         if closes_active {

@@ -9,6 +9,7 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{Access, CWD, RenameFlags, access, renameat_with};
 use rustix::io::Errno;
@@ -16,7 +17,7 @@ use rustix::io::Errno;
 use super::super::buffer::BLOCK;
 use super::super::engine::{self, blocking};
 use super::super::fs::{
-    DirEntry, FileEnd, FreeSpace, OpenMode, Part, PartRead, SmallFile, TrailingBytes,
+    DirEntry, FileEnd, FileTimes, FreeSpace, OpenMode, Part, PartRead, SmallFile, TrailingBytes,
     after_commit_point, at, is_out_of_descriptors, temporary, too_long,
 };
 use super::boot::since;
@@ -257,6 +258,26 @@ impl Directory {
             Ok(file)
         })
         .await
+    }
+
+    pub(crate) async fn file_times(&self, path: &Path) -> io::Result<FileTimes> {
+        let path = self.path(path);
+        let metadata = blocking(move || fs::metadata(path)).await?;
+        let millis = |time: SystemTime| {
+            let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+            i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+        };
+        let modified_ms = millis(metadata.modified()?);
+        Ok(FileTimes {
+            created_ms: metadata.created().map_or(modified_ms, millis),
+            modified_ms,
+        })
+    }
+
+    pub(crate) async fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
+        let path = self.path(path);
+        let time = UNIX_EPOCH + Duration::from_millis(modified_ms.try_into().unwrap_or(0));
+        blocking(move || fs::File::open(path)?.set_modified(time)).await
     }
 
     pub(crate) async fn exists(&self, path: &Path) -> io::Result<bool> {

@@ -39,6 +39,7 @@ use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
 use super::super::backend::{self, Backend};
+use super::super::fs::FileTimes;
 use super::super::sync::oneshot;
 use super::image::{Change, Image};
 use super::namespace::Namespace;
@@ -115,6 +116,7 @@ struct Inode {
     is_cached: bool,
     /// The sequence number and byte range of the last completed write.
     last_write: Option<(u64, Range<u64>)>,
+    times: FileTimes,
 }
 
 struct State {

@@ -4,7 +4,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::super::super::fs::{Device, DirEntry, FreeSpace, OpenMode};
+use super::super::super::fs::{Device, DirEntry, FileTimes, FreeSpace, OpenMode};
+use super::super::super::time::unix_millis;
 use super::super::image::Change;
 use super::super::namespace::Entry;
 use super::super::{heap, unmetered};
@@ -21,6 +22,7 @@ pub(crate) struct SimulatedFile {
 impl SimulatedDisk {
     pub(crate) async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimulatedFile> {
         let at = path.to_path_buf();
+        let now = unix_millis();
         let (inode, generation) = self
             .operate(Operation::Open, path, move |state| {
                 let inode = match (state.namespace.file(&at), mode) {
@@ -30,7 +32,12 @@ impl SimulatedDisk {
                     (Err(error), OpenMode::CreateNew | OpenMode::CreateOrOpen)
                         if error.kind() == io::ErrorKind::NotFound =>
                     {
-                        state.create_inode(&at)?
+                        let inode = state.create_inode(&at)?;
+                        state.inode(inode).times = FileTimes {
+                            created_ms: now,
+                            modified_ms: now,
+                        };
+                        inode
                     }
                     (found, _) => found?,
                 };
@@ -165,6 +172,25 @@ impl SimulatedDisk {
         .await
     }
 
+    pub(crate) async fn file_times(&self, path: &Path) -> io::Result<FileTimes> {
+        let at = path.to_path_buf();
+        self.operate(Operation::List, path, move |state| {
+            let inode = state.namespace.file(&at)?;
+            Ok(state.inode(inode).times)
+        })
+        .await
+    }
+
+    pub(crate) async fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
+        let at = path.to_path_buf();
+        self.operate(Operation::Open, path, move |state| {
+            let inode = state.namespace.file(&at)?;
+            state.inode(inode).times.modified_ms = modified_ms;
+            Ok(())
+        })
+        .await
+    }
+
     pub(crate) fn free_space(&self) -> FreeSpace {
         let state = self.0.borrow();
         FreeSpace {
@@ -294,6 +320,7 @@ impl SimulatedFile {
         let fault = self.disk.fault(operation, &self.path);
         let id = {
             let mut state = self.disk.0.borrow_mut();
+            state.inode(inode).times.modified_ms = unix_millis();
             let id = state.next_sequence();
             state.in_flight.insert(id, (inode, change));
             id
