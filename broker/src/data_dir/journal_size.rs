@@ -102,7 +102,10 @@ impl DataDir {
             holder.is_some_and(|shard| shard >= shards)
         };
         let journals = list(&self.path().join(JOURNAL_DIR))?.into_iter();
-        let journals = journals.filter(|entry| ShardFile::of(&entry.path()).is_some_and(is_unused));
+        let journals = journals.filter(|entry| match ShardFile::progress_owner(&entry.path()) {
+            Some(shard) => usize::from(shard.get()) >= shards,
+            None => ShardFile::of(&entry.path()).is_some_and(is_unused),
+        });
         let reserves = list(self.path())?.into_iter().filter(is_unused_reserve);
         for unused in journals.chain(reserves) {
             let path = unused.path();
@@ -159,6 +162,7 @@ mod tests {
             ".reserve-1.0",
             "journal/shard-0-3.journal",
             "journal/shard-1-0.journal",
+            "journal/shard-1.progress",
             "journal/shard-1.checkpoint",
             "journal/shard-1.blocks",
         ];

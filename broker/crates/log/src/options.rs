@@ -20,6 +20,7 @@ pub(super) const OPENED_AT_ONCE: usize = 8;
 const TRANSIENT_FILES: usize = 8;
 /// The descriptor of the journal's early copy file.
 const EARLY_COPIES: usize = 1;
+const PROGRESS_FILE: usize = 1;
 
 /// The commit journal of one shard.
 #[derive(Debug, Clone)]
@@ -136,7 +137,7 @@ impl LogOptions {
     /// The most file descriptors that a shard's logs use with these limits.
     pub fn descriptors(open_files: usize, journal_files: usize) -> usize {
         let segments = open_files + open_files / EMPTIED_SHARE + OPENED_AT_ONCE;
-        segments + journal_files + EARLY_COPIES + TRANSIENT_FILES
+        segments + journal_files + EARLY_COPIES + PROGRESS_FILE + TRANSIENT_FILES
     }
 
     pub(crate) fn check(&self) -> Result<(), LogError> {

@@ -42,6 +42,18 @@ impl ShardFile {
         Path::new(JOURNAL_FOLDER).join(self.name(shard))
     }
 
+    /// The record of how far its journal was written: `shard-3.progress`.
+    pub(crate) fn progress_path(shard: ShardId) -> PathBuf {
+        Self::Checkpoint.path(shard).with_extension("progress")
+    }
+
+    /// The shard whose progress file `path` is.
+    #[doc(hidden)]
+    pub fn progress_owner(path: &Path) -> Option<ShardId> {
+        let (shard, _) = Self::of(&path.with_extension("checkpoint"))?;
+        (Self::progress_path(shard).file_name() == path.file_name()).then_some(shard)
+    }
+
     /// Parses the file name of `path`. Returns `None` if it is not a shard's file.
     pub fn of(path: &Path) -> Option<(ShardId, Self)> {
         let name = path.file_name()?.to_str()?;

@@ -16,7 +16,7 @@ use futures_util::future::{LocalBoxFuture, select};
 use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
 use super::compaction::Compaction;
-use super::journal::{GroupCommitter, JournalFiles};
+use super::journal::{GroupCommitter, JournalFiles, ProgressFile};
 use super::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::{FetchMemory, LogStats, Resources, TaskTracker, failure_marker};
@@ -79,9 +79,10 @@ impl ShardLog {
         let segments = Segments::new(&resources);
         let logs = Rc::new(OpenLogs::default());
         resources.disk_space.hold_reserve().await?;
-        let checkpointer = Checkpointer::new(&resources, &segments, &logs, &journal);
+        let progress = Rc::new(ProgressFile::open(&resources.storage, shard, generation).await);
+        let checkpointer = Checkpointer::new(&resources, &segments, &logs, &journal, &progress);
         let compaction = Compaction::new(&resources, &segments, &logs);
-        let commit = GroupCommitter::new(&resources, &journal).await;
+        let commit = GroupCommitter::new(&resources, &journal, progress).await;
         let parts = Rc::new(Parts {
             compaction,
             checkpointer,

@@ -135,8 +135,9 @@ fn one_flush_saves_a_large_append_and_what_the_journal_says_of_it() {
         });
         simulator.crash();
         simulator.run(async {
-            let rig = start(disk, small_options(), &configs).await;
-            rig.logs[&0].log_end_offset() < Offset::new(APPENDS)
+            let rig = start_any(disk, small_options(), &configs).await;
+            let served = rig.logs.get(&0);
+            served.is_none_or(|log| log.log_end_offset() < Offset::new(APPENDS))
         })
     };
     assert_eq!(seeds(SEEDS / 10).find(|seed| is_lost(*seed)), None);

@@ -146,6 +146,7 @@ pub(super) fn check(
             Some((shard, ShardFile::Journal(_))) => found.journal(shard.get(), path, progress),
             Some((_, ShardFile::SavedBlocks)) => found.blocks(path),
             None if name == START_CHECKPOINT || name == "disk.failed" => Ok(()),
+            None if ShardFile::progress_owner(path).is_some() => found.progress(path),
             None if name.ends_with(".blocks") => found.blocks(path),
             None => {
                 let what = "no broker puts this file here";
@@ -158,7 +159,7 @@ pub(super) fn check(
         }
     }
     for shard in found.shards.values_mut() {
-        found.is_in_doubt |= shard.check(findings);
+        found.is_in_doubt |= shard.check(dir, findings);
     }
     // A shard's checkpoint includes a suspect partition only after it was replicated again.
     if let Some(start) = &mut found.start {
@@ -252,6 +253,18 @@ impl JournalState {
             for (id, block) in blocks {
                 self.record_saved(id, &block);
             }
+        }
+        Ok(())
+    }
+
+    /// The record is never fsynced, so an invalid one is no damage.
+    fn progress(&mut self, path: &Path) -> Result<(), String> {
+        let bytes = read_bounded(path, LARGEST_CHECKPOINT).map_err(|error| error.to_string())?;
+        if let Some(record) = JournalGroup::decode(&bytes)
+            && self.is_current(record.generation(), record.salt())
+        {
+            let known = self.shards.entry(record.shard()).or_default();
+            known.flushed = known.flushed.max(record.flushed_sequence());
         }
         Ok(())
     }
@@ -392,7 +405,7 @@ fn body_is_intact(file: &File, position: u64, group: &JournalGroup) -> io::Resul
 impl Shard {
     /// Returns whether any group after the checkpoint, up to the last fsynced one, is missing or
     /// corrupt.
-    fn check(&mut self, findings: &mut Findings) -> bool {
+    fn check(&mut self, dir: &Path, findings: &mut Findings) -> bool {
         const REMEDY: &str = "start the broker: it serves every partition that is in no doubt, and \
                             names the others";
         // Among groups with the same sequence number, prefer the intact one.
@@ -402,10 +415,10 @@ impl Shard {
         let mut is_in_doubt = false;
         let mut add_problem = |file: usize, position: Option<u64>, problem: String| {
             let what = format!("{problem}, although flushed and not yet in the segments");
-            let path = self.files.get(file).cloned().unwrap_or_default();
+            let path = self.files.get(file).map_or(dir, PathBuf::as_path);
             let finding = Finding {
                 position,
-                ..Finding::damage(&path, what)
+                ..Finding::damage(path, what)
             };
             findings.add(finding.with_remedy(REMEDY));
             is_in_doubt = true;

@@ -20,8 +20,8 @@ use futures_util::stream::{self, TryStreamExt};
 
 use super::LogFailure;
 use super::canary::{Canary, is_planted};
-use super::journal::JournalFiles;
 use super::journal::partial_blocks::{self, PartialBlocks};
+use super::journal::{JournalFiles, ProgressFile};
 use super::partition::{LogSnapshot, OpenLogs, PartitionLog, WriteOutMode, write_txn_indexes};
 use super::paths::{DATA_FOLDER, ShardFile};
 use super::resources::{Need, Resources};
@@ -40,6 +40,7 @@ pub(crate) struct Checkpointer {
     shard_segments: Rc<Segments>,
     logs: Rc<OpenLogs>,
     journal: Rc<JournalFiles>,
+    progress: Rc<ProgressFile>,
 }
 
 /// Why a checkpoint failed.
@@ -112,12 +113,14 @@ impl Checkpointer {
         shard_segments: &Rc<Segments>,
         logs: &Rc<OpenLogs>,
         journal: &Rc<JournalFiles>,
+        progress: &Rc<ProgressFile>,
     ) -> Rc<Checkpointer> {
         Rc::new(Checkpointer {
             resources: Rc::clone(resources),
             shard_segments: Rc::clone(shard_segments),
             logs: Rc::clone(logs),
             journal: Rc::clone(journal),
+            progress: Rc::clone(progress),
         })
     }
 
@@ -170,6 +173,8 @@ impl Checkpointer {
             .collect()
             .await;
         let bytes = self.describe(covered, &finalized).encode();
+        // The checkpoint knows of no later group.
+        self.progress.record_through(commit_queue.formed() + 1);
         let path = ShardFile::Checkpoint.path(resources.shard);
         let replaced = resources.storage.replace_file(&path, &bytes).await;
         replaced.map_err(CheckpointError::of_write(path))?;

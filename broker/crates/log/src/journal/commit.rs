@@ -19,6 +19,7 @@ use super::format::ENTRY_HEADER_BYTES;
 use super::forming::{BypassingChunk, FormingGroup, PartitionEntry};
 use super::group::{GroupBuilder, GroupMetadata};
 use super::page_cache_copies::PageCacheCopies;
+use super::progress_file::ProgressFile;
 use super::unflushed::UnsyncedFiles;
 use crate::LogFailure;
 use crate::canary::{Canary, is_planted};
@@ -58,6 +59,7 @@ enum NextGroup {
 pub(crate) struct GroupCommitter {
     resources: Rc<Resources>,
     files: Rc<JournalFiles>,
+    progress: Rc<ProgressFile>,
     /// The unsynced groups, with consecutive sequences.
     groups: RefCell<VecDeque<Group>>,
     /// The sequences of the groups that require an fsync.
@@ -78,6 +80,7 @@ impl GroupCommitter {
     pub(crate) async fn new(
         resources: &Rc<Resources>,
         files: &Rc<JournalFiles>,
+        progress: Rc<ProgressFile>,
     ) -> Rc<GroupCommitter> {
         Rc::new(GroupCommitter {
             page_cache_copies: PageCacheCopies::open(&resources.storage, resources.shard).await,
@@ -85,6 +88,7 @@ impl GroupCommitter {
             process_crash_safe: Cell::new(0),
             resources: Rc::clone(resources),
             files: Rc::clone(files),
+            progress,
             groups: RefCell::default(),
             writing: Cell::new(0),
             last_began: Cell::new(None),
@@ -231,6 +235,9 @@ impl GroupCommitter {
     ) -> GroupBuilder<BufferSlice> {
         let segments = group.bypassing.iter().map(|chunk| &chunk.segment);
         let files = UnsyncedFiles::new(&slot.journal, segments);
+        if slot.position == 0 {
+            self.progress.record_through(group.sequence);
+        }
         let is_copied = group.has_written_durability
             && group.bypassing.is_empty()
             // The start of a recycled file may hold an older group whose length would make recovery
@@ -324,6 +331,7 @@ impl GroupCommitter {
                 self.written.set(group.sequence);
             }
         }
+        self.progress.written(self.written.get());
         self.notify_written();
     }
 
@@ -362,6 +370,7 @@ impl GroupCommitter {
             if lifecycle.is_stopped() {
                 return;
             }
+            self.progress.flushed(written);
             self.flush_began.set(None);
             let took = now() - started;
             drop(flush);

@@ -11,10 +11,12 @@ mod forming;
 mod group;
 mod page_cache_copies;
 pub(crate) mod partial_blocks;
+mod progress_file;
 mod scan;
 mod unflushed;
 
 pub(crate) use commit::GroupCommitter;
 pub(crate) use files::JournalFiles;
 pub(crate) use group::{GroupBuilder, GroupMetadata};
+pub(crate) use progress_file::ProgressFile;
 pub(crate) use scan::{ScannedBody, ScannedGroup, ScannedJournal, scan_shard_journals};

@@ -18,7 +18,8 @@ use crate::checkpoint::format::{
     Checkpoint, MAX_CHECKPOINT_BYTES, has_high_watermarks, has_wrong_format_number, other_format,
     start_checkpoint_path,
 };
-use crate::journal::partial_blocks;
+use crate::journal::format::GroupHeader;
+use crate::journal::{ProgressFile, partial_blocks};
 use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use crate::{Generation, PartitionStart, RecoveryError, ShardFile};
 
@@ -54,6 +55,8 @@ pub(super) struct LastShard {
     pub(super) covered_sequence: u64,
     /// The last fsynced sequence according to its checkpoint.
     pub(super) flushed_sequence: u64,
+    /// The record in its progress file.
+    pub(super) progress: Option<GroupHeader>,
 }
 
 impl LastShard {
@@ -89,16 +92,25 @@ impl LastRun {
             files.extend(list_files(storage, &quarantine_dir).await?);
         }
         let mut shards: BTreeMap<ShardId, Vec<(ShardFile, PathBuf)>> = BTreeMap::new();
+        let mut progress = BTreeMap::new();
         for path in files {
             if let Some((shard, file)) = ShardFile::of(&path) {
                 shards.entry(shard).or_default().push((file, path));
+            } else if let Some(shard) = ShardFile::progress_owner(&path)
+                && let Some(record) =
+                    ProgressFile::load(storage, &path, shard, run.generation).await
+            {
+                // All other files of the shard may be gone.
+                shards.entry(shard).or_default();
+                progress.insert(shard, record);
             }
         }
         // Saved blocks are useless without a journal.
         let is_relevant = |(file, _): &(ShardFile, PathBuf)| *file != ShardFile::SavedBlocks;
-        shards.retain(|_, files| files.iter().any(is_relevant));
+        shards.retain(|id, files| progress.contains_key(id) || files.iter().any(is_relevant));
         for (shard, files) in shards {
-            run.load_shard(storage, shard, files, rules).await?;
+            run.load_shard(storage, shard, files, progress.remove(&shard), rules)
+                .await?;
         }
         Ok(run)
     }
@@ -160,6 +172,7 @@ impl LastRun {
         storage: &Storage,
         id: ShardId,
         files: Vec<(ShardFile, PathBuf)>,
+        progress: Option<GroupHeader>,
         rules: RecoveryRules,
     ) -> Result<(), RecoveryError> {
         let mut shard = LastShard {
@@ -171,6 +184,7 @@ impl LastRun {
             overlay: BTreeSet::new(),
             covered_sequence: 0,
             flushed_sequence: 0,
+            progress,
         };
         let mut checkpoints = Vec::new();
         for (file, path) in files {

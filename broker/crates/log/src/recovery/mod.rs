@@ -265,6 +265,12 @@ async fn scan(
             if trusts_writes {
                 kept = kept.max(journal.written_sequence);
             }
+            if let Some(progress) = &shard.progress {
+                kept = kept.max(match trusts_writes {
+                    true => progress.written_sequence,
+                    false => progress.flushed_sequence,
+                });
+            }
             Ok::<_, RecoveryError>(ShardJournal {
                 shard: shard.clone(),
                 journal,

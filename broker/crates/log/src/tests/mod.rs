@@ -19,6 +19,7 @@ mod format_page;
 mod full_disk;
 mod large_reads;
 mod layers;
+mod lost_journals;
 mod manifests;
 mod many_partitions;
 mod memory;
