@@ -779,7 +779,7 @@ config_table! {
             group_initial_rebalance_delay: Duration = Duration::from_secs(3),
             Allowed::millis(0, LONGEST_GROUP_MILLIS);
 
-        /// The most members of a classic group. Their metadata may total 4 MiB.
+        /// The most members of a classic group. Its size in bytes follows `shard.memory.bytes`.
         "group.max.size" =>
             group_max_size: u32 = i32::MAX as u32,
             Allowed::integer(1, i32::MAX as i64);
