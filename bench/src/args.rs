@@ -64,10 +64,20 @@ pub(crate) struct Args {
     #[arg(short, long, value_name = "LIST")]
     pub(crate) brokers: Option<Servers>,
 
-    /// Settings of TLS and SASL for --brokers and --against, as NAME=VALUE lines. Only for
-    /// Corelog's own protocol
-    #[arg(long, env = "CORELOG_CLIENT_CONFIG", value_name = "FILE")]
+    /// Settings of TLS and SASL for --brokers and --against: Kafka's client properties, with Java's
+    /// or librdkafka's names. If one of them has Corelog's own protocol, or as a variable, only
+    /// for that protocol
+    #[arg(
+        long,
+        visible_alias = "command-config",
+        env = "CORELOG_CLIENT_CONFIG",
+        value_name = "FILE"
+    )]
     pub(crate) client_config: Option<PathBuf>,
+
+    /// The same, only for kafka://. TLS and SCRAM need a build with the feature kafka-tls
+    #[arg(long, value_name = "FILE")]
+    pub(crate) kafka_config: Option<PathBuf>,
 
     /// Start the embedded broker, or those of --verify, with TLS, SCRAM and ACLs, from a directory
     /// of `corelog cert create`. The ceilings are measured without TLS

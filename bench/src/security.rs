@@ -1,5 +1,8 @@
-//! `--secure` and `--client-config`: the TLS and SASL settings of all of a run's native clients and
-//! of the brokers that it starts. They hold for the whole process and its children.
+//! `--secure`, `--client-config` and `--kafka-config`: the TLS and SASL settings of a run's clients
+//! and of the brokers that it starts. They hold for the whole process and its children.
+
+#[cfg(feature = "kafka")]
+pub(crate) mod kafka;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -52,10 +55,12 @@ pub(crate) fn init(args: &Args) -> Result<()> {
     if let Some(Against::Servers(against)) = &args.against {
         servers.push(against.clone());
     }
+    #[cfg(feature = "kafka")]
+    kafka::init(args, &servers)?;
     if let Some(path) = &args.client_config
         && servers.iter().any(Servers::are_native)
     {
-        let client = ClientConfig::from_file(path)?;
+        let client = ClientConfig::connections_from_file(path)?;
         SECURITY.get_or_init(|| Security::ExternalBrokers { servers, client });
     }
     Ok(())

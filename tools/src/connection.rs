@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
-use corelog_client::{ClientConfig, ConfigReader};
+use corelog_client::ClientConfig;
 use corelog_protocol::sasl::{LOCAL_PASSWORD_FILE, LOCAL_USER, Mechanism};
 use serde::Deserialize;
 
@@ -21,10 +21,11 @@ pub(crate) struct ConnectionArguments {
         value_name = "HOST:PORT"
     )]
     brokers: Option<String>,
-    /// A file of connection settings, such as those of TLS and SASL: NAME=VALUE lines with
-    /// librdkafka's names.
+    /// A file of connection settings, such as those of TLS and SASL: Kafka's client
+    /// properties, with Java's or librdkafka's names. Its other settings are passed over.
     #[arg(
         long,
+        visible_alias = "command-config",
         global = true,
         env = "CORELOG_CLIENT_CONFIG",
         value_name = "FILE"
@@ -59,14 +60,11 @@ impl ConnectionArguments {
         if let Some(data_dir) = &self.local {
             return local(data_dir);
         }
-        let mut config = ClientConfig::new();
-        if let Some(path) = &self.client_config {
-            config = ClientConfig::from_file(path)?;
-            // Any other setting would break the commands whose client does not know it.
-            let mut reader = ConfigReader::new(&config);
-            reader.connections();
-            reader.finish(format_args!("connection file {}", path.display()))?;
-        }
+        let file = self
+            .client_config
+            .as_ref()
+            .map(ClientConfig::connections_from_file);
+        let config = file.transpose()?.unwrap_or_default();
         Ok(match &self.brokers {
             Some(brokers) => config.set("bootstrap.servers", brokers),
             None => config,

@@ -4,10 +4,16 @@
 //! out-of-range values are rejected there, so a typo never silently falls back to a default.
 
 mod file;
+mod foreign_file;
 mod group;
 mod iso_duration;
+#[cfg(feature = "tls")]
+mod key_material;
+#[cfg(feature = "tls")]
+mod librdkafka;
 mod reader;
 mod security;
+mod security_names;
 mod settings;
 #[cfg(feature = "tls")]
 mod tls;
@@ -50,11 +56,17 @@ use security::TokenProvider;
 /// | `socket.connection.setup.timeout.ms` | 10000 | timeout for opening a connection |
 /// | `metadata.max.age.ms` | 300000 | maximum time between metadata refreshes |
 /// | `send.buffer.bytes`, `receive.buffer.bytes` | -1 | socket buffer sizes; -1 uses the OS default |
-/// | `security.protocol` | `PLAINTEXT` | or `SSL`, `SASL_PLAINTEXT`, `SASL_SSL`; required with any setting below. TLS needs the cargo feature `tls` |
-/// | `ssl.ca.location` | the system's | PEM file of the authorities that sign the brokers' certificates. Host names are always verified |
+/// | `security.protocol` | `PLAINTEXT` | or `SSL`, `SASL_PLAINTEXT`, `SASL_SSL`; required with any certificate or log-in below. TLS needs the cargo feature `tls` |
+/// | `ssl.ca.location` | the system's | PEM file of the authorities that sign the brokers' certificates |
 /// | `ssl.certificate.location`, `ssl.key.location` | none | PEM files of the client's certificate chain, and of its key if that is kept apart. Every new connection reads the `ssl.` files again |
+/// | `ssl.truststore.location`, `ssl.keystore.location` | none | instead, as in Java: a JKS, PKCS#12 or PEM file. Its contents tell which, whatever `ssl.truststore.type` and `ssl.keystore.type` say |
+/// | `ssl.ca.pem`, `ssl.certificate.pem`, `ssl.key.pem` | none | instead: PEM text. In Java, `ssl.truststore.certificates`, `ssl.keystore.certificate.chain`, `ssl.keystore.key` |
+/// | `ssl.truststore.password`, `ssl.keystore.password`, `ssl.key.password` | none | for stores and encrypted keys |
+/// | `ssl.endpoint.identification.algorithm` | `https` | if empty or `none`, a trusted certificate need not name the broker's host |
+/// | `ssl.enabled.protocols`, `ssl.cipher.suites` | all | lists of Java's names, out of TLS 1.2 and 1.3 |
 /// | `sasl.mechanism` (or `sasl.mechanisms`) | `SCRAM-SHA-512` | or `SCRAM-SHA-256`, `PLAIN`, `OAUTHBEARER` |
 /// | `sasl.username`, `sasl.password` | none | for SCRAM and PLAIN |
+/// | `sasl.jaas.config` | none | instead, as in Java: one of Kafka's login modules, which also gives the default mechanism |
 /// | `sasl.oauthbearer.token.location` | none | a file with the token, read at each log-in unless there is a [`token_provider`](Self::token_provider) |
 ///
 /// ```
@@ -100,7 +112,17 @@ impl ClientConfig {
     /// Whether a key's value must not be shown. Covers the keys of Kafka's other clients too.
     #[must_use]
     pub fn is_sensitive(name: &str) -> bool {
-        let endings = ["password", "secret", "jaas.config", "key", "key.pem"];
+        // The text of a certificate may contain its key.
+        let endings = [
+            "password",
+            "secret",
+            "jaas.config",
+            "key",
+            "key.pem",
+            "passphrase",
+            "certificate.pem",
+            "certificate.chain",
+        ];
         endings.iter().any(|ending| name.ends_with(ending))
     }
 

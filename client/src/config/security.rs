@@ -1,4 +1,4 @@
-//! The settings of TLS and SASL, with librdkafka's names.
+//! The settings of TLS and SASL.
 
 use std::error::Error;
 use std::fmt;
@@ -7,21 +7,16 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use corelog_protocol::sasl::Mechanism;
+use corelog_protocol::sasl::jaas::{self, LoginModule};
 use futures_util::future::BoxFuture;
 
+use super::security_names::{
+    JAAS, MECHANISM, MECHANISM_ALIAS, NEED_PROTOCOL, PASSWORD, PROTOCOL, TLS_OPTIONS, TOKEN_FILE,
+    USERNAME,
+};
 #[cfg(feature = "tls")]
 use super::tls::TlsSettings;
 use super::{ConfigError, ConfigReader};
-
-const PROTOCOL: &str = "security.protocol";
-pub(super) const CA: &str = "ssl.ca.location";
-pub(super) const CERTIFICATE: &str = "ssl.certificate.location";
-pub(super) const KEY: &str = "ssl.key.location";
-const MECHANISM: &str = "sasl.mechanism";
-const MECHANISM_ALIAS: &str = "sasl.mechanisms";
-const USERNAME: &str = "sasl.username";
-const PASSWORD: &str = "sasl.password";
-const TOKEN_FILE: &str = "sasl.oauthbearer.token.location";
 
 #[derive(Clone)]
 pub(crate) struct SecuritySettings {
@@ -57,10 +52,11 @@ pub(crate) struct TokenProvider(Arc<AssertUnwindSafe<Box<TokenCallback>>>);
 
 impl SecuritySettings {
     pub(super) fn read(keys: &mut ConfigReader<'_>) -> Result<Self, ConfigError> {
-        let tls_names = [CA, CERTIFICATE, KEY];
-        let sasl_names = [MECHANISM, MECHANISM_ALIAS, USERNAME, PASSWORD, TOKEN_FILE];
+        for name in TLS_OPTIONS {
+            keys.text(name);
+        }
         let mut has_settings = keys.config().token_provider.is_some();
-        for name in tls_names.into_iter().chain(sasl_names) {
+        for name in NEED_PROTOCOL {
             has_settings |= keys.text(name).is_some();
         }
         let protocol = match keys.text(PROTOCOL) {
@@ -86,7 +82,7 @@ impl SecuritySettings {
         Ok(Self {
             #[cfg(feature = "tls")]
             tls: is_tls
-                .then(|| TlsSettings::read(keys).map(Arc::new))
+                .then(|| TlsSettings::read(keys.config()).map(Arc::new))
                 .transpose()?,
             sasl: is_sasl
                 .then(|| SaslSettings::read(keys).map(Arc::new))
@@ -103,18 +99,33 @@ impl fmt::Debug for SecuritySettings {
 
 impl SaslSettings {
     fn read(keys: &mut ConfigReader<'_>) -> Result<Self, ConfigError> {
+        let config = keys.config();
+        let has_own = config.token_provider.is_some() || config.get(PASSWORD).is_some();
+        let module = keys
+            .text(JAAS)
+            .filter(|_| !has_own)
+            .map(login_module)
+            .transpose()?;
+        let of_module = module
+            .as_ref()
+            .map(LoginModule::mechanisms)
+            .unwrap_or_default();
         let mechanism = match keys.text(MECHANISM).or(keys.text(MECHANISM_ALIAS)) {
-            None => Mechanism::ScramSha512,
+            None => of_module.last().copied().unwrap_or(Mechanism::ScramSha512),
             Some(text) => text.parse().map_err(|_| {
                 let names = Vec::from_iter(Mechanism::ALL.iter().map(|it| it.name()));
                 invalid(MECHANISM, text, &format!("one of {}", names.join(", ")))
             })?,
         };
-        let config = keys.config();
         // Not trimmed: spaces may be part of a password.
         let required = |name| match config.get(name) {
             None | Some("") => Err(ConfigError::MissingValue { name }),
             Some(value) => Ok(value.to_owned()),
+        };
+        let credential = |name, option| match module.as_ref().map(|it| it.option(option)) {
+            Some(None | Some("")) => Err(invalid_jaas(&format!("the option `{option}`"))),
+            Some(Some(value)) if config.get(name).is_none() => Ok(value.to_owned()),
+            _ => required(name),
         };
         let credentials = match (mechanism, &config.token_provider) {
             (Mechanism::OAuthBearer, Some(provider)) => Credentials::Token(provider.clone()),
@@ -122,8 +133,8 @@ impl SaslSettings {
                 Credentials::Token(TokenProvider::from_file(required(TOKEN_FILE)?.into()))
             }
             _ => Credentials::Password {
-                username: required(USERNAME)?,
-                password: required(PASSWORD)?,
+                username: credential(USERNAME, "username")?,
+                password: credential(PASSWORD, "password")?,
             },
         };
         Ok(Self {
@@ -169,7 +180,31 @@ async fn read_token(path: PathBuf) -> TokenResult {
     Ok(tokio::task::spawn_blocking(read).await??)
 }
 
-fn invalid(name: &'static str, value: &str, expected: &str) -> ConfigError {
+fn login_module(text: &str) -> Result<LoginModule, ConfigError> {
+    let modules = jaas::parse_modules(text)
+        .map_err(|error| invalid_jaas(&format!("JAAS syntax ({error})")))?;
+    let Ok([module]) = <[_; 1]>::try_from(modules) else {
+        return Err(invalid_jaas("exactly one login module"));
+    };
+    if module.mechanisms().is_empty() {
+        return Err(invalid_jaas(
+            "Kafka's PlainLoginModule, ScramLoginModule or OAuthBearerLoginModule",
+        ));
+    }
+    if module
+        .option("tokenauth")
+        .is_some_and(|it| it.eq_ignore_ascii_case("true"))
+    {
+        return Err(invalid_jaas("a user's password, not a delegation token"));
+    }
+    Ok(module)
+}
+
+fn invalid_jaas(expected: &str) -> ConfigError {
+    invalid(JAAS, "[hidden]", expected)
+}
+
+pub(super) fn invalid(name: &'static str, value: &str, expected: &str) -> ConfigError {
     ConfigError::InvalidValue {
         name,
         value: value.to_owned(),
@@ -190,7 +225,7 @@ mod tests {
 
     #[test]
     fn security_settings_without_a_protocol_are_rejected() {
-        for name in [CA, USERNAME] {
+        for name in ["ssl.ca.location", "ssl.truststore.location", USERNAME, JAAS] {
             let error = read(&ClientConfig::new().set(name, "x")).unwrap_err();
             assert_eq!(error, ConfigError::MissingValue { name: PROTOCOL });
         }
@@ -213,6 +248,28 @@ mod tests {
         assert!(
             matches!(&sasl.credentials, Credentials::Password { password, .. } if password == " hunter2 ")
         );
+    }
+
+    #[test]
+    fn an_unusable_login_module_is_refused_and_not_quoted() {
+        let scram =
+            "org.apache.kafka.common.security.scram.ScramLoginModule required password=hunter2";
+        for (text, words) in [
+            (scram.to_owned(), "JAAS syntax"),
+            (format!("{scram};"), "`username`"),
+            (format!("{scram}; {scram};"), "exactly one"),
+            (format!("{scram} tokenauth=true;"), "delegation token"),
+            (format!("my.{scram};"), "PlainLoginModule"),
+        ] {
+            let config = ClientConfig::new()
+                .set(PROTOCOL, "SASL_PLAINTEXT")
+                .set(JAAS, text);
+            let error = format!("{:?}", read(&config).unwrap_err());
+            assert!(
+                error.contains(words) && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
     }
 
     #[test]

@@ -1,47 +1,35 @@
-//! Builds rustls's configuration from the files of the `ssl.` settings.
+//! Builds rustls's configuration from the `ssl.` settings.
 
-use std::fmt::Display;
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
-use corelog_protocol::tls;
-use rustls::RootCertStore;
+use corelog_protocol::tls::{self, Trust};
 use rustls::client::Resumption;
 use rustls::sign::SingleCertAndKey;
 use tracing::warn;
 
-use super::security::{CA, CERTIFICATE, KEY};
-use super::{ConfigError, ConfigReader};
+use super::key_material::KeyMaterial;
+use super::security::invalid;
+use super::security_names::{CA, HOST_CHECK, SUITES, VERSIONS};
+use super::{ClientConfig, ConfigError};
 
-static SYSTEM_AUTHORITIES: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
-    let mut authorities = RootCertStore::empty();
-    authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    Arc::new(authorities)
+static SYSTEM_AUTHORITIES: LazyLock<Option<Arc<Trust>>> = LazyLock::new(|| {
+    let found = rustls_native_certs::load_native_certs().certs;
+    (!found.is_empty()).then(|| Trust::new(&found))
 });
 
 pub(crate) struct TlsSettings {
-    files: TlsFiles,
-    last_valid: Mutex<Arc<rustls::ClientConfig>>,
-}
-
-struct TlsFiles {
-    authorities: Option<PathBuf>,
-    certificate: Option<PathBuf>,
-    key: Option<PathBuf>,
+    config: ClientConfig,
+    last_valid: Mutex<(KeyMaterial, Arc<rustls::ClientConfig>)>,
 }
 
 impl TlsSettings {
-    pub(super) fn read(keys: &mut ConfigReader<'_>) -> Result<Self, ConfigError> {
-        let files = TlsFiles {
-            authorities: keys.text(CA).map(PathBuf::from),
-            certificate: keys.text(CERTIFICATE).map(PathBuf::from),
-            key: keys.text(KEY).map(PathBuf::from),
-        };
-        if files.key.is_some() && files.certificate.is_none() {
-            return Err(ConfigError::MissingValue { name: CERTIFICATE });
-        }
-        let last_valid = Mutex::new(Arc::new(files.load()?));
-        Ok(Self { files, last_valid })
+    pub(super) fn read(config: &ClientConfig) -> Result<Self, ConfigError> {
+        let material = KeyMaterial::read(config)?;
+        let built = build(config, &material)?;
+        Ok(Self {
+            config: config.clone(),
+            last_valid: Mutex::new((material, built)),
+        })
     }
 
     /// Reads the files again, since a client may outlive its certificate. Blocks.
@@ -50,75 +38,66 @@ impl TlsSettings {
             .last_valid
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        match self.files.load() {
-            Ok(config) => *last_valid = Arc::new(config),
-            Err(error) => warn!(%error, "keeping the certificates that were read before"),
+        let reloaded = KeyMaterial::read(&self.config).and_then(|material| {
+            if material != last_valid.0 {
+                let built = build(&self.config, &material)?;
+                *last_valid = (material, built);
+            }
+            Ok(())
+        });
+        if let Err(error) = reloaded {
+            warn!(%error, "keeping the certificates that were read before");
         }
-        Arc::clone(&last_valid)
+        Arc::clone(&last_valid.1)
     }
 }
 
-impl TlsFiles {
-    fn load(&self) -> Result<rustls::ClientConfig, ConfigError> {
-        let authorities = match &self.authorities {
-            Some(path) => Arc::new(parse(CA, path, tls::authorities)?),
-            None if SYSTEM_AUTHORITIES.is_empty() => {
-                return Err(ConfigError::MissingValue { name: CA });
+fn build(
+    config: &ClientConfig,
+    material: &KeyMaterial,
+) -> Result<Arc<rustls::ClientConfig>, ConfigError> {
+    let trust = match material.authorities(config)? {
+        Some(authorities) => Trust::new(&authorities),
+        None => SYSTEM_AUTHORITIES
+            .clone()
+            .ok_or(ConfigError::MissingValue { name: CA })?,
+    };
+    let (versions, suites) = (restriction(config, VERSIONS), restriction(config, SUITES));
+    let (provider, usable) = tls::restricted(versions, suites, None);
+    let builder = rustls::ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&usable)
+        .map_err(|_| match suites {
+            Some(list) => {
+                let expected = format!("one that suits {VERSIONS}, out of {}", tls::suite_names());
+                invalid(SUITES, list, &expected)
             }
-            None => Arc::clone(&SYSTEM_AUTHORITIES),
-        };
-        let builder = rustls::ClientConfig::builder_with_provider(tls::provider())
-            .with_safe_default_protocol_versions()
-            .expect("the provider has cipher suites for the default versions")
-            .with_root_certificates(authorities);
-        let mut config = match &self.certificate {
-            None => builder.with_no_client_auth(),
-            Some(path) => {
-                let chain = parse(CERTIFICATE, path, tls::certificates)?;
-                let key = parse(KEY, self.key.as_ref().unwrap_or(path), tls::private_key)?;
-                let certified = tls::certified_key(chain, key)
-                    .map_err(|error| unusable(CERTIFICATE, path, error))?;
-                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified)))
-            }
-        };
-        // Brokers resume no sessions.
-        config.resumption = Resumption::disabled();
-        Ok(config)
+            None => invalid(
+                VERSIONS,
+                versions.unwrap_or_default(),
+                "a list with TLSv1.2 or TLSv1.3",
+            ),
+        })?
+        .dangerous()
+        .with_custom_certificate_verifier(trust.server_verifier(checks_host(config)?));
+    let mut built = match material.identity(config)? {
+        None => builder.with_no_client_auth(),
+        Some((key, _)) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+    };
+    // Brokers resume no sessions.
+    built.resumption = Resumption::disabled();
+    Ok(Arc::new(built))
+}
+
+pub(super) fn checks_host(config: &ClientConfig) -> Result<bool, ConfigError> {
+    let text = config.get(HOST_CHECK).unwrap_or("https").trim();
+    match text.to_ascii_lowercase().as_str() {
+        "https" => Ok(true),
+        "" | "none" => Ok(false),
+        _ => Err(invalid(HOST_CHECK, text, "https, none, or nothing")),
     }
 }
 
-fn parse<T>(
-    name: &str,
-    path: &Path,
-    parser: fn(&[u8]) -> Result<T, tls::KeyFileError>,
-) -> Result<T, ConfigError> {
-    // Any other error would quote the key.
-    if path.to_string_lossy().contains("-----BEGIN") {
-        return Err(unusable(
-            name,
-            Path::new("PEM text"),
-            "write it to a file, and name the file",
-        ));
-    }
-    let pem = std::fs::read(path).map_err(|error| unusable(name, path, error))?;
-    parser(&pem).map_err(|error| unusable(name, path, error))
-}
-
-fn unusable(name: &str, path: &Path, error: impl Display) -> ConfigError {
-    ConfigError::File {
-        path: path.to_owned(),
-        reason: format!("cannot be used as {name}: {error}"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_in_place_of_its_path_is_not_quoted() {
-        let text = Path::new("-----BEGIN PRIVATE KEY-----\nhunter2");
-        let parsed = parse(KEY, text, tls::private_key);
-        assert!(parsed.is_err_and(|it| !format!("{it} {it:?}").contains("hunter2")));
-    }
+/// An empty list restricts nothing.
+pub(super) fn restriction<'a>(config: &'a ClientConfig, name: &str) -> Option<&'a str> {
+    config.get(name).filter(|it| !it.trim().is_empty())
 }

@@ -15,8 +15,7 @@ use corelog_protocol::kafka::messages::{
     MetadataRequest, MetadataResponse,
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage, RequestHeader, Writer};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::dial::connect;
 use crate::config::ConnectionSettings;
@@ -61,8 +60,28 @@ enum NativePort {
     None,
 }
 
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
+
+async fn open(
+    address: &str,
+    settings: &ConnectionSettings,
+) -> Result<Box<dyn Socket>, ConnectionError> {
+    let socket = connect(address, settings).await?;
+    #[cfg(feature = "tls")]
+    if let Some(tls) = &settings.security.tls {
+        return Ok(match super::tls::handshake(socket, address, tls).await {
+            Ok(encrypted) => Box::new(encrypted),
+            // The port may have no TLS, and the probe holds no secret.
+            Err(_) => Box::new(connect(address, settings).await?),
+        });
+    }
+    Ok(Box::new(socket))
+}
+
 struct KafkaBroker {
-    socket: TcpStream,
+    socket: Box<dyn Socket>,
     asked: i32,
 }
 
@@ -70,7 +89,7 @@ impl KafkaBroker {
     /// Sends ApiVersions v0, which every Kafka broker supports. Corelog's native port rejects it,
     /// so a connection closed by that port remains a retriable error.
     async fn probe(address: &str, settings: &ConnectionSettings) -> Option<Self> {
-        let socket = connect(address, settings).await.ok()?;
+        let socket = open(address, settings).await.ok()?;
         let mut broker = Self { socket, asked: 0 };
         let request = ApiVersionsRequest::default();
         let reply = broker.ask(KafkaApi::ApiVersions, 0, &request).await?;
@@ -138,6 +157,7 @@ impl KafkaBroker {
         request.encode(&mut writer, version).ok()?;
         let frame = writer.finish_frame().ok()?.concat();
         self.socket.write_all(&frame).await.ok()?;
+        self.socket.flush().await.ok()?;
         let length = usize::try_from(self.socket.read_i32().await.ok()?).ok()?;
         let rest = length.checked_sub(size_of::<i32>())?;
         if rest > MAX_RESPONSE_BYTES || self.socket.read_i32().await.ok()? != self.asked {

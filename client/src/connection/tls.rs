@@ -64,7 +64,7 @@ fn remedy(error: &Error) -> &'static str {
         Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => {
-            "set ssl.ca.location to the authority that signed the broker's certificate, or give the broker its intermediate certificates"
+            "set ssl.ca.location or ssl.truststore.location to the authority that signed the broker's certificate, or give the broker its intermediate certificates"
         }
         Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -80,7 +80,9 @@ fn remedy(error: &Error) -> &'static str {
             | AlertDescription::UnsupportedCertificate
             | AlertDescription::UnknownCA
             | AlertDescription::DecryptError,
-        ) => "set ssl.certificate.location to a valid certificate that the broker trusts",
+        ) => {
+            "set ssl.certificate.location or ssl.keystore.location to a valid certificate that the broker trusts"
+        }
         _ => "check that the port has TLS, or change security.protocol",
     }
 }

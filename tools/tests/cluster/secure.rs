@@ -127,6 +127,52 @@ async fn wrong_credentials_and_certificates_are_named_and_not_retried() {
     }
 }
 
+#[test]
+fn kafkas_client_properties_log_in() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = [
+        "--secure",
+        "--brokers=1",
+        "--set=security.protocols=SSL,SASL_SSL",
+    ];
+    let cluster = Cluster::start(dir.path(), 104, &options);
+    let path = |name: &str| dir.path().join("security").join(name).display().to_string();
+    cluster.run(&["cert", "create", &path(""), "--client", "ann"]);
+    let read = |name| std::fs::read_to_string(path(name)).unwrap();
+    let inline = |name| read(name).trim().replace('\n', " \\\n  ");
+    let (java, ann) = (read("java.properties"), inline("client-ann.pem"));
+    let file = path("application.properties");
+    let list = ["topic", "list", "--command-config", &file];
+    for text in [
+        java.clone(),
+        java.replace(" password=", " \\\n  password=")
+            .replace('\n', "\r\n"),
+        read("client.properties") + "group.id=billing\nssl.enabled.protocols=TLSv1.2\n",
+        format!(
+            "security.protocol: SSL\nssl.truststore.certificates={}\n\
+             ssl.keystore.certificate.chain={ann}\nssl.keystore.key={ann}\n",
+            inline("ca.pem")
+        ),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        cluster.run(&list);
+    }
+    let kafka = cluster.told["kafka"].as_str().unwrap();
+    std::fs::write(&file, format!("{java}bootstrap.servers={kafka}")).unwrap();
+    let output = corelog(&list)
+        .env_remove("CORELOG_BROKERS")
+        .output()
+        .unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("is for Kafka's clients"), "{error}");
+    std::fs::write(
+        &file,
+        java.replace("truststore.location", "trustore.location"),
+    )
+    .unwrap();
+    cluster.rejects(&list, "did you mean `ssl.truststore.location`");
+}
+
 #[tokio::test]
 async fn running_clients_report_a_missing_acl_and_a_deleted_user() {
     let dir = tempfile::tempdir().unwrap();

@@ -545,5 +545,8 @@ fn config(servers: &str) -> ClientConfig {
         .set("bootstrap.servers", servers)
         .set("client.id", "corelog-bench")
         .set("socket.nagle.disable", "true");
+    for (name, value) in crate::security::kafka::settings(servers) {
+        config.set(name, value);
+    }
     config
 }
