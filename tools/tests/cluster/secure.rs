@@ -170,7 +170,10 @@ fn kafkas_client_properties_log_in() {
         java.replace("truststore.location", "trustore.location"),
     )
     .unwrap();
-    cluster.rejects(&list, "did you mean `ssl.truststore.location`");
+    let output = cluster.output(&list);
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2));
+    assert!(error.contains("mean `ssl.truststore.location`"), "{error}");
 }
 
 #[tokio::test]
