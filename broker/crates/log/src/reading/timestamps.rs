@@ -1,14 +1,18 @@
 //! Offset lookup by timestamp, for ListOffsets.
 
+use std::rc::Rc;
+
+use bytes::Bytes;
 use corelog_protocol::record::scan::{ScanRules, ScannedRecord, scan_uncompressed};
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
 use corelog_protocol::{Compression, Offset, Timestamp, TimestampType};
-use corelog_runtime::yield_now;
+use corelog_runtime::{spawn, yield_now};
 use futures_util::future::LocalBoxFuture;
 use zerocopy::FromBytes;
 
 use crate::ReadError;
 use crate::partition::PartitionLog;
+use crate::resources::Resources;
 
 impl PartitionLog {
     /// The first record at or after `timestamp` among those below `until`, with its own timestamp.
@@ -106,8 +110,14 @@ impl PartitionLog {
                 let (batch, after) = self.parse(rest, at)?;
                 if batch.max_timestamp() >= timestamp {
                     yield_now().await;
-                    let found = self.first_record_at(&batch, timestamp, from).await;
-                    if found.is_some() {
+                    let (resources, copy) =
+                        (Rc::clone(&self.resources), bytes.slice_ref(batch.bytes()));
+                    // A task, because produces wait for the scanner, and a connection whose client
+                    // does not read may stop polling this lookup.
+                    let found = spawn(first_record_at(resources, copy, timestamp, from)).await;
+                    // Every batch claims at least -1, so Kafka looks for it only in the first.
+                    let is_final = timestamp == Timestamp::NONE && batch.record_count() > 0;
+                    if found.is_some() || is_final {
                         return Ok(found);
                     }
                 }
@@ -116,36 +126,6 @@ impl PartitionLog {
             }
         }
         Ok(None)
-    }
-
-    /// The first record of `batch` at or after both `timestamp` and `from`. Falls back to the batch's
-    /// first offset if it was stored without validation, and is malformed.
-    async fn first_record_at(
-        &self,
-        batch: &BatchView<'_>,
-        timestamp: Timestamp,
-        from: Offset,
-    ) -> Option<(Timestamp, Offset)> {
-        let whole = (batch.max_timestamp(), batch.base_offset().max(from));
-        let is_dense = i64::from(batch.record_count()) == i64::from(batch.last_offset_delta()) + 1;
-        if is_dense && batch.timestamp_type() == TimestampType::LogAppendTime {
-            return Some(whole);
-        }
-        let mut found = None;
-        let mut visit = |record: ScannedRecord| {
-            let offset = Offset::new(batch.base_offset().get() + i64::from(record.offset_delta));
-            if record.timestamp >= timestamp && offset >= from {
-                found.get_or_insert((record.timestamp, offset));
-            }
-            found.is_none()
-        };
-        let scanner = &self.resources.scanner;
-        let scanned = match batch.compression() {
-            _ if batch.record_count() == 0 => Ok(()),
-            Some(Compression::None) => scan_uncompressed(batch, false, |record| _ = visit(record)),
-            _ => scanner.scan(batch, ScanRules::default(), visit).await,
-        };
-        found.or(scanned.is_err().then_some(whole))
     }
 
     fn parse<'a>(
@@ -159,4 +139,35 @@ impl PartitionLog {
             reason: format!("offset {at}: {error}"),
         })
     }
+}
+
+/// The first record of `batch` at or after both `timestamp` and `from`. Falls back to the batch's
+/// first offset if it was stored without validation, and is malformed.
+async fn first_record_at(
+    resources: Rc<Resources>,
+    batch: Bytes,
+    timestamp: Timestamp,
+    from: Offset,
+) -> Option<(Timestamp, Offset)> {
+    let batch = &BatchView::parse(&batch).ok()?.0;
+    let whole = (batch.max_timestamp(), batch.base_offset().max(from));
+    let is_dense = i64::from(batch.record_count()) == i64::from(batch.last_offset_delta()) + 1;
+    if is_dense && batch.timestamp_type() == TimestampType::LogAppendTime {
+        return Some(whole);
+    }
+    let mut found = None;
+    let mut visit = |record: ScannedRecord| {
+        let offset = Offset::new(batch.base_offset().get() + i64::from(record.offset_delta));
+        if record.timestamp >= timestamp && offset >= from {
+            found.get_or_insert((record.timestamp, offset));
+        }
+        found.is_none()
+    };
+    let scanner = &resources.scanner;
+    let scanned = match batch.compression() {
+        _ if batch.record_count() == 0 => Ok(()),
+        Some(Compression::None) => scan_uncompressed(batch, false, |record| _ = visit(record)),
+        _ => scanner.scan(batch, ScanRules::default(), visit).await,
+    };
+    found.or(scanned.is_err().then_some(whole))
 }

@@ -1,12 +1,14 @@
 //! Batches that decompress to thousands of times their size.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_protocol::record::scan::ScanRules;
 use corelog_protocol::record::{BatchBuilder, BatchView};
 use corelog_protocol::{Compression, Offset, Timestamp};
-use corelog_runtime::{Simulator, yield_now};
+use corelog_runtime::{Simulator, timeout, yield_now};
+use futures_util::FutureExt;
 use futures_util::future::join;
 
 use crate::LogConfig;
@@ -65,5 +67,27 @@ fn a_huge_batch_is_scanned_and_searched_while_small_ones_overtake_it() {
             found.await.unwrap(),
             Some((Timestamp::new(33), Offset::new(33)))
         );
+    });
+}
+
+#[test]
+fn a_lookup_that_is_no_longer_polled_blocks_no_validation() {
+    let mut simulator = Simulator::new(1);
+    let (storage, bytes) = (storage(&simulator), zeros(3, 500_000));
+    let (batch, _) = BatchView::parse(&bytes).unwrap();
+    simulator.run(async {
+        let rig = start(storage, small_options(), &[LogConfig::default()]).await;
+        let log = &rig.logs[&0];
+        log.append(&bytes, Offset::ZERO, EPOCH, None).await.unwrap();
+        let mut lookup = log.find_largest_timestamp(log.log_end_offset());
+        while (&mut lookup).now_or_never().is_none() {
+            let scan = rig
+                .shard
+                .scan_compressed(&batch, ScanRules::default(), |_| true);
+            timeout(Duration::from_secs(1), scan)
+                .await
+                .unwrap()
+                .unwrap();
+        }
     });
 }
