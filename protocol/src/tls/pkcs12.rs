@@ -84,16 +84,17 @@ fn open(
     // Java ignores what follows the archive, such as a line end.
     let (_, rest) = Any::from_der_partial(file).map_err(|_| KeyFileError::DamagedStore)?;
     let file = &file[..file.len() - rest.len()];
-    match decode(file, password) {
+    let first = match decode(file, password) {
         Ok(archive) => return Ok((archive, Vec::new())),
         // As in Java, the MAC is not checked without a password.
-        Err(Error::MacError(_)) if password.is_none() => {}
+        Err(error @ Error::MacError(_)) if password.is_none() => error,
         // Nothing is decrypted before the MAC has matched.
-        Err(error) if is_failed_decryption(&error) => {}
+        Err(error) if is_failed_decryption(&error) => error,
         Err(error) => return Err(explain(error)),
-    }
+    };
     let (rest, keys) = split_off_keys(file).map_err(explain)?;
-    Ok((decode(&rest, password).map_err(explain)?, keys))
+    // A wrong password may give valid padding, and then looks like damage.
+    Ok((decode(&rest, password).map_err(|_| explain(first))?, keys))
 }
 
 fn decode(file: &[u8], password: Option<&str>) -> Result<Pkcs12Archive, Error> {

@@ -94,6 +94,10 @@ fn an_error_names_the_password_to_correct() {
             "{name}"
         );
     }
+    assert_eq!(
+        truststore(&fixture("truststore.p12"), None),
+        Err(NoPassword("ssl.truststore.password"))
+    );
     for name in ["truststore.jks", "truststore.p12", "unencrypted.p12"] {
         assert_eq!(
             truststore(&fixture(name), KEY),
