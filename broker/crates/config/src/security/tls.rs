@@ -6,6 +6,7 @@ mod tests;
 use std::path::{Path, PathBuf};
 
 use super::{ClientAuth, PortSecurity, override_name};
+use crate::kafka::Prefixed;
 use crate::value::ConfigValue;
 use crate::{BrokerConfig, Listener, PLAINTEXT, Secret};
 
@@ -237,9 +238,9 @@ impl BrokerConfig {
 
     fn tls_settings(&self, listener: Option<&str>) -> TlsSettings {
         // A listener's own file or text replaces both shared ones.
-        let own = |key| listener.and_then(|_| self.tls_file(listener, key));
+        let own = |key: &str| listener.and_then(|_| self.tls_file(listener, key));
         let file = |keys: [&'static str; 2], inherits: bool, password: Option<Secret>| {
-            let inherited = keys.into_iter().filter(|it| inherits && own(*it).is_none());
+            let inherited = keys.into_iter().filter(|it| inherits && own(it).is_none());
             let shared = inherited.map(|it| self.tls_file(None, it));
             let file = keys
                 .into_iter()
@@ -312,11 +313,7 @@ impl BrokerConfig {
 /// The listener in the prefix, if there is one, and the name without it.
 fn split_store_setting(name: &str) -> Option<(Option<&str>, &'static str)> {
     let mut keys = SOURCES.into_iter().flatten().chain(STORE_OPTIONS);
-    keys.find_map(|key| match name.strip_suffix(key)? {
-        "" => Some((None, key)),
-        prefix => {
-            let listener = prefix.strip_prefix("listener.name.")?.strip_suffix('.')?;
-            Some((Some(listener), key))
-        }
-    })
+    let prefixed = Prefixed::parse(name).filter(|it| it.mechanism.is_none());
+    let (listener, key) = prefixed.map_or((None, name), |it| (Some(it.listener), it.key));
+    Some((listener, keys.find(|it| *it == key)?))
 }
