@@ -210,10 +210,12 @@ fn clients_are_told_the_issuers_unless_there_are_too_many() {
 fn a_damaged_certificate_with_extensions_is_rejected() {
     let root = issue("root", None, ca);
     let own = issue("ann", Some(&root), |it| {
-        constrained(it);
+        ca(it);
+        it.subject_alt_names = vec![rcgen::SanType::DnsName("ann".try_into().unwrap())];
         it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         it.use_authority_key_identifier_extension = true;
     });
+    assert!(admits(&root, &own));
     let trust = trusting(&root);
     for (seed, changed) in stores::mutations(own.der()) {
         let changed = CertificateDer::from(changed);
