@@ -45,7 +45,7 @@ fn an_error_has_its_line_and_cause_and_no_password() {
         ("a=\"hunter2\"\r\n};", "line 3: expected `;` after the last"),
         ("a='x';\r\nb='hunter2';};", "line 3: expected `;` only"),
         ("a=my hunter2;};", "line 2: expected an option"),
-        ("# a='hunter2';};", "line 2: expected an option"),
+        ("# a='hunter2';};", "line 2: expected `//`"),
         ("a=;};", "line 2: expected a value"),
         ("/* a='hunter2'\r\n;};", "line 2: expected `*/`"),
         (";}\r\n", "line 2: expected `;` after `}`"),

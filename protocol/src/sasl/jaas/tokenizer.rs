@@ -57,6 +57,11 @@ impl<'a> Tokenizer<'a> {
     pub(super) fn error(&self, expected: &'static str) -> JaasError {
         let before = &self.text[..self.start];
         let line = 1 + before.matches(LINE_ENDS).count() - before.matches("\r\n").count();
+        let start_of_line = before.rfind(LINE_ENDS).unwrap_or(0);
+        let expected = match self.text[start_of_line..].trim_start_matches(is_blank) {
+            text if text.starts_with('#') => "`//` before a comment, not `#`",
+            _ => expected,
+        };
         JaasError { line, expected }
     }
 
