@@ -16,6 +16,7 @@
 //! - Three kinds of batch are retained, empty if necessary: a producer's last batch or marker
 //!   (`last_batches`); the last batch of an output segment, so that it ends where its sources did;
 //!   and the first batch of a leader epoch, so that followers derive the same epoch start offset.
+//!   Fetches omit them (`reading/empty_batches.rs`).
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -12,6 +12,7 @@ use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchHead
 use corelog_protocol::record::{BatchError, CRC_COVERS_FROM};
 use corelog_protocol::{LeaderEpoch, Offset};
 
+use super::LogSlice;
 use crate::canary::{Canary, is_planted};
 use crate::partition::{LogState, PartitionLog};
 use crate::segments::BufferChain;
@@ -52,6 +53,19 @@ impl BatchPrefix {
 
     pub(super) fn at(found: &BufferChain, at: usize) -> Option<BatchPrefix> {
         BatchPrefix::read(&found.array_at::<PEEK_BYTES>(at)?)
+    }
+
+    /// The batch that begins at `at` in the first slice.
+    pub(super) fn in_slices(slices: &[LogSlice], at: usize) -> Option<BatchPrefix> {
+        let (first, later) = slices.split_first()?;
+        let mut bytes = first[at..]
+            .iter()
+            .chain(later.iter().flat_map(|it| it.iter()));
+        let mut header = [0; PEEK_BYTES];
+        for byte in &mut header {
+            *byte = *bytes.next()?;
+        }
+        BatchPrefix::read(&header)
     }
 
     /// Verifies the CRC and the leader epoch. The whole batch must be in `found`, starting at `at`.

@@ -28,8 +28,7 @@ impl PartitionLog {
     }
 
     /// See [`PartitionLog::read_with_deadline`].
-    #[doc(hidden)]
-    pub async fn read_committed_with_deadline(
+    pub(super) async fn read_committed_with_deadline(
         &self,
         portion: ReadLimits,
         from: Offset,

@@ -16,12 +16,19 @@ use crate::segments::{BufferChain, Demand, LogEnd, ReadAhead, Segment};
 
 /// The result of reading one segment.
 pub(super) enum SegmentRead {
-    /// Whole batches, and the offset after them.
-    Batches(Vec<ReadBuffer>, Offset),
+    /// Whole batches.
+    Batches(Vec<ReadBuffer>, ValidBatches),
     /// The offset is in a gap. Continue at the given offset.
     Gap(Offset),
     /// Nothing can be returned within the read's limits.
     Nothing,
+}
+
+/// The whole batches at the start of what was read.
+pub(super) struct ValidBatches {
+    pub(super) bytes: usize,
+    pub(super) next_offset: Offset,
+    pub(super) has_empty_batch: bool,
 }
 
 impl PartitionLog {
@@ -148,7 +155,8 @@ impl PartitionLog {
                 Box::pin(self.check_after_gap(span, &ahead, &first, bounds.from)).await?;
             }
         }
-        let (bytes, next_offset) = valid_batches(&self.state(), span, &ahead, bounds)?;
+        let valid = valid_batches(&self.state(), span, &ahead, bounds)?;
+        let bytes = valid.bytes;
         if bytes == 0 {
             // The next read begins here.
             self.read_ahead(span, ahead, (bounds.from, 0), demand(bounds.max_bytes));
@@ -156,8 +164,8 @@ impl PartitionLog {
         }
         let pieces = ahead.here.split_to(bytes);
         self.read_aheads.note_batch(size);
-        self.read_ahead(span, ahead, (next_offset, bytes), demand(bytes));
-        Ok(SegmentRead::Batches(pieces, next_offset))
+        self.read_ahead(span, ahead, (valid.next_offset, bytes), demand(bytes));
+        Ok(SegmentRead::Batches(pieces, valid))
     }
 
     /// Validates a batch that does not start where its predecessor ends. This may be a real gap or
@@ -381,8 +389,8 @@ fn first_batch(
     Ok(prefix)
 }
 
-/// Returns the size and end offset of the leading complete, valid batches within `bounds`. Stops
-/// before a batch that is corrupt or has a doubtful offset; the next read examines it.
+/// Finds the leading complete, valid batches within `bounds`. Stops before a batch that is corrupt
+/// or has a doubtful offset; the next read examines it.
 ///
 /// # Errors
 /// The first batch is corrupt.
@@ -391,9 +399,9 @@ fn valid_batches(
     span: &SegmentSpan,
     ahead: &ReadAhead,
     bounds: &Bounds,
-) -> Result<(usize, Offset), ReadError> {
+) -> Result<ValidBatches, ReadError> {
     let (found, position) = (&ahead.here, ahead.position);
-    let (mut taken, mut next_offset) = (0, Offset::ZERO);
+    let (mut taken, mut next_offset, mut has_empty_batch) = (0, Offset::ZERO, false);
     while let Some(prefix) = BatchPrefix::at(found, taken)
         && (next_offset.get()..span.next_segment.get()).contains(&prefix.base_offset)
     {
@@ -425,7 +433,12 @@ fn valid_batches(
             break;
         }
         taken = end;
+        has_empty_batch |= prefix.size == BATCH_HEADER_BYTES;
         next_offset = Offset::new(prefix.last_offset + 1);
     }
-    Ok((taken, next_offset))
+    Ok(ValidBatches {
+        bytes: taken,
+        next_offset,
+        has_empty_batch,
+    })
 }

@@ -1,5 +1,7 @@
 //! Reads from the tail.
 
+use corelog_protocol::record::BATCH_HEADER_BYTES;
+
 use super::{Bounds, LogSlice, ReadBatches};
 use crate::partition::{Tail, TailHint};
 
@@ -35,6 +37,7 @@ pub(super) fn read_tail(
             break;
         }
         (bytes, read.next_offset) = (with_it, batch.next_offset);
+        read.has_empty_batch |= batch.length as usize == BATCH_HEADER_BYTES;
         next_batch += 1;
     }
     let end = start + bytes as u64;

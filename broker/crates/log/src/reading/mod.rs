@@ -10,6 +10,7 @@
 mod checks;
 mod committed;
 mod each_batch;
+mod empty_batches;
 mod from_segments;
 mod from_tail;
 mod nonblocking;
@@ -80,6 +81,8 @@ pub struct ReadBatches {
     pub bytes: usize,
     /// The offset of the next read.
     pub next_offset: Offset,
+    /// Whether the read met a batch without records.
+    has_empty_batch: bool,
     /// Accounts for the memory that the slices pin.
     fetch_permit: FetchPermit,
 }
@@ -196,8 +199,7 @@ impl PartitionLog {
 
     /// Like [`PartitionLog::read_portion`], but returns nothing if it still waits for memory at
     /// `deadline`, and has waited for a second. Disk I/O is never abandoned.
-    #[doc(hidden)]
-    pub async fn read_with_deadline(
+    pub(crate) async fn read_with_deadline(
         &self,
         portion: ReadLimits,
         from: Offset,
@@ -302,8 +304,8 @@ impl PartitionLog {
             if read.bytes >= portion.min_bytes.max(1) && began.elapsed() >= MAX_FILL_TIME {
                 break;
             }
-            let (pieces, next_offset) = match self.read_segment(&bounds, window).await {
-                Ok(SegmentRead::Batches(pieces, next_offset)) => (pieces, next_offset),
+            let (pieces, valid) = match self.read_segment(&bounds, window).await {
+                Ok(SegmentRead::Batches(pieces, valid)) => (pieces, valid),
                 Ok(SegmentRead::Gap(next_offset)) => {
                     bounds.from = next_offset;
                     continue;
@@ -313,11 +315,12 @@ impl PartitionLog {
                 Err(_) if !read.is_empty() => break,
                 Err(error) => return Err(error),
             };
-            let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
+            let bytes = valid.bytes;
+            read.has_empty_batch |= valid.has_empty_batch;
             self.resources
                 .count(|stats| stats.read_bytes += bytes as u64);
             bounds = Bounds {
-                from: next_offset,
+                from: valid.next_offset,
                 max_bytes: bounds.max_bytes.saturating_sub(bytes),
                 is_first: false,
                 may_wait: false,

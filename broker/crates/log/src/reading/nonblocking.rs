@@ -9,7 +9,8 @@ use crate::{FetchPermit, PartitionLog};
 
 impl PartitionLog {
     /// What [`PartitionLog::read_portion`] returns, if the tail holds `from` and fetch memory is
-    /// free. At `read_committed`, also returns `None` if the batches may include aborted ones.
+    /// free. Also returns `None` if the batches include an empty one or, at `read_committed`, may
+    /// include aborted ones.
     #[doc(hidden)]
     pub fn try_read(
         &self,
@@ -29,7 +30,7 @@ impl PartitionLog {
             may_wait: false,
             memory_deadline: None,
         };
-        let mut read = read_batches(&state, &bounds, cursor)?;
+        let mut read = read_batches(&state, &bounds, cursor).filter(|it| !it.has_empty_batch)?;
         if isolation == IsolationLevel::ReadCommitted {
             let indexes = state.transactions().txn_indexes_for(from, read.next_offset);
             if !indexes.is_empty() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use corelog_log::{LogSlice, ReadBatches, ReadCursor, ReadError, ReadLimits};
 use corelog_protocol::native::AbortedTransaction;
-use corelog_protocol::{ErrorCode, IsolationLevel, Offset, OffsetQuery, Timestamp};
+use corelog_protocol::{ErrorCode, Offset, OffsetQuery, Timestamp};
 use corelog_runtime::{Instant, now, timeout};
 use corelog_types::ApiError;
 use futures_util::future::LocalBoxFuture;
@@ -183,7 +183,7 @@ impl Partition {
 }
 
 impl PartitionInner {
-    async fn unless_deposed<T>(
+    pub(super) async fn unless_deposed<T>(
         &self,
         mut read: Pin<&mut impl Future<Output = T>>,
     ) -> Result<T, ApiError> {
@@ -395,23 +395,11 @@ impl PartitionInner {
         until: Offset,
         memory_deadline: Option<Instant>,
     ) -> Result<(Option<ReadBatches>, Vec<AbortedTransaction>), ApiError> {
-        let portion = limits(command);
-        let from = command.fetch_offset;
-        let read = match command.isolation {
-            IsolationLevel::ReadCommitted => {
-                self.log
-                    .read_committed_with_deadline(portion, from, until, memory_deadline)
-                    .await
-            }
-            IsolationLevel::ReadUncommitted => {
-                let read = self
-                    .log
-                    .read_with_deadline(portion, from, until, memory_deadline)
-                    .await;
-                read.map(|read| (read, Vec::new()))
-            }
-        };
-        match read {
+        let (from, isolation) = (command.fetch_offset, command.isolation);
+        let read =
+            self.log
+                .read_for_consumer(limits(command), from, until, isolation, memory_deadline);
+        match read.await {
             Ok((read, aborted)) => Ok((Some(read), aborted)),
             // The log start offset advanced during the read.
             Err(ReadError::OutOfRange { .. }) => {

@@ -2,6 +2,7 @@
 
 mod compacted;
 mod crashes;
+mod empty_batches;
 mod model;
 
 use std::path::Path;
