@@ -8,6 +8,7 @@ mod cluster;
 mod compressed_batches;
 mod connection_limits;
 mod consumer;
+mod duplicates;
 mod groups;
 mod large_groups;
 mod large_produces;

@@ -72,13 +72,11 @@ fn take(fields: &mut FieldReader<'_>) -> Option<Producer> {
         *run = take_run(fields)?;
     }
     Some(Producer {
-        id,
-        epoch,
         count,
         coordinator_epoch,
         open_since,
-        last_active_ms,
         runs,
+        ..Producer::new(id, epoch, last_active_ms)
     })
 }
 

@@ -1,9 +1,10 @@
 //! Producer state (KIP-98): each idempotent producer's epoch, last five runs and open transaction.
 //! It is used to detect duplicates and sequence gaps.
 //!
-//! Kafka keeps the last five batches. A run is any number of batches with consecutive sequences and
-//! offsets, which lets a producer send several batches of a partition in one request. A retry falls
-//! within a run, which gives its original offset.
+//! A run is any number of batches with consecutive sequences and offsets, which lets a native
+//! producer send several batches of a partition in one request. A retry falls within a run, which
+//! gives its original offset. Kafka's protocol also needs the bounds of the last five batches, which
+//! are not checkpointed: see `reading/recent_batches.rs`.
 //!
 //! This module only records the batches that enter the log, in append order. The replica validates
 //! what a producer may append.
@@ -39,6 +40,10 @@ pub(crate) use tests::{example_producers, example_producers_in_transactions};
 
 /// Runs kept per producer. Clients rely on this when they have five requests in flight.
 pub(crate) const REMEMBERED_RUNS: usize = 5;
+
+/// The batches of a producer that Kafka's protocol lets it retry.
+pub(crate) const REMEMBERED_BATCHES: usize = 5;
+const _: () = assert!(REMEMBERED_BATCHES <= REMEMBERED_RUNS);
 
 /// A marker with this epoch exhausts the producer id; its owner continues with a new one.
 const LAST_EPOCH: i16 = i16::MAX;

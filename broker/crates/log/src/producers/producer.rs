@@ -2,7 +2,7 @@
 
 use corelog_protocol::{Offset, ProducerEpoch, ProducerId, Sequence};
 
-use super::{REMEMBERED_RUNS, SequenceRange};
+use super::{REMEMBERED_BATCHES, REMEMBERED_RUNS, SequenceRange};
 
 /// Sentinel for a missing offset or epoch. An `Option` would enlarge every entry.
 pub(super) const NONE: i32 = -1;
@@ -21,6 +21,9 @@ pub struct Producer {
     pub(super) last_active_ms: i64,
     /// Oldest first. The first `count` are valid.
     pub(super) runs: [SequenceRange; REMEMBERED_RUNS],
+    /// The last offset deltas of the batches with which the runs end, newest first. [`NONE`] where
+    /// unknown.
+    pub(super) batch_deltas: [i32; REMEMBERED_BATCHES],
 }
 
 /// How a batch changed a producer's runs, for undoing it.
@@ -42,6 +45,7 @@ impl Producer {
             open_since: NONE.into(),
             last_active_ms: now_ms,
             runs: [SequenceRange::NONE; REMEMBERED_RUNS],
+            batch_deltas: [NONE; REMEMBERED_BATCHES],
         }
     }
 
@@ -72,6 +76,23 @@ impl Producer {
         &self.runs[..usize::from(self.count)]
     }
 
+    /// The records with these sequences, if one run holds them all.
+    pub fn find(&self, base_sequence: Sequence, last_offset_delta: i32) -> Option<SequenceRange> {
+        let mut runs = self.runs().iter().rev();
+        runs.find_map(|run| run.subrange(base_sequence, last_offset_delta))
+    }
+
+    /// Its last batches, newest first, as far as their bounds are known.
+    pub(crate) fn recent_batches(&self) -> impl Iterator<Item = SequenceRange> {
+        let (mut runs, mut rest) = (self.runs().iter().rev().copied(), None);
+        let deltas = self.batch_deltas.into_iter().take_while(|it| *it != NONE);
+        deltas.map_while(move |delta| {
+            let (before, batch) = rest.or_else(|| runs.next())?.split_last(delta);
+            rest = before;
+            Some(batch)
+        })
+    }
+
     pub fn next_sequence(&self) -> Sequence {
         let last = self.runs().last();
         last.map_or(Sequence::ZERO, SequenceRange::next_sequence)
@@ -87,6 +108,7 @@ impl Producer {
     pub(super) fn is_active(&mut self, epoch: ProducerEpoch, now_ms: i64) {
         if self.epoch != epoch {
             (self.epoch, self.count) = (epoch, 0);
+            self.batch_deltas.fill(NONE);
         }
         self.last_active_ms = now_ms;
     }
@@ -98,6 +120,9 @@ impl Producer {
 
     /// Removes the records at or after `end` from the runs.
     pub(super) fn truncate_to(&mut self, end: Offset) {
+        if self.runs().last().is_some_and(|it| it.last_offset() >= end) {
+            self.batch_deltas.fill(NONE);
+        }
         let left = self.runs().partition_point(|run| run.base_offset < end);
         self.count = u8::try_from(left).expect("at most five are remembered");
         if let Some(last) = self.runs[..left].last_mut()
@@ -109,6 +134,8 @@ impl Producer {
 
     /// Adds the next batch of the same epoch.
     pub(super) fn push(&mut self, batch: SequenceRange) -> Pushed {
+        self.batch_deltas.copy_within(..REMEMBERED_BATCHES - 1, 1);
+        self.batch_deltas[0] = batch.last_offset_delta;
         let count = usize::from(self.count);
         if let Some(last) = self.runs[..count].last_mut() {
             let before = last.last_offset_delta;
@@ -127,8 +154,9 @@ impl Producer {
         Pushed::Began(Some(oldest))
     }
 
-    /// Undoes the last [`Producer::push`].
+    /// Undoes the last [`Producer::push`], and forgets the bounds of the batches.
     pub(super) fn pop(&mut self, pushed: Pushed) {
+        self.batch_deltas.fill(NONE);
         match pushed {
             Pushed::Extended(before) => {
                 self.runs[usize::from(self.count) - 1].last_offset_delta = before;

@@ -75,6 +75,26 @@ impl SequenceRange {
         })
     }
 
+    /// What precedes the run's last batch, and that batch.
+    pub(super) fn split_last(
+        self,
+        last_offset_delta: i32,
+    ) -> (Option<SequenceRange>, SequenceRange) {
+        let records_before = self.last_offset_delta - last_offset_delta;
+        assert!(records_before >= 0, "a batch lies within one run");
+        let before = SequenceRange {
+            last_offset_delta: records_before - 1,
+            ..self
+        };
+        let batch = SequenceRange {
+            base_offset: Offset::new(self.base_offset.get() + i64::from(records_before)),
+            base_sequence: self.base_sequence.advance(records_before),
+            last_offset_delta,
+            ..self
+        };
+        ((records_before > 0).then_some(before), batch)
+    }
+
     /// Merges `next` if its offset and sequence are consecutive and its append time is equal.
     /// Returns whether it did.
     pub(super) fn extend(&mut self, next: &SequenceRange) -> bool {

@@ -14,6 +14,7 @@ mod empty_batches;
 mod from_segments;
 mod from_tail;
 mod nonblocking;
+mod recent_batches;
 mod search;
 mod span;
 mod timestamps;

@@ -148,6 +148,69 @@ impl History {
     }
 }
 
+/// Asks about each producer's last batches, and about their sequences with other bounds.
+async fn check_recent_batches(
+    log: &PartitionLog,
+    history: &RefCell<History>,
+) -> Result<(), String> {
+    for id in 0..PRODUCERS {
+        let mut batches = history.borrow().batches.clone();
+        batches.retain(|it| it.id == id);
+        let epoch = batches.last().map(|it| it.epoch);
+        let newest_first = batches.iter().rev().filter(|it| Some(it.epoch) == epoch);
+        let id = ProducerId::new(id);
+        for (age, batch) in newest_first.take(REMEMBERED + 1).enumerate() {
+            let (sequence, delta) = (Sequence::new(batch.sequence), batch.records - 1);
+            let is_recent = async |sequence, delta| {
+                delta >= 0 && log.is_recent_batch(id, sequence, delta).await.unwrap()
+            };
+            // A truncation may leave fewer than five runs.
+            let is_provable = batch.offset >= log.log_start_offset().get()
+                && log
+                    .with_producers(|all| all.get(id)?.find(sequence, delta))
+                    .is_some();
+            let is_right = match is_recent(sequence, delta).await {
+                true => age < REMEMBERED,
+                false => age == REMEMBERED || !is_provable,
+            };
+            if !is_right
+                || is_recent(sequence, delta + 1).await
+                || is_recent(sequence.advance(1), delta - 1).await
+            {
+                return Err(format!("wrong about {batch:?}, which {age} batches follow"));
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn only_the_last_five_batches_are_recent_after_appends_truncations_and_crashes() {
+    for seed in seeds(4) {
+        let (mut simulator, mut random) = (Simulator::new(seed), StdRng::seed_from_u64(seed));
+        let (disk, history) = (storage(&simulator), RefCell::<History>::default());
+        for _ in 0..3 {
+            simulator.run(async {
+                let rig = start(disk.clone(), small_options(), &[LogConfig::default()]).await;
+                let log = &rig.logs[&0];
+                history.borrow_mut().check(log, "after a crash").unwrap();
+                for step in 0..30 {
+                    if step % 5 == 0 {
+                        let checked = check_recent_batches(log, &history).await;
+                        assert_eq!(checked, Ok(()), "seed {seed}");
+                    }
+                    match random.random_range(0..20) {
+                        0 => cut(log, &history, &mut random).await,
+                        1 => rig.shard.checkpoint_now().await.unwrap(),
+                        _ => append(log, &history, &mut random).await,
+                    }
+                }
+            });
+            simulator.crash();
+        }
+    }
+}
+
 /// Whether `found` are the last of these runs, of which the first may lack its beginning.
 fn is_end_of(all: &[(i32, i64, i64)], found: &[(i32, i64, i64)]) -> bool {
     let Some(((sequence, offset, end), behind)) = found.split_first() else {

@@ -14,7 +14,7 @@ use super::batches::Batches;
 use super::log_validator::AppendOrigin;
 use super::mailbox::{Origin, ProduceProtocol, QueuedProduce};
 use super::preparation::Preparation;
-use super::producers::{Duplicates, check_sequences};
+use super::producers::{Duplicates, check_recent_batches, check_sequences};
 use super::replica::{Appended, DuplicateProduce, RoleGeneration};
 use super::reply::ProduceReply;
 use super::request::{ProduceCommand, Produced};
@@ -83,6 +83,15 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     } else {
         Duplicates::Nothing
     };
+    if let Some(duplicates) = duplicates.among(&command.batches)
+        && matches!(origin, AppendOrigin::KafkaClient { .. })
+    {
+        // Boxed, so that this rare path does not enlarge every partition's task.
+        let check = Box::pin(check_recent_batches(inner, duplicates, command.deadline));
+        if let Err(rejection) = check.await {
+            return inner.reject_for_producer_state(reply, rejection);
+        }
+    }
     let (mut batches, duplicate_prefix) = match duplicates {
         Duplicates::Nothing => (command.batches, None),
         Duplicates::Prefix {

@@ -1,20 +1,28 @@
 //! Sequence and epoch checks for idempotent producers (KIP-98, KIP-360).
 //!
-//! The rules are Kafka's. A batch must continue its producer's sequence in the partition. A batch
-//! that falls within the producer's last five runs of consecutive offsets is a duplicate, and is
-//! acknowledged with its original offset. A higher epoch starts at sequence 0 and fences all lower
-//! ones. An unknown producer, new or expired, may start at any sequence.
+//! The rules are Kafka's. A batch must continue its producer's sequence in the partition. A higher
+//! epoch starts at sequence 0 and fences all lower ones. An unknown producer, new or expired, may
+//! start at any sequence.
+//!
+//! A batch that falls within the producer's last five runs of consecutive offsets is a duplicate,
+//! and is acknowledged with its original offset. Through Kafka's protocol it must also pass
+//! [`check_recent_batches`].
 //!
 //! This module only validates; the log updates the producer state on append. A produce is validated
 //! as a whole before any of it is appended, each batch against the log and the preceding batches.
 
+use std::pin::pin;
+
 use corelog_log::{Producer, Producers, SequenceRange};
-use corelog_protocol::record::BatchView;
+use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
+use corelog_runtime::{Elapsed, Instant, now, timeout};
 use corelog_types::ApiError;
 
+use super::PartitionInner;
 use super::canary::{Canary, is_planted};
 use super::log_validator::reject_batch;
+use super::reading::reject_read;
 use super::request::Produced;
 
 /// Which batches of a produce are already in the log.
@@ -30,6 +38,17 @@ pub(crate) enum Duplicates {
     },
     /// All of them, at these offsets.
     All(Produced),
+}
+
+impl Duplicates {
+    /// The duplicates among the `batches` that were checked, if there are any.
+    pub(super) fn among(self, batches: &[u8]) -> Option<&[u8]> {
+        match self {
+            Duplicates::Nothing => None,
+            Duplicates::Prefix { rest_from, .. } => Some(&batches[..rest_from]),
+            Duplicates::All(_) => Some(batches),
+        }
+    }
 }
 
 /// Checks the sequences and epochs of validated batches, and identifies duplicates.
@@ -75,6 +94,48 @@ pub(crate) fn check_sequences(
             rest_from,
         },
     })
+}
+
+/// Checks that each duplicate has the bounds of one of its producer's last five batches. Sarama
+/// before 1.46.3 sends new records under an old sequence, and depends on their rejection.
+pub(super) async fn check_recent_batches(
+    inner: &PartitionInner,
+    duplicates: &[u8],
+    deadline: Instant,
+) -> Result<(), ApiError> {
+    let role_generation = inner.replica.borrow().role_generation();
+    for batch in split_batches(duplicates).filter_map(|it| ProducerBatchInfo::of(&it.ok()?)) {
+        let ProducerBatchInfo {
+            id,
+            base_sequence,
+            last_offset_delta,
+            ..
+        } = batch;
+        let lookup = pin!(
+            inner
+                .log
+                .is_recent_batch(id, base_sequence, last_offset_delta)
+        );
+        let found = timeout(deadline.duration_since(now()), inner.unless_deposed(lookup)).await;
+        inner
+            .replica
+            .borrow()
+            .check_role_generation(role_generation)?;
+        let found = found.map_err(|Elapsed| {
+            let reason = "timed out reading the log to compare a retry with its original";
+            ApiError::new(ErrorCode::RequestTimedOut, reason)
+        })??;
+        let is_recent = found.map_err(|error| {
+            inner.report_if_corrupt(&reject_read(&error));
+            // CORRUPT_MESSAGE would blame the producer's batch.
+            let reason = format!("cannot compare a retry with its original: {error}");
+            ApiError::new(ErrorCode::KafkaStorageError, reason)
+        })?;
+        if !is_recent {
+            return Err(batch.not_a_retry());
+        }
+    }
+    Ok(())
 }
 
 fn extended(original: Option<Produced>, by: &SequenceRange) -> Produced {
@@ -124,9 +185,7 @@ impl ProducerBatchInfo {
             return Ok(None);
         };
         if self.epoch == known.epoch() {
-            let mut runs = known.runs().iter().rev();
-            let repeated =
-                runs.find_map(|run| run.subrange(self.base_sequence, self.last_offset_delta));
+            let repeated = known.find(self.base_sequence, self.last_offset_delta);
             if repeated.is_some() {
                 return Ok(repeated.filter(|_| !is_planted(Canary::DuplicateAppended)));
             }
@@ -143,6 +202,17 @@ impl ProducerBatchInfo {
             ));
         }
         Ok(None)
+    }
+
+    fn not_a_retry(&self) -> ApiError {
+        ApiError::new(
+            ErrorCode::OutOfOrderSequenceNumber,
+            format!(
+                "producer {} (epoch {}) has already used sequence {} in this partition, and the \
+                 batch repeats none of its last five: send new records with the next sequence",
+                self.id, self.epoch, self.base_sequence
+            ),
+        )
     }
 
     /// Checks the batch against the producer's current `epoch` and `next` expected sequence.

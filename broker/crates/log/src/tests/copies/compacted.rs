@@ -65,6 +65,51 @@ fn a_copy_of_a_compacted_log_finds_each_epoch_where_it_began() {
     });
 }
 
+/// Few batches follow the first in the compacted log, but it is not one of the last five.
+#[test]
+fn compaction_makes_no_old_batch_recent() {
+    let id = ProducerId::new(9);
+    let recent = async |log: &PartitionLog| {
+        let mut recent = Vec::new();
+        for sequence in 0..8 {
+            if log
+                .is_recent_batch(id, Sequence::new(sequence), 0)
+                .await
+                .unwrap()
+            {
+                recent.push(sequence);
+            }
+        }
+        recent
+    };
+    let mut restarts = Restarts::new(1, compacted());
+    restarts.next(async |rig, log| {
+        for (sequence, key) in (0..).zip(*b"axxxbxxx") {
+            let mut builder = BatchBuilder::new(Compression::None, 100);
+            builder
+                .append(Timestamp::new(1), Some(&[key]), Some(b""), &[])
+                .unwrap();
+            let batch = builder.finish(Some(ProducerStamp {
+                id,
+                epoch: ProducerEpoch::ZERO,
+                base_sequence: Sequence::new(sequence),
+                transactional: false,
+            }));
+            let appended = log.append(&batch, log.log_end_offset(), LeaderEpoch::new(0), None);
+            appended.await.unwrap();
+        }
+        append(rig, log, &[("x", Some("newest"), 0)]).await;
+        compact(rig, log).await;
+        assert_eq!(left(log).await, [(0, 1), (4, 1), (7, 0), (8, 1)]);
+        assert_eq!(recent(log).await, [3, 4, 5, 6, 7]);
+    });
+    restarts.next(async |_, log| {
+        assert_eq!(recent(log).await, [4, 7], "what the log still proves");
+        log.advance_log_start(at(5)).await.unwrap();
+        assert_eq!(recent(log).await, [7]);
+    });
+}
+
 /// An uncommitted record must not supersede a committed one.
 #[test]
 fn compaction_ends_at_the_high_watermark() {

@@ -1,6 +1,9 @@
 //! Produces and markers on a leader with followers.
 
+use corelog_protocol::record::patch_base_offset;
+
 use super::*;
+use crate::partition::{Origin, ProduceProtocol};
 
 /// The first batch was rejected before this replica became leader. An expired producer starts above
 /// zero.
@@ -47,5 +50,47 @@ fn below_min_isr_pending_appends_fail() {
         }
         let marker = fixture.mark(EPOCH).await;
         assert_eq!(marker.error_code(), ErrorCode::NotEnoughReplicas);
+    });
+}
+
+#[test]
+fn a_new_leader_knows_the_last_five_batches_that_it_has_copied() {
+    simulate("sync", |rig| async move {
+        follow_at(&rig, "sync").await;
+        for sequence in 0..6 {
+            let (mut bytes, offset) = (numbered(sequence).batches.to_vec(), sequence.into());
+            patch_base_offset(&mut bytes, Offset::new(offset), EPOCH);
+            let batch = ReplicaBatch {
+                batches: Bytes::from(bytes),
+                ..batch_of_three(offset, offset)
+            };
+            rig.partition
+                .follow(FollowerCommand::Append(batch))
+                .await
+                .unwrap();
+        }
+        let assignment = Assignment {
+            partition_epoch: 2,
+            ..Assignment::alone(LeaderEpoch::new(5))
+        };
+        rig.partition.assign(&assignment, &config("sync"));
+        let retry = async |sequence| {
+            let protocol = ProduceProtocol::Kafka {
+                validates_compressed: true,
+            };
+            let command = numbered(sequence).map(Into::into);
+            let outcome = rig
+                .partition
+                .produce_batches(command, Origin::Client, protocol)
+                .await;
+            outcome
+                .result
+                .map(|it| it.base_offset.get())
+                .map_err(|it| it.code)
+        };
+        assert_eq!(retry(0).await, Err(ErrorCode::OutOfOrderSequenceNumber));
+        for sequence in 1..6 {
+            assert_eq!(retry(sequence).await, Ok(sequence.into()));
+        }
     });
 }
