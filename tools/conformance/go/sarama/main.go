@@ -28,6 +28,8 @@ func main() {
 		checks.Suffix = "-as-" + protocol.String()
 		checks.RunShared(it)
 	}
+	checks.Suffix = ""
+	checks.CheckOnOwnCluster("leader-changes", 3, nil, throughLeaderChanges)
 	checks.End()
 }
 

@@ -22,6 +22,7 @@ func main() {
 	checks.Begin("github.com/segmentio/kafka-go")
 	checks.NullIsEmpty = true
 	checks.RunShared(&client{&kafka.Client{Addr: kafka.TCP(checks.Bootstrap)}})
+	checks.CheckOnOwnCluster("compacted-after-restarts", 3, promptCompaction, compactedAfterRestarts)
 	checks.End()
 }
 
