@@ -520,7 +520,7 @@ config_table! {
             partition_mailbox_commands: usize = 256,
             Allowed::integer(1, 65_536);
 
-        /// Producer states per shard: one of about 150 bytes per idempotent producer and partition.
+        /// Producer states per shard: one of about 180 bytes per idempotent producer and partition.
         /// At the limit the longest idle are evicted, and their retries become duplicates. Open
         /// transactions are never evicted; at 15/16 of the limit, no more can open.
         "shard.producers.max" =>
