@@ -61,6 +61,9 @@ impl Certificate {
         let may_sign = parsed
             .key_usage()
             .is_ok_and(|it| it.is_none_or(|it| it.value.key_cert_sign()));
+        let may_sign_handshakes = parsed
+            .key_usage()
+            .is_ok_and(|it| it.is_none_or(|it| it.value.digital_signature()));
         let (is_for_clients, is_for_servers) = match parsed.extended_key_usage() {
             Ok(Some(it)) => (it.value.client_auth, it.value.server_auth),
             other => (other.is_ok(), other.is_ok()),
@@ -91,8 +94,8 @@ impl Certificate {
                 .iter_extensions()
                 .any(|it| it.oid == OID_X509_EXT_NAME_CONSTRAINTS),
             has_unknown_critical_extension: critical.any(|it| !is_known(it.parsed_extension())),
-            is_for_clients,
-            is_for_servers,
+            is_for_clients: is_for_clients && may_sign_handshakes,
+            is_for_servers: is_for_servers && may_sign_handshakes,
             host: host.and_then(|it| it.as_str().ok()).map(str::to_owned),
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rcgen::{
     BasicConstraints, CertifiedIssuer, CustomExtension, DnType, ExtendedKeyUsagePurpose,
-    GeneralSubtree, IsCa, NameConstraints, date_time_ymd,
+    GeneralSubtree, IsCa, KeyUsagePurpose, NameConstraints, date_time_ymd,
 };
 use rustls::pki_types::UnixTime;
 use rustls::sign::SingleCertAndKey;
@@ -151,6 +151,16 @@ fn a_certificate_marked_as_a_ca_keeps_its_other_restrictions() {
         it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     });
     assert!(!admits(&root, &for_servers));
+    for (usage, is_admitted) in [
+        (KeyUsagePurpose::DigitalSignature, true),
+        (KeyUsagePurpose::KeyCertSign, false),
+    ] {
+        let own = issue("ann", Some(&root), |it| {
+            ca(it);
+            it.key_usages = vec![usage];
+        });
+        assert_eq!(admits(&root, &own), is_admitted);
+    }
     let unknown = issue("ann", Some(&root), |it| {
         ca(it);
         it.custom_extensions = vec![CustomExtension::from_oid_content(&[1, 2, 3], vec![5, 0])];
