@@ -154,6 +154,15 @@ impl Certificate {
         self.subject == self.issuer
     }
 
+    /// Whether this is the self-signed `earlier`, signed again with the same subject and key.
+    pub(super) fn renews(&self, earlier: &Self) -> bool {
+        self.public_key == earlier.public_key
+            && self.subject == earlier.subject
+            && earlier.is_self_issued()
+            && !earlier.constrains_names
+            && self.check_signed_by(earlier).is_ok()
+    }
+
     pub(super) fn check_dates(&self, now: UnixTime) -> Result<(), CertificateError> {
         match now.as_secs().cast_signed() {
             now if now < *self.validity.start() => Err(CertificateError::NotValidYet),

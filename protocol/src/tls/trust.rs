@@ -1,7 +1,7 @@
 //! Which certificates a truststore accepts. rustls verifies chains. Java accepts more, and Kafka's
 //! users depend on it:
 //!
-//! - a *pinned* certificate, which is itself in the truststore;
+//! - a *pinned* certificate, which is itself in the truststore, or renews a self-signed one there;
 //! - one of version 1, or marked as a CA. Here its issuer must be in the truststore;
 //! - a host in the common name.
 //!
@@ -137,7 +137,8 @@ impl Trust {
         now: UnixTime,
         by_rustls: impl FnOnce() -> Result<(), Error>,
     ) -> Result<(), Error> {
-        if self.certificates.iter().any(|it| it.der == own.der) {
+        let pins = |it: &Certificate| it.der == own.der || own.renews(it);
+        if self.certificates.iter().any(pins) {
             return Ok(own.check_dates(now)?);
         }
         if !own.is_version_1 && !own.is_ca {

@@ -143,6 +143,26 @@ fn a_pinned_certificate_vouches_only_for_itself() {
 }
 
 #[test]
+fn a_self_signed_certificate_stays_pinned_when_its_key_renews_it() {
+    let key = KeyPair::generate().unwrap();
+    let signed = |name: &str, last_year: i32| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = date_time_ymd(last_year, 1, 1);
+        params.self_signed(&key).unwrap().der().clone()
+    };
+    let trust = Trust::new(&[signed("ann", 3000)]);
+    for (name, last_year, is_admitted) in [
+        ("ann", 3001, true),
+        ("ann", 2001, false),
+        ("admin", 3001, false),
+    ] {
+        let verified = trust.verify_client(&signed(name, last_year), &[], UnixTime::now());
+        assert_eq!(verified.is_ok(), is_admitted, "{name} until {last_year}");
+    }
+}
+
+#[test]
 fn a_certificate_marked_as_a_ca_keeps_its_other_restrictions() {
     let root = issue("root", None, ca);
     assert!(admits(&root, &issue("ann", Some(&root), ca)));
