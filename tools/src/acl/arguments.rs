@@ -58,7 +58,7 @@ pub(crate) struct AclArguments {
     /// Deny the operations, whatever other ACLs allow.
     #[arg(long)]
     deny: bool,
-    /// Apply only to clients with this IP address.
+    /// Apply only to clients with this IP address, or in a range such as 10.0.0.0/8.
     #[arg(long, value_name = "IP", default_value = WILDCARD)]
     host: String,
 }

@@ -17,6 +17,9 @@ pub const COMPARISON_LEVEL: u16 = 3;
 pub const LISTENERS_LEVEL: u16 = 4;
 /// Users, ACLs and quotas.
 pub const SECURITY_LEVEL: u16 = 5;
+/// An ACL's host may be a range, which an older node would match with no client. Also the change
+/// `InitAclMode`.
+pub const ACL_RANGES_LEVEL: u16 = 6;
 
 /// The inclusive range of feature levels that a node supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -29,7 +32,7 @@ impl FeatureLevels {
     /// The range that this build supports.
     pub const OWN: Self = Self {
         lowest: FIRST_LEVEL,
-        highest: SECURITY_LEVEL,
+        highest: ACL_RANGES_LEVEL,
     };
 
     /// Whether the two ranges overlap.

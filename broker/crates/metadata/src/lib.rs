@@ -35,8 +35,8 @@ pub use codec::{RecordError, decode_record, encode_record};
 pub use corelog_config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use defaults::{BrokerDefaults, topic_defaults_of};
 pub use features::{
-    COMPARISON_LEVEL, FIRST_LEVEL, FeatureLevels, LISTENERS_LEVEL, REPLICATION_LEVEL,
-    SECURITY_LEVEL,
+    ACL_RANGES_LEVEL, COMPARISON_LEVEL, FIRST_LEVEL, FeatureLevels, LISTENERS_LEVEL,
+    REPLICATION_LEVEL, SECURITY_LEVEL,
 };
 pub use identity::{DirectoryId, Incarnation, PreviousShutdown, ShutdownKind};
 pub use image::MetadataImage;

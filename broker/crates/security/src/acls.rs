@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use crate::address_range::AddressRange;
 use crate::canary::{Canary, is_planted};
 use crate::{
     Acl, AclFilter, Operation, Operations, PatternType, Permission, Principal, ResourceType,
@@ -112,8 +113,8 @@ impl Acls {
         Some(allowed - denied)
     }
 
-    /// Whether an ACL allows `operation` on some resource of the type. Ignores denials, which apply
-    /// when the client names a resource. Visits every pattern of the type.
+    /// Whether an ACL allows `operation` on some resource of the type. A denial cancels it only by
+    /// covering its whole pattern. Visits every pattern of the type.
     pub fn allows_any(
         &self,
         principal: &Principal,
@@ -121,10 +122,25 @@ impl Acls {
         operation: Operation,
         resource_type: ResourceType,
     ) -> bool {
+        let is_cancelled = |allowed: &Acl| {
+            let is_one_name = |acl: &Acl| {
+                acl.pattern_type == PatternType::Literal && acl.resource_name != WILDCARD
+            };
+            // Only the wildcard covers the empty name.
+            let name = match (allowed.pattern_type, &*allowed.resource_name) {
+                (PatternType::Literal, WILDCARD) => "",
+                (_, name) => name,
+            };
+            self.covering(resource_type, name)
+                .flat_map(|rules| rules_of_client(rules, principal, address))
+                .filter(|rule| !rule.allows() && rule.operations.contains(operation))
+                .any(|denial| is_one_name(allowed) || !is_one_name(&denial.acl))
+        };
         self.shapes(resource_type, usize::MAX)
             .flat_map(|(_, names)| names.values())
             .flat_map(|rules| rules_of_client(rules, principal, address))
-            .any(|rule| rule.allows() && rule.operations.contains(operation))
+            .filter(|rule| rule.allows() && rule.operations.contains(operation))
+            .any(|rule| !is_cancelled(&rule.acl))
     }
 
     /// Whether an answer can depend on the client's address.
@@ -241,8 +257,8 @@ impl Acls {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rule {
     acl: Arc<Acl>,
-    /// The parsed host, because an IPv6 address has many spellings.
-    address: Option<IpAddr>,
+    /// The parsed host.
+    addresses: Option<AddressRange>,
     operations: Operations,
 }
 
@@ -252,7 +268,7 @@ impl Rule {
             && (acl.pattern_type, acl.permission) == (PatternType::Prefixed, Permission::Deny);
         Self {
             acl: Arc::new(acl.clone()),
-            address: acl.host.parse().ok().map(|it: IpAddr| it.to_canonical()),
+            addresses: AddressRange::parse(&acl.host),
             operations: match is_ignored {
                 true => Operations::NONE,
                 false => Operations::decided_by(acl),
@@ -288,9 +304,10 @@ fn rules_of_client<'a>(
         let count = rules[start..].partition_point(|rule| rule.acl.principal == principal);
         &rules[start..start + count]
     };
-    let address = Some(address.to_canonical());
     let rules = of(principal.as_str()).iter().chain(of(WILDCARD_PRINCIPAL));
-    rules.filter(move |rule| rule.address == address || rule.acl.host == WILDCARD)
+    rules.filter(move |rule| {
+        rule.addresses.is_some_and(|it| it.contains(address)) || rule.acl.host == WILDCARD
+    })
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use corelog_protocol::sasl::{MAX_ITERATIONS, MIN_ITERATIONS};
 use corelog_types::ApiError;
 use serde::{Deserialize, Serialize};
 
+use crate::address_range::AddressRange;
 use crate::principal::ANONYMOUS;
 use crate::{
     Acl, AclFilter, AclMode, CLUSTER_NAME, Credentials, LOCAL_USER, Principal, QuotaEntity,
@@ -33,6 +34,8 @@ pub enum SecurityChange {
     CreateAcl(Acl),
     DeleteAcls(AclFilter),
     SetAclMode(AclMode),
+    /// Has no effect if a mode is set. Needs feature level 6.
+    InitAclMode(AclMode),
     /// `None` removes a quota. The entity's other quotas stay.
     Quotas {
         entity: QuotaEntity,
@@ -75,7 +78,7 @@ impl SecurityChange {
             Self::Quotas { entity, values } => {
                 (ErrorCode::InvalidRequest, check_quotas(entity, values))
             }
-            Self::SetAclMode(_) => return Ok(()),
+            Self::SetAclMode(_) | Self::InitAclMode(_) => return Ok(()),
         };
         checked.map_err(|message| ApiError::new(code, message))
     }
@@ -102,6 +105,7 @@ impl fmt::Display for SecurityChange {
             Self::CreateAcl(acl) => write!(f, "add ACL {acl}"),
             Self::DeleteAcls(filter) => write!(f, "remove the ACLs with {filter}"),
             Self::SetAclMode(mode) => write!(f, "set the ACL mode to {mode}"),
+            Self::InitAclMode(mode) => write!(f, "set the first ACL mode to {mode}"),
             Self::Quotas { entity, values } => {
                 write!(f, "alter the quotas of {entity}")?;
                 values.iter().try_for_each(|(key, value)| match value {
@@ -151,6 +155,7 @@ fn check_user(name: &str, change: &UserChange) -> Result<(), String> {
 
 fn check_acl(acl: &Acl) -> Result<(), String> {
     check_name("resource name", &acl.resource_name, NAME_BYTES_MAX)?;
+    check_name("host", &acl.host, NAME_BYTES_MAX)?;
     check_name("principal", &acl.principal, NAME_BYTES_MAX)?;
     acl.principal
         .parse::<Principal>()
@@ -159,8 +164,10 @@ fn check_acl(acl: &Acl) -> Result<(), String> {
         return Err(format!("the cluster's resource name is `{CLUSTER_NAME}`"));
     }
     // Any other host would match no client, so a denial would silently have no effect.
-    if acl.host != WILDCARD && acl.host.parse::<IpAddr>().is_err() {
-        return Err("an ACL's host is one IP address or `*`, not a name or a range".to_owned());
+    if acl.host != WILDCARD && AddressRange::parse(&acl.host).is_none() {
+        return Err(
+            "an ACL's host is an IP address, a range such as 10.0.0.0/8, or `*`".to_owned(),
+        );
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 //! the result.
 
 mod acls;
+mod address_range;
 pub mod canary;
 mod change;
 mod grants;

@@ -68,7 +68,7 @@ impl Requester {
         )
     }
 
-    /// Whether enforcement would allow a write to some topic. Ignores deny ACLs.
+    /// Whether enforcement would allow a write to some topic.
     pub fn can_write_any_topic(&self, security: &SecurityImage) -> bool {
         let (write, topic) = (Operation::Write, ResourceType::Topic);
         // Only a wildcard ACL matches the empty name, so it stands for the topics that no ACL names.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use corelog_metadata::command::{Outcome, SecurityCommand, TopicError};
-use corelog_metadata::{MetadataImage, MetadataRecord, SECURITY_LEVEL};
+use corelog_metadata::{ACL_RANGES_LEVEL, MetadataImage, MetadataRecord, SECURITY_LEVEL};
 use corelog_protocol::{ErrorCode, TopicId};
 use corelog_security::{
     Acl, AclFilter, AclMode, Acls, Credentials, QuotaEntity, QuotaKey, QuotaValue, Quotas, SaltKey,
@@ -81,17 +81,24 @@ struct Draft<'a> {
 impl Draft<'_> {
     /// Returns the deleted ACLs.
     fn change(&mut self, change: &SecurityChange) -> Result<Vec<Acl>, ApiError> {
-        require_level(self.base, SECURITY_LEVEL, "changing users, ACLs or quotas")
-            .map_err(|message| ApiError::new(ErrorCode::UnsupportedVersion, message))?;
+        self.require_level(SECURITY_LEVEL, "changing users, ACLs or quotas")?;
         change.validate()?;
         match change {
             SecurityChange::User { name, change } => self.change_user(name, change)?,
             SecurityChange::CreateAcl(acl) => self.create_acl(acl)?,
             SecurityChange::DeleteAcls(filter) => return self.delete_acls(filter),
             SecurityChange::SetAclMode(mode) => self.record_settings(Some(*mode)),
+            SecurityChange::InitAclMode(mode) => {
+                self.record_settings(self.security.acl_mode().or(Some(*mode)));
+            }
             SecurityChange::Quotas { entity, values } => self.change_quotas(entity, values)?,
         }
         Ok(Vec::new())
+    }
+
+    fn require_level(&self, level: u16, what: &str) -> Result<(), ApiError> {
+        require_level(self.base, level, what)
+            .map_err(|message| ApiError::new(ErrorCode::UnsupportedVersion, message))
     }
 
     fn create_initial_users(
@@ -139,6 +146,9 @@ impl Draft<'_> {
     }
 
     fn create_acl(&mut self, acl: &Acl) -> Result<(), ApiError> {
+        if acl.host.contains('/') {
+            self.require_level(ACL_RANGES_LEVEL, "an ACL for a range of addresses")?;
+        }
         let acls = self.security.acls();
         if acls.contains(acl) {
             return Ok(());

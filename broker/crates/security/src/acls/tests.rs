@@ -47,7 +47,11 @@ fn random_acl(random: &mut StdRng, names: &[String]) -> Acl {
     );
     acl.pattern_type = *PatternType::ALL.choose(random).unwrap();
     acl.permission = *Permission::ALL.choose(random).unwrap();
-    acl.with_host(["*", "*", "10.0.0.1"].choose(random).unwrap())
+    acl.with_host(
+        ["*", "*", "10.0.0.1", "10.0.0.2/31"]
+            .choose(random)
+            .unwrap(),
+    )
 }
 
 /// Whether `acl` is about this client and operation.
@@ -57,7 +61,7 @@ fn applies(acl: &Acl, principal: &Principal, host: &str, operation: Operation) -
         (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs)
     );
     [principal.as_str(), "User:*"].contains(&&*acl.principal)
-        && [host, "*"].contains(&&*acl.host)
+        && [host, "*"].contains(&acl.host.trim_end_matches("/31"))
         && ([All, operation].contains(&acl.operation)
             || is_implied && acl.permission == Permission::Allow)
 }
@@ -99,11 +103,20 @@ fn compare_with_model(seed: u64) -> Result<(), String> {
                 ));
             }
             assert_eq!(allowed.map(|it| it.contains(operation)), expected);
-            let allows_any = of_topics().any(|acl| says(acl, Permission::Allow));
-            assert_eq!(
-                acls.allows_any(&user, address, operation, Topic),
-                allows_any
-            );
+            // No ACL has a `z`, so such a name is denied only with its whole pattern.
+            let mut witnesses = of_topics()
+                .filter(|acl| says(acl, Permission::Allow))
+                .map(|acl| match (acl.pattern_type, &*acl.resource_name) {
+                    (PatternType::Literal, WILDCARD) => "z".to_owned(),
+                    (PatternType::Literal, name) => name.to_owned(),
+                    (_, prefix) => format!("{prefix}z"),
+                });
+            let allows_any = witnesses.any(|name| {
+                !of_topics().any(|acl| acl.covers(&name) && says(acl, Permission::Deny))
+            });
+            if acls.allows_any(&user, address, operation, Topic) != allows_any {
+                return Err(format!("{user} from {host}, {operation} on any topic"));
+            }
         }
     }
     model.iter().for_each(|acl| acls.remove(acl));

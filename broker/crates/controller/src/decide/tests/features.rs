@@ -106,7 +106,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
     let (image, outcome) = run(&image, &FINALIZE);
     assert_eq!(
         (outcome, image.feature_level),
-        (Outcome::Finalize(Ok(5)), 5)
+        (Outcome::Finalize(Ok(6)), 6)
     );
     assert_eq!(
         image.topic(OFFSETS_TOPIC).unwrap().partitions[0]
@@ -115,7 +115,7 @@ fn the_level_rises_only_when_every_node_knows_it_and_never_falls() {
         1
     );
     assert_eq!(run(&image, &FINALIZE).0, image);
-    for (level, summary) in [(1, "cannot go back"), (6, "there is no feature level 6")] {
+    for (level, summary) in [(1, "cannot go back"), (7, "there is no feature level 7")] {
         let (level, validate_only) = (Some(level), false);
         assert!(
             rejection_of(

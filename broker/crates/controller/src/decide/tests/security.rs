@@ -1,10 +1,10 @@
-use corelog_metadata::SECURITY_LEVEL;
 use corelog_metadata::command::SecurityCommand;
+use corelog_metadata::{ACL_RANGES_LEVEL, SECURITY_LEVEL};
 use corelog_protocol::ErrorCode::{
     DuplicateResource, InvalidRequest, PolicyViolation, ResourceNotFound, UnacceptableCredential,
 };
 use corelog_security::ScramMechanism::{Sha256, Sha512};
-use corelog_security::SecurityChange::{CreateAcl, DeleteAcls, SetAclMode};
+use corelog_security::SecurityChange::{CreateAcl, DeleteAcls, InitAclMode, SetAclMode};
 use corelog_security::{
     Acl, AclFilter, AclMode, Acls, Credentials, Operation, QuotaEntity, QuotaKey, QuotaName,
     QuotaValue, Quotas, ResourceType, ScramCredential, SecurityChange, UserChange,
@@ -132,7 +132,7 @@ fn invalid_changes_write_nothing() {
     let acls = [
         read("").prefixed(),
         read(&"t".repeat(1025)),
-        read("t").with_host("10.0.0.0/8"),
+        read("t").with_host("10.0.0.0/33"),
         Acl::allow("alice", Operation::Read, ResourceType::Topic, "t"),
         Acl::allow("User:a", Operation::Alter, ResourceType::Cluster, "mine"),
     ];
@@ -235,4 +235,29 @@ fn users_acls_quotas_and_the_work_of_filters_are_bounded() {
     });
     const { assert!(ACL_BYTES_MAX < crate::store::ENTRY_BYTES_MAX) };
     assert_eq!(alter(image, DeleteAcls(AclFilter::default())), Ok(acls));
+}
+
+#[test]
+fn a_range_of_addresses_waits_until_every_node_honours_it() {
+    let create = |level| {
+        alter(
+            &mut at_level(level),
+            CreateAcl(read("t").with_host("10.0.0.0/8")),
+        )
+    };
+    assert_eq!(create(SECURITY_LEVEL), Err(ErrorCode::UnsupportedVersion));
+    assert_eq!(create(ACL_RANGES_LEVEL), Ok(0));
+}
+
+#[test]
+fn a_brokers_settings_do_not_replace_the_operators_mode() {
+    let image = &mut at_level(ACL_RANGES_LEVEL);
+    for (change, expected) in [
+        (InitAclMode(AclMode::Enforce), AclMode::Enforce),
+        (SetAclMode(AclMode::Off), AclMode::Off),
+        (InitAclMode(AclMode::Enforce), AclMode::Off),
+    ] {
+        assert_eq!(alter(image, change), Ok(0));
+        assert_eq!(image.security.acl_mode(), Some(expected));
+    }
 }
