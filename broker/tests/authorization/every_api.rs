@@ -33,6 +33,7 @@ pub(super) struct Scene {
 
 pub(super) struct Case<'a> {
     rights: &'static [Right],
+    alternative: Option<Right>,
     /// Sends the request in a version. Returns the response's `Debug` text.
     send: Box<dyn Fn(i16) -> String + 'a>,
     listed: Option<&'static str>,
@@ -43,9 +44,18 @@ impl<'a> Case<'a> {
     pub(super) fn new(rights: &'static [Right], send: impl Fn(i16) -> String + 'a) -> Self {
         Self {
             rights,
+            alternative: None,
             send: Box::new(send),
             listed: None,
             outcome: ErrorCode::None,
+        }
+    }
+
+    /// This right suffices too.
+    pub(super) fn or_by(self, right: Right) -> Self {
+        Self {
+            alternative: Some(right),
+            ..self
         }
     }
 
@@ -79,11 +89,22 @@ impl<'a> Case<'a> {
                 grant((Operation::All, resource_type)),
                 Acl::deny(ANONYMOUS, operation, resource_type, any),
             ];
-            fixture.set_acls(&[&exact[..], &all_but].concat());
+            let nor = self
+                .alternative
+                .map(|(other, of)| Acl::deny(ANONYMOUS, other, of, name_and_error(of).0));
+            fixture.set_acls(&[&exact[..], &all_but, nor.as_slice()].concat());
             self.expect_refusal(newest, (operation, resource_type))?;
         }
+        if let Some(right) = self.alternative {
+            fixture.set_acls(&[grant(right)]);
+            self.expect_outcome(newest)?;
+        }
         fixture.set_acls(&exact);
-        let response = (self.send)(newest);
+        self.expect_outcome(newest)
+    }
+
+    fn expect_outcome(&self, version: i16) -> Result<(), String> {
+        let response = (self.send)(version);
         match first_error(&response) == self.outcome
             && self.listed.is_none_or(|it| response.contains(it))
         {

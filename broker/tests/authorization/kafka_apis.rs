@@ -447,7 +447,8 @@ pub(super) fn case(api: KafkaApi, scene: &Scene) -> Option<Case<'_>> {
                     ..Default::default()
                 }]
             }
-        ),
+        )
+        .or_by((ClusterAction, Cluster)),
         KafkaApi::DescribeLogDirs => needs!(
             &[(Describe, Cluster)],
             DescribeLogDirsResponse,

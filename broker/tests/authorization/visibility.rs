@@ -2,8 +2,9 @@
 
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage, messages as kafka};
 use corelog_protocol::native::*;
-use corelog_protocol::security::Operation::{Create, Describe, Read, Write};
-use corelog_protocol::security::ResourceType::{Group, Topic};
+use corelog_protocol::security::CLUSTER_NAME;
+use corelog_protocol::security::Operation::{ClusterAction, Create, Describe, Read, Write};
+use corelog_protocol::security::ResourceType::{Cluster, Group, Topic};
 use corelog_protocol::{ErrorCode, TopicId};
 
 use super::every_api::{GROUP, first_error};
@@ -232,4 +233,44 @@ fn without_describe_configs_only_a_reader_sees_a_config_and_only_that_of_tombsto
         let names = described.topics[0].configs.iter().map(|it| &*it.name);
         assert_eq!(Vec::from_iter(names), expected);
     }
+}
+
+#[test]
+fn only_cluster_action_lets_a_client_act_as_a_broker() {
+    let (fixture, _, [public, _]) = two_topics();
+    let errors = || {
+        let mut old = kafka::FetchRequest {
+            topics: vec![kafka::fetch::FetchTopic {
+                topic: "public",
+                topic_id: public,
+                partitions: vec![Default::default()],
+            }],
+            ..Default::default()
+        };
+        let mut new = old.clone();
+        (old.replica_id, new.replica_state.replica_id) = (0, 0);
+        let epochs = kafka::OffsetForLeaderEpochRequest {
+            topics: vec![kafka::offset_for_leader_epoch::OffsetForLeaderTopic {
+                topic: "secret",
+                partitions: vec![Default::default()],
+            }],
+            ..Default::default()
+        };
+        [
+            ask_kafka!(fixture, Fetch, 11, FetchResponse, old),
+            ask_kafka!(fixture, Fetch, 15, FetchResponse, new),
+            ask_kafka!(
+                fixture,
+                OffsetForLeaderEpoch,
+                3,
+                OffsetForLeaderEpochResponse,
+                epochs
+            ),
+        ]
+        .map(|it| first_error(&it))
+    };
+    assert_eq!(errors(), [DENIED; 3]);
+    let as_broker = allow(ClusterAction, Cluster, CLUSTER_NAME).with_host("127.0.0.0/8");
+    fixture.set_acls(&[allow(Read, Topic, "public"), as_broker]);
+    assert_eq!(errors(), [ErrorCode::None; 3]);
 }

@@ -38,6 +38,13 @@ impl Access {
         }
     }
 
+    /// Whether the client has the right of Kafka's brokers, which some requests take in place of
+    /// their own.
+    pub(crate) fn has_cluster_action(&self) -> bool {
+        self.granted(ResourceType::Cluster, CLUSTER_NAME)
+            .contains(Operation::ClusterAction)
+    }
+
     /// Whoever may write to any topic may have a producer id (KIP-679).
     pub(crate) fn check_idempotent_write(&self) -> Result<(), ApiError> {
         let security = &self.router().image().security;

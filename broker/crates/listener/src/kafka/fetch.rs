@@ -13,6 +13,7 @@ use corelog_protocol::kafka::messages::fetch::{
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
 use corelog_protocol::{ErrorCode, IsolationLevel};
 use corelog_replica::partition::{FetchOutcome, FetchedData};
+use corelog_security::Operation;
 use corelog_security::canary::{Canary, is_planted};
 use corelog_shard::{FetchParams, Reader};
 
@@ -36,6 +37,14 @@ pub(super) async fn handle(
     let (mut fetch, mut params, reader) = {
         let request: FetchRequest<'_> = context.decode()?;
         let isolation = isolation_level(&context, request.isolation_level)?;
+        if request.replica_id.max(request.replica_state.replica_id) >= 0
+            && context
+                .access()
+                .check_cluster(Operation::ClusterAction)
+                .is_err()
+        {
+            return Ok(deny_follower(&context, &request, isolation));
+        }
         let ids = &context.server().shared.last_session;
         let new_id = || {
             ids.set(ids.get().checked_add(1).unwrap_or(1));
@@ -131,6 +140,44 @@ fn respond(
             }
         });
     reply(context, response, records)
+}
+
+/// Fails every partition, as Kafka does. A client with a session is first made to name them all.
+#[cold]
+fn deny_follower(
+    context: &RequestContext,
+    request: &FetchRequest<'_>,
+    isolation: IsolationLevel,
+) -> Response {
+    if request.session_epoch > 0 {
+        return context.reply(&FetchResponse {
+            error_code: context.record_error(ErrorCode::FetchSessionIdNotFound),
+            ..Default::default()
+        });
+    }
+    let deny = |partition| {
+        partition_data(
+            context,
+            partition,
+            isolation,
+            Err(ErrorCode::TopicAuthorizationFailed),
+        )
+        .0
+    };
+    let topics = request.topics.iter().map(|topic| FetchableTopicResponse {
+        topic: topic.topic,
+        topic_id: topic.topic_id,
+        partitions: topic
+            .partitions
+            .iter()
+            .map(|it| deny(it.partition))
+            .collect(),
+    });
+    let response = FetchResponse {
+        responses: topics.collect(),
+        ..Default::default()
+    };
+    reply(context, response, Vec::new())
 }
 
 fn reader(context: &RequestContext, request: &FetchRequest<'_>) -> Option<Reader> {

@@ -20,10 +20,16 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
     let request: OffsetForLeaderEpochRequest<'_> = context.decode()?;
     let image = context.server().router.image();
     let mut commands = Vec::new();
+    let access = context.access();
+    let is_broker = access.has_cluster_action();
     for topic in &request.topics {
-        let found = context
-            .access()
-            .topic_by_name(&image, Operation::Describe, topic.topic);
+        let found = match is_broker {
+            true => image
+                .topic(topic.topic)
+                .map(|it| &**it)
+                .ok_or(ErrorCode::UnknownTopicOrPartition),
+            false => access.topic_by_name(&image, Operation::Describe, topic.topic),
+        };
         commands.extend(topic.partitions.iter().map(|asked| {
             command(found, asked).map_err(|code| ApiError::new(code, code.message()))
         }));

@@ -20,7 +20,8 @@ const MARKERS_MAX: usize = 2000;
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: WriteTxnMarkersRequest<'_> = context.decode()?;
-    let is_denied = context.access().check_cluster(Operation::Alter).is_err();
+    let access = context.access();
+    let is_denied = !access.has_cluster_action() && access.check_cluster(Operation::Alter).is_err();
     let mut asked = 0;
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in &request.markers {
