@@ -20,19 +20,24 @@ pub(super) struct Exposure {
 impl Exposure {
     /// The listeners beyond loopback on which anonymous clients may do everything.
     pub(super) fn open_ports(&self) -> Vec<ListenAddress> {
-        let mode = self.images.clone().latest().security.acl_mode();
-        open_ports(&self.config, mode)
+        let security = Arc::clone(&self.images.clone().latest().security);
+        let allows_all = self.config.allow_everyone_if_no_acl_found && security.acls().is_empty();
+        open_ports(
+            &self.config,
+            allows_all.then_some(AclMode::Off).or(security.acl_mode()),
+        )
     }
 
-    /// Warns each time ACLs come into force on a node that accepts other nodes by their address.
+    /// Warns each time ACLs come into force on a node that accepts other nodes without a secret.
     /// That is not refused, because a cluster passes through it on its way from open to closed.
     pub(super) async fn watch_acl_mode(mut self) {
-        if !accepts_nodes_by_address(&self.config) {
+        let Some(logins) = self.config.node_logins() else {
             return;
-        }
+        };
         let place = match self.config.port_for_unlisted_nodes() {
             Some(_) => "that reaches the controller listener",
-            None => "on a node's machine",
+            None if logins.metadata.is_anonymous() => "on a node's machine",
+            None => "that can log in at the controller listener",
         };
         let mut was_enforced = false;
         loop {
@@ -61,7 +66,8 @@ impl Exposure {
             );
         }
         let sends_secrets = |port: &PortSecurity| {
-            port.protocols.contains(SecurityProtocol::SaslPlaintext)
+            port.serves_clients
+                && port.protocols.contains(SecurityProtocol::SaslPlaintext)
                 && (port.mechanisms.contains("PLAIN") || port.mechanisms.contains("OAUTHBEARER"))
         };
         for address in reachable(config, sends_secrets) {
@@ -79,10 +85,6 @@ impl Exposure {
             );
         }
     }
-}
-
-fn accepts_nodes_by_address(config: &BrokerConfig) -> bool {
-    config.cluster_secrets().contains(&None) && !config.requires_cluster_secret()
 }
 
 fn open_ports(config: &BrokerConfig, mode: Option<AclMode>) -> Vec<ListenAddress> {
@@ -127,7 +129,7 @@ mod tests {
                 ..BrokerConfig::default()
             };
             assert_eq!(
-                accepts_nodes_by_address(&config),
+                config.node_logins().is_some(),
                 expected,
                 "{protocols} {previous:?}"
             );

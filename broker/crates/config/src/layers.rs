@@ -4,6 +4,7 @@
 pub(crate) mod environment;
 mod file;
 mod images;
+mod presets;
 mod roles;
 mod security;
 #[cfg(test)]
@@ -133,6 +134,7 @@ impl ConfigLayers {
             .extend(ranges::reconcile(&mut self.config, is_kafkas));
         let expects_controllers = is_kafkas("controller.listener.names");
         self.config.derive_cluster_nodes();
+        self.narrow_presets()?;
         self.check_security_entries()?;
         self.config.read_jaas_file();
         self.config.validate()?;

@@ -74,8 +74,8 @@ pub use listeners::{Listener, PLAINTEXT};
 pub use process_roles::ProcessRoles;
 pub use secret::Secret;
 pub use security::{
-    ClientAuth, PortSecurity, SaslMechanisms, SecurityProtocol, SecurityProtocols, TlsFile,
-    TlsListener, TlsSettings, TlsSource,
+    ClientAuth, NodeLogin, NodeLogins, PortSecurity, SaslMechanisms, SecurityProtocol,
+    SecurityProtocols, TlsFile, TlsListener, TlsSettings, TlsSource,
 };
 #[doc(hidden)]
 pub use security::{JaasFile, LoginModules};

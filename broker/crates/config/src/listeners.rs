@@ -124,7 +124,8 @@ impl BrokerConfig {
     /// The host that `listen` advertises by default. Replication uses `listen`, so it follows the
     /// inter-broker listener, unless other machines cannot reach that.
     pub(super) fn default_advertised_host(&self) -> &str {
-        let follows = self.is_listen_derived() || self.listen.is_every_address();
+        let follows = (self.is_listen_derived() && self.listener_beside_listen().is_some())
+            || self.listen.is_every_address();
         let Some(listener) = self.inter_broker_listener().filter(|_| follows) else {
             return self.host_for(&self.listen);
         };
@@ -200,11 +201,19 @@ impl BrokerConfig {
         has_names && !self.is_chosen("listen")
     }
 
-    fn listen_host(&self) -> &str {
+    pub(super) fn listen_host(&self) -> &str {
         let followed = self
-            .inter_broker_listener()
-            .filter(|_| self.is_listen_derived());
-        followed.map_or(self.listen.host(), |it| it.host)
+            .is_listen_derived()
+            .then(|| self.listener_beside_listen());
+        followed.flatten().map_or(self.listen.host(), |it| it.host)
+    }
+
+    /// The Kafka listener whose host an unset `listen` may take. `None` if `listen` is more open.
+    pub(super) fn listener_beside_listen(&self) -> Option<Listener<'_>> {
+        let own = self.native_port_security(None);
+        self.inter_broker_listener()
+            .or_else(|| self.listeners_for_kafka().pop())
+            .filter(|it| !own.is_more_open_than(&self.kafka_port_security(it.name)))
     }
 
     /// `None` if no Kafka listener has a name.
@@ -235,7 +244,7 @@ impl BrokerConfig {
             .any(|it| it.eq_ignore_ascii_case(name))
     }
 
-    fn controller_listeners(&self) -> impl Iterator<Item = Listener<'_>> {
+    pub(super) fn controller_listeners(&self) -> impl Iterator<Item = Listener<'_>> {
         self.controller_names().filter_map(move |name| {
             let endpoint = self
                 .listeners
@@ -279,6 +288,6 @@ impl BrokerConfig {
     }
 }
 
-fn binds_all(host: &str) -> bool {
+pub(crate) fn binds_all(host: &str) -> bool {
     host.is_empty() || is_wildcard(host)
 }

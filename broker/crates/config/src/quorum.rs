@@ -41,8 +41,7 @@ impl BrokerConfig {
     #[doc(hidden)]
     pub fn port_for_unlisted_nodes(&self) -> Option<u16> {
         let listener = self.controller_listener()?;
-        let needs_no_secret =
-            self.cluster_secrets().contains(&None) && !self.requires_cluster_secret();
+        let needs_no_secret = self.node_logins()?.metadata.is_anonymous();
         (self.listed_controllers() > 0 && needs_no_secret).then_some(listener.port)
     }
 

@@ -4,6 +4,7 @@
 mod checks;
 mod jaas;
 mod login;
+mod nodes;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -12,10 +13,12 @@ mod values;
 pub(crate) use jaas::JAAS_CONFIG;
 pub use jaas::{JaasFile, LoginModules};
 pub(crate) use login::mechanism_override_name;
+pub use nodes::{NodeLogin, NodeLogins};
 pub(crate) use tls::STORE_REMEDY;
 pub use tls::{TlsFile, TlsListener, TlsSettings, TlsSource};
 pub use values::{ClientAuth, SaslMechanisms, SecurityProtocol, SecurityProtocols};
 
+use super::listeners::binds_all;
 use super::value::ConfigValue;
 use super::{BrokerConfig, Listener, PLAINTEXT, Secret};
 
@@ -66,13 +69,27 @@ pub struct PortSecurity {
     /// What the TLS handshake demands, before it is known whether SASL or a node's proof follows.
     pub handshake_auth: ClientAuth,
     pub mechanisms: SaslMechanisms,
+    /// Whether `SASL_SSL` clients need a certificate too.
+    pub sasl_needs_certificate: bool,
+    /// Otherwise it serves only nodes and the user `local`.
+    pub serves_clients: bool,
 }
 
 impl PortSecurity {
     pub fn admits_anonymous(&self) -> bool {
-        self.protocols.contains(SecurityProtocol::Plaintext)
-            || (self.protocols.contains(SecurityProtocol::Ssl)
-                && self.client_auth != ClientAuth::Required)
+        let by_tls = self.protocols.contains(SecurityProtocol::Ssl)
+            && self.client_auth != ClientAuth::Required;
+        self.admits_plaintext() || (self.serves_clients && by_tls)
+    }
+
+    /// Whether some client without a login is admitted here, and could not be at `other`.
+    pub(crate) fn is_more_open_than(&self, other: &Self) -> bool {
+        (self.admits_anonymous() && !other.admits_anonymous())
+            || (self.admits_plaintext() && !other.admits_plaintext())
+    }
+
+    fn admits_plaintext(&self) -> bool {
+        self.serves_clients && self.protocols.contains(SecurityProtocol::Plaintext)
     }
 }
 
@@ -98,7 +115,12 @@ impl BrokerConfig {
     /// `security.protocols` is set, it is as strict as the inter-broker listener.
     pub fn native_port_security(&self, listener: Option<&str>) -> PortSecurity {
         match (listener, self.security_protocols) {
-            (Some(name), default) => self.port_security(listener, self.protocols_of(name, default)),
+            (Some(name), default) => {
+                let mut port = self.port_security(listener, self.protocols_of(name, default));
+                let controller = self.controller_listeners().find(|it| it.name == listener);
+                port.serves_clients = controller.is_none_or(|it| self.adds_no_access(&it, &port));
+                port
+            }
             (None, Some(protocols)) => self.port_security(None, protocols),
             (None, None) => {
                 let name = self.followed_by_listen().unwrap_or(PLAINTEXT);
@@ -114,9 +136,16 @@ impl BrokerConfig {
         kafka.chain(self.native_ports()).collect()
     }
 
+    /// Their handshakes also ask for a certificate if nodes log in by one.
     pub fn native_ports(&self) -> impl Iterator<Item = (Listener<'_>, PortSecurity)> {
-        let native = self.listeners_for_native().into_iter();
-        native.map(|it| (it, self.native_port_security(it.name)))
+        let asks_nodes = self.node_logins().is_some_and(|it| it.need_certificates());
+        self.listeners_for_native().into_iter().map(move |it| {
+            let mut port = self.native_port_security(it.name);
+            if asks_nodes {
+                port.handshake_auth = ClientAuth::Requested;
+            }
+            (it, port)
+        })
     }
 
     /// The protocols between nodes, of which only the use of TLS counts.
@@ -145,13 +174,6 @@ impl BrokerConfig {
     pub fn enforces_acls_by_default(&self) -> bool {
         let protocols = self.native_port_security(None).protocols;
         self.authorizer_class_name.is_some() || !protocols.contains(SecurityProtocol::Plaintext)
-    }
-
-    /// Whether a node must prove a secret. Otherwise any program at a node's address could act as
-    /// one, and so bypass authentication and ACLs.
-    pub fn requires_cluster_secret(&self) -> bool {
-        let is_closed = |port: PortSecurity| !port.protocols.contains(SecurityProtocol::Plaintext);
-        self.enforces_acls_by_default() || self.native_ports().any(|(_, port)| is_closed(port))
     }
 
     /// The current secret, then the previous one if it differs. `None` is the check by address.
@@ -185,6 +207,22 @@ impl BrokerConfig {
         self.security_protocols.is_none().then_some(name)
     }
 
+    /// Whether the clients of a controller listener would be served at its address anyway: by a
+    /// PLAINTEXT listener, or by `listen` if this one had not taken its port.
+    fn adds_no_access(&self, controller: &Listener<'_>, port: &PortSecurity) -> bool {
+        let covers = |host: &str| binds_all(host) || host.eq_ignore_ascii_case(controller.host);
+        let is_like_listen = covers(self.listen_host()) && *port == self.native_port_security(None);
+        if port.protocols.is_secured() {
+            return is_like_listen
+                && controller.port == self.listen.port()
+                && self.is_chosen("listen");
+        }
+        let mut kafka = self.listeners_for_kafka().into_iter();
+        is_like_listen
+            || kafka
+                .any(|it| covers(it.host) && self.kafka_port_security(it.name).admits_plaintext())
+    }
+
     fn has_port(&self, is_wanted: impl Fn(&PortSecurity) -> bool) -> bool {
         self.client_ports().iter().any(|(_, port)| is_wanted(port))
     }
@@ -205,10 +243,14 @@ impl BrokerConfig {
             .overridden(name, CLIENT_AUTH)
             .unwrap_or(self.ssl_client_auth);
         let asks = protocols.contains(SecurityProtocol::Ssl) && client_auth != ClientAuth::None;
+        let sasl_needs_certificate = protocols.contains(SecurityProtocol::SaslSsl)
+            && self.overridden(name, CLIENT_AUTH) == Some(ClientAuth::Required);
         PortSecurity {
             protocols,
+            sasl_needs_certificate,
+            serves_clients: true,
             client_auth,
-            handshake_auth: if asks {
+            handshake_auth: if asks || sasl_needs_certificate {
                 ClientAuth::Requested
             } else {
                 ClientAuth::None

@@ -360,7 +360,10 @@ impl Node {
         probe_client: &Peers,
         address: Option<&ListenAddress>,
     ) -> Result<(), JoinError> {
-        let Some(address) = address else {
+        // A single broker that accepts no node would reject its own probe, and so would its copy.
+        let config = &self.local_node.config;
+        let accepts_nodes = config.cluster_secret.is_some() || config.node_logins().is_some();
+        let Some(address) = address.filter(|_| accepts_nodes) else {
             return Ok(());
         };
         let me = self.member().broker;

@@ -56,6 +56,12 @@ impl Addresses {
         source.is_loopback() || self.resolver.any_has(&hosts, source).await
     }
 
+    /// As [`Self::has`], without the addresses that nodes have registered themselves.
+    pub(super) async fn lists(&self, source: IpAddr) -> bool {
+        let hosts: Vec<_> = self.listed.iter().map(|(_, it)| it.host()).collect();
+        source.is_loopback() || self.resolver.any_has(&hosts, source).await
+    }
+
     pub(super) async fn resolve_listed(&self) {
         let hosts = self.listed.iter().map(|(_, address)| address.host());
         join_all(hosts.map(|host| self.resolver.resolve(host))).await;

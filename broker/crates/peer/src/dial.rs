@@ -119,10 +119,21 @@ impl Dialer {
         let tls = tls
             .as_ref()
             .expect("a node with TLS has loaded its certificate");
-        let reason = match timeout(HANDSHAKE_TIMEOUT, socket.connect_tls(tls, address.host())).await
-        {
+        let login = self.node.login(self.endpoint);
+        let may_fall_back = protocols.has_cleartext() && !login.is_some_and(|it| it.needs_tls);
+        let handshake = async {
+            match login.is_some_and(|it| it.needs_certificate) {
+                true => {
+                    socket
+                        .connect_tls_with_certificate(tls, address.host())
+                        .await
+                }
+                false => socket.connect_tls(tls, address.host()).await,
+            }
+        };
+        let reason = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(())) => return Ok(socket),
-            Ok(Err(TlsError::NotTls)) if protocols.has_cleartext() => {
+            Ok(Err(TlsError::NotTls)) if may_fall_back => {
                 return self.open_cleartext(address, found).await;
             }
             Ok(Err(error @ TlsError::NotTls)) => {
@@ -142,6 +153,10 @@ impl Dialer {
         found: SocketAddr,
     ) -> Result<((Reader, WriteHalf), Duration), LinkError> {
         let mut rejections = Vec::new();
+        let password = self
+            .node
+            .login(self.endpoint)
+            .and_then(|it| it.password.as_ref());
         for secret in &self.node.secrets {
             let socket = self.open(address, found).await?;
             let (mut reader, mut writer) = wire::split(socket, BytesMut::new());
@@ -150,7 +165,8 @@ impl Dialer {
                 reader: &mut reader,
                 writer: &mut writer,
             };
-            let initiated = handshake.initiate(self.to, self.endpoint, secret.as_ref());
+            let initiated =
+                handshake.initiate(self.to, self.endpoint, secret.as_ref().or(password));
             match timeout(HANDSHAKE_TIMEOUT, initiated).await {
                 Ok(Ok(round_trip)) => return Ok(((reader, writer), round_trip)),
                 Ok(Err(HandshakeError::Rejected(why)))

@@ -1,4 +1,5 @@
-//! The four-frame handshake that identifies both nodes and proves that each knows `cluster.secret`.
+//! The four-frame handshake that identifies both nodes and proves that each knows `cluster.secret`,
+//! or else has the [`NodeLogin`] for the endpoint.
 //!
 //! The initiator proves it first, so an unknown client gets no material for guessing the secret.
 //! Each proof is an HMAC over the transcript and the sender's role, so it cannot be replayed or
@@ -10,7 +11,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use corelog_config::Secret;
+use corelog_config::host::is_wildcard;
+use corelog_config::{NodeLogin, Secret};
 use corelog_protocol::native::peers::{PeerChallenge, PeerHello, PeerMessage, PeerProof};
 use corelog_protocol::native::{ErrorResponse, Frame, FrameKind};
 use corelog_protocol::{BrokerId, ErrorCode};
@@ -47,6 +49,14 @@ pub(super) struct Caller {
     pub(super) id: BrokerId,
     /// False if its `PeerHello` named no target node.
     pub(super) names_this_node: bool,
+}
+
+/// How a caller has connected.
+#[derive(Clone, Copy)]
+pub(super) struct Transport {
+    pub(super) is_tls: bool,
+    /// Verified by TLS.
+    pub(super) has_certificate: bool,
 }
 
 /// One side of a handshake.
@@ -98,10 +108,10 @@ impl Handshake<'_> {
     pub(super) async fn answer(
         mut self,
         endpoint: Endpoint,
-        is_tls: bool,
+        transport: Transport,
     ) -> Result<Caller, HandshakeError> {
         let mut last = (PeerHello::API, 0);
-        let authenticated = self.authenticate(endpoint, is_tls, &mut last).await;
+        let authenticated = self.authenticate(endpoint, transport, &mut last).await;
         if let Err(HandshakeError::Rejected(why)) = &authenticated {
             // Best effort: the connection is rejected either way.
             let frame = wire::error_frame(last.0, last.1, why.clone());
@@ -114,7 +124,7 @@ impl Handshake<'_> {
     async fn authenticate(
         &mut self,
         endpoint: Endpoint,
-        is_tls: bool,
+        transport: Transport,
         last: &mut (u16, u32),
     ) -> Result<Caller, HandshakeError> {
         let first = self.receive().await?;
@@ -129,7 +139,7 @@ impl Handshake<'_> {
         }
         let hello: PeerHello = wire::message(&first, FrameKind::Request)?;
         check_version(self.node, &hello)?;
-        if !is_tls && !self.node.protocols.has_cleartext() {
+        if !transport.is_tls && !self.node.protocols.has_cleartext() {
             return Err(unauthorized(format!(
                 "node {} accepts other nodes only with TLS, and node {} uses none: {SAME_PROTOCOL}",
                 self.node.id, hello.from
@@ -143,11 +153,16 @@ impl Handshake<'_> {
         let transcript = Transcript(first.metadata, challenge.encode().into());
         let theirs = wire::message(&self.receive().await?, FrameKind::Request)?;
         last.0 = PeerProof::API;
-        let source = self.writer.peer_addr().ip().to_canonical();
-        let secret = check_proof(self.node, hello.from, &transcript, &theirs)?;
-        if secret.is_none() && !self.is_open_to_unlisted_nodes() {
-            check_source(self.node, hello.from, source, endpoint).await?;
-        }
+        let secret = match check_proof(self.node, hello.from, endpoint, &transcript, &theirs)? {
+            Proved::Secret(secret) => Some(secret),
+            Proved::Login(login) => {
+                check_transport(self.node, login, transport)?;
+                if login.is_anonymous() {
+                    self.check_addresses(hello.from, endpoint).await?;
+                }
+                login.password.as_ref()
+            }
+        };
         check_destination(self.node, &hello, endpoint)?;
         self.send(FrameKind::Response, &transcript.proof(secret, CALLED))
             .await?;
@@ -157,9 +172,20 @@ impl Handshake<'_> {
         })
     }
 
-    fn is_open_to_unlisted_nodes(&self) -> bool {
-        let is_local = |port| self.writer.local_addr().is_some_and(|it| it.port() == port);
-        self.node.port_for_unlisted_nodes.is_some_and(is_local)
+    async fn check_addresses(
+        &self,
+        from: BrokerId,
+        endpoint: Endpoint,
+    ) -> Result<(), HandshakeError> {
+        let (node, source) = (self.node, self.writer.peer_addr().ip().to_canonical());
+        let local = self.writer.local_addr().ok_or(ConnectionError::Closed)?;
+        if node.port_for_unlisted_nodes != Some(local.port()) {
+            check_source(node, from, source, endpoint).await?;
+        }
+        if endpoint != Endpoint::Metadata && node.ports_without_clients.contains(&local.port()) {
+            check_access_to_records(node, source, local.ip().to_canonical()).await?;
+        }
+        Ok(())
     }
 
     async fn send(
@@ -187,22 +213,35 @@ fn check_version(node: &Node, hello: &PeerHello) -> Result<(), HandshakeError> {
     Err(rejected(ErrorCode::UnsupportedVersion, reason))
 }
 
-/// Returns the secret that the caller has proved, or `None` if its address must be checked.
+enum Proved<'a> {
+    Secret(&'a Secret),
+    /// Only its password, if it has one.
+    Login(&'a NodeLogin),
+}
+
 fn check_proof<'a>(
     node: &'a Node,
     from: BrokerId,
+    endpoint: Endpoint,
     transcript: &Transcript,
     theirs: &PeerProof,
-) -> Result<Option<&'a Secret>, HandshakeError> {
-    let is_proved = |secret: &Option<&Secret>| match secret {
-        Some(secret) => transcript.verify_proof(secret, CALLER, theirs),
-        None => theirs.proof.is_empty() && !node.requires_secret,
-    };
-    if let Some(secret) = node.secrets.iter().map(Option::as_ref).find(is_proved) {
-        return Ok(secret);
+) -> Result<Proved<'a>, HandshakeError> {
+    let is_proved = |secret: &Secret| transcript.verify_proof(secret, CALLER, theirs);
+    if let Some(secret) = node.secrets.iter().flatten().find(|it| is_proved(it)) {
+        return Ok(Proved::Secret(secret));
+    }
+    let login = node.login(endpoint);
+    let password = login.and_then(|it| it.password.as_ref());
+    if let Some(login) = login
+        && password.map_or(theirs.proof.is_empty(), is_proved)
+    {
+        return Ok(Proved::Login(login));
     }
     let id = node.id;
     let what = match (&node.secrets[0], theirs.proof.is_empty()) {
+        (None, _) if password.is_some() => {
+            format!("node {from} does not have the JAAS `password` of node {id}")
+        }
         (None, true) => {
             format!("node {id} restricts its clients, so it accepts no node without a secret")
         }
@@ -211,6 +250,44 @@ fn check_proof<'a>(
         (None, false) => format!("node {from} has a secret, and node {id} has none"),
     };
     Err(unauthorized(format!("{what}: {SAME_SECRET}")))
+}
+
+fn check_transport(
+    node: &Node,
+    login: &NodeLogin,
+    transport: Transport,
+) -> Result<(), HandshakeError> {
+    let missing = if login.needs_tls && !transport.is_tls {
+        "TLS"
+    } else if login.needs_certificate && !transport.has_certificate {
+        "a certificate"
+    } else {
+        return Ok(());
+    };
+    Err(unauthorized(format!(
+        "node {} requires {missing} of other nodes: give all the same listeners, or {SAME_SECRET}",
+        node.id
+    )))
+}
+
+/// A controller listener gives records only to a listed node, or at an address where any client
+/// could read them. A registration does not count: whoever reaches that listener can make one.
+async fn check_access_to_records(
+    node: &Node,
+    source: IpAddr,
+    local: IpAddr,
+) -> Result<(), HandshakeError> {
+    let hosts: Vec<_> = node.open_hosts.iter().map(String::as_str).collect();
+    if hosts.iter().any(|it| is_wildcard(it))
+        || node.addresses.resolver.any_has(&hosts, local).await
+        || node.addresses.lists(source).await
+    {
+        return Ok(());
+    }
+    Err(unauthorized(format!(
+        "node {} serves no records at {local} without a login, and does not list {source}: {SAME_SECRET}",
+        node.id
+    )))
 }
 
 /// Without a secret, nodes are authenticated by source address.

@@ -4,13 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use corelog_config::{BrokerConfig, Secret, SecurityProtocols};
+use corelog_config::{BrokerConfig, NodeLogin, NodeLogins, Secret, SecurityProtocols};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
 use corelog_runtime::tls::TlsContext;
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 
 use super::addresses::Addresses;
+use super::call::Endpoint;
 use super::resolver::Resolver;
 
 /// Identical warnings are logged once per interval, because a rejected node retries several times a
@@ -20,16 +21,19 @@ const REPEAT_AFTER: Duration = Duration::from_secs(60);
 /// The state shared by all peer connections of one thread.
 pub(super) struct Node {
     pub(super) id: BrokerId,
-    /// The current secret, then any previous one. `None` is the check by address.
+    /// The current secret, then any previous one. `None` stands for `logins`.
     pub(super) secrets: Vec<Option<Secret>>,
-    /// The check by address does not suffice.
-    pub(super) requires_secret: bool,
+    logins: Option<NodeLogins>,
     pub(super) protocols: SecurityProtocols,
     pub(super) tls: Option<TlsContext>,
     pub(super) cluster_id: RefCell<Option<String>>,
     pub(super) addresses: Addresses,
     /// The local port at which a caller's address is not checked.
     pub(super) port_for_unlisted_nodes: Option<u16>,
+    /// The controller listeners that serve no clients.
+    pub(super) ports_without_clients: Vec<u16>,
+    /// The hosts of the listeners that serve clients without a login.
+    pub(super) open_hosts: Vec<String>,
     /// The warning about trusting remote nodes without a secret was logged.
     pub(super) has_warned: Cell<bool>,
     /// The warnings logged within [`REPEAT_AFTER`]. The rate limiter bounds their number.
@@ -39,19 +43,32 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(config: &BrokerConfig, tls: Option<TlsContext>, resolver: Resolver) -> Self {
+        let ports = config.client_ports();
+        let closed = ports.iter().filter(|(_, port)| !port.serves_clients);
+        let open = ports.iter().filter(|(_, port)| port.admits_anonymous());
         Self {
             id: config.broker_id,
             secrets: config.cluster_secrets(),
-            requires_secret: config.requires_cluster_secret(),
+            logins: config.node_logins(),
             protocols: config.peer_protocols(),
             tls,
             cluster_id: RefCell::new(config.cluster_id.clone()),
             addresses: Addresses::new(config.cluster_nodes.clone(), resolver),
             port_for_unlisted_nodes: config.port_for_unlisted_nodes(),
+            ports_without_clients: closed.map(|(it, _)| it.port).collect(),
+            open_hosts: open.map(|(it, _)| it.address().host().to_owned()).collect(),
             has_warned: Cell::new(false),
             logged: RefCell::default(),
             log_rate_limiter: RefCell::default(),
         }
+    }
+
+    /// What a caller without `cluster.secret` must prove. `None` if nothing suffices.
+    pub(super) fn login(&self, endpoint: Endpoint) -> Option<&NodeLogin> {
+        self.logins.as_ref().map(|logins| match endpoint {
+            Endpoint::Metadata => &logins.metadata,
+            Endpoint::Shard(_) => &logins.records,
+        })
     }
 
     /// Rejects a caller whose cluster id differs from ours, if both are known.

@@ -13,7 +13,7 @@ use corelog_runtime::{Permit, Semaphore, WriteHalf, queue};
 use futures_util::future::select;
 
 use super::call::{IDENTIFY, Reply, Request};
-use super::handshake::{Caller, HANDSHAKE_TIMEOUT, Handshake, HandshakeError};
+use super::handshake::{Caller, HANDSHAKE_TIMEOUT, Handshake, HandshakeError, Transport};
 use super::peer_acceptor::Incoming;
 use super::peers::Peers;
 use super::pending_connections::PendingConnections;
@@ -104,7 +104,10 @@ async fn accept_handshake(
 ) -> Option<(Caller, (Reader, WriteHalf), (Permit, Option<Arc<()>>))> {
     let source = incoming.socket.peer_addr().ip().to_canonical();
     let socket = incoming.socket.into_connection().ok()?;
-    let is_tls = socket.is_tls();
+    let transport = Transport {
+        is_tls: socket.is_tls(),
+        has_certificate: socket.peer_certificate().is_some(),
+    };
     let (mut reader, mut writer) = wire::split(socket, incoming.bytes_read);
     let counted = peers.inbound.authenticated.try_acquire(1)?;
     let handshake = Handshake {
@@ -114,7 +117,7 @@ async fn accept_handshake(
     };
     let authenticated = corelog_runtime::timeout(
         HANDSHAKE_TIMEOUT,
-        handshake.answer(incoming.endpoint, is_tls),
+        handshake.answer(incoming.endpoint, transport),
     );
     let slot = peers.inbound.unauthenticated.enter(PENDING_HANDSHAKES_MAX);
     let caller = match slot.during(authenticated).await?.ok()? {

@@ -19,12 +19,32 @@ impl BrokerConfig {
         self.check_security_protocols()?;
         self.check_controller_listeners()?;
         self.check_advertised_listeners()?;
+        if self.is_listen_derived() {
+            self.check_unset_listen()?;
+        }
         match &self.inter_broker_listener_name {
             Some(name) if self.is_broker() && !self.has_kafka_listener(name) => Err(format!(
                 "`inter.broker.listener.name` is {name}: name one of `listeners` that is not in \
                  `controller.listener.names`"
             )),
             _ => Ok(()),
+        }
+    }
+
+    /// An unset `listen` stays on loopback rather than be more open than the Kafka listener, and a
+    /// cluster cannot work so.
+    pub(crate) fn check_unset_listen(&self) -> Result<(), String> {
+        let is_confined = !self.listeners_for_kafka().is_empty()
+            && self
+                .listener_beside_listen()
+                .is_none_or(|it| it.name.is_none() && host::is_loopback(it.host));
+        match is_confined && self.has_remote_nodes() {
+            true => Err(
+                "other nodes must reach `listen`, which would admit clients that the Kafka listener does \
+                 not: secure both with `security.protocols`, or choose its address with `listen`"
+                    .to_owned(),
+            ),
+            false => Ok(()),
         }
     }
 

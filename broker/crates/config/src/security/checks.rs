@@ -1,6 +1,6 @@
 //! Checks the security settings against each other. Every error includes the remedy.
 
-use super::{CLIENT_AUTH, ClientAuth, SecurityProtocol, TlsSettings};
+use super::{ClientAuth, SecurityProtocol, TlsSettings};
 use crate::BrokerConfig;
 
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -28,18 +28,6 @@ impl BrokerConfig {
         if let Some(settings) = self.peer_tls() {
             check_files(&settings, self.lists_other_nodes(), "between nodes")?;
         }
-        for (listener, port) in self.native_ports() {
-            if let Some(name) = listener.name.or(self.followed_by_listen())
-                && port.protocols.contains(SecurityProtocol::SaslSsl)
-                && self.overridden(Some(name), CLIENT_AUTH) == Some(ClientAuth::Required)
-            {
-                return Err(format!(
-                    "listener {name} requires both a certificate and SASL, which a native port cannot: \
-                     choose one of them for that port, in `security.protocols` or \
-                     `listener.security.protocol.map`"
-                ));
-            }
-        }
         Ok(())
     }
 
@@ -63,12 +51,16 @@ impl BrokerConfig {
             ));
         }
         let remedy = match self.cluster_secrets()[..] {
+            [None] if self.kafkas_node_logins().is_some() => {
+                "set `allow.everyone.if.no.acl.found=true` to admit clients and nodes as Kafka does \
+                 without an authorizer. To use ACLs instead, give every node the same `cluster.secret`"
+            }
             [None] if self.lists_other_nodes() => "give every node the same `cluster.secret`",
             [None, _] => "set `cluster.secret` beside `cluster.secret.previous`",
             [_, None] => "remove `cluster.secret.previous`",
             _ => return Ok(()),
         };
-        match self.requires_cluster_secret() {
+        match self.node_logins().is_none() {
             true => Err(format!(
                 "any program at a node's address could act as a node, and so bypass authentication and \
                  ACLs: {remedy}"

@@ -22,6 +22,8 @@ pub(crate) enum AuthenticationError {
         "this port requires a client certificate (ssl.client.auth): configure the client with one"
     )]
     CertificateRequired,
+    #[error("this is a controller listener: clients connect to `listen` of a broker")]
+    OnlyForNodes,
     #[error("{0}")]
     OutOfOrder(&'static str),
     #[error("a connection cannot change its user or mechanism: open a new one")]
@@ -37,6 +39,7 @@ impl AuthenticationError {
                 ErrorCode::IllegalSaslState
             }
             Self::NoSasl { .. } | Self::Mechanism { .. } => ErrorCode::UnsupportedSaslMechanism,
+            Self::OnlyForNodes => ErrorCode::MismatchedEndpointType,
             Self::IdentityChanged => ErrorCode::SaslAuthenticationFailed,
             Self::Login(error) if error.is_retriable() => ErrorCode::RequestTimedOut,
             Self::Login(_) => {

@@ -67,6 +67,9 @@ impl Transport {
         mechanism: Option<Mechanism>,
     ) -> Result<Mechanism, AuthenticationError> {
         self.check_protocol(true)?;
+        if self.is_tls && self.port.sasl_needs_certificate && self.certificate.is_none() {
+            return Err(AuthenticationError::CertificateRequired);
+        }
         let enabled = self.port.mechanisms;
         mechanism
             .filter(|it| enabled.contains(it.name()))
@@ -74,6 +77,9 @@ impl Transport {
     }
 
     fn check_protocol(&self, is_sasl: bool) -> Result<(), AuthenticationError> {
+        if !self.port.serves_clients {
+            return Err(AuthenticationError::OnlyForNodes);
+        }
         let (used, accepted) = (
             SecurityProtocol::of(self.is_tls, is_sasl),
             self.port.protocols,

@@ -4,6 +4,7 @@
 
 mod handshakes;
 mod links;
+mod logins;
 mod names;
 mod security;
 
@@ -13,7 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use corelog_config::{BrokerConfig, ListenAddress};
+use corelog_config::{BrokerConfig, ClientAuth, ListenAddress};
 use corelog_protocol::{BrokerId, ShardId};
 use corelog_runtime::sim::{Machine, World};
 use corelog_runtime::tls::{ClientCertificate, TlsContext, TlsPorts};
@@ -97,7 +98,11 @@ async fn start_with_tls(
         let (peer_acceptor, peer_acceptor::EndpointQueues { metadata, shards }) = peer_acceptor(2);
         let mut ports = TlsPorts::default();
         if let Some(context) = tls {
-            ports.insert(socket, (context, ClientCertificate::NotRequested));
+            let wanted = match config.native_ports().next().unwrap().1.handshake_auth {
+                ClientAuth::None => ClientCertificate::NotRequested,
+                _ => ClientCertificate::Requested,
+            };
+            ports.insert(socket, (context, wanted));
         }
         let peer_acceptor = peer_acceptor.with_tls(ports);
         spawn(accept(Listener::bind(socket).unwrap(), peer_acceptor)).detach();

@@ -9,7 +9,7 @@ use super::*;
 const BOTH: &str = "PLAINTEXT,SSL";
 
 /// Trusts only itself.
-fn tls(host: &str) -> TlsContext {
+pub(super) fn tls(host: &str) -> TlsContext {
     let own = rcgen::generate_simple_self_signed([host.to_owned()]).unwrap();
     let certificate = own.cert.der();
     TlsContext::new(tls_credentials(
