@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::harness::{Running, TestBroker};
+use crate::harness::{BrokerProcess, Running, TestBroker, corelog};
 
 fn words(arguments: &str) -> Vec<&str> {
     arguments.split(' ').collect()
@@ -109,4 +109,18 @@ fn mistakes_are_explained_and_change_nothing() {
     for kind in ["user", "acl", "quota"] {
         assert_eq!(run(&broker, &format!("{kind} list --format json")), "[]");
     }
+}
+
+#[test]
+fn an_administrator_closes_no_topic_that_is_open_to_everyone() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, "allow.everyone.if.no.acl.found = true");
+    let command = |arguments: &str| corelog(&words(&format!("{arguments} -b {}", broker.native())));
+    let succeeds = |arguments: &str| command(arguments).output().unwrap().status.success();
+    assert!(succeeds("acl mode enforce"));
+    let mut creation = Running::start(command("user create admin --administrator"));
+    creation.feed(b"correct horse\n");
+    creation.finish();
+    assert!(succeeds("topic create orders"));
+    assert!(!succeeds("acl mode off"));
 }

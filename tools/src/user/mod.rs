@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Subcommand;
 use corelog_client::Admin;
-use corelog_security::{Acl, Principal};
+use corelog_security::{Acl, AclFilter, Principal, ResourceType};
 use serde::Serialize;
 use serde_json::json;
 
@@ -25,7 +25,8 @@ pub(crate) enum UserCommand {
         /// The user's name. ACLs refer to it as User:NAME.
         #[arg(value_parser = name)]
         name: String,
-        /// Also add ACLs that allow the user everything.
+        /// Also add ACLs that allow the user everything. They close no topic, group or transactional id that
+        /// `allow.everyone.if.no.acl.found` leaves open.
         #[arg(long)]
         administrator: bool,
     },
@@ -90,9 +91,36 @@ async fn create(
 ) -> anyhow::Result<()> {
     admin.create_user(name, password).await?;
     if is_administrator {
-        let acls = Acl::administrator(Principal::user(name).as_str());
-        let added = admin.create_acls(&acls).await;
+        let added = add_administrators_acls(admin, name).await;
         added.context("the user was created, but may lack its ACLs; delete it and try again")?;
+    }
+    Ok(())
+}
+
+/// With `allow.everyone.if.no.acl.found`, the first ACL for `*` would lock all others out of every
+/// resource of its type.
+async fn add_administrators_acls(admin: &Admin, name: &str) -> anyhow::Result<()> {
+    let (mut acls, mut left_open) = (Vec::new(), Vec::new());
+    for acl in Acl::administrator(Principal::user(name).as_str()) {
+        let filter = AclFilter::covering(acl.resource_type, &acl.resource_name);
+        let listing = admin.describe_acls(&filter).await?;
+        if listing.allow_if_no_acl
+            && listing.acls.is_empty()
+            && acl.resource_type != ResourceType::Cluster
+        {
+            left_open.push(acl.resource_type.name());
+        } else {
+            acls.push(acl);
+        }
+    }
+    admin.create_acls(&acls).await?;
+    if !left_open.is_empty() {
+        output::print_stderr(format_args!(
+            "corelog: {name} gets no ACL for `*` ({}), which would lock out the clients that \
+             `allow.everyone.if.no.acl.found` admits; it can add its own. Operations on the cluster \
+             now need an ACL",
+            left_open.join(", ")
+        ));
     }
     Ok(())
 }

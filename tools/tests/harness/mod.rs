@@ -15,7 +15,7 @@ use std::process::{Child, ChildStdin, Command, Output, Stdio};
 use std::sync::{LazyLock, mpsc};
 use std::thread::{self, JoinHandle};
 
-use broker_process::BrokerProcess;
+pub(crate) use broker_process::BrokerProcess;
 
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
