@@ -40,6 +40,7 @@
 //! 5. **Stop the HTTP thread,** remove `ports.json`, and unlock the data directory.
 
 // The hidden modules are public for `corelog-simulation` alone, and may change.
+mod acl_mode;
 mod certificates;
 mod exposure;
 mod health_probes;

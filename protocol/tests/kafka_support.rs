@@ -91,7 +91,7 @@ fn remark(api: KafkaApi) -> &'static str {
         }
         KafkaApi::DescribeLogDirs => "With `kafka.shard.listeners` a node reports its own shards",
         KafkaApi::DescribeAcls | KafkaApi::CreateAcls | KafkaApi::DeleteAcls => {
-            "SECURITY_DISABLED on a broker without TLS, SASL and ACLs, while the ACL mode is off"
+            "SECURITY_DISABLED while the ACL mode is off, unless it was set so on a broker with TLS, SASL or ACLs"
         }
         KafkaApi::AlterClientQuotas => "Only byte rates are enforced",
         KafkaApi::AlterUserScramCredentials => {

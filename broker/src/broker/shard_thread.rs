@@ -35,6 +35,7 @@ use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 
+use super::acl_mode::establish_acl_mode;
 use super::exposure::Exposure;
 use super::initial_users::create_initial_users;
 use super::metadata_thread::StartupMetadata;
@@ -271,7 +272,7 @@ async fn run_unboxed(
             Arc::clone(&config),
             Rc::clone(&budget),
         ),
-        kafka: KafkaListener::start(router, options, config, budget, kafka_nodes),
+        kafka: KafkaListener::start(router, options, Arc::clone(&config), budget, kafka_nodes),
     };
     listeners.native.pass_nodes_to(peer_acceptor);
     // Keeps accepting peers until the thread exits.
@@ -279,9 +280,14 @@ async fn run_unboxed(
         let acceptor = Rc::new(first.acceptor);
         let sockets = (Rc::clone(&acceptor), first.kafka);
         let initial_users = create_initial_users(shard.router(), verifier);
+        let acl_mode = establish_acl_mode(shard.router(), config);
+        let set_up_security = async {
+            initial_users.await;
+            acl_mode.await;
+        };
         spawn(serve_clients(
             first.serve,
-            initial_users,
+            set_up_security,
             sockets,
             listeners.clone(),
         ))
@@ -417,7 +423,7 @@ struct Listeners {
 /// Accepts clients from the end of startup until the listeners stop.
 async fn serve_clients(
     serve: remote::ReplyReceiver<()>,
-    initial_users: impl Future<Output = ()>,
+    set_up_security: impl Future<Output = ()>,
     (acceptor, kafka): (Rc<Acceptor>, Vec<Vec<ListeningSocket>>),
     listeners: Listeners,
 ) {
@@ -425,7 +431,7 @@ async fn serve_clients(
         // Another part of the broker did not start.
         return;
     }
-    initial_users.await;
+    set_up_security.await;
     let limit = Rc::<ConnectionLimit>::default();
     let kafka = kafka.into_iter().flat_map(|it| it.into_iter().enumerate());
     let kafka = kafka.map(|(node, socket)| {

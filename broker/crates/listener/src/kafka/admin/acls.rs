@@ -108,19 +108,21 @@ async fn alter(
     }
 }
 
-/// A broker without any security responds like a Kafka without an authorizer. Kafka's tools cannot
-/// show the ACL mode, so their users would take an accepted ACL for an enforced one.
+/// Responds like a Kafka without an authorizer, unless the operator chose the mode `off` for a
+/// cluster that is being secured. Kafka's tools cannot show the mode, so their users would take an
+/// accepted or listed ACL for an enforced one.
 fn check_enabled(context: &RequestContext) -> Result<(), ApiError> {
     let server = context.server();
+    let security = &server.router.image().security;
+    let is_chosen = security.acl_mode().is_some();
     if context.access().acl_mode() != AclMode::Off
-        || server.config.is_secured()
-        || !server.router.image().security.acls().is_empty()
+        || (is_chosen && (server.config.is_secured() || !security.acls().is_empty()))
     {
         return Ok(());
     }
     Err(ApiError::new(
         ErrorCode::SecurityDisabled,
-        "ACLs are off: `corelog acl mode` turns them on",
+        "ACLs are off: `authorizer.class.name` or `corelog acl mode` turns them on",
     ))
 }
 
