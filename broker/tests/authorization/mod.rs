@@ -5,6 +5,8 @@ mod audit_log;
 mod every_api;
 mod fixture;
 mod kafka_apis;
+mod modes;
 mod native_apis;
+mod open_ports;
 mod quotas;
 mod visibility;
