@@ -9,7 +9,6 @@
 //! The caller records an operation's start before it begins and its end after it completes.
 //! Intervals are thus only ever too wide, and a slow machine causes no false positives.
 
-mod ends;
 #[cfg(test)]
 mod keyed_tests;
 #[cfg(test)]
@@ -22,9 +21,6 @@ use std::time::Duration;
 use corelog_protocol::{Acks, LeaderEpoch};
 
 use super::faults::{FaultKind, Faults};
-use ends::{EndOffsetQuery, EndOffsetTracker, StaleEndOffset};
-
-pub(super) use ends::LeaderChange;
 
 /// Maximum distance by which a read may exceed all earlier ones. Bounds the growth of the read
 /// table.
@@ -133,8 +129,8 @@ struct Reader {
 #[derive(Clone)]
 struct Partition {
     reads: Vec<Option<Read>>,
-    ends: EndOffsetTracker,
-    old_ends: Vec<StaleEndOffset>,
+    /// The highest end offset that was returned, or implied by a poll or an acks=all acknowledgement.
+    end: usize,
     /// One past the highest acknowledged offset, at any `acks`.
     acknowledged: usize,
     /// The group has received all records below this offset.
@@ -149,15 +145,14 @@ struct Partition {
     last: Vec<Option<RecordId>>,
     /// The leader epoch of the newest record.
     epoch: LeaderEpoch,
-    epoch_starts: Vec<usize>,
+    new_epochs: u64,
 }
 
 impl Partition {
-    fn new(leader_change: LeaderChange) -> Self {
+    fn new() -> Self {
         Self {
             reads: Vec::new(),
-            ends: EndOffsetTracker::new(leader_change),
-            old_ends: Vec::new(),
+            end: 0,
             acknowledged: 0,
             given_to_group: 0,
             committed: 0,
@@ -165,9 +160,16 @@ impl Partition {
             commit_in_doubt: None,
             last: Vec::new(),
             epoch: LeaderEpoch::ZERO,
-            epoch_starts: Vec::new(),
+            new_epochs: 0,
         }
     }
+}
+
+/// The known end offset at the time of a request: a lower bound for the response, whoever leads.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EndOffsetQuery {
+    partition: usize,
+    due: usize,
 }
 
 /// The known committed offset at the time of a request: a lower bound for the response.
@@ -190,17 +192,12 @@ pub(super) struct History {
 
 impl History {
     /// A history with one stream per producer.
-    pub(super) fn new(
-        partitions: usize,
-        producers: usize,
-        acks: Acks,
-        leader_change: LeaderChange,
-    ) -> Self {
+    pub(super) fn new(partitions: usize, producers: usize, acks: Acks) -> Self {
         Self {
             acks,
             is_keyed: false,
             sends: vec![Vec::new(); producers],
-            partitions: vec![Partition::new(leader_change); partitions],
+            partitions: vec![Partition::new(); partitions],
             readers: Vec::new(),
             faults: Faults::default(),
         }
@@ -210,7 +207,7 @@ impl History {
     pub(super) fn keyed(partitions: usize, keys: usize) -> Self {
         Self {
             is_keyed: true,
-            ..Self::new(partitions, keys, Acks::All, LeaderChange::Transfer)
+            ..Self::new(partitions, keys, Acks::All)
         }
     }
 
@@ -235,11 +232,11 @@ impl History {
     pub(super) fn settle(&mut self, record: RecordId, outcome: Outcome) {
         let send = &mut self.sends[record.stream.index()][record.number as usize];
         send.outcome = outcome;
-        if let Outcome::Acknowledged { offset, at } = outcome {
+        if let Outcome::Acknowledged { offset, .. } = outcome {
             let (state, end) = (&mut self.partitions[send.partition], offset as usize + 1);
             state.acknowledged = state.acknowledged.max(end);
             if self.acks == Acks::All {
-                state.ends.show(end, at);
+                state.end = state.end.max(end);
             }
         }
     }
@@ -315,7 +312,7 @@ impl History {
         if reader.kind == ReaderKind::Member {
             state.given_to_group = state.given_to_group.max(offset + 1);
         }
-        state.ends.show(offset + 1, at);
+        state.end = state.end.max(offset + 1);
         let Some(record) = record else {
             return faults.note(FaultKind::Stranger, || {
                 describe("nobody has sent that here")
@@ -333,15 +330,9 @@ impl History {
     }
 
     /// Call before requesting a partition's end offset.
-    pub(super) fn begin_end_offset_query(
-        &mut self,
-        partition: usize,
-        at: Moment,
-    ) -> EndOffsetQuery {
-        let ends = &mut self.partitions[partition].ends;
-        ends.expire_leases(at);
-        let known = ends.clone();
-        EndOffsetQuery { partition, known }
+    pub(super) fn begin_end_offset_query(&self, partition: usize) -> EndOffsetQuery {
+        let due = self.partitions[partition].end;
+        EndOffsetQuery { partition, due }
     }
 
     pub(super) fn finish_end_offset_query(
@@ -350,19 +341,13 @@ impl History {
         end: usize,
         at: Moment,
     ) {
-        let EndOffsetQuery { partition, known } = query;
-        let (state, due) = (&mut self.partitions[partition], known.due());
+        let EndOffsetQuery { partition, due } = query;
         if end < due {
             let what = || format!("partition {partition}, at {at}: {end}, after it was {due}");
             self.faults.note(FaultKind::EndWentBack, what);
-        } else if let Some(passed_at) = known.passed_at(end) {
-            state.old_ends.push(StaleEndOffset {
-                end,
-                returned_at: at,
-                passed_at,
-            });
         }
-        state.ends.raise_lower_bound(end);
+        let state = &mut self.partitions[partition];
+        state.end = state.end.max(end);
     }
 
     pub(super) fn commit(&mut self, partition: usize, offset: usize) {
@@ -434,7 +419,7 @@ impl History {
         let state = &mut self.partitions[partition];
         if let Some(epoch) = epoch.filter(|it| *it > state.epoch) {
             state.epoch = epoch;
-            state.epoch_starts.push(offset);
+            state.new_epochs += 1;
         }
         let last = &mut state.last;
         let due = last.len();

@@ -18,8 +18,6 @@ enum Step {
     /// By a member of the group.
     Given(usize, char),
     Rebalance,
-    /// A second passes.
-    Later,
     End(usize),
     Commit(usize),
     CommitUnanswered(usize),
@@ -52,20 +50,15 @@ const SOUND: [Step; 21] = [
 ];
 const SOUND_LOG: &str = "abAc";
 
-fn play(acks: Acks, steps: &[Step], log: &str) -> History {
-    play_with(LeaderChange::Election, acks, steps, log)
-}
-
 /// A `|` in the log is where a new leader has begun.
-fn play_with(leader_change: LeaderChange, acks: Acks, steps: &[Step], log: &str) -> History {
-    let mut history = History::new(1, 2, acks, leader_change);
+fn play(acks: Acks, steps: &[Step], log: &str) -> History {
+    let mut history = History::new(1, 2, acks);
     let has = |is: fn(&Step) -> bool| steps.iter().any(is);
     let alone = has(|it| matches!(it, Polled(..))).then(|| history.add_reader(ReaderKind::Alone));
     let member = has(|it| matches!(it, Given(..))).then(|| history.add_reader(ReaderKind::Member));
     let mut sent = std::collections::BTreeMap::new();
-    let mut waited = 0;
     for (millis, step) in (0..).zip(steps) {
-        let at = Moment::from(Duration::from_millis(waited + millis));
+        let at = Moment::from(Duration::from_millis(millis));
         match *step {
             Sent(name) => {
                 sent.insert(name, history.send(name.is_uppercase().into(), 0, at));
@@ -85,10 +78,9 @@ fn play_with(leader_change: LeaderChange, acks: Acks, steps: &[Step], log: &str)
             }
             Rebalance => history.assign(member.expect("there is a member"), 0),
             End(end) => {
-                let known = history.begin_end_offset_query(0, at);
+                let known = history.begin_end_offset_query(0);
                 history.finish_end_offset_query(known, end, at);
             }
-            Later => waited += 1_000,
             Commit(offset) => {
                 history.commit(0, offset);
                 history.confirm_commit(0, offset);
@@ -240,37 +232,37 @@ fn a_record_that_never_reaches_a_reader_is_unseen() {
 #[test]
 fn an_end_that_a_deposed_leader_reports_went_back() {
     assert_eq!(mutated(End(4), &[End(4), End(3)]), [EndWentBack]);
-    assert_eq!(mutated(End(4), &[Later, End(3)]), [EndWentBack]);
+    assert_eq!(mutated(End(4), &[End(3)]), [EndWentBack]);
     assert_eq!(mutated(End(4), &[End(5)]), [EndWentBack]);
     // One replica's acknowledgement is ahead of the end.
     assert_eq!(
-        found_at(
-            Acks::Leader,
-            &[Sent('a'), Acked('a', 0), Later, End(0)],
-            "a"
-        ),
+        found_at(Acks::Leader, &[Sent('a'), Acked('a', 0), End(0)], "a"),
         []
     );
 }
 
 #[test]
-fn an_end_below_an_acknowledgement_is_allowed_only_in_the_second_after_an_election() {
-    let evaluated = |leader_change, questions: &[Step], log: &str| {
-        let before = [Sent('a'), Acked('a', 0), Sent('b'), Acked('b', 1)];
-        let steps = [&before[..], questions, &[Sent('c'), Acked('c', 2)][..]].concat();
-        let verdict = play_with(leader_change, Acks::All, &steps, log).evaluate();
-        let kinds: Vec<FaultKind> = verdict.faults.counts.into_keys().collect();
-        (kinds, verdict.old_ends)
-    };
-    let (allowed, fault) = ((Vec::<FaultKind>::new(), 1), (vec![EndWentBack], 0));
-    let elected = LeaderChange::Election;
-    assert_eq!(evaluated(elected, &[End(1)], "a|bc"), allowed);
-    // The new leader has committed what the old one wrote.
-    assert_eq!(evaluated(elected, &[End(1)], "ab|c"), allowed);
-    assert_eq!(evaluated(elected, &[End(1)], "abc"), fault);
-    assert_eq!(evaluated(elected, &[Later, End(1)], "a|bc"), fault);
-    assert_eq!(evaluated(elected, &[End(2), End(1)], "a|bc"), fault);
-    assert_eq!(evaluated(LeaderChange::Transfer, &[End(1)], "a|bc"), fault);
+fn an_election_excuses_no_end_below_an_acknowledgement_or_a_poll() {
+    let acknowledged = [Acked('a', 0), Acked('b', 1)];
+    let polled = [Polled(0, 'a'), Polled(1, 'b')];
+    for [first, second] in [acknowledged, polled] {
+        for log in ["ab", "a|b", "|ab"] {
+            let steps = |end| [Sent('a'), Sent('b'), first, second, End(end)];
+            assert_eq!(found(&steps(1), log), [EndWentBack], "{log}");
+            assert_eq!(found(&steps(2), log), [], "{log}");
+        }
+    }
+}
+
+#[test]
+fn an_end_may_lack_what_was_acknowledged_after_the_request() {
+    let at = Moment::from(Duration::ZERO);
+    let mut history = History::new(1, 1, Acks::All);
+    let record = history.send(0, 0, at);
+    let query = history.begin_end_offset_query(0);
+    history.settle(record, Outcome::Acknowledged { offset: 0, at });
+    history.finish_end_offset_query(query, 0, at);
+    assert!(history.faults().is_empty());
 }
 
 #[test]

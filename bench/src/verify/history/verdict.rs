@@ -16,8 +16,6 @@ pub(crate) struct Verdict {
     pub(crate) written_again: u64,
     /// Leader epoch changes in the log, over all partitions.
     pub(crate) new_epochs: u64,
-    /// Stale end offsets returned by a just-deposed leader.
-    pub(crate) old_ends: u64,
     /// From a send to its acknowledgement.
     pub(crate) longest_wait: Duration,
     pub(crate) faults: Faults,
@@ -40,7 +38,6 @@ impl History {
         for partition in 0..self.partitions.len() {
             self.check_reads(partition, &mut verdict.faults);
             self.check_real_time_order(partition, &mut verdict.faults);
-            self.check_stale_end_offsets(partition, &mut verdict);
         }
         verdict
     }
@@ -48,7 +45,7 @@ impl History {
     /// Checks for duplicates and per-stream order. That implies per-key order, since a key has
     /// one producer and one partition.
     fn check_log(&self, partition: usize, places: &mut RecordOffsets, verdict: &mut Verdict) {
-        verdict.new_epochs += self.partitions[partition].epoch_starts.len() as u64;
+        verdict.new_epochs += self.partitions[partition].new_epochs;
         let mut newest = vec![0; self.sends.len()];
         for (offset, record) in (0..).zip(&self.partitions[partition].last) {
             let Some(record) = *record else { continue };
@@ -123,11 +120,7 @@ impl History {
                 None => faults.note(FaultKind::Lost, describe),
             }
         }
-        let (end, shown, read) = (
-            state.last.len(),
-            state.ends.highest(),
-            self.read_by_all(partition),
-        );
+        let (end, shown, read) = (state.last.len(), state.end, self.read_by_all(partition));
         if end < shown {
             let what = || format!("partition {partition} ends at {end}, after it was {shown}");
             faults.note(FaultKind::EndWentBack, what);
@@ -165,32 +158,6 @@ impl History {
             let read = read.filter(|it| it.record == record).map(|it| it.at);
             let shown = acknowledged.into_iter().chain(read).map(|at| (at, offset));
             first_shown = shown.chain(first_shown).min();
-        }
-    }
-
-    /// A stale end offset is legal only if a new leader passed it. The new epoch must then start at
-    /// or after that offset, and all earlier records must have been sent before the new leader
-    /// exposed any.
-    fn check_stale_end_offsets(&self, partition: usize, verdict: &mut Verdict) {
-        let state = &self.partitions[partition];
-        for old in &state.old_ends {
-            let starts = &state.epoch_starts;
-            let next = starts.get(starts.partition_point(|start| *start < old.end));
-            // The last leader may have written nothing.
-            let next = next.copied().unwrap_or(state.last.len());
-            let before = next
-                .checked_sub(1)
-                .and_then(|it| self.last_at(partition, it));
-            if before.is_none_or(|it| self.send_of(it).at <= old.passed_at) {
-                verdict.old_ends += 1;
-                continue;
-            }
-            verdict.faults.note(FaultKind::EndWentBack, || {
-                format!(
-                    "partition {partition}, at {}: {}, though the same leader had shown more at {}",
-                    old.returned_at, old.end, old.passed_at
-                )
-            });
         }
     }
 

@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 
 use super::cluster::{Cluster, ClusterPlan, MountNamespace};
 use super::faults::FaultKind;
-use super::history::{History, LeaderChange, Moment};
+use super::history::{History, Moment};
 use super::{CHECK_INTERVAL, VerifyPlan};
 use crate::interrupt;
 use crate::progress::Progress;
@@ -129,10 +129,6 @@ async fn verify(
         .or(plan.brokers.as_deref());
     let partitions = usize::try_from(plan.partitions).context("partitions")?;
     let is_gentle = cluster.is_some() && of_cluster.is_gentle();
-    let leader_change = match is_gentle {
-        true => LeaderChange::Transfer,
-        false => LeaderChange::Election,
-    };
     let run = Arc::new(Run {
         plan: plan.clone(),
         servers: servers.context("there are no brokers")?.to_owned(),
@@ -141,12 +137,7 @@ async fn verify(
         is_gentle,
         over: AtomicBool::new(false),
         caught_up: AtomicBool::new(false),
-        history: Mutex::new(History::new(
-            partitions,
-            plan.producers,
-            plan.acks,
-            leader_change,
-        )),
+        history: Mutex::new(History::new(partitions, plan.producers, plan.acks)),
         retries: AtomicU64::new(0),
         errors: Mutex::default(),
         commits: AtomicU64::new(0),

@@ -149,7 +149,7 @@ async fn observe_ends(run: Arc<Run>, consumer: Consumer) -> Result<()> {
         while reads_on(&run) {
             let known = run
                 .history()
-                .begin_end_offset_query(index(partition.partition), run.now());
+                .begin_end_offset_query(index(partition.partition));
             match consumer.end_offsets(std::slice::from_ref(&partition)).await {
                 Ok(ends) => {
                     let end = ends.get(&partition).copied().map_or(0, position);

@@ -41,7 +41,7 @@ pub(crate) struct ReplicatedReport {
     commits: u64,
     /// Queries for end offsets and committed offsets.
     questions: u64,
-    /// Stale end offsets returned within a second of an election.
+    /// Deprecated and always 0: a stale end offset is a fault.
     old_ends: u64,
     /// Errors returned to readers.
     errors: u64,
@@ -108,7 +108,7 @@ impl ReplicatedReport {
             failovers_ms: failovers.into_iter().map(millis).collect(),
             commits: count(&run.commits),
             questions: count(&run.end_offset_responses) + count(&run.committed_offset_responses),
-            old_ends: verdict.old_ends,
+            old_ends: 0,
             errors: errors_by_kind.values().sum(),
             errors_by_kind,
             cluster: None,
@@ -160,10 +160,9 @@ impl fmt::Display for ReplicatedReport {
         }
         writeln!(
             out,
-            "\nread        {} commits, {} questions for ends and commits, {} ends of a deposed leader; {} errors",
+            "\nread        {} commits, {} questions for ends and commits; {} errors",
             Thousands(self.commits),
             Thousands(self.questions),
-            self.old_ends,
             self.errors
         )?;
         for (kind, count) in &self.errors_by_kind {
