@@ -6,6 +6,8 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
+use crate::prerequisites::skip;
+
 fn bench(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corelog-bench"));
     command.arg("--data-dir").arg(dir).args(arguments);
@@ -433,8 +435,7 @@ fn what_cannot_be_written_or_read_is_reported_with_its_path() {
 fn two_cores_share_the_load_and_no_request_meets_the_wrong_one() {
     let cores = std::thread::available_parallelism().unwrap().get();
     if cores < 2 {
-        println!("skipped: two cores are needed, this machine has {cores}");
-        return;
+        return skip("it needs two cores");
     }
     let dir = dir();
     let arguments = [

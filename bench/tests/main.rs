@@ -5,4 +5,6 @@
 
 mod cluster;
 mod command_line;
+#[path = "../../broker/tests/harness/prerequisites.rs"]
+mod prerequisites;
 mod targets;

@@ -104,14 +104,9 @@ fn two_thousand_connections_are_held_and_harm_nobody() {
     hold_connections::<KafkaClient>(2_000);
 }
 
-/// Takes `CORELOG_TEST_MANY_CONNECTIONS=1`, which CI sets, and a limit of 15,000 open files: the
-/// tests beside it hold connections of their own.
 #[test]
+#[ignore = "needs 15,000 open files; .ci/nightly runs it"]
 fn ten_thousand_connections_are_held_and_harm_nobody() {
-    if std::env::var_os("CORELOG_TEST_MANY_CONNECTIONS").is_none() {
-        println!("skipped: CORELOG_TEST_MANY_CONNECTIONS is not set");
-        return;
-    }
     hold_connections::<RawClient>(10_000);
     hold_connections::<KafkaClient>(10_000);
 }

@@ -58,6 +58,7 @@ mod installed {
     use std::time::{Duration, Instant};
 
     use super::*;
+    use crate::prerequisites::skip;
     use crate::targets::{dir, free_port};
 
     /// A server of this machine's, which ends with the test.
@@ -81,7 +82,7 @@ mod installed {
                 .stderr(Stdio::null())
                 .spawn();
             let Ok(mut process) = started else {
-                println!("skipped: {program} is not installed");
+                skip(&format!("{program} is not on the PATH"));
                 return None;
             };
             let deadline = Instant::now() + Duration::from_secs(20);

@@ -6,6 +6,7 @@
 mod broker_process;
 mod connection;
 mod metrics;
+mod prerequisites;
 mod raw_client;
 mod records;
 mod small_disk;
@@ -16,6 +17,7 @@ use std::path::PathBuf;
 pub(crate) use broker_process::{BrokerProcess, StartupFailure};
 pub(crate) use connection::{Connection, NewTopicBuilder};
 pub(crate) use metrics::{Health, Metrics};
+pub(crate) use prerequisites::{skip, without_io_uring};
 pub(crate) use raw_client::{RawClient, frame, hello, raw_frame};
 pub(crate) use records::{batch_of, values_in};
 pub(crate) use small_disk::SmallDisk;

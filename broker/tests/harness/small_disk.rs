@@ -8,6 +8,8 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use super::prerequisites::run_or_skip;
+
 /// An ext4 file system on a loop device. Unmounted when dropped: brokers on it must have ended.
 pub(crate) struct SmallDisk {
     folder: TempDir,
@@ -36,26 +38,12 @@ impl SmallDisk {
             .unwrap()
             .set_len(mebibytes << 20)
             .unwrap();
-        run("mkfs.ext4", &["-q", "-m", "0"], &[&image]);
-        let mounted = Command::new("mount")
-            .args(["-o", "loop,errors=remount-ro"])
-            .args([&image, &disk.path()])
-            .output();
-        match mounted {
-            Ok(output) if output.status.success() => Some(disk),
-            Ok(output) => {
-                let why = String::from_utf8_lossy(&output.stderr);
-                eprintln!(
-                    "SKIPPED: a file system cannot be mounted here: {}",
-                    why.trim()
-                );
-                None
-            }
-            Err(error) => {
-                eprintln!("SKIPPED: there is no mount(8): {error}");
-                None
-            }
-        }
+        let mut format = Command::new("mkfs.ext4");
+        run_or_skip(format.args(["-q", "-m", "0"]).arg(&image))?;
+        let mut mount = Command::new("mount");
+        mount.args(["-o", "loop,errors=remount-ro"]);
+        run_or_skip(mount.args([&image, &disk.path()]))?;
+        Some(disk)
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -114,12 +102,7 @@ impl Drop for SmallDisk {
             Command::new("umount")
                 .args(["-q", "-l"])
                 .arg(self.path())
-                .status(),
+                .output(),
         );
     }
-}
-
-fn run(program: &str, options: &[&str], paths: &[&Path]) {
-    let status = Command::new(program).args(options).args(paths).status();
-    assert!(status.unwrap().success(), "{program}");
 }

@@ -17,7 +17,7 @@ use kafka_protocol::records as theirs;
 use serde::Deserialize;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder};
+use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, skip};
 
 const FIRST_TIMESTAMP: i64 = 1_700_000_000_000;
 const BATCHES: usize = 60;
@@ -300,12 +300,17 @@ fn read_all(
     }
 }
 
-/// What `kafka_python.py` prints; `None` where there is no kafka-python.
-fn kafka_python(command: &str, dir: &Path) -> Option<Vec<DecodedRecord>> {
-    let Some(python) = std::env::var_os("CORELOG_TEST_KAFKA_PYTHON") else {
-        eprintln!("kafka-python was not asked: broker/tests/interop/run.sh does");
-        return None;
-    };
+/// An interpreter that has kafka-python.
+fn python_or_skip() -> Option<PathBuf> {
+    let python = std::env::var_os("CORELOG_TEST_KAFKA_PYTHON");
+    if python.is_none() {
+        skip("CORELOG_TEST_KAFKA_PYTHON is not set: use broker/tests/interop/run.sh");
+    }
+    python.map(PathBuf::from)
+}
+
+/// What `kafka_python.py` prints.
+fn kafka_python(python: &Path, command: &str, dir: &Path) -> Vec<DecodedRecord> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/interop/kafka_python.py");
     let output = Command::new(python)
         .arg(script)
@@ -316,34 +321,29 @@ fn kafka_python(command: &str, dir: &Path) -> Option<Vec<DecodedRecord>> {
         .unwrap();
     assert!(output.status.success(), "kafka-python could not {command}");
     let text = String::from_utf8(output.stdout).unwrap();
-    let lines = text.lines();
-    Some(
-        lines
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect(),
-    )
+    text.lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
 }
 
 #[test]
 fn kafka_python_reads_our_segments_record_for_record() {
-    if std::env::var_os("CORELOG_TEST_KAFKA_PYTHON").is_none() {
-        kafka_python("read", Path::new("nowhere"));
+    let Some(python) = python_or_skip() else {
         return;
-    }
+    };
     let dir = TempDir::new().unwrap();
     let partition = corelog_directory(dir.path());
-    let found = kafka_python("read", &partition).unwrap();
+    let found = kafka_python(&python, "read", &partition);
     assert_same(&found, &samples());
 }
 
 #[test]
 fn kafka_python_s_batches_are_adopted_record_for_record() {
-    if std::env::var_os("CORELOG_TEST_KAFKA_PYTHON").is_none() {
-        kafka_python("write", Path::new("nowhere"));
+    let Some(python) = python_or_skip() else {
         return;
-    }
+    };
     let dir = TempDir::new().unwrap();
     adopt(dir.path(), |partition| {
-        kafka_python("write", partition).unwrap()
+        kafka_python(&python, "write", partition)
     });
 }
