@@ -26,6 +26,7 @@ mod hello;
 mod idempotent_producers;
 mod import;
 mod interop;
+mod io_engine;
 mod kafka;
 mod keystores;
 mod kill_loop;

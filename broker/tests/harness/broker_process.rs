@@ -119,7 +119,13 @@ impl BrokerProcess {
         Self::launch(limited, data_dir, cores, options).serving()
     }
 
-    fn launch(mut command: Command, data_dir: &Path, cores: usize, options: &[&str]) -> Self {
+    /// As [`BrokerProcess::spawn`], through a command that ends in the broker's binary.
+    pub(crate) fn launch(
+        mut command: Command,
+        data_dir: &Path,
+        cores: usize,
+        options: &[&str],
+    ) -> Self {
         let (environment, arguments): (Vec<&str>, Vec<&str>) = options
             .iter()
             .partition(|option| option.starts_with("CORELOG_") || option.starts_with("RUST_LOG="));

@@ -25,7 +25,7 @@ pub(crate) use until::until;
 
 /// The broker built with the tests, or the one that `CORELOG_TEST_BROKER` names, such as a release
 /// build.
-fn broker_binary() -> PathBuf {
+pub(crate) fn broker_binary() -> PathBuf {
     match std::env::var_os("CORELOG_TEST_BROKER") {
         Some(path) => path.into(),
         None => env!("CARGO_BIN_EXE_corelog-broker").into(),
