@@ -11,6 +11,12 @@ use serde::{Deserialize, Serialize};
 
 const WORKER: &str = "iou-wrk-";
 
+/// The name for a thread whose time is charged to the calling one, like an io_uring worker's.
+pub(crate) fn worker_name() -> String {
+    let this = thread_of("/proc/thread-self/stat").map_or(0, |thread| thread.id);
+    format!("{WORKER}{this}")
+}
+
 /// Seconds of CPU time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct CpuTime {

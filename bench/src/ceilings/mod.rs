@@ -1,7 +1,7 @@
 //! Ceilings: the machine's own limits, which the report compares Corelog against.
 //!
 //! They are measured with raw io_uring and no Corelog code, in the same run and on the same cores
-//! and file system as the broker.
+//! and file system as the broker. Without io_uring they use poll(2) and threads.
 
 pub(crate) mod bare_loop;
 pub(crate) mod disk;

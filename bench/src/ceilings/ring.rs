@@ -1,15 +1,22 @@
-//! A minimal safe io_uring wrapper for measuring the ceilings, independent of Corelog's runtime.
+//! Minimal asynchronous I/O for measuring the ceilings, independent of Corelog's runtime.
 //!
 //! An operation owns its buffer until completion, so callers cannot touch memory that the kernel is
 //! using. It also holds a shared handle that keeps its descriptor open.
 
+mod fallback;
+#[cfg(test)]
+mod tests;
+mod uring;
+
 use std::io;
 use std::ops::Range;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use io_uring::{IoUring, opcode, squeue, types};
 use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes};
+
+use fallback::Fallback;
+use uring::Uring;
 
 /// The alignment that direct files ask of buffers, positions and lengths.
 pub(crate) const BLOCK: usize = 4096;
@@ -57,109 +64,122 @@ pub(crate) struct Completion {
     pub(crate) buffer: Option<Buffer>,
 }
 
+#[derive(Clone, Copy)]
+enum Call {
+    Receive,
+    Send,
+    Write { position: u64 },
+    Read { position: u64 },
+    SyncData,
+    Allocate { start: u64, end: u64 },
+}
+
 struct Operation {
+    call: Call,
     token: u64,
     buffer: Option<Buffer>,
+    /// The part of the buffer to move.
+    range: Range<usize>,
     handle: Handle,
+}
+
+impl Operation {
+    fn parts(&mut self) -> (Call, &Handle, &mut [u8]) {
+        let bytes = self.buffer.as_mut().map(Buffer::bytes_mut);
+        let part = &mut bytes.unwrap_or_default()[self.range.clone()];
+        (self.call, &self.handle, part)
+    }
+
+    fn complete(self, result: io::Result<usize>) -> Completion {
+        Completion {
+            token: self.token,
+            result,
+            buffer: self.buffer,
+        }
+    }
+}
+
+enum Engine {
+    Uring(Box<Uring>),
+    Fallback(Box<Fallback>),
 }
 
 /// A ring of one thread with at most `capacity` operations in flight.
 pub(crate) struct Ring {
-    uring: IoUring,
-    operations: Vec<Option<Operation>>,
-    free: Vec<usize>,
+    engine: Engine,
+    in_flight: usize,
 }
 
 impl Ring {
+    /// Falls back only on a machine without io_uring: a ring that is merely too large must not lower
+    /// a ceiling unnoticed.
     pub(crate) fn new(capacity: u32) -> io::Result<Self> {
-        // Defer completion work until this thread waits (Linux 6.1). Older kernels reject the flags
-        // and get a plain ring.
-        let uring = IoUring::builder()
-            .setup_single_issuer()
-            .setup_defer_taskrun()
-            .build(capacity)
-            .or_else(|_| IoUring::new(capacity))?;
-        let capacity = capacity as usize;
+        let engine = match Uring::new(capacity) {
+            Ok(uring) => Engine::Uring(Box::new(uring)),
+            Err(error) if Uring::new(1).is_ok() => return Err(error),
+            Err(_) => Engine::Fallback(Box::new(Fallback::new()?)),
+        };
         Ok(Self {
-            uring,
-            operations: (0..capacity).map(|_| None).collect(),
-            free: (0..capacity).rev().collect(),
+            engine,
+            in_flight: 0,
         })
     }
 
     /// Operations whose completion has not been taken yet.
     pub(crate) fn in_flight(&self) -> usize {
-        self.operations.len() - self.free.len()
+        self.in_flight
     }
 
     /// Fills `range` of the buffer from a socket; may be short at its end of stream.
     pub(crate) fn receive(
         &mut self,
         socket: &Handle,
-        mut buffer: Buffer,
+        buffer: Buffer,
         range: Range<usize>,
         token: u64,
     ) -> io::Result<()> {
-        let (pointer, length) = pointer_to(buffer.bytes_mut(), range);
-        let entry = opcode::Recv::new(fd(socket), pointer, length)
-            .flags(libc::MSG_WAITALL)
-            .build();
-        self.start(entry, socket, Some(buffer), token)
+        self.start(Call::Receive, socket, Some(buffer), range, token)
     }
 
     /// Sends `range` of the buffer; completes when the socket took all of it.
     pub(crate) fn send(
         &mut self,
         socket: &Handle,
-        mut buffer: Buffer,
+        buffer: Buffer,
         range: Range<usize>,
         token: u64,
     ) -> io::Result<()> {
-        let (pointer, length) = pointer_to(buffer.bytes_mut(), range);
-        let entry = opcode::Send::new(fd(socket), pointer, length)
-            .flags(libc::MSG_WAITALL | libc::MSG_NOSIGNAL)
-            .build();
-        self.start(entry, socket, Some(buffer), token)
+        self.start(Call::Send, socket, Some(buffer), range, token)
     }
 
     /// Writes the buffer's first `length` bytes at a position of a file.
     pub(crate) fn write(
         &mut self,
         file: &Handle,
-        mut buffer: Buffer,
+        buffer: Buffer,
         length: usize,
         position: u64,
         token: u64,
     ) -> io::Result<()> {
-        let (pointer, length) = pointer_to(buffer.bytes_mut(), 0..length);
-        let entry = opcode::Write::new(fd(file), pointer, length)
-            .offset(position)
-            .build();
-        self.start(entry, file, Some(buffer), token)
+        let call = Call::Write { position };
+        self.start(call, file, Some(buffer), 0..length, token)
     }
 
     /// Reads the whole buffer from a position of a file.
     pub(crate) fn read(
         &mut self,
         file: &Handle,
-        mut buffer: Buffer,
+        buffer: Buffer,
         position: u64,
         token: u64,
     ) -> io::Result<()> {
         let whole = 0..buffer.len();
-        let (pointer, length) = pointer_to(buffer.bytes_mut(), whole);
-        let entry = opcode::Read::new(fd(file), pointer, length)
-            .offset(position)
-            .build();
-        self.start(entry, file, Some(buffer), token)
+        self.start(Call::Read { position }, file, Some(buffer), whole, token)
     }
 
     /// fdatasync: covers the writes that completed before it was started.
     pub(crate) fn sync_data(&mut self, file: &Handle, token: u64) -> io::Result<()> {
-        let entry = opcode::Fsync::new(fd(file))
-            .flags(types::FsyncFlags::DATASYNC)
-            .build();
-        self.start(entry, file, None, token)
+        self.start(Call::SyncData, file, None, 0..0, token)
     }
 
     /// fallocate: allocates the range and extends the file's size over it.
@@ -169,40 +189,26 @@ impl Ring {
         range: Range<u64>,
         token: u64,
     ) -> io::Result<()> {
-        let entry = opcode::Fallocate::new(fd(file), range.end - range.start)
-            .offset(range.start)
-            .build();
-        self.start(entry, file, None, token)
+        let Range { start, end } = range;
+        self.start(Call::Allocate { start, end }, file, None, 0..0, token)
     }
 
     /// Submits queued operations and waits for a completion.
     pub(crate) fn wait(&mut self) -> io::Result<()> {
-        loop {
-            match self.uring.submit_and_wait(1) {
-                Ok(_) => return Ok(()),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
+        match &mut self.engine {
+            Engine::Uring(it) => it.wait(),
+            Engine::Fallback(it) => it.wait(),
         }
     }
 
     /// The next completion that has arrived, if any.
     pub(crate) fn next_completion(&mut self) -> Option<Completion> {
-        let entry = self.uring.completion().next()?;
-        let index = usize::try_from(entry.user_data()).expect("an index of `operations`");
-        let operation = self.operations[index]
-            .take()
-            .expect("an operation completes once");
-        self.free.push(index);
-        let result = match usize::try_from(entry.result()) {
-            Ok(bytes) => Ok(bytes),
-            Err(_) => Err(io::Error::from_raw_os_error(-entry.result())),
+        let completion = match &mut self.engine {
+            Engine::Uring(it) => it.next_completion()?,
+            Engine::Fallback(it) => it.next_completion()?,
         };
-        Some(Completion {
-            token: operation.token,
-            result,
-            buffer: operation.buffer,
-        })
+        self.in_flight -= 1;
+        Some(completion)
     }
 
     /// Waits for the only operation in flight.
@@ -216,111 +222,26 @@ impl Ring {
         }
     }
 
-    #[expect(
-        unsafe_code,
-        reason = "io_uring takes raw pointers; this is the one place that hands them over"
-    )]
     fn start(
         &mut self,
-        entry: squeue::Entry,
+        call: Call,
         handle: &Handle,
         buffer: Option<Buffer>,
+        range: Range<usize>,
         token: u64,
     ) -> io::Result<()> {
-        if self.uring.submission().is_full() {
-            self.uring.submit()?;
-        }
-        let index = self
-            .free
-            .pop()
-            .expect("a ring has room for all its caller's operations");
-        self.operations[index] = Some(Operation {
+        let operation = Operation {
+            call,
             token,
             buffer,
+            range,
             handle: Arc::clone(handle),
-        });
-        let entry = entry.user_data(index as u64);
-        // SAFETY: the entry points into the heap memory of `buffer` and names
-        // the descriptor of `handle`. Both now rest in `operations` until
-        // their completion was seen, or are leaked when the ring is dropped
-        // before; moving a `Buffer` does not move its heap memory.
-        unsafe { self.uring.submission().push(&entry) }
-            .expect("room was made in the submission queue");
-        Ok(())
-    }
-}
-
-impl Drop for Ring {
-    fn drop(&mut self) {
-        // Closing a ring does not wait for its operations, so leak the memory that the kernel may
-        // still use. Only error paths get here.
-        for operation in self.operations.drain(..).flatten() {
-            std::mem::forget(operation.buffer);
-            std::mem::forget(operation.handle);
+        };
+        match &mut self.engine {
+            Engine::Uring(it) => it.start(operation)?,
+            Engine::Fallback(it) => it.start(operation),
         }
-    }
-}
-
-fn fd(handle: &Handle) -> types::Fd {
-    types::Fd(handle.as_raw_fd())
-}
-
-/// The pointer and length of `range`. Panics if it is out of bounds.
-fn pointer_to(bytes: &mut [u8], range: Range<usize>) -> (*mut u8, u32) {
-    let part = &mut bytes[range];
-    let length = u32::try_from(part.len()).expect("one operation moves less than 4 GiB");
-    (part.as_mut_ptr(), length)
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-    use super::*;
-
-    fn file_with_blocks(blocks: u8) -> (tempfile::NamedTempFile, Handle) {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let bytes: Vec<u8> = (1..=blocks).flat_map(|n| [n; BLOCK]).collect();
-        std::fs::write(file.path(), bytes).unwrap();
-        let handle = Arc::new(OwnedFd::from(file.reopen().unwrap()));
-        (file, handle)
-    }
-
-    #[test]
-    fn a_buffer_is_aligned_and_zeroed() {
-        let buffer = Buffer::new(3 * BLOCK);
-        assert_eq!(buffer.len(), 3 * BLOCK);
-        assert_eq!(buffer.bytes().as_ptr().align_offset(BLOCK), 0);
-        assert!(buffer.bytes().iter().all(|&byte| byte == 0));
-    }
-
-    #[test]
-    fn a_read_returns_the_buffer_with_the_files_bytes() {
-        let (_file, handle) = file_with_blocks(3);
-        let mut ring = Ring::new(4).unwrap();
-        ring.read(&handle, Buffer::new(BLOCK), BLOCK as u64, 7)
-            .unwrap();
-        let completion = ring.complete_one().unwrap();
-        assert_eq!(completion.token, 7);
-        assert_eq!(completion.result.unwrap(), BLOCK);
-        assert_eq!(completion.buffer.unwrap().bytes(), [2; BLOCK]);
-        assert_eq!(ring.in_flight(), 0);
-    }
-
-    #[test]
-    fn an_error_of_the_kernel_is_the_operations_result() {
-        let (_file, handle) = file_with_blocks(1);
-        let readable = Arc::new(OwnedFd::from(std::fs::File::open("/dev/null").unwrap()));
-        let mut ring = Ring::new(4).unwrap();
-        ring.write(&readable, Buffer::new(BLOCK), BLOCK, 0, 1)
-            .unwrap();
-        let rejected = ring.complete_one().unwrap();
-        assert_eq!(
-            rejected.result.unwrap_err().raw_os_error(),
-            Some(libc::EBADF)
-        );
-        assert!(rejected.buffer.is_some());
-        ring.sync_data(&handle, 2).unwrap();
-        assert!(ring.complete_one().unwrap().result.is_ok());
+        self.in_flight += 1;
+        Ok(())
     }
 }
