@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use corelog_broker::broker::Broker;
 use corelog_broker::config::{BrokerConfig, ByteSize, ConfigLayers, Cores, ListenAddress};
+use corelog_broker::runtime::probe_machine;
 pub(crate) use corelog_broker::runtime::raise_open_files_limit;
 
 use crate::broker_metrics::Samples;
@@ -24,6 +25,13 @@ pub(crate) fn journal_bypass_bytes() -> usize {
 /// Whether a thread of this process is the broker's; it names its threads so.
 pub(crate) fn is_broker_thread(name: &str) -> bool {
     name.starts_with("shard-") || name == "control"
+}
+
+/// The cause and the remedy, if brokers that this process starts cannot use io_uring.
+pub(crate) fn io_fallback(data_dir: &Path) -> Option<String> {
+    let mut findings = probe_machine(data_dir).findings.into_iter();
+    let finding = findings.find(|it| it.what.contains("falls back to epoll"))?;
+    Some(format!("{} {}", finding.what, finding.mend))
 }
 
 /// Runs a broker from a configuration file until `stop`, logging as `corelog-broker` does.

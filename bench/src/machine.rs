@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::embedded::io_fallback;
+
 /// Share of CPU steal time above which a run is flagged as noisy.
 pub(crate) const STEAL_WORTH_SAYING: f64 = 0.02;
 
@@ -71,6 +73,9 @@ pub(crate) struct Machine {
     /// What the run's files were on: device and file system.
     #[serde(default)]
     pub(crate) disk: Option<String>,
+    /// The cause and the remedy, if the embedded broker ran without io_uring.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) io_fallback: Option<String>,
 }
 
 impl Machine {
@@ -84,6 +89,7 @@ impl Machine {
             governor,
             memory_bytes: bytes_of("/proc/meminfo", "MemTotal"),
             disk: dir.and_then(disk_of),
+            io_fallback: dir.and_then(io_fallback),
         }
     }
 }

@@ -28,7 +28,7 @@ mod transactions;
 mod verify;
 mod workload;
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -164,19 +164,15 @@ fn run_verification(args: &Args) -> Result<bool> {
     if let Some(cluster) = &plan.cluster {
         if args.streams {
             let report = verify::streams::run(&plan, cluster)?;
-            show_report(args, &report)?;
+            show_verification(args, &report)?;
             return Ok(report.is_good());
         }
         let report = verify::replicated::run(&plan, cluster)?;
-        show_report(args, &report)?;
+        show_verification(args, &report)?;
         return Ok(report.is_good());
     }
     let report = verify::run(plan)?;
-    let text = match args.format() {
-        Format::Text => report.to_text(),
-        Format::Json => report.to_json().context("cannot write JSON")? + "\n",
-    };
-    show(args, &text)?;
+    show_verification(args, &report)?;
     Ok(report.is_good())
 }
 
@@ -186,13 +182,43 @@ fn run_transactions(args: &Args) -> Result<bool> {
         let plan = VerifyPlan::new(args, &cores::available())?;
         interrupt::watch()?;
         let report = verify::transactions::run(plan)?;
-        show_report(args, &report)?;
+        show_verification(args, &report)?;
         return Ok(report.is_good());
     }
     let plan = transactions::Plan::new(args, &cores::available())?;
     interrupt::watch()?;
     show_report(args, &transactions::run(&plan)?)?;
     Ok(true)
+}
+
+/// A verification's report, and why its own brokers ran without io_uring, if they did.
+#[derive(Serialize)]
+struct Verification<R> {
+    #[serde(flatten)]
+    report: R,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    io_fallback: Option<String>,
+}
+
+impl<R: Display> Display for Verification<R> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(fallback) = &self.io_fallback {
+            writeln!(out, "Warning: {fallback}")?;
+        }
+        self.report.fmt(out)
+    }
+}
+
+fn show_verification(args: &Args, report: &(impl Display + Serialize)) -> Result<()> {
+    let io_fallback = match args.brokers {
+        Some(_) => None,
+        None => embedded::io_fallback(&args.data_dir),
+    };
+    let verification = Verification {
+        report,
+        io_fallback,
+    };
+    show_report(args, &verification)
 }
 
 fn show_report(args: &Args, report: &(impl Display + Serialize)) -> Result<()> {

@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
-use crate::prerequisites::skip;
+use crate::prerequisites::{skip, without_io_uring};
 
 fn bench(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corelog-bench"));
@@ -429,6 +429,27 @@ fn what_cannot_be_written_or_read_is_reported_with_its_path() {
         reported.contains(no_report) && reported.contains("--format json"),
         "{reported}"
     );
+}
+
+#[test]
+fn without_io_uring_a_run_succeeds_and_its_reports_say_so() {
+    let Some(mut command) = without_io_uring(env!("CARGO_BIN_EXE_corelog-bench")) else {
+        return;
+    };
+    let dir = dir();
+    let page = dir.path().join("report.html");
+    command.arg("--data-dir").arg(dir.path());
+    command.arg("--html").arg(&page);
+    command.args(["--duration", "3", "--record-size", "1024"]);
+    let report = report_of(command.args(["--format", "json"]));
+    let fallback = report["machine"]["io_fallback"].as_str().unwrap();
+    let remedies = ["seccomp profile", "kernel.io_uring_disabled=0"];
+    assert!(
+        remedies.iter().any(|it| fallback.contains(it)),
+        "{fallback}"
+    );
+    let page = std::fs::read_to_string(page).unwrap();
+    assert!(page.contains("Warning: io_uring is"));
 }
 
 #[test]

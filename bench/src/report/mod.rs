@@ -390,10 +390,12 @@ impl Report {
         self.steal > STEAL_WORTH_SAYING
     }
 
-    /// Warns of a busy machine, with the worst shares among `reports`.
+    /// Warns of a broker without io_uring, and of a busy machine, with the worst shares among `reports`.
     fn warnings<'a>(reports: impl IntoIterator<Item = &'a Self>) -> Vec<String> {
         let (mut steal, mut others, mut before) = (0.0, None, None);
+        let mut fallback = None;
         for report in reports {
+            fallback = fallback.or(report.machine.io_fallback.as_ref());
             steal = report.steal.max(steal);
             before = report
                 .others_before
@@ -404,7 +406,9 @@ impl Report {
                 others = Some(report.others.max(others.unwrap_or(0.0)));
             }
         }
-        busy_warnings(steal, others, before)
+        let mut warnings = busy_warnings(steal, others, before);
+        warnings.extend(fallback.map(|it| format!("Warning: {it}")));
+        warnings
     }
 
     /// Caveats about the results, as sentences.

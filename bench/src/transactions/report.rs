@@ -113,6 +113,9 @@ impl fmt::Display for Report {
             writeln!(out, "{warning}")?;
         }
         let machine = &self.machine;
+        if let Some(fallback) = &machine.io_fallback {
+            writeln!(out, "Warning: {fallback}")?;
+        }
         write!(out, "Corelog {} on Linux {}", self.version, machine.kernel)?;
         for part in [&machine.cpu, &machine.disk].into_iter().flatten() {
             write!(out, ", {part}")?;

@@ -1,6 +1,6 @@
 //! The text and JSON report of `--verify`.
 
-use std::fmt::{self, Write};
+use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -91,18 +91,10 @@ impl VerifyReport {
     pub(crate) fn is_good(&self) -> bool {
         self.faults.is_empty()
     }
+}
 
-    pub(crate) fn to_json(&self) -> serde_json::Result<String> {
-        serde_json::to_string_pretty(self)
-    }
-
-    pub(crate) fn to_text(&self) -> String {
-        let mut out = String::new();
-        self.write(&mut out).expect("a String takes all text");
-        out
-    }
-
-    fn write(&self, out: &mut String) -> fmt::Result {
+impl fmt::Display for VerifyReport {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             out,
             "Corelog {}: verified with {} records, {} producers, {} keys, {} partitions, two groups of \

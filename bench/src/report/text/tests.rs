@@ -45,6 +45,7 @@ pub(in crate::report) fn report() -> Report {
             governor: None,
             memory_bytes: None,
             disk: Some("/dev/vda (ext4)".into()),
+            io_fallback: None,
         },
         settings: Settings {
             brokers: "embedded".into(),
