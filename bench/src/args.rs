@@ -1,6 +1,7 @@
 //! The command line.
 
 mod cluster;
+mod duration;
 
 use std::path::PathBuf;
 
@@ -12,6 +13,7 @@ use crate::cores::CoreChoice;
 use crate::quantity::ByteSize;
 use crate::servers::{Against, Servers};
 use cluster::ClusterArgs;
+use duration::{millis, seconds};
 
 /// Help text that defines the ceilings in the report.
 const SHARES: &str = "\
@@ -122,7 +124,7 @@ pub(crate) struct Args {
     /// Approximate length of the run in seconds (3 to 3600), without the sustained and steady rows.
     /// Default: 30; 120 to measure --transactions. With --workload: the measured time of each
     /// workload
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(3..=3600))]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds::<3, 3600>)]
     pub(crate) duration: Option<u64>,
 
     /// Producers, each with connections of its own (1 to 2000). Default: 1
@@ -139,7 +141,7 @@ pub(crate) struct Args {
     pub(crate) batch_size: Option<ByteSize>,
 
     /// Milliseconds a producer waits for a batch to fill. Default: 5; 0 for latency
-    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u32).range(0..=60_000))]
+    #[arg(long, value_name = "MS", value_parser = millis::<u32, 0, 60_000>)]
     pub(crate) linger_ms: Option<u32>,
 
     /// Acknowledgement to wait for: all (the default), 1 (the leader) or 0 (none)
@@ -164,7 +166,7 @@ pub(crate) struct Args {
 
     /// Also find the highest open-loop rate whose p99 stays within MS milliseconds (1 to 10000).
     /// Adds 50% to the run time, and at least one second per rate tried
-    #[arg(long, value_name = "MS", conflicts_with = "verify", value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    #[arg(long, value_name = "MS", conflicts_with = "verify", value_parser = millis::<u64, 1, 10_000>)]
     pub(crate) knee: Option<u64>,
 
     /// Cores of the embedded broker: a number (2) or a list (0,2-3; `1,` for core 1; 0,0 for
@@ -213,12 +215,12 @@ pub(crate) struct Args {
 
     /// Kill (SIGKILL) and restart the broker at about this interval. In a cluster: a random broker,
     /// and occasionally all
-    #[arg(long, requires = "verify", conflicts_with = "brokers", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, requires = "verify", conflicts_with = "brokers", value_name = "SECONDS", value_parser = seconds::<1, 3600>)]
     pub(crate) kill_every: Option<u64>,
 
     /// Make a consumer join, leave, crash or stall at about this interval. With --transactions:
     /// make a client crash, stall or become a zombie, by default every second
-    #[arg(long, requires = "verify", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, requires = "verify", value_name = "SECONDS", value_parser = seconds::<1, 3600>)]
     pub(crate) churn_every: Option<u64>,
 
     /// Seed for the timing of kills and churn. Default: random, printed in the report
