@@ -112,7 +112,7 @@ impl ConfigLayers {
                     continue;
                 }
             };
-            self.derive(variable, &name, value)?;
+            self.derive_unless_in_file(variable, &name, value)?;
         }
         if let Some(password) = value_of(variables, PASSWORD) {
             for name in [
@@ -120,7 +120,7 @@ impl ConfigLayers {
                 "ssl.keystore.password",
                 "ssl.truststore.password",
             ] {
-                self.derive(PASSWORD, name, password)?;
+                self.derive_unless_in_file(PASSWORD, name, password)?;
             }
         }
         if !(is_bitnamis(variables) && self.config.uses_tls()) {
@@ -190,6 +190,27 @@ impl ConfigLayers {
             self.config.initial_users = brokers.chain(clients).collect();
         }
         Ok(())
+    }
+
+    /// Beside a file, the image ignores its variables. A demand for certificates counts anyway.
+    fn derive_unless_in_file(
+        &mut self,
+        variable: &str,
+        name: &str,
+        value: &str,
+    ) -> Result<(), ConfigError> {
+        let key = kafka::without_prefix(name);
+        let is_demand = key == "ssl.client.auth" && value.eq_ignore_ascii_case("required");
+        let entries = &self.security_entries;
+        match entries.get(name).or(entries.get(key)) {
+            Some(own) if matches!(own.origin, Origin::File(_)) && !is_demand => {
+                if own.value != value {
+                    self.warnings.push(format!("{own} overrides {variable}"));
+                }
+                Ok(())
+            }
+            _ => self.derive(variable, name, value),
+        }
     }
 
     fn default_to(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {

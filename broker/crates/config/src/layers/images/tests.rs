@@ -240,3 +240,29 @@ fn bitnamis_users_get_their_listeners() {
             .contains("one password for each")
     );
 }
+
+#[test]
+fn bitnamis_variables_do_not_loosen_a_file() {
+    for (in_file, variable, value) in [
+        ("required", "KAFKA_TLS_CLIENT_AUTH", "none"),
+        ("required", "KAFKA_TLS_SSL_CLIENT_AUTH", "none"),
+        ("required", "KAFKA_TLS_TRUSTSTORE_FILE", "/other.pem"),
+        ("none", "KAFKA_TLS_CLIENT_AUTH", "required"),
+    ] {
+        let file = format!(
+            "listeners=SSL://:1\nssl.keystore.location=/k.pem\n\
+             ssl.truststore.location=/ca.pem\nssl.client.auth={in_file}"
+        );
+        let mut layers = ConfigLayers::new();
+        layers
+            .file_of_any_format("server.properties", file.as_bytes())
+            .unwrap();
+        layers
+            .kafka_environment([(variable.to_owned(), value.to_owned())])
+            .unwrap();
+        let config = layers.build().unwrap();
+        let port = config.kafka_port_security(Some("SSL"));
+        assert_eq!(port.client_auth, ClientAuth::Required, "{variable}");
+        assert_eq!(config.ssl_truststore_location, Some("/ca.pem".into()));
+    }
+}
