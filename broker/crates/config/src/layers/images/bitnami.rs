@@ -144,6 +144,13 @@ impl ConfigLayers {
     }
 
     fn bitnami_sasl(&mut self, variables: &Variables, root: &Path) -> Result<(), ConfigError> {
+        for [names, passwords, _] in [CLIENTS, BROKERS, CONTROLLERS] {
+            for variable in [names, passwords] {
+                if let Some(unreadable) = self.security_errors.remove(&format!("{variable}_FILE")) {
+                    return Err(unreadable);
+                }
+            }
+        }
         let [clients, brokers, controllers] =
             [CLIENTS, BROKERS, CONTROLLERS].map(|it| users(variables, it));
         let (clients, brokers, controllers) = (clients?, brokers?, controllers?);

@@ -239,6 +239,7 @@ fn bitnamis_users_get_their_listeners() {
             .unwrap_err()
             .contains("one password for each")
     );
+    assert!(load(variables, &[]).unwrap_err().contains("cannot be read"));
 }
 
 #[test]
