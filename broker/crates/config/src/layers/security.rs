@@ -1,7 +1,7 @@
 //! Kafka's settings for TLS, SASL and ACLs. Kafka reads them only for a secured listener or an
 //! authorizer, so one that is unusable or unknown here fails startup only then.
 
-use corelog_protocol::sasl::jaas;
+use corelog_protocol::sasl::{Mechanism, jaas};
 
 use super::{ConfigError, ConfigLayers, Dialect, Entry, key_names, nearest_key};
 use crate::BrokerConfig;
@@ -122,6 +122,10 @@ fn is_used(config: &BrokerConfig, name: &str) -> bool {
                 .any(|it| it.eq_ignore_ascii_case(prefixed.listener))
         }
         None if name.starts_with("sasl.") => config.uses_sasl(),
+        // The keys of tokens are fetched over TLS.
+        None if super::images::is_only_for_tls(name) => {
+            config.uses_tls() || config.uses_mechanism(Mechanism::OAuthBearer.name())
+        }
         None => config.is_secured() || config.enforces_acls_by_default(),
     }
 }

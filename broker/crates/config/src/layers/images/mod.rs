@@ -20,6 +20,18 @@ pub(super) fn is_for_scripts(variable: &str) -> bool {
     apache::reads(variable) || bitnami::reads(variable) || jvm::reads(variable)
 }
 
+/// Whether a name that was given to `refuse_if_used` concerns nothing but TLS.
+pub(super) fn is_only_for_tls(name: &str) -> bool {
+    const PATTERNS: [&str; 5] = [
+        "KAFKA_CERTIFICATE_*",
+        "KAFKA_TLS_*",
+        "com.sun.*",
+        "jdk.*",
+        "ssl.*.password",
+    ];
+    PATTERNS.iter().any(|it| crate::kafka::matches(it, name))
+}
+
 impl ConfigLayers {
     /// The images' fixed paths are taken from `root`.
     pub(super) fn script_variables(

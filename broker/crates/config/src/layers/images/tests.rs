@@ -267,3 +267,16 @@ fn bitnamis_variables_do_not_loosen_a_file() {
         assert_eq!(config.ssl_truststore_location, Some("/ca.pem".into()));
     }
 }
+
+#[test]
+fn variables_for_tls_do_not_stop_a_broker_without_it() {
+    for variable in [
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS=missing",
+        "KAFKA_TLS_INTER_BROKER_AUTH=none",
+        "KAFKA_OPTS=-Djdk.tls.server.protocols=TLSv1.3",
+    ] {
+        let variables = format!("KAFKA_LISTENERS=SASL_PLAINTEXT://:1|{variable}");
+        let (_, warnings) = load(&variables, &[]).unwrap();
+        assert!(warnings.contains("protect nothing"), "{warnings}");
+    }
+}
