@@ -77,7 +77,7 @@ interface Broker extends Traffic {
   replicas_not_in_sync: number;
   lag_records: Int64 | null;
   lag_spark: Figure[];
-  disk_bytes: Figure;
+  disk_used_bytes: Figure;
   disk_free_bytes: Figure;
 }
 

@@ -3,9 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use corelog_protocol::native::{
-    DescribeReplicasRequest, DescribeReplicasResponse, ReplicasWithDamage,
-};
+use corelog_protocol::native::{DescribeReplicasRequest, ReplicasWithDamage};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 use futures_util::future::join_all;
 use tracing::debug;
@@ -45,6 +43,8 @@ pub struct Disk {
     pub bytes: u64,
     /// Its free space.
     pub free_bytes: u64,
+    /// Its used space, as in `df`. From an older broker, it includes the reserved blocks.
+    pub used_bytes: u64,
 }
 
 impl Replicas {
@@ -64,10 +64,19 @@ impl Replicas {
         }
     }
 
-    fn record_disk(&mut self, response: &DescribeReplicasResponse) {
-        if let Some((bytes, free_bytes)) = response.disk_bytes.zip(response.disk_free_bytes) {
-            self.disks
-                .insert(response.broker, Disk { bytes, free_bytes });
+    fn record_disk(&mut self, response: &ReplicasWithDamage) {
+        let replicas = &response.replicas;
+        if let Some((bytes, free_bytes)) = replicas.disk_bytes.zip(replicas.disk_free_bytes) {
+            let not_free = bytes.saturating_sub(free_bytes);
+            let used_bytes = response.disk_used_bytes.unwrap_or(not_free);
+            self.disks.insert(
+                replicas.broker,
+                Disk {
+                    bytes,
+                    free_bytes,
+                    used_bytes,
+                },
+            );
         }
     }
 }
@@ -143,7 +152,7 @@ impl Admin {
         let places = replicas.topics.iter().enumerate();
         let places: HashMap<_, _> = places.map(|(place, topic)| (topic.id, place)).collect();
         for response in responses.into_iter().flatten() {
-            replicas.record_disk(&response.replicas);
+            replicas.record_disk(&response);
             replicas.record_damaged(response.damage);
             let broker = response.replicas.broker;
             let quarantine = response.quarantine.map(|it| (broker, it));

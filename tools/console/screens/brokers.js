@@ -63,11 +63,11 @@ function identity({ id, host, port, rack }) {
     <small>${visible(rack ? `${address}, rack ${rack}` : address)}</small>`;
 }
 
-/** @param {Broker} broker */
-function disk({ disk_bytes: total, disk_free_bytes: free }) {
-  return !total || free == null
+/** Rounds up, as `df` does. @param {Broker} broker */
+function disk({ disk_used_bytes: used, disk_free_bytes: free }) {
+  return used == null || free == null || !(used + free)
     ? UNKNOWN
-    : html`${meter(1 - free / total)} <small>${size(free)} free</small>`;
+    : html`${meter(Math.ceil((100 * used) / (used + free)) / 100)} <small>${size(free)} free</small>`;
 }
 
 /** @param {Brokers["under_replicated"]} page */

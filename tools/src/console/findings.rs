@@ -149,7 +149,7 @@ fn filling_disk(broker: BrokerId, disk: DiskUsage, history: &History) -> Option<
         None if share >= FULL_DISK_SHARE => String::new(),
         None => return None,
     };
-    let percent = share * 100.0;
+    let percent = (disk.used * 100.0 / disk.total).ceil();
     let what = format!("the disk of broker {broker} is {percent:.0} % full{forecast}");
     Some(Finding::problem("brokers", what, FREE_SPACE).about(broker))
 }

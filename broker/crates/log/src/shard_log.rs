@@ -459,6 +459,12 @@ impl ShardLog {
         self.short_of_room_for().is_some() || !self.has_room().await
     }
 
+    /// The file system's used space, if it is reported.
+    #[doc(hidden)]
+    pub fn disk_used_bytes(&self) -> Option<u64> {
+        self.resources().storage.disk_used_bytes()
+    }
+
     /// The file system's free space, if it can be determined.
     pub fn free_space(&self) -> Option<FreeSpace> {
         self.resources().storage.free_space().ok()

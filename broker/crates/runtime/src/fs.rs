@@ -308,6 +308,15 @@ impl Storage {
         }
     }
 
+    /// The used space of a real file system. Reserved blocks are neither used nor free.
+    #[doc(hidden)]
+    pub fn disk_used_bytes(&self) -> Option<u64> {
+        match &self.root {
+            Root::Real(root) => root.disk_used_bytes(),
+            Root::Simulated(_) => None,
+        }
+    }
+
     /// Returns the free space, without waiting for the disk.
     pub fn free_space(&self) -> io::Result<FreeSpace> {
         match &self.root {

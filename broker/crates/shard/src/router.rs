@@ -125,6 +125,12 @@ impl Router {
         self.shard.send_to_controller(command).await
     }
 
+    /// The file system's used space, if it is reported.
+    #[doc(hidden)]
+    pub fn disk_used_bytes(&self) -> Option<u64> {
+        self.shard.storage.log().disk_used_bytes()
+    }
+
     /// Free space on the data directory's file system, if it is reported.
     pub fn free_space(&self) -> Option<FreeSpace> {
         self.shard.storage.log().free_space()

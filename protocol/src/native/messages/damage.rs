@@ -20,6 +20,8 @@ pub struct ReplicasWithDamage {
     pub quarantine: Option<Quarantine>,
     /// Only the partitions that await replicas, or whose replica on this broker is corrupt.
     pub damage: Vec<PartitionDamage>,
+    /// The used space of its file system. Reserved blocks are neither used nor free.
+    pub disk_used_bytes: Option<u64>,
 }
 
 fields! {
@@ -69,6 +71,7 @@ impl From<DescribeReplicasResponse> for ReplicasWithDamage {
             replicas,
             quarantine: None,
             damage: Vec::new(),
+            disk_used_bytes: None,
         }
     }
 }
@@ -96,6 +99,7 @@ macro_rules! table_that_begins_with {
                     $($field: Argument::of(&$field),)+
                     quarantine: Argument::of(&quarantine),
                     damage: Argument::of(&damage),
+                    disk_used_bytes: self.disk_used_bytes,
                 };
                 tables::ReplicasWithDamage::create(builder, &arguments)
             }
@@ -107,6 +111,7 @@ macro_rules! table_that_begins_with {
                     },
                     quarantine: Field::read(table.quarantine(), place!(quarantine))?,
                     damage: OmitEmptyVec::read(table.damage(), place!(damage))?,
+                    disk_used_bytes: table.disk_used_bytes(),
                 })
             }
         }

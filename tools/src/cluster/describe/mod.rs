@@ -70,8 +70,9 @@ pub(crate) struct ReplicaStats {
     replicas_not_in_sync: usize,
     /// Committed records that its replicas lack, if it answers.
     pub(crate) lag_records: Option<u64>,
-    pub(crate) disk_bytes: Option<u64>,
+    disk_bytes: Option<u64>,
     pub(crate) disk_free_bytes: Option<u64>,
+    pub(crate) disk_used_bytes: Option<u64>,
     /// Directories in its `quarantine` that stay until an operator removes them.
     quarantined_folders: u32,
 }
@@ -361,6 +362,7 @@ impl ReplicaStats {
             lag_records: (state == State::Live).then(|| lags.sum()),
             disk_bytes: disk.map(|it| it.bytes),
             disk_free_bytes: disk.map(|it| it.free_bytes),
+            disk_used_bytes: disk.map(|it| it.used_bytes),
             quarantined_folders: replicas.quarantines.get(&id).map_or(0, |it| it.count),
         }
     }

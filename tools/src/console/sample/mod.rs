@@ -138,13 +138,12 @@ impl Sample {
 #[derive(Clone, Copy)]
 pub(super) struct DiskUsage {
     pub(super) used: f64,
+    /// Without the reserved blocks, so that the used share is that of `df`.
     pub(super) total: f64,
 }
 
 pub(super) fn disk_of(broker: &Broker) -> Option<DiskUsage> {
-    let total = broker.copies.disk_bytes.filter(|it| *it > 0)?;
-    Some(DiskUsage {
-        used: total.saturating_sub(broker.copies.disk_free_bytes?) as f64,
-        total: total as f64,
-    })
+    let used = broker.copies.disk_used_bytes? as f64;
+    let total = used + broker.copies.disk_free_bytes? as f64;
+    (total > 0.0).then_some(DiskUsage { used, total })
 }

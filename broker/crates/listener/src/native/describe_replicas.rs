@@ -73,6 +73,7 @@ pub(super) async fn handle(
     });
     response.quarantine = quarantine.filter(|_| sees_cluster);
     response.damage = damage;
+    response.disk_used_bytes = router.disk_used_bytes().filter(|_| sees_cluster);
     response
 }
 

@@ -321,6 +321,12 @@ impl Directory {
         since(&self.root)
     }
 
+    pub(crate) fn disk_used_bytes(&self) -> Option<u64> {
+        let found = rustix::fs::statvfs(&self.root).ok()?;
+        let blocks = found.f_blocks.checked_sub(found.f_bfree)?;
+        blocks.checked_mul(found.f_frsize)
+    }
+
     pub(crate) fn free_space(&self) -> io::Result<FreeSpace> {
         let found = rustix::fs::statvfs(&self.root)
             .map_err(|error| at("stat file system of", &self.root, &error.into()))?;
