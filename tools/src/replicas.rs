@@ -151,6 +151,8 @@ pub(crate) fn moves_left<'a>(partitions: impl Iterator<Item = Partition<'a>>) ->
 
 /// `orders-0, orders-3 and 12 more`
 pub(crate) fn named<'a>(partitions: impl IntoIterator<Item = Partition<'a>>) -> String {
+    let mut partitions = Vec::from_iter(partitions);
+    partitions.sort_by_key(|it| is_internal(it.topic));
     let mut partitions = partitions.into_iter();
     let names: Vec<String> = partitions
         .by_ref()
@@ -161,6 +163,11 @@ pub(crate) fn named<'a>(partitions: impl IntoIterator<Item = Partition<'a>>) -> 
         0 => names.join(", "),
         more => format!("{} and {more} more", names.join(", ")),
     }
+}
+
+/// The sort key that lists users' topics first.
+pub(crate) fn is_internal(topic: &str) -> bool {
+    topic.starts_with("__")
 }
 
 /// Zero if `end` is lower, as it may be when it was read first.

@@ -98,6 +98,10 @@ fn live_records_outlast_the_bootstrap_broker(cluster: &mut Cluster, console: &Co
         let described = json_of(cluster, &["cluster", "describe"]);
         it["live_brokers"] == 2 && cluster_findings(it) == column(&described["findings"], "what")
     });
+    console.until("overview", |it| {
+        matches!(&cluster_findings(it)[..], [Value::String(what)]
+            if what.starts_with("broker 1 ") && what.contains("not fully replicated: orders-"))
+    });
     cluster.start_again();
     until_all_is_well(console);
 }

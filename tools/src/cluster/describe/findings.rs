@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use corelog_client::{BrokerId, Replicas};
 use serde::Serialize;
 
+use super::replication::add_effects;
 use super::{Broker, Member, Overview, State};
 use crate::cluster::listed;
+use crate::replicas::is_internal;
 
 /// Maximum number of topics listed in a finding. The JSON lists all partitions.
 const NAMED: usize = 8;
@@ -28,30 +31,50 @@ pub(crate) enum Severity {
     Notice,
 }
 
-/// Returns the findings, most severe first.
-pub(super) fn of(overview: &Overview) -> Vec<Finding> {
-    let away = overview.brokers.iter().filter(|it| it.state != State::Live);
-    let troubles = overview.quorum.members.iter().filter_map(member_fault);
-    quorum(overview)
+/// Returns the findings, most severe first. A broker that is away has one, with all its effects.
+pub(super) fn of(overview: &Overview, replicas: Option<&Replicas>) -> Vec<Finding> {
+    let members = &overview.quorum.members;
+    let away_voters = members
+        .iter()
+        .filter(|it| it.voter && is_away(overview, it));
+    let away_voters = Vec::from_iter(away_voters.map(|it| it.id));
+    let mut quorum = quorum(overview, &away_voters);
+    let faults = members
+        .iter()
+        .filter_map(|it| Some((it.id, member_fault(it)?)));
+    let mut faults = BTreeMap::from_iter(faults);
+    let mut brokers = Vec::new();
+    for broker in overview.brokers.iter().filter(|it| it.state != State::Live) {
+        let mut finding = away_broker(overview, broker);
+        if let Some(replicas) = replicas {
+            add_effects(&mut finding, replicas, BrokerId::new(broker.id));
+        }
+        if overview.controller.is_some()
+            && away_voters == [broker.id]
+            && let Some(quorum) = quorum.take()
+        {
+            finding.what += &format!("; {}", quorum.what);
+            finding.remedy += ". To replace it as a voter: `corelog cluster voters add ID`, then `corelog cluster voters remove ID`";
+        }
+        if let Some(fault) = faults.remove(&broker.id) {
+            finding.what += &format!("; {}", fault.what);
+            finding.remedy = format!("{}. If it has stopped, {}", fault.remedy, finding.remedy);
+        }
+        brokers.push(finding);
+    }
+    quorum
         .into_iter()
-        .chain(away.map(|broker| away_broker(overview, broker)))
-        .chain(troubles)
+        .chain(brokers)
+        .chain(faults.into_values())
         .collect()
 }
 
-fn quorum(overview: &Overview) -> Option<Finding> {
-    let voters: Vec<&Member> = overview
-        .quorum
-        .members
-        .iter()
-        .filter(|it| it.voter)
-        .collect();
-    let away = voters.iter().filter(|voter| is_away(overview, voter));
-    let away: Vec<i32> = away.map(|voter| voter.id).collect();
-    let (all, needed) = (voters.len(), voters.len() / 2 + 1);
-    let missed = match away.as_slice() {
+fn quorum(overview: &Overview, away: &[i32]) -> Option<Finding> {
+    let all = overview.quorum.members.iter().filter(|it| it.voter).count();
+    let needed = all / 2 + 1;
+    let missed = match away {
         [id] => format!("voter {id} is away"),
-        _ => format!("ids of the voters that are away: {}", listed(&away)),
+        _ => format!("ids of the voters that are away: {}", listed(away)),
     };
     let (what, remedy) = match overview.controller {
         None if all - away.len() < needed => (
@@ -107,6 +130,8 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
     {
         *offline.entry(&partition.topic).or_default() += 1;
     }
+    let mut offline = Vec::from_iter(offline);
+    offline.sort_by_key(|(topic, _)| is_internal(topic));
     let named = offline.iter().take(NAMED);
     let named = listed(named.map(|(topic, count)| format!("{count} of {topic}")));
     let partitions = match offline.len() {
@@ -119,7 +144,7 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
     };
     if broker.state == State::Unreachable {
         return Finding {
-severity: Severity::Problem,
+            severity: Severity::Problem,
             what: format!("broker {id} does not respond at {address}; {partitions}"),
             remedy: "start it again on its data directory; if it runs, this machine cannot reach that address"
                 .to_owned(),
@@ -146,7 +171,7 @@ severity: Severity::Problem,
 fn member_fault(member: &Member) -> Option<Finding> {
     let trouble = member.trouble.as_ref()?;
     Some(Finding {
-severity: Severity::Problem,
+        severity: Severity::Problem,
         what: format!("broker {} runs, but cannot serve: {trouble}", member.id),
         remedy: "look at its log, its `/ready` and its disk; until that is over, a partition takes records only if another replica can lead it"
             .to_owned(),
@@ -199,7 +224,7 @@ pub(super) mod tests {
     }
 
     fn finding_texts(overview: &Overview) -> Vec<String> {
-        let findings = of(overview).into_iter();
+        let findings = of(overview, None).into_iter();
         findings
             .map(|it| format!("{}: {}", it.what, it.remedy))
             .collect()
@@ -216,17 +241,17 @@ pub(super) mod tests {
             Some(1),
             [State::Live, State::Fenced, State::Live],
         ));
-        assert_eq!(told.len(), 2, "{told:?}");
+        assert_eq!(told.len(), 1, "{told:?}");
         assert!(
-            told[0].starts_with("voter 2 is away; with one more"),
+            told[0].contains("voter 2 is away; with one more"),
             "{told:?}"
         );
         assert!(
-            told[1].contains("wait for it: 1 of orders: start it again"),
+            told[0].contains("wait for it: 1 of orders;") && told[0].contains(": start it again"),
             "{told:?}"
         );
         assert!(
-            told[1].contains("remove 2 --abandon-partitions"),
+            told[0].contains("remove 2 --abandon-partitions"),
             "{told:?}"
         );
     }

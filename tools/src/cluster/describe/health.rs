@@ -213,7 +213,7 @@ mod tests {
     fn health(change: impl FnOnce(&mut Overview)) -> Health {
         let mut overview = overview(Some(1), [State::Live; 3]);
         change(&mut overview);
-        overview.findings = of(&overview);
+        overview.findings = of(&overview, None);
         Health::new(overview, Vec::new())
     }
 

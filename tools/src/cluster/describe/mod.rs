@@ -226,7 +226,7 @@ impl Overview {
             let broker = Broker::new(broker, answering, &overview.quorum, &mut led);
             overview.brokers.push(broker);
         }
-        overview.findings = findings::of(&overview);
+        overview.findings = findings::of(&overview, None);
         overview
     }
 
@@ -244,10 +244,13 @@ impl Overview {
         for broker in &mut self.brokers {
             broker.copies = ReplicaStats::of(BrokerId::new(broker.id), broker.state, replicas);
         }
+        self.findings = findings::of(self, Some(replicas));
         self.count_unopened_leaders(replicas);
         let absent = self.brokers_that_do_not_replicate();
+        let away = self.brokers.iter().filter(|it| it.state != State::Live);
+        let away = Vec::from_iter(away.map(|it| BrokerId::new(it.id)));
         self.findings
-            .extend(replication::findings(replicas, &absent));
+            .extend(replication::findings(replicas, &absent, &away));
         self.findings.extend(quarantine::findings(replicas));
     }
 

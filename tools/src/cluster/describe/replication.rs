@@ -6,6 +6,10 @@ use super::findings::{Finding, Severity};
 use crate::cluster::listed;
 use crate::replicas::{Partition, moves_left, named, partitions};
 
+const REFUSE: &str = "refuse produces at acks=all, as too few replicas are in sync";
+const LOWER_MINIMUM: &str = "a lower `min.insync.replicas` lets produces go on with fewer copies";
+const BEHIND: &str = "are not fully replicated";
+
 pub(super) fn is_below_minimum(partition: Partition<'_>) -> bool {
     let state = partition.state;
     state.leader.is_some() && state.in_sync.len() < usize::from(state.min_in_sync)
@@ -36,22 +40,50 @@ fn has_no_sound_copy(partition: Partition<'_>) -> bool {
         && holders.all(|it| partition.damaged.contains(it))
 }
 
+fn lacks_minimum(partition: Partition<'_>) -> bool {
+    is_below_minimum(partition) && !has_no_sound_copy(partition)
+}
+
+fn is_behind(partition: Partition<'_>) -> bool {
+    partition.state.leader.is_some()
+        && !is_below_minimum(partition)
+        && !has_no_sound_copy(partition)
+        && partition.behind().next().is_some()
+}
+
+fn lacks_only(partition: Partition<'_>, broker: BrokerId) -> bool {
+    partition.behind().eq([broker])
+}
+
+/// Adds to the finding of a broker that is away the partitions that lack only its replica.
+pub(super) fn add_effects(finding: &mut Finding, replicas: &Replicas, broker: BrokerId) {
+    let affected = partitions(replicas).filter(|it| lacks_only(*it, broker));
+    let refusing = named(affected.clone().filter(|it| lacks_minimum(*it)));
+    if !refusing.is_empty() {
+        finding.what += &format!("; partitions that {REFUSE}: {refusing}");
+        finding.remedy += &format!(". Meanwhile, {LOWER_MINIMUM}");
+    }
+    let behind = named(affected.filter(|it| is_behind(*it)));
+    if !behind.is_empty() {
+        finding.what += &format!("; partitions that {BEHIND}: {behind}");
+    }
+}
+
 /// Returns the findings, most severe first. A single-replica partition is reported with its broker,
-/// unless it is corrupt. `absent` lists the brokers that are not replicating.
-pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding> {
+/// unless it is corrupt. `absent` lists the brokers that are not replicating, and `away` those of
+/// them whose own findings get [`add_effects`].
+pub(super) fn findings(
+    replicas: &Replicas,
+    absent: &[BrokerId],
+    away: &[BrokerId],
+) -> Vec<Finding> {
     let offline = |it: Partition<'_>| {
         it.state.leader.is_none()
             && it.state.replicas.len() > 1
             && !awaits_logs(it)
             && !has_no_sound_copy(it)
     };
-    let lacks_minimum = |it: Partition<'_>| is_below_minimum(it) && !has_no_sound_copy(it);
-    let is_behind = |it: Partition<'_>| {
-        it.state.leader.is_some()
-            && !is_below_minimum(it)
-            && !has_no_sound_copy(it)
-            && it.behind().next().is_some()
-    };
+    let is_unexplained = |it: Partition<'_>| !away.iter().any(|broker| lacks_only(it, *broker));
     let of_partitions = [
         about(replicas, has_no_sound_copy, |found| {
             (
@@ -84,15 +116,11 @@ pub(super) fn findings(replicas: &Replicas, absent: &[BrokerId]) -> Vec<Finding>
                 ),
             )
         }),
-        about(replicas, lacks_minimum, |found| {
-            let lower = "; a lower `min.insync.replicas` lets produces go on with fewer copies";
-            (
-                "refuse produces at acks=all, as too few replicas are in sync",
-                catch_up(found, absent) + lower,
-            )
+        about(replicas, |it| lacks_minimum(it) && is_unexplained(it), |found| {
+            (REFUSE, format!("{}; {LOWER_MINIMUM}", catch_up(found, absent)))
         }),
-        about(replicas, is_behind, |found| {
-            ("are not fully replicated", catch_up(found, absent))
+        about(replicas, |it| is_behind(it) && is_unexplained(it), |found| {
+            (BEHIND, catch_up(found, absent))
         }),
         about(replicas, needs_all_replicas, |_| {
             let remedy = "give them more replicas, or a lower `min.insync.replicas`";
@@ -318,5 +346,19 @@ mod tests {
         assert!(one.contains("are behind: 2. They catch up"), "{one}");
         let both = catch_up(&[partition(&state)], &brokers(&[2, 3]));
         assert!(!both.contains("catch up"), "{both}");
+    }
+
+    #[test]
+    fn the_topics_of_users_are_named_first() {
+        let state = leaderless(&[]);
+        let internal = Partition {
+            topic: "__consumer_offsets",
+            ..partition(&state)
+        };
+        let names = named([internal; 50].into_iter().chain([partition(&state)]));
+        assert!(
+            names.starts_with("orders-0, __consumer_offsets-0"),
+            "{names}"
+        );
     }
 }

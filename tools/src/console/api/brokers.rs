@@ -12,7 +12,7 @@ use super::{Latest, Reply, Shared, exact, sampled};
 use crate::cluster::describe::{Broker, Quorum};
 use crate::console::history::{Figure, History, Subject};
 use crate::console::sample::shards::Shards;
-use crate::replicas::{Partition, ids, partitions};
+use crate::replicas::{Partition, ids, is_internal, partitions};
 
 #[derive(Deserialize)]
 pub(super) struct BrokersQuery {
@@ -35,7 +35,7 @@ pub(super) async fn brokers(
     let mut behind: Vec<_> = partitions(&latest.sample.replicas)
         .filter(|it| it.state.leader.is_none() || it.behind().next().is_some())
         .collect();
-    behind.sort_by_key(|it| (it.state.leader.is_some(), it.topic.starts_with("__")));
+    behind.sort_by_key(|it| (it.state.leader.is_some(), is_internal(it.topic)));
     let reassignments = Vec::from_iter(latest.sample.reassignments.values());
     let body = json!({
         "controller": cluster.controller,
