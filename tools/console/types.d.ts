@@ -163,6 +163,7 @@ interface Group {
   spark: Figure[];
   topics: string[];
   trend: "growing" | "shrinking" | "steady" | null;
+  stalled_since: Figure;
   growing_since: Figure;
   caught_up_in_ms: Figure;
   max_delay_ms: Figure;
@@ -237,6 +238,7 @@ interface LogRecord extends TopicPartition {
   value_bytes: Figure;
   headers: { key: string; value: string | null; value_hex?: string }[];
   header_count: number;
+  transaction: "committed" | "aborted" | "pending" | "unknown" | null;
 }
 
 interface Batch {

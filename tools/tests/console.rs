@@ -136,3 +136,15 @@ fn a_lag_tells_of_records_that_it_omits(console: &Console, broker: &TestBroker) 
     });
     assert_eq!(described["group"]["lag"], "3");
 }
+
+#[test]
+fn the_share_of_a_disk_is_that_of_df() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = TestBroker::start(folder.path());
+    let mut df = std::process::Command::new("df");
+    df.arg("-P").arg(folder.path());
+    Console::start(&broker.address.to_string(), &[]).until("overview", |it| {
+        let percent = it["fullest_disk"].as_f64().unwrap_or(-1.0) * 100.0;
+        String::from_utf8_lossy(&df.output().unwrap().stdout).contains(&format!(" {percent:.0}% "))
+    });
+}

@@ -49,11 +49,12 @@ export function trend(group) {
 }
 
 /** @param {Group} group */
-function direction({ error, lag, trend, growing_since, caught_up_in_ms, max_delay_ms }) {
+function direction({ error, lag, trend, growing_since, stalled_since, caught_up_in_ms, max_delay_ms }) {
   if (error) return quiet(visible(error));
   if (lag === "0") return quiet("caught up");
   if (trend === "growing")
     return badge("warn", growing_since ? `growing since ${time(growing_since)}` : trend);
+  if (stalled_since) return badge("warn", `stands still since ${time(stalled_since)}`);
   if (max_delay_ms != null) return quiet(`less than ${duration(max_delay_ms)} behind`);
   if (trend === "shrinking")
     return badge("good", caught_up_in_ms ? `catches up in ${duration(caught_up_in_ms)}` : trend);

@@ -12,13 +12,14 @@ use super::history::{Figure, History, Subject};
 use super::sample::groups::Group;
 use super::sample::reassignments::Reassignments;
 use super::sample::shards::Shard;
+use super::sample::stall::Stalls;
 use super::sample::trend::ms_to_zero;
 use super::sample::{DiskUsage, Sample, disk_of};
 use crate::cluster::describe::Severity;
 
 /// Per kind of finding. The screen that it links to lists all.
 const MAX_PER_KIND: usize = 5;
-const FULL_DISK_SHARE: f64 = 0.9;
+const FULL_DISK_PERCENT: f64 = 90.0;
 const DISK_FULL_WITHIN_MS: u64 = 3_600_000;
 /// A disk's growth is taken over this many samples, so that it includes deletions by retention.
 const DISK_SAMPLES: usize = 180;
@@ -26,6 +27,8 @@ const DISK_SAMPLES: usize = 180;
 const LASTING_MS: i64 = 60_000;
 const SLOW_FLUSH_MS: f32 = 100.0;
 const SLOW_FLUSH_SAMPLES: usize = 3;
+/// Fewer offsets at the end of a partition may all be markers and aborted records.
+const STALLED_RECORDS: u64 = 10;
 
 #[derive(Serialize)]
 pub(super) struct Finding {
@@ -56,9 +59,14 @@ pub(super) fn of(sample: &Sample, history: &History, commands: &Commands) -> Vec
         .filter_map(|it| filling_disk(BrokerId::new(it.id), disk_of(it)?, history));
     let mut groups = Vec::from_iter(&sample.groups.by_name);
     groups.sort_by_key(|(_, it)| (it.state == Some(GroupState::Empty), Reverse(it.lag)));
-    let groups = groups
-        .into_iter()
-        .filter_map(|(name, it)| growing_lag(name, it, sample.at));
+    let mut groups = Vec::from_iter(groups.into_iter().filter_map(|(name, it)| {
+        let found = [
+            growing_lag(name, it, sample.at),
+            stalled_group(name, &it.stalls, sample.at).filter(|_| it.error.is_none()),
+        ];
+        found.into_iter().flatten().min_by_key(|it| it.severity)
+    }));
+    groups.sort_by_key(|it| it.severity);
     let transactions = sample.transactions.described.iter();
     let transactions = transactions.filter_map(|it| {
         long_transaction(
@@ -73,7 +81,7 @@ pub(super) fn of(sample: &Sample, history: &History, commands: &Commands) -> Vec
         .chain(stalled_reassignments(&sample.reassignments, sample.at))
         .chain(slow.take(MAX_PER_KIND))
         .chain(transactions.take(MAX_PER_KIND))
-        .chain(groups.take(MAX_PER_KIND))
+        .chain(groups.into_iter().take(MAX_PER_KIND))
         .collect();
     findings.sort_by_key(|it| it.severity);
     findings
@@ -143,13 +151,12 @@ fn filling_disk(broker: BrokerId, disk: DiskUsage, history: &History) -> Option<
         .filter(|(first, last)| last.0 - first.0 >= LASTING_MS)
         .and_then(|(first, last)| ms_to_zero(first, last))
         .filter(|it| *it <= DISK_FULL_WITHIN_MS);
-    let share = disk.used / disk.total;
     let forecast = match full_in {
         Some(millis) => format!(", and fills up in {} at this rate", duration(millis)),
-        None if share >= FULL_DISK_SHARE => String::new(),
+        None if disk.percent() >= FULL_DISK_PERCENT => String::new(),
         None => return None,
     };
-    let percent = (disk.used * 100.0 / disk.total).ceil();
+    let percent = disk.percent();
     let what = format!("the disk of broker {broker} is {percent:.0} % full{forecast}");
     Some(Finding::problem("brokers", what, FREE_SPACE).about(broker))
 }
@@ -180,16 +187,46 @@ fn long_transaction(id: &str, age_ms: i64, commands: &Commands) -> Option<Findin
     })
 }
 
+const NO_MEMBERS: &str =
+    "it has no members: start its consumers, or remove it with `corelog group delete`";
+
+fn stalled_group(name: &str, stalls: &Stalls, now: i64) -> Option<Finding> {
+    let (partition, worst) = stalls
+        .stalled()
+        .max_by_key(|(_, it)| (it.committed.is_some(), it.records))?;
+    let more = match stalls.stalled().count() - 1 {
+        0 => String::new(),
+        more => format!("; likewise in {more} more"),
+    };
+    let what = format!(
+        "group {name} stands still: for at least {} it has committed nothing in {partition}, where {} records wait{more}",
+        duration(now.abs_diff(worst.since)),
+        HumanCount(worst.records)
+    );
+    let hangs = "check whether that partition's member hangs, fails on the next record, or waits \
+        for an open transaction";
+    let (severity, remedy) = match worst.committed {
+        _ if !stalls.has_members => (Severity::Notice, NO_MEMBERS),
+        None => (
+            Severity::Notice,
+            "it has no offset there: its member hangs, has started at the end, or never commits",
+        ),
+        Some(_) if worst.records < STALLED_RECORDS => (Severity::Notice, hangs),
+        Some(_) => (Severity::Problem, hangs),
+    };
+    Some(Finding {
+        severity,
+        ..Finding::problem("group", what, remedy).about(name)
+    })
+}
+
 fn growing_lag(name: &str, group: &Group, now: i64) -> Option<Finding> {
     let age = duration(now.abs_diff(group.trend.growing_since()?));
     let lag = HumanCount(group.lag?);
     let what =
         format!("group {name} falls behind: its lag is {lag}, and has grown for at least {age}");
     let (severity, remedy) = match group.state {
-        Some(GroupState::Empty) => (
-            Severity::Notice,
-            "it has no members: start its consumers, or remove it with `corelog group delete`",
-        ),
+        Some(GroupState::Empty) => (Severity::Notice, NO_MEMBERS),
         _ => (
             Severity::Problem,
             "if a few partitions lag, check their members; if all do, add members",
@@ -203,7 +240,7 @@ fn growing_lag(name: &str, group: &Group, now: i64) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use corelog_client::{PartitionIndex, ShardDescription, TopicPartition};
+    use corelog_client::{Offset, PartitionIndex, ShardDescription, TopicPartition};
 
     use super::*;
 
@@ -282,5 +319,35 @@ mod tests {
         assert!(found.ends_with("1,200, and has grown for at least 2 minutes"));
         group.trend.record(130_000, 0, false);
         assert_eq!(what(growing_lag("billing", &group, 130_000)), "");
+    }
+
+    #[test]
+    fn a_partition_is_reported_after_its_records_have_waited_a_minute_without_a_commit() {
+        let [stuck, moving] =
+            [0, 1].map(|it| TopicPartition::new("orders", PartitionIndex::new(it)));
+        let (notice, problem) = (Some(Severity::Notice), Some(Severity::Problem));
+        let mut stalls = Stalls::default();
+        for (second, has_members, committed, records, expected) in [
+            (0, true, None, 500, None),
+            (60, true, None, 500, notice),
+            (61, true, Some(10), 1, None),
+            (200, true, Some(10), 1, None),
+            (201, true, Some(10), 500, None),
+            (260, true, Some(10), 500, None),
+            (261, true, Some(10), 500, problem),
+            (262, false, Some(10), 500, notice),
+            (263, true, Some(10), 500, None),
+            (400, true, Some(11), 3, None),
+            (460, true, Some(11), 3, notice),
+        ] {
+            let partitions = [
+                (stuck.clone(), committed.map(Offset::new), records),
+                (moving.clone(), Some(Offset::new(second)), 9000),
+            ];
+            stalls.record(second * 1000, has_members, partitions);
+            let found = stalled_group("billing", &stalls, second * 1000);
+            assert!(found.as_ref().map(|it| it.severity) == expected, "{second}");
+            assert!(found.is_none_or(|it| it.what.contains("in orders-0, where")));
+        }
     }
 }

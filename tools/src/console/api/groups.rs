@@ -66,6 +66,7 @@ fn row(name: &str, group: &Group, history: &History) -> Value {
         "spark": history.spark(&Subject::Group(name.into()), Figure::Lag),
         "topics": Vec::from_iter(topics.take(TOPICS_PER_ROW)),
         "trend": group.lag.and(group.trend.direction()),
+        "stalled_since": group.stalls.stalled().map(|(_, it)| it.since).min(),
         "growing_since": group.lag.and(group.trend.growing_since()),
         "caught_up_in_ms": group.lag.and(group.trend.caught_up_in_ms()),
         "max_delay_ms": group.lag.and(group.max_delay_ms()),

@@ -40,7 +40,7 @@ pub(super) async fn overview(State(console): Shared) -> Reply {
         "under_replicated": topics().map(|it| it.under_replicated).sum::<usize>(),
         "offline": topics().map(|it| it.offline).sum::<usize>(),
         "size_bytes": topics().map(|it| it.size_bytes).sum::<Option<u64>>(),
-        "fullest_disk": disks.map(|it| it.used / it.total).reduce(f64::max),
+        "fullest_disk": disks.map(|it| it.percent() / 100.0).reduce(f64::max),
         "groups": sample.groups.error.is_none().then_some(sample.groups.by_name.len()),
         "open_transactions": sample.transactions.error.is_none().then_some(sample.transactions.open),
         "rate": sample.rate(),

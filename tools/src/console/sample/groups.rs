@@ -2,7 +2,7 @@
 //! and keep their figures in between.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::future::ready;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,6 +12,7 @@ use corelog_client::{
 };
 use futures_util::{StreamExt, stream};
 
+use super::stall::Stalls;
 use super::topics::{self, Topics};
 use super::trend::{PastEnds, Trend};
 use crate::console::CALL_TIMEOUT;
@@ -48,7 +49,10 @@ pub(crate) struct Group {
     /// The partitions of the group's topics that have records, but no committed offset.
     pub(crate) uncommitted_partitions: usize,
     pub(crate) trend: Trend,
+    pub(crate) stalls: Stalls,
     pub(crate) error: Option<String>,
+    /// Whether it has offsets of partitions that no member reads.
+    has_unassigned: bool,
     fetched_at: Option<Instant>,
 }
 
@@ -62,10 +66,12 @@ pub(crate) struct Position {
 }
 
 type Committed = Result<BTreeMap<TopicPartition, CommittedOffset>, AdminError>;
+/// The partitions of a group's members, if they were asked for.
+type Assigned = Option<BTreeSet<TopicPartition>>;
 
 pub(super) struct Fetched {
     groups: Groups,
-    offsets: Vec<(Arc<str>, Committed)>,
+    offsets: Vec<(Arc<str>, Committed, Assigned)>,
 }
 
 pub(super) async fn fetch(admin: &Admin, previous: Option<&Groups>, interval: Duration) -> Fetched {
@@ -73,11 +79,37 @@ pub(super) async fn fetch(admin: &Admin, previous: Option<&Groups>, interval: Du
     let start = Instant::now();
     let offsets = stream::iter(groups.due(interval))
         .take_while(|_| ready(start.elapsed() < CALL_TIMEOUT))
-        .map(async |name| (Arc::clone(&name), admin.group_offsets(&name).await))
+        .map(async |name| {
+            let (committed, assigned) = tokio::join!(
+                admin.group_offsets(&name),
+                assigned(admin, &name, &groups.by_name[&name])
+            );
+            (name, committed, assigned)
+        })
         .buffer_unordered(CONCURRENT_GROUPS)
         .collect()
         .await;
     Fetched { groups, offsets }
+}
+
+/// Costs a request, so it asks only where the committed offsets leave a stall in doubt: they may
+/// lack a partition, or be left from an earlier subscription.
+async fn assigned(admin: &Admin, name: &str, group: &Group) -> Assigned {
+    let is_in_doubt = group.positions.is_empty()
+        || group.uncommitted_partitions > 0
+        || group.has_unassigned
+        || group.stalls.is_suspected();
+    if group.state != Some(GroupState::Stable) || !is_in_doubt {
+        return None;
+    }
+    let described = admin.describe_groups(&[name]).await.pop()?.ok()?;
+    Some(
+        described
+            .members
+            .into_iter()
+            .flat_map(|it| it.assigned)
+            .collect(),
+    )
 }
 
 async fn list(admin: &Admin, previous: Option<&Groups>) -> Groups {
@@ -103,12 +135,12 @@ async fn list(admin: &Admin, previous: Option<&Groups>) -> Groups {
 impl Fetched {
     pub(super) fn with_lag(self, topics: &Topics, at: i64) -> Groups {
         let mut groups = self.groups;
-        for (name, committed) in self.offsets {
-            groups
-                .by_name
-                .entry(name)
-                .or_default()
-                .update(committed, topics, at);
+        for (name, committed, assigned) in self.offsets {
+            let group = groups.by_name.entry(name).or_default();
+            group.update(committed, topics, at);
+            if group.error.is_none() {
+                group.record_stalls(assigned, topics, at);
+            }
         }
         for (name, group) in &groups.by_name {
             for (topic, lag) in group.lag_by_topic() {
@@ -172,6 +204,33 @@ impl Group {
         if let Some(lag) = self.lag {
             self.trend.record(at, lag, is_overdue);
         }
+    }
+
+    fn record_stalls(&mut self, assigned: Assigned, topics: &Topics, at: i64) {
+        let partitions = assigned.filter(|it| !it.is_empty()).unwrap_or_else(|| {
+            self.positions
+                .iter()
+                .map(|it| it.partition.clone())
+                .collect()
+        });
+        self.has_unassigned = self
+            .positions
+            .iter()
+            .any(|it| !partitions.contains(&it.partition));
+        let unread = Vec::from_iter(partitions.into_iter().filter_map(|partition| {
+            let log = topics::find(topics, &partition)?.log?;
+            let committed = self.position(&partition).and_then(|it| it.committed);
+            let next = committed.unwrap_or(Offset::ZERO).max(log.log_start_offset);
+            Some((
+                partition,
+                committed,
+                records_between(next, log.high_watermark),
+            ))
+        }));
+        let has_members = self
+            .state
+            .map_or(self.stalls.has_members, |it| it != GroupState::Empty);
+        self.stalls.record(at, has_members, unread);
     }
 
     /// An upper bound of how long ago the oldest uncommitted record was written.
@@ -253,7 +312,7 @@ mod tests {
             .extend((0..250).map(|it| (it.to_string().into(), Group::default())));
         for waiting in [150, 50, 0] {
             let due = groups.due(Duration::from_secs(1)).into_iter();
-            let offsets = due.map(|name| (name, Ok(BTreeMap::new()))).collect();
+            let offsets = due.map(|name| (name, Ok(BTreeMap::new()), None)).collect();
             groups = Fetched { groups, offsets }.with_lag(&Topics::new(), 0);
             let unfetched = groups.by_name.values().filter(|it| it.fetched_at.is_none());
             assert_eq!(unfetched.count(), waiting);

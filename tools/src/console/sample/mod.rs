@@ -6,6 +6,7 @@
 pub(super) mod groups;
 pub(super) mod reassignments;
 pub(super) mod shards;
+pub(super) mod stall;
 pub(super) mod topics;
 pub(super) mod transactions;
 pub(super) mod trend;
@@ -140,6 +141,13 @@ pub(super) struct DiskUsage {
     pub(super) used: f64,
     /// Without the reserved blocks, so that the used share is that of `df`.
     pub(super) total: f64,
+}
+
+impl DiskUsage {
+    /// Rounded up, as by `df`.
+    pub(super) fn percent(self) -> f64 {
+        (self.used * 100.0 / self.total).ceil()
+    }
 }
 
 pub(super) fn disk_of(broker: &Broker) -> Option<DiskUsage> {
