@@ -8,15 +8,17 @@ use clap_complete::Shell;
 use corelog_client::{ClientConfig, DeleteUntil, Offset};
 
 use crate::acl::arguments::AclCommand;
+use crate::bootstrap::{self, DEFAULT_SERVER, SERVERS};
 use crate::broker::BrokerCommand;
 use crate::cert::CertCommand;
 use crate::cluster::ClusterCommand;
 use crate::connection::ConnectionArguments;
 use crate::console::ConsoleArguments;
 use crate::consume::arguments::ConsumeArguments;
+use crate::duration::duration;
 use crate::group::arguments::GroupCommand;
 use crate::log::arguments::LogCommand;
-use crate::moment::Moment;
+use crate::moment::{self, Moment};
 use crate::produce::arguments::ProduceArguments;
 use crate::quota::QuotaCommand;
 use crate::streams::StreamsCommand;
@@ -53,7 +55,7 @@ pub(crate) struct Global {
     /// Output format.
     #[arg(long, global = true, value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
-    /// A client setting by Kafka's name, for example `request.timeout.ms=5000`. May be repeated.
+    /// A client setting by Kafka's name, for example `request.timeout.ms=5s`. May be repeated.
     #[arg(
         short = 'X',
         long = "client-setting",
@@ -77,10 +79,21 @@ impl Global {
         Ok(())
     }
 
+    /// Unless brokers are named, adds a running one of the local cluster if its first is down.
+    pub(crate) async fn find_local_cluster(&mut self) {
+        if self.loaded.get(SERVERS).is_none()
+            && !self.sets(SERVERS)
+            && let Some(other) = bootstrap::local_substitute(&self.config(&[])).await
+        {
+            let servers = format!("{DEFAULT_SERVER},{other}");
+            self.loaded = std::mem::take(&mut self.loaded).set(SERVERS, servers);
+        }
+    }
+
     /// The client configuration: the command's `defaults`, overridden by the command line.
     pub(crate) fn config(&self, defaults: &[(&str, String)]) -> ClientConfig {
         let mut config = ClientConfig::new()
-            .set("bootstrap.servers", "127.0.0.1:9190")
+            .set(SERVERS, DEFAULT_SERVER)
             .set("client.id", "corelog-cli");
         for (name, value) in defaults {
             config = config.set(*name, value);
@@ -88,10 +101,16 @@ impl Global {
         for (name, value) in self.loaded.iter() {
             config = config.set(name, value);
         }
-        for setting in &self.client_settings {
-            config = config.set(&setting.name, &setting.value);
+        for Setting { name, value } in &self.client_settings {
+            config = match duration(value) {
+                Ok(time) if name.ends_with(".ms") => {
+                    config.set(name, time.as_nanos().div_ceil(1_000_000))
+                }
+                _ => config.set(name, value),
+            };
         }
-        config
+        let servers = bootstrap::with_ports(config.get(SERVERS).unwrap_or_default());
+        config.set(SERVERS, servers)
     }
 
     /// True if the command line has this setting.
@@ -212,10 +231,11 @@ pub(crate) enum Command {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TopicCommand {
-    /// Create a topic.
+    /// Create topics.
     Create {
-        /// The topic's name.
-        name: String,
+        /// The topics' names. For several, the JSON is an array.
+        #[arg(required = true, value_name = "NAME", value_delimiter = ',')]
+        names: Vec<String>,
         /// How many partitions [default: the broker's `num.partitions`].
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
@@ -234,6 +254,7 @@ pub(crate) enum TopicCommand {
     /// Show partitions, offsets and non-default settings of topics.
     Describe {
         /// The topics' names [default: all].
+        #[arg(value_delimiter = ',')]
         names: Vec<String>,
         /// Include settings at their default value. JSON always includes them.
         #[arg(long)]
@@ -242,17 +263,17 @@ pub(crate) enum TopicCommand {
     /// Show the start and end offsets of partitions, or look up offsets by timestamp.
     Offsets {
         /// The topics' names.
-        #[arg(required = true)]
+        #[arg(required = true, value_delimiter = ',')]
         names: Vec<String>,
         /// Also the first record at or after this time, as in 2026-12-01T10:00:00Z, -1h, or
         /// milliseconds since 1970.
-        #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+        #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = moment::since)]
         since: Option<Moment>,
     },
     /// Delete topics and all their records.
     Delete {
         /// The topics' names.
-        #[arg(required = true)]
+        #[arg(required = true, value_delimiter = ',')]
         names: Vec<String>,
     },
     /// Permanently delete the oldest records of partitions.
@@ -266,10 +287,11 @@ pub(crate) enum TopicCommand {
         #[arg(long, value_name = "PARTITION", value_parser = clap::value_parser!(i32).range(0..))]
         partition: Vec<i32>,
     },
-    /// Add partitions to a topic. Records with a key may go to another partition from then on.
+    /// Add partitions to topics. Records with a key may go to another partition from then on.
     AddPartitions {
-        /// The topic's name.
-        name: String,
+        /// The topics' names. For several, the JSON is an array.
+        #[arg(required = true, value_name = "NAME", value_delimiter = ',')]
+        names: Vec<String>,
         /// The new total number of partitions.
         #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
         count: i32,
@@ -454,5 +476,16 @@ mod tests {
         assert!(!parses(&[]));
         assert!(!parses(&["--topic", "t", "--broker", "1"]));
         assert!(!parses(&["--broker", "-1"]));
+    }
+
+    #[test]
+    fn kafkas_flag_a_bare_host_and_durations_with_units_are_understood() {
+        let line =
+            "corelog topic offsets t --since 1h --bootstrap-server a -Xlinger.ms=3s -Xclient.id=3s";
+        let mut cli = Cli::try_parse_from(line.split(' ')).unwrap();
+        cli.global.load().unwrap();
+        let config = cli.global.config(&[]);
+        let values = [SERVERS, "linger.ms", "client.id"].map(|it| config.get(it).unwrap());
+        assert_eq!(values, ["a:9190", "3000", "3s"]);
     }
 }

@@ -11,11 +11,13 @@ use serde::Deserialize;
 
 #[derive(Debug, Args)]
 pub(crate) struct ConnectionArguments {
-    /// Bootstrap servers: a comma-separated list of host:port [default: those of --client-config,
-    /// or 127.0.0.1:9190].
+    /// Bootstrap servers: a comma-separated list of host:port, where the port defaults to 9190
+    /// [default: those of --client-config, or 127.0.0.1:9190].
     #[arg(
         short,
         long,
+        visible_alias = "bootstrap-server",
+        aliases = ["bootstrap-servers", "broker-list"],
         global = true,
         env = "CORELOG_BROKERS",
         value_name = "HOST:PORT"

@@ -3,11 +3,13 @@
 //!
 //! Bytes that are not UTF-8 come as hexadecimal digits under another name.
 
-use corelog_client::{ConsumerRecord, RecordHeader, Timestamp};
-use serde::de::{Deserializer, IgnoredAny};
-use serde::{Deserialize, Serialize};
+mod input;
 
-use crate::moment::{Moment, readable};
+use corelog_client::{ConsumerRecord, RecordHeader, Timestamp};
+use serde::Serialize;
+
+pub(crate) use self::input::InputRecord;
+use crate::moment::readable;
 
 #[derive(Serialize)]
 pub(crate) struct OutputRecord<'a> {
@@ -76,98 +78,6 @@ fn hex(bytes: &[u8]) -> Option<String> {
         return None;
     }
     Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
-}
-
-/// A record to be written.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct InputRecord {
-    pub(crate) timestamp: Option<i64>,
-    pub(crate) key: Option<Vec<u8>>,
-    /// None: a tombstone.
-    pub(crate) value: Option<Vec<u8>>,
-    pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Line {
-    // The record's original location is accepted but ignored.
-    #[serde(default, rename = "topic")]
-    _topic: IgnoredAny,
-    #[serde(default, rename = "partition")]
-    _partition: IgnoredAny,
-    #[serde(default, rename = "offset")]
-    _offset: IgnoredAny,
-    timestamp: Option<i64>,
-    time: Option<String>,
-    key: Option<String>,
-    key_hex: Option<String>,
-    /// `Some(None)` is a tombstone, `None` a missing field.
-    #[serde(default, deserialize_with = "present")]
-    value: Option<Option<String>>,
-    value_hex: Option<String>,
-    #[serde(default)]
-    headers: Vec<LineHeader>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct LineHeader {
-    key: String,
-    value: Option<String>,
-    value_hex: Option<String>,
-}
-
-fn present<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Option<String>>, D::Error> {
-    Option::deserialize(value).map(Some)
-}
-
-impl InputRecord {
-    /// Reads a line.
-    ///
-    /// # Errors
-    /// What is wrong with it.
-    pub(crate) fn read(line: &[u8]) -> anyhow::Result<Self> {
-        let line: Line = serde_json::from_slice(line)?;
-        if line.value.is_none() && line.value_hex.is_none() {
-            anyhow::bail!("it has no `value`, which is null for a tombstone");
-        }
-        let time = line.time.filter(|_| line.timestamp.is_none());
-        let time = time.map(|time| time.parse::<Moment>());
-        let time = time
-            .transpose()
-            .map_err(|error| anyhow::anyhow!("`time`: {error}"))?;
-        let headers = line.headers.into_iter().map(|header| {
-            let value = bytes(header.value, header.value_hex)?;
-            Ok((header.key, value))
-        });
-        Ok(Self {
-            timestamp: line.timestamp.or(time.map(|time| time.0)),
-            key: bytes(line.key, line.key_hex)?,
-            value: bytes(line.value.flatten(), line.value_hex)?,
-            headers: headers.collect::<anyhow::Result<_>>()?,
-        })
-    }
-}
-
-/// Decodes a field given either as text or as hex.
-fn bytes(text: Option<String>, hex: Option<String>) -> anyhow::Result<Option<Vec<u8>>> {
-    let Some(hex) = hex else {
-        return Ok(text.map(String::into_bytes));
-    };
-    anyhow::ensure!(
-        text.is_none(),
-        "it has both a text and {hex:?} in hexadecimal digits"
-    );
-    let digit = |digit: u8| char::from(digit).to_digit(16);
-    let pairs = hex.as_bytes().chunks(2).map(|pair| {
-        let [high, low] = *pair else { return None };
-        u8::try_from(digit(high)? << 4 | digit(low)?).ok()
-    });
-    let bytes = pairs.collect::<Option<Vec<u8>>>();
-    bytes
-        .map(Some)
-        .ok_or_else(|| anyhow::anyhow!("{hex:?} is not two hexadecimal digits for each byte"))
 }
 
 #[cfg(test)]
@@ -247,9 +157,50 @@ mod tests {
             (br#"{"value_hex":"+f"}"#, "two hexadecimal digits"),
             (br#"{"value":"x","time":"soon"}"#, "expected a time"),
             (b"x", "expected value"),
+            (br#"{"value":1} {"value":2}"#, "trailing"),
+            (br#"[{"value":1}]"#, "jq -c '.[]'"),
+            (b"{", "jq -c"),
+            (br#"{"value":1,"payload":2}"#, "twice"),
+            (br#"{"value":1,"headers":["a"]}"#, "`headers`"),
+            (br#"{"value":1,"headers":7}"#, "`headers`"),
+            (br#"{"value":1,"timestamp":1.5}"#, "`timestamp`"),
+            (br#"{"payload":null,"payload_error":"x"}"#, "unknown field"),
+            (br#"{"value":"\ud83d"}"#, "UTF-8"),
+            (b"{\"value\":\"M\xfcller\"}", "UTF-8"),
+            (b"\xff\xfe{\0", "UTF-16"),
         ] {
             let error = InputRecord::read(line).unwrap_err().to_string();
             assert!(error.contains(what), "{error}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_string_is_kept_as_it_is_written() {
+        let value = r#"{"z": 1.10, "a":[123456789012345678901234567890,"\u00fc"]}"#;
+        let line =
+            format!("\u{feff} {{\"key\": 17, \"value\": {value} ,\"headers\":{{\"n\":1}}}}\r");
+        let given = InputRecord::read(line.as_bytes()).unwrap();
+        assert_eq!(given.key, Some("17".into()));
+        assert_eq!(given.value, Some(value.into()));
+        assert_eq!(given.headers, [("n".to_owned(), Some("1".into()))]);
+    }
+
+    #[test]
+    fn a_line_of_kcat_is_read_whatever_its_bytes() {
+        for headers in [r#"["a","1","a",null]"#, r#"{"a":["1",null]}"#] {
+            let line = [
+            br#"{"topic":"t","partition":2,"offset":0,"tstype":"create","ts":5,"broker":1,"headers":"#,
+            headers.as_bytes(),
+            b",\"key\":null,\"payload\":\"\\u0000\xff\"}",
+        ];
+            let expected = InputRecord {
+                partition: Some(PartitionIndex::new(2)),
+                timestamp: Some(5),
+                key: None,
+                value: Some(vec![0, 255]),
+                headers: vec![("a".to_owned(), Some("1".into())), ("a".to_owned(), None)],
+            };
+            assert_eq!(InputRecord::read(&line.concat()).unwrap(), expected);
         }
     }
 }

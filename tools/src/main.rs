@@ -7,6 +7,7 @@ mod acknowledgements;
 mod acl;
 mod admin;
 mod args;
+mod bootstrap;
 mod broker;
 mod cert;
 mod cluster;
@@ -16,11 +17,13 @@ mod connection;
 mod console;
 mod consume;
 mod doctor;
+mod duration;
 mod escapes;
 mod existing;
 mod group;
 mod interrupt;
 mod json_record;
+mod json_text;
 mod lines;
 mod log;
 mod manual;
@@ -88,7 +91,7 @@ fn parse_arguments() -> Cli {
 }
 
 fn run(cli: &mut Cli) -> anyhow::Result<ExitCode> {
-    match &cli.command {
+    let connects = match &cli.command {
         Command::Doctor(arguments) => return doctor::run(arguments, cli.global.format),
         Command::Cert { command } => return cert::run(command, cli.global.format),
         Command::Log { command } => return log::run(command, cli.global.format),
@@ -96,13 +99,17 @@ fn run(cli: &mut Cli) -> anyhow::Result<ExitCode> {
         Command::Man { what } => return manual::man(what.as_deref()),
         Command::Cluster {
             command: ClusterCommand::Start(_) | ClusterCommand::Recover(_),
-        } => {}
-        _ => cli.global.load()?,
-    }
+        } => false,
+        _ => true,
+    };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let done = runtime.block_on(async {
+        if connects {
+            cli.global.load()?;
+            cli.global.find_local_cluster().await;
+        }
         match &cli.command {
             Command::Cluster { command } => cluster::run(command, &cli.global).await,
             Command::Broker { command } => broker::run(command, &cli.global).await,

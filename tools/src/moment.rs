@@ -22,6 +22,11 @@ impl FromStr for Moment {
     }
 }
 
+/// Also takes `1h` for `-1h`.
+pub(crate) fn since(text: &str) -> Result<Moment, String> {
+    text.parse().or_else(|_| format!("-{text}").parse())
+}
+
 fn read(text: &str) -> Option<i64> {
     let text = text.strip_prefix('@').unwrap_or(text);
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -34,6 +34,25 @@ pub(crate) fn print<T: Serialize>(
     Ok(())
 }
 
+/// Prints a line for each result. The JSON is an array only if several were `requested`.
+pub(crate) fn print_each<T: Serialize>(
+    format: Format,
+    requested: usize,
+    results: &[T],
+    line: impl Fn(&T) -> String,
+) -> anyhow::Result<()> {
+    let text = |out: &mut TextWriter| {
+        results
+            .iter()
+            .try_for_each(|it| writeln!(out, "{}", line(it)))
+    };
+    match (requested, results) {
+        (1, []) => Ok(()),
+        (1, [result]) => print(format, result, text),
+        _ => print(format, &results, text),
+    }
+}
+
 /// Prints an error with its causes to stderr.
 pub(crate) fn print_error(format: Format, error: &anyhow::Error) {
     let mut text = chain(error);

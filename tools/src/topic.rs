@@ -8,7 +8,7 @@ mod reassign;
 
 use std::process::ExitCode;
 
-use anyhow::bail;
+use anyhow::anyhow;
 use corelog_client::{
     Admin, AdminError, ConfigEntry, ConfigSource, CreatedTopic, DeleteUntil, ErrorCode,
     MorePartitions, NewTopic, PartitionIndex, TopicListing, TopicPartition,
@@ -37,13 +37,13 @@ async fn carry_out(
 ) -> anyhow::Result<ExitCode> {
     match command {
         TopicCommand::Create {
-            name,
+            names,
             partitions,
             replication_factor,
             configs,
             if_not_exists,
         } => {
-            let topic = NewTopic {
+            let topic = |name: &String| NewTopic {
                 name: name.clone(),
                 partitions: *partitions,
                 replication_factor: *replication_factor,
@@ -52,7 +52,8 @@ async fn carry_out(
                     .map(|config| (config.name.clone(), config.value.clone()))
                     .collect(),
             };
-            create(admin, topic, *if_not_exists, format).await
+            let topics = Vec::from_iter(names.iter().map(topic));
+            create(admin, &topics, *if_not_exists, format).await
         }
         TopicCommand::List => list(admin, format).await,
         TopicCommand::Describe { names, all } => describe::run(admin, names, *all, format).await,
@@ -64,10 +65,10 @@ async fn carry_out(
             partition,
         } => delete_records(admin, name, before.0, partition, format).await,
         TopicCommand::AddPartitions {
-            name,
+            names,
             count,
             dry_run,
-        } => add_partitions(admin, name, *count, *dry_run, format).await,
+        } => add_partitions(admin, names, *count, *dry_run, format).await,
         TopicCommand::Reassign(arguments) => reassign::run(admin, arguments, format).await,
         TopicCommand::Elect(arguments) => elect::run(admin, arguments, format).await,
     }
@@ -82,14 +83,21 @@ struct Created {
     configs: Vec<Config>,
 }
 
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Creation<'a> {
+    Created(Created),
+    Skipped { name: &'a str, exists: bool },
+}
+
 async fn create(
     admin: &Admin,
-    topic: NewTopic,
+    topics: &[NewTopic],
     if_not_exists: bool,
     format: Format,
 ) -> anyhow::Result<ExitCode> {
-    let results = admin.create_topics(std::slice::from_ref(&topic)).await?;
-    for result in results {
+    let mut done = Vec::new();
+    for (topic, result) in topics.iter().zip(admin.create_topics(topics).await?) {
         match result {
             Ok(created) => {
                 let created = Created::from(created);
@@ -98,39 +106,36 @@ async fn create(
                     let replicas = usize::from(created.replication_factor.unsigned_abs());
                     warn_if_all_are_needed(&created.name, minimum, replicas);
                 }
-                output::print(format, &created, |out| {
-                    writeln!(
-                        out,
-                        "created {} with {} partitions, id {}",
-                        created.name, created.partitions, created.id
-                    )
-                })?;
+                done.push(Creation::Created(created));
             }
-            Err(AdminError::Topic {
-                code: ErrorCode::TopicAlreadyExists,
-                ..
-            }) if if_not_exists => {
-                let exists = serde_json::json!({ "name": topic.name, "exists": true });
-                output::print(format, &exists, |out| {
-                    writeln!(out, "{} exists", topic.name)
-                })?;
-            }
-            Err(error) => {
-                let exists = matches!(
-                    &error,
-                    AdminError::Topic {
-                        code: ErrorCode::TopicAlreadyExists,
-                        ..
-                    }
-                );
-                if exists && let Some(known) = known(admin, &topic).await {
-                    bail!("{error}: {known}");
+            Err(
+                error @ AdminError::Topic {
+                    code: ErrorCode::TopicAlreadyExists,
+                    ..
+                },
+            ) => {
+                if if_not_exists {
+                    done.push(Creation::Skipped {
+                        name: &topic.name,
+                        exists: true,
+                    });
+                } else if let Some(known) = known(admin, topic).await {
+                    output::print_error(format, &anyhow!("{error}: {known}"));
+                } else {
+                    output::print_error(format, &error.into());
                 }
-                return Err(error.into());
             }
+            Err(error) => output::print_error(format, &error.into()),
         }
     }
-    Ok(ExitCode::SUCCESS)
+    let printed = output::print_each(format, topics.len(), &done, |it| match it {
+        Creation::Created(it) => format!(
+            "created {} with {} partitions, id {}",
+            it.name, it.partitions, it.id
+        ),
+        Creation::Skipped { name, .. } => format!("{name} exists"),
+    });
+    output::finish(printed, ExitCode::from(u8::from(done.len() < topics.len())))
 }
 
 /// Describes the existing topic of that name, which an earlier, interrupted command may have
@@ -320,31 +325,33 @@ struct Grown<'a> {
 
 async fn add_partitions(
     admin: &Admin,
-    name: &str,
+    names: &[String],
     count: i32,
     dry_run: bool,
     format: Format,
 ) -> anyhow::Result<ExitCode> {
-    let wanted = [MorePartitions {
-        name: name.to_owned(),
-        count,
-    }];
+    let wanted = Vec::from_iter(
+        names
+            .iter()
+            .cloned()
+            .map(|name| MorePartitions { name, count }),
+    );
     let results = if dry_run {
         admin.validate_create_partitions(&wanted).await?
     } else {
         admin.create_partitions(&wanted).await?
     };
-    for result in results {
-        result?;
-    }
-    let grown = Grown {
-        name,
-        partitions: count,
-        dry_run,
-    };
-    output::print(format, &grown, |out| {
-        let has = if dry_run { "would have" } else { "has" };
-        writeln!(out, "{name} {has} {count} partitions")
-    })?;
-    Ok(ExitCode::SUCCESS)
+    let results = names.iter().zip(results).map(|(name, result)| {
+        result.map(|()| Grown {
+            name,
+            partitions: count,
+            dry_run,
+        })
+    });
+    let (grown, failures) = output::split(results);
+    let has = if dry_run { "would have" } else { "has" };
+    let printed = output::print_each(format, names.len(), &grown, |it| {
+        format!("{} {has} {count} partitions", it.name)
+    });
+    output::finish(printed, existing::report(admin, &failures, format).await)
 }

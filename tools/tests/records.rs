@@ -302,3 +302,23 @@ fn blank_lines_among_json_records_are_skipped_but_numbered() {
     fixture.produce(&["orders"], "\n");
     assert_eq!(fixture.consume(&["orders"]), "a\nb\n\n");
 }
+
+#[test]
+fn several_topics_are_named_at_once() {
+    let fixture = Fixture::open(&[("a,b", "1")]);
+    let json = |line: &str| -> Value {
+        let words = Vec::from_iter(line.split(' ').chain(["--format=json"]));
+        serde_json::from_slice(&fixture.broker.run(&words)).unwrap()
+    };
+    assert!(
+        fixture
+            .rejected(&["topic", "create", "a", "c"])
+            .contains("--if-not-exists")
+    );
+    assert_eq!(json("topic create c --if-not-exists")["exists"], true);
+    assert_eq!(json("topic add-partitions a b --count 2")[1]["name"], "b");
+    fixture.produce(&["a", "--json"], "\u{feff}\n{\"value\":1}");
+    fixture.produce(&["b"], "2");
+    assert_eq!(sorted(&fixture.consume(&["a,b"])), ["1", "2"]);
+    assert_eq!(json("topic delete a,b c"), json!(["a", "b", "c"]));
+}

@@ -212,3 +212,41 @@ fn a_transaction_that_its_coordinator_has_lost_is_found_and_aborted() {
         "no transaction hangs in 2 partitions\n"
     );
 }
+
+#[test]
+fn a_copy_has_the_committed_records_in_their_partitions_or_the_export_warns() {
+    let fixture = Fixture::open();
+    fixture
+        .runtime
+        .block_on(fixture.begin("undone", &[0, 1]).abort())
+        .unwrap();
+    fixture.await_state("undone", "complete-abort");
+    fixture.commit("paid", &[0, 1, 1]);
+    let _open = fixture.begin("open", &[0]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let run = |line: &str, code, words| {
+        let mut command = fixture.broker.corelog(&Vec::from_iter(line.split(' ')));
+        let output = command.stdin(file.reopen().unwrap()).output().unwrap();
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert!(
+            output.status.code() == Some(code) && errors.contains(words),
+            "{line}: {errors}"
+        );
+        output.stdout
+    };
+    let export = "consume orders -e --format json";
+    run(export, 0, "aborted records are printed too");
+    let export = format!("{export} --isolation-level read_committed");
+    fs::write(&file, run(&export, 0, "hides orders-0 from offset 4")).unwrap();
+
+    fixture.text("topic create copy -p 3");
+    run("produce copy --json --keep-partitions", 0, "");
+    let copied = [0, 1, 2].map(|it| fixture.text(&format!("consume copy -e -p {it}")));
+    assert_eq!(copied, ["paid\n", "paid\npaid\n", ""]);
+
+    let import = "produce orders --json --keep-partitions";
+    fs::write(&file, r#"{"partition":2,"value":1}"#).unwrap();
+    run(import, 1, "for partition 2, but orders has only 2");
+    fs::write(&file, r#"{"value":1}"#).unwrap();
+    run(import, 1, "line 1 has no `partition`");
+}

@@ -30,9 +30,9 @@ use serde_json::json;
 
 use crate::admin::{API_TIMEOUT, connect};
 use crate::args::Global;
+use crate::duration::duration;
 use crate::interrupt::Interrupt;
 use crate::output;
-use crate::transaction::arguments::duration;
 use commands::Commands;
 use guard::Token;
 use records::Records;

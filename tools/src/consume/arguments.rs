@@ -99,6 +99,7 @@ impl ConsumeArguments {
 /// A topic, or as in kcat a pattern for several.
 #[derive(Clone, Debug)]
 pub(crate) enum TopicArgument {
+    /// Or several, separated by commas.
     Name(String),
     Pattern(Regex),
 }

@@ -1,6 +1,7 @@
 //! `corelog consume`: prints the records of topics.
 
 pub(crate) mod arguments;
+mod export;
 mod group;
 mod printer;
 mod selection;
@@ -15,7 +16,7 @@ use corelog_client::{
     TopicPartition,
 };
 
-use crate::args::Global;
+use crate::args::{Format, Global};
 use crate::interrupt::Interrupt;
 use arguments::{ConsumeArguments, StartPosition};
 use printer::Printer;
@@ -23,6 +24,7 @@ use selection::Selection;
 
 /// Poll timeout, and so the interval between end offset checks.
 const POLL: Duration = Duration::from_millis(500);
+const BATCHES_PER_POLL: usize = 1000;
 
 pub(crate) async fn run(arguments: &ConsumeArguments, global: &Global) -> anyhow::Result<ExitCode> {
     let mut interrupt = Interrupt::listen()?;
@@ -46,7 +48,6 @@ async fn consume(
     let config = global.config(&[
         ("auto.offset.reset", "none".to_owned()),
         ("isolation.level", arguments.isolation_level.clone()),
-        ("max.poll.records", "10000".to_owned()),
         ("default.api.timeout.ms", "30000".to_owned()),
     ]);
     // Connect the admin client first: it fails sooner than the consumer, which waits out broker
@@ -59,7 +60,13 @@ async fn consume(
     for (partition, start) in starts(&consumer, &partitions, arguments.start()).await? {
         consumer.seek(&partition, start).await?;
     }
+    let is_export = global.format == Format::Json;
+    let is_committed = config.get("isolation.level") == Some("read_committed");
+    let mut warns_of_uncommitted = is_export && !is_committed;
     let ends = if arguments.exit_at_end {
+        if is_export && is_committed {
+            export::warn_of_open_transactions(&admin, &partitions).await;
+        }
         Some(consumer.end_offsets(&partitions).await?)
     } else {
         None
@@ -67,16 +74,29 @@ async fn consume(
     let mut left = arguments.max_messages.unwrap_or(u64::MAX);
     let mut unread = ends.clone().map(Vec::from_iter);
     while left > 0 && !is_at_end(&consumer, unread.as_mut())? {
-        for record in consumer.poll(POLL).await? {
-            let beyond = ends
-                .as_ref()
-                .and_then(|ends| ends.get(&partition_of(&record)))
-                .is_some_and(|end| record.offset >= *end);
-            if left == 0 || beyond {
-                continue;
+        for batch in consumer.poll_batches(POLL, BATCHES_PER_POLL).await? {
+            if left == 0 {
+                break;
             }
-            printer.print(&record)?;
-            left -= 1;
+            if warns_of_uncommitted && batch.view().is_transactional() {
+                export::warn_of_uncommitted(&batch);
+                warns_of_uncommitted = false;
+            }
+            let records = batch.records();
+            if records.is_err() || printer.is_full() {
+                printer.flush().await?;
+            }
+            for record in records? {
+                let beyond = ends
+                    .as_ref()
+                    .and_then(|ends| ends.get(&partition_of(&record)))
+                    .is_some_and(|end| record.offset >= *end);
+                if left == 0 || beyond {
+                    continue;
+                }
+                printer.print(&record)?;
+                left -= 1;
+            }
         }
         printer.flush().await?;
     }

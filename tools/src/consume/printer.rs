@@ -17,6 +17,7 @@ use crate::output::TextWriter;
 
 /// How long an interrupted command waits for a pending write, so that the last line is complete.
 const LAST_LINES: Duration = Duration::from_secs(1);
+const BUFFER_BYTES: usize = 1 << 20;
 
 pub(super) struct Printer {
     /// Buffered output not yet passed to the writer thread.
@@ -78,6 +79,10 @@ impl Printer {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.out.len() >= BUFFER_BYTES
     }
 
     /// Writes the buffer to stdout. The write continues if the future is dropped.

@@ -30,7 +30,7 @@ impl<'a> Selection<'a> {
         };
         for topic in arguments.topics() {
             match topic {
-                TopicArgument::Name(name) => selection.names.push(name),
+                TopicArgument::Name(names) => selection.names.extend(names.split(',')),
                 TopicArgument::Pattern(pattern) => selection.patterns.push(pattern),
             }
         }

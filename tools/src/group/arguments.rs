@@ -4,9 +4,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use corelog_client::{PartitionIndex, TopicPartition, parse_iso_duration};
+use corelog_client::{PartitionIndex, TopicPartition};
 
 use super::STATES;
+use crate::duration::duration;
 use crate::moment::Moment;
 
 #[derive(Debug, Subcommand)]
@@ -87,7 +88,7 @@ pub(crate) struct ResetTo {
     /// since 1970.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to_timestamp: Option<Moment>,
-    /// The first record that is not older than this, as in `PT1H30M` or `P7D`.
+    /// The first record that is not older than this, as in `1h30m` or `P7D`.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     by_duration: Option<Duration>,
     /// Shift the committed offset by COUNT, which may be negative.
@@ -123,11 +124,6 @@ impl ResetTo {
             .or(self.shift_by.map(Target::Shift))
             .unwrap_or_else(|| unreachable!("the command line demands one of them"))
     }
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    parse_iso_duration(text)
-        .ok_or_else(|| "expected an ISO 8601 duration, such as PT1H30M or P7D".to_owned())
 }
 
 /// A topic, or some of its partitions.
@@ -221,12 +217,13 @@ mod tests {
         assert_eq!(target(&["--to-timestamp", "9"]), Some(Target::Timestamp(9)));
         let day = Duration::from_secs(24 * 60 * 60);
         assert_eq!(target(&["--by-duration", "P1D"]), Some(Target::Age(day)));
+        assert_eq!(target(&["--by-duration", "24h"]), Some(Target::Age(day)));
         assert_eq!(target(&["--shift-by", "-5"]), Some(Target::Shift(-5)));
         for wrong in [
             &[][..],
             &["--to-earliest", "--to-latest"],
             &["--to-offset", "-1"],
-            &["--by-duration", "1h"],
+            &["--by-duration", "1"],
             &["--to-latest", "--all-topics"],
         ] {
             assert_eq!(target(wrong), None, "{wrong:?}");

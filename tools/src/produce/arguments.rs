@@ -34,10 +34,14 @@ pub(crate) struct ProduceArguments {
     /// a compacted topic.
     #[arg(short = 'Z', long)]
     pub(crate) tombstones: bool,
-    /// Parse lines as printed by `corelog consume --format json`. Key, value, headers and timestamp
-    /// are kept; the partition is chosen again from the key. Blank lines are skipped.
+    /// Parse lines as printed by `corelog consume --format json` or `kcat -J`. Key, value, headers
+    /// and timestamp are kept; a number, object or array is sent as it is written. Blank lines are
+    /// skipped.
     #[arg(long, conflicts_with_all = ["key_separator", "tombstones"])]
     pub(crate) json: bool,
+    /// Send each record to the `partition` of its line, instead of choosing one by its key.
+    #[arg(long, requires = "json", conflicts_with_all = ["partition", "key_separator", "tombstones"])]
+    pub(crate) keep_partitions: bool,
     /// When a record counts as written: 0 once sent, 1 by the leader, all by every in-sync replica.
     #[arg(long, default_value = "all", value_parser = ["0", "1", "all"])]
     pub(crate) acks: String,

@@ -19,6 +19,7 @@ use crate::escapes::Escapable;
 use crate::existing;
 use crate::interrupt::Interrupt;
 use crate::json_record::InputRecord;
+use crate::json_text::without_byte_order_mark;
 use crate::lines::{LineChunk, read_stdin};
 use crate::output;
 use arguments::{HeaderArgument, ProduceArguments};
@@ -39,8 +40,8 @@ pub(crate) async fn run(arguments: &ProduceArguments, global: &Global) -> anyhow
         ("max.block.ms", DELIVERY_TIMEOUT_MS.to_string()),
         ("request.timeout.ms", "10000".to_owned()),
     ]);
-    let producer = tokio::select! {
-        producer = open(arguments, &config) => producer?,
+    let (producer, partitions) = tokio::select! {
+        opened = open(arguments, &config) => opened?,
         () = interrupt.came() => return Ok(ExitCode::from(1)),
     };
     if stdin().is_terminal() && !arguments.quiet {
@@ -49,7 +50,7 @@ pub(crate) async fn run(arguments: &ProduceArguments, global: &Global) -> anyhow
     let mut lines = read_stdin().context("cannot read stdin")?;
     let mut sent = Acknowledgements::new(arguments.quiet, global.format);
     let sending = tokio::select! {
-        sending = send_all(&producer, arguments, &mut lines, &mut sent) => sending,
+        sending = send_all(&producer, partitions, arguments, &mut lines, &mut sent) => sending,
         () = interrupt.came() => {
             output::print_stderr(format_args!("corelog: interrupted: waiting for what was sent"));
             Ok(())
@@ -71,6 +72,7 @@ pub(crate) async fn run(arguments: &ProduceArguments, global: &Global) -> anyhow
 /// Sends line after line until the input ends, and reports meanwhile what is acknowledged.
 async fn send_all(
     producer: &Producer,
+    partitions: usize,
     arguments: &ProduceArguments,
     lines: &mut mpsc::Receiver<LineChunk>,
     sent: &mut Acknowledgements,
@@ -87,10 +89,10 @@ async fn send_all(
         };
         for text in portion.context("cannot read stdin")? {
             line += 1;
-            if arguments.json && text.trim_ascii().is_empty() {
+            if arguments.json && without_byte_order_mark(&text).trim_ascii().is_empty() {
                 continue;
             }
-            let delivery = send(producer, arguments, line, &text).await?;
+            let delivery = send(producer, partitions, arguments, line, &text).await?;
             sent.wait_for(line, delivery);
         }
     }
@@ -103,27 +105,30 @@ async fn finish(producer: &Producer, sent: &mut Acknowledgements) -> anyhow::Res
 }
 
 /// Checks the brokers and the topic first, because the producer would wait for either as long as
-/// for a broker restart.
-async fn open(arguments: &ProduceArguments, config: &ClientConfig) -> anyhow::Result<Producer> {
+/// for a broker restart. Also returns the number of partitions.
+async fn open(
+    arguments: &ProduceArguments,
+    config: &ClientConfig,
+) -> anyhow::Result<(Producer, usize)> {
     let admin_config = config
         .of_connections()
         .set("default.api.timeout.ms", 10_000);
     let admin = Admin::new(&admin_config).await?;
     let name = arguments.topic();
-    for (_, partitions) in existing::partitions(&admin, &[name]).await? {
-        let partitions = partitions.len();
-        if let Some(partition) = arguments.partition
-            && usize::try_from(partition).is_ok_and(|partition| partition >= partitions)
-        {
-            bail!("{name} has no partition {partition}; it has {partitions}");
-        }
+    let topics = existing::partitions(&admin, &[name]).await?;
+    let partitions = topics.into_iter().map(|(_, it)| it.len()).sum();
+    if let Some(partition) = arguments.partition
+        && usize::try_from(partition).is_ok_and(|partition| partition >= partitions)
+    {
+        bail!("{name} has no partition {partition}; it has {partitions}");
     }
-    Ok(Producer::new(config).await?)
+    Ok((Producer::new(config).await?, partitions))
 }
 
 /// Parses a line according to the arguments and sends it.
 async fn send(
     producer: &Producer,
+    partitions: usize,
     arguments: &ProduceArguments,
     line: u64,
     text: &Bytes,
@@ -136,6 +141,19 @@ async fn send(
         given = InputRecord::read(text).with_context(|| {
             format!("line {line} is no record as `corelog consume --format json` prints them")
         })?;
+        if arguments.keep_partitions {
+            let Some(partition) = given.partition else {
+                bail!("line {line} has no `partition` number, which --keep-partitions needs");
+            };
+            if usize::try_from(partition.get()).is_ok_and(|it| it >= partitions) {
+                bail!(
+                    "line {line} is for partition {partition}, but {} has only {partitions}: see \
+                     `corelog topic add-partitions`, or omit --keep-partitions",
+                    arguments.topic()
+                );
+            }
+            record.partition = Some(partition);
+        }
         record.key = given.key.as_deref();
         record.value = given.value.as_deref();
         record.timestamp = given.timestamp.map(Timestamp::new);

@@ -18,6 +18,7 @@ use crate::{confirmation, output};
 #[derive(Debug, Args)]
 pub(crate) struct ElectArguments {
     /// The topics' names [default: all].
+    #[arg(value_delimiter = ',')]
     topics: Vec<String>,
     /// Only this partition of each topic. May be repeated [default: all].
     #[arg(long, requires = "topics", value_parser = clap::value_parser!(i32).range(0..))]

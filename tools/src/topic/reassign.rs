@@ -26,6 +26,7 @@ const WARNINGS_SHOWN: usize = 8;
 #[derive(Debug, Args)]
 pub(crate) struct ReassignArguments {
     /// The topics' names [default: all].
+    #[arg(value_delimiter = ',')]
     topics: Vec<String>,
     /// Only this partition of each topic. May be repeated [default: all].
     #[arg(long, requires = "topics", value_parser = clap::value_parser!(i32).range(0..))]

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use corelog_client::parse_iso_duration;
-use jiff::SpanRelativeTo;
 
 use super::STATES;
+use crate::duration::duration;
 use crate::group::arguments::Scope;
 
 #[derive(Debug, Subcommand)]
@@ -71,14 +70,4 @@ pub(crate) struct AbortArguments {
     /// The transaction's first offset there, as `find-hanging` and `describe-producers` show it.
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     pub(crate) start_offset: Option<i64>,
-}
-
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let friendly = || {
-        let span = text.parse::<jiff::Span>().ok()?;
-        let signed = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-        Duration::try_from(signed).ok()
-    };
-    let duration = parse_iso_duration(text).or_else(friendly);
-    duration.ok_or_else(|| "expected a duration, such as 90s, 1h30m or PT5M".to_owned())
 }

@@ -16,8 +16,9 @@ use super::{Overview, State, survey};
 use crate::admin::connect;
 use crate::args::Global;
 use crate::cluster::listed;
+use crate::duration::duration;
 use crate::output::TextWriter;
-use crate::transaction::arguments::duration;
+use crate::replicas::is_internal;
 use crate::{is_usage, output};
 
 /// Long enough for a newly elected leader to respond to ListOffsets.
@@ -189,6 +190,8 @@ fn problems(overview: &Overview, not_served: usize) -> Vec<String> {
 }
 
 fn finding(not_served: &[NotServed]) -> Option<Finding> {
+    let mut not_served = Vec::from_iter(not_served);
+    not_served.sort_by_key(|it| is_internal(&it.topic));
     let error = &not_served.first()?.error;
     let named = not_served.iter().take(NAMED);
     let named = listed(named.map(|it| format!("{}-{}", it.topic, it.partition)));

@@ -16,6 +16,7 @@ use tokio::net::TcpSocket;
 
 use super::StartArguments;
 use crate::args::{Setting, UsageError};
+use crate::bootstrap::NATIVE_PORT;
 use crate::cert;
 
 /// With more brokers, the Kafka port range would overlap the native one.
@@ -24,8 +25,6 @@ const BROKERS: u16 = 3;
 /// Enough for requests to cross cores; a machine that runs the clients too has none to spare.
 const CORES: usize = 2;
 
-/// Each broker has two ports from here on: for native clients, and for HTTP.
-const NATIVE_PORT: u16 = 9190;
 const KAFKA_PORT: u16 = 9092;
 
 const PROGRAM: &str = "corelog-broker";
