@@ -1,7 +1,7 @@
 // The open record.
 
 import { apiUrl, download, get } from "../api.js";
-import { actionButton, choice, copyButton, loaded, section } from "../parts/controls.js";
+import { actionButton, callout, choice, copyButton, loaded, section } from "../parts/controls.js";
 import { count, plural, size } from "../parts/numbers.js";
 import { groupLink, quiet, remark, visible } from "../parts/text.js";
 import { fullTime } from "../parts/time.js";
@@ -16,6 +16,12 @@ const MAX_HEADERS = 200;
 /** Of all headers together. It is below the limit of the API, so every truncation is marked. */
 const MAX_HEADER_CHARACTERS = 32_000;
 
+const OUTCOMES = {
+  aborted: "Its transaction was aborted: read_committed consumers never get this record.",
+  pending: "Its transaction, or an earlier one, was still open: this record may turn out to be aborted.",
+  unknown: "The leader did not say whether its transaction was committed. Reload to ask again.",
+};
+
 /** Kept from record to record, since those of a topic are usually alike. */
 const chosenFormat = { key: "", value: "" };
 
@@ -26,6 +32,9 @@ export function recordDetail(topic, open) {
   const found = resource("topics/:topic/:partition/:offset", at, { once: true });
   const link = new URL(href("topics", { name: topic, partition, from: offset, open }), location.href);
   const content = loaded(found, ({ record, batch }) => [
+    record.transaction && record.transaction !== "committed"
+      ? callout("warn", OUTCOMES[record.transaction])
+      : nothing,
     bytesSection("Value", "value", record),
     bytesSection("Key", "key", record),
     record.header_count ? section("Headers", headers(record)) : nothing,

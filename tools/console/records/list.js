@@ -1,6 +1,6 @@
 // The rows of a record stream.
 
-import { empty } from "../parts/controls.js";
+import { badge, empty } from "../parts/controls.js";
 import { count, size } from "../parts/numbers.js";
 import { followRowLink } from "../parts/table.js";
 import { remark, visible } from "../parts/text.js";
@@ -14,6 +14,8 @@ import { position } from "./stream.js";
 const PREVIEW_CHARACTERS = 240;
 /** What is kept before a match that lies further in. */
 const CONTEXT_CHARACTERS = 24;
+/** A text is never refused, so a mistyped condition would find nothing without a word. */
+const CONDITION_HINT = " Put json: before each condition to have its syntax checked.";
 
 /**
  * @param {import("./stream.js").RecordStream} stream
@@ -26,6 +28,7 @@ export function recordList(stream, searched, open) {
   const escaped = searched.map((text) => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
   const pattern = escaped.length ? new RegExp(escaped.join("|"), "iu") : null;
   const dated = rows.some((it) => it.timestamp != null && !isToday(it.timestamp));
+  const hint = searched.some((text) => /[=<>[]/.test(text)) ? CONDITION_HINT : "";
   const longOffsets = rows.some((it) => it.offset.length > 9);
   return html`
     <div class="list" aria-busy=${stream.state === "reading" && !stream.live} @pointerleave=${redraw}>
@@ -40,7 +43,7 @@ export function recordList(stream, searched, open) {
         </tr></thead>
         <tbody @click=${followRowLink}>${repeat(rows, position, (it) => row(it, pattern, dated, open))}</tbody>
       </table>
-      ${rows.length || stream.error ? nothing : empty(whyEmpty(stream))}
+      ${rows.length || stream.error ? nothing : empty(whyEmpty(stream) + hint)}
     </div>`;
 }
 
@@ -71,9 +74,16 @@ function row(record, pattern, dated, open) {
       <td class="number partition">${record.partition}</td>
       <td class="number offset">${count(record.offset)}</td>
       <td class="key">${preview(record.key, record.key_hex, pattern) ?? remark("null")}</td>
-      <td class="value">${preview(record.value, record.value_hex, pattern) ?? remark("null (tombstone)")}</td>
+      <td class="value">${outcome(record)}${preview(record.value, record.value_hex, pattern) ?? remark("null (tombstone)")}</td>
       <td class="number size">${record.value_bytes == null ? nothing : size(record.value_bytes)}</td>
     </tr>`;
+}
+
+/** Marks what read_committed consumers may not get. @param {LogRecord} record */
+function outcome({ transaction }) {
+  if (!transaction || transaction === "committed") return nothing;
+  const label = transaction === "unknown" ? "outcome unknown" : transaction;
+  return [badge(transaction === "aborted" ? "bad" : "warn", label), " "];
 }
 
 /**

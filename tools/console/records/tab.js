@@ -9,7 +9,7 @@ import { recordList } from "./list.js";
 import { statusLine, warnings } from "./status.js";
 import { closeStream, recordStream } from "./stream.js";
 
-const FILTER_HINT = "Search: text, key:customer-17, header:trace=4f, json:customer.id=17";
+const FILTER_HINT = "Search: text, key:customer-17, header:trace=4f, json:items[0].price>9";
 
 /** @param {{topic: Topic}} description */
 export function recordsTab({ topic }) {
@@ -59,8 +59,7 @@ function parseFilter(typed) {
   const filters = { text: [], key: [], header: [], json: [] };
   for (const term of typed.trim().split(/\s+(?=(?:text|key|header|json):)/)) {
     const [, kind = "text", value = term] = term.match(/^(text|key|header|json):\s*(.*)$/s) ?? [];
-    if (term)
-      filters[kind].push(kind === "header" || kind === "json" ? value.replace(/\s*=\s*/, "=") : value);
+    if (term) filters[kind].push(value);
   }
   return filters;
 }

@@ -66,6 +66,7 @@ export async function testRecords({ url, createTopic }) {
       await visit(tab, "topics?name=minutes");
       const searches = {
         "json:at.minute = 17": ["17"],
+        "at.minute > 648": ["649"],
         "key:k7 header:digits=1": ["7"],
         'MINUTE":64 key:k41': ["641"],
       };

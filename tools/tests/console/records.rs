@@ -157,6 +157,18 @@ fn pages_and_searches_equal_what_was_produced() {
         prop_assert_eq!(found, before);
     });
     assert_eq!(fixture.pages(""), Vec::from_iter((0..72).rev()));
+    for record in fixture.page("").iter().filter_map(|it| it.get("record")) {
+        let outcome = match record["timestamp"].as_i64().unwrap() / 12 {
+            5 => "pending",
+            1 | 3 => "aborted",
+            _ => "committed",
+        };
+        assert_eq!(record["transaction"], outcome, "{record}");
+    }
+    assert_eq!(
+        fixture.console.json("topics/t/0/5")["record"]["transaction"],
+        "aborted"
+    );
     let ahead = fixture.page("partition=0&from=1000").pop().unwrap();
     assert_eq!(ahead["end"]["next"], "forward~0.1000");
     let start = &fixture.page("key=k3")[0]["start"];

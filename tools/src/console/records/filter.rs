@@ -2,7 +2,9 @@
 
 use corelog_client::Record;
 use regex::bytes::{Regex, RegexBuilder};
-use serde::de::{DeserializeOwned, IgnoredAny};
+
+use super::json_condition::JsonCondition;
+use crate::json_text::unescaped;
 
 const MAX_CONDITIONS: usize = 16;
 const MAX_CONDITION_BYTES: usize = 4096;
@@ -12,18 +14,15 @@ const MAX_CONDITION_BYTES: usize = 4096;
 pub(super) struct Filter(Vec<Condition>);
 
 enum Condition {
-    /// Anywhere in the key, the value or the headers.
-    Text(Regex),
+    /// Anywhere in the key, the value or the headers. A text such as `amount>100` also finds the
+    /// values that meet it.
+    Text(Regex, Option<JsonCondition>),
     Key(String),
     Header {
         name: String,
         part: Option<Regex>,
     },
-    /// Without a value, the path must exist.
-    Json {
-        path: String,
-        value: Option<String>,
-    },
+    Json(JsonCondition),
 }
 
 impl Filter {
@@ -34,22 +33,16 @@ impl Filter {
                 "at most {MAX_CONDITIONS} filters of {MAX_CONDITION_BYTES} bytes each"
             ));
         }
-        let (name, value) = match text.split_once('=') {
-            Some((name, value)) => (name.trim().to_owned(), Some(value.trim())),
-            None => (text.trim().to_owned(), None),
-        };
         self.0.push(match kind {
             "key" => Condition::Key(text.to_owned()),
-            "header" => Condition::Header {
-                name,
-                part: value.map(ignoring_case).transpose()?,
-            },
-            "json" if name.is_empty() => return Err("a path, as in customer.id=17".to_owned()),
-            "json" => Condition::Json {
-                path: name,
-                value: value.map(str::to_owned),
-            },
-            _ => Condition::Text(ignoring_case(text)?),
+            "header" => Condition::header(text)?,
+            "json" => Condition::Json(JsonCondition::parse(text)?),
+            _ => {
+                let json = JsonCondition::parse(text).ok().filter(|_| {
+                    text.contains(['=', '<', '>', '[', '.']) && text.contains(char::is_alphabetic)
+                });
+                Condition::Text(ignoring_case(text)?, json)
+            }
         });
         Ok(())
     }
@@ -72,23 +65,34 @@ impl Filter {
 }
 
 impl Condition {
+    fn header(text: &str) -> Result<Self, String> {
+        let (name, part) = text.split_once('=').unzip();
+        let name = name.unwrap_or(text).trim().to_owned();
+        if name.ends_with('!') || name.contains(['<', '>']) {
+            return Err("NAME or NAME=TEXT; only json: has comparisons".to_owned());
+        }
+        let part = part
+            .map(|it| ignoring_case(it.trim_start_matches('=').trim()))
+            .transpose()?;
+        Ok(Self::Header { name, part })
+    }
+
     fn matches(&self, record: &Record<'_>) -> bool {
         let mut headers = record.headers;
+        let meets = |json: &JsonCondition| record.value.is_some_and(|it| json.matches(it));
         match self {
-            Self::Text(text) => {
+            Self::Text(text, json) => {
                 let headers = headers.flat_map(|it| [Some(it.key.as_bytes()), it.value]);
                 let fields = [record.key, record.value].into_iter().chain(headers);
-                fields.flatten().any(|field| text.is_match(field))
+                fields.flatten().any(|field| contains(field, text))
+                    || json.as_ref().is_some_and(meets)
             }
             Self::Key(key) => record.key == Some(key.as_bytes()),
             Self::Header { name, part } => headers.any(|header| {
                 let value = header.value.unwrap_or_default();
-                header.key == name && part.as_ref().is_none_or(|part| part.is_match(value))
+                header.key == name && part.as_ref().is_none_or(|part| contains(value, part))
             }),
-            Self::Json { path, value } => {
-                let found = record.value.and_then(|json| find(json, path));
-                found.is_some_and(|found| value.as_ref().is_none_or(|it| equals(found, it)))
-            }
+            Self::Json(json) => meets(json),
         }
     }
 }
@@ -100,86 +104,13 @@ fn ignoring_case(text: &str) -> Result<Regex, String> {
     regex.map_err(|_too_big| "a shorter text".to_owned())
 }
 
-/// The JSON text at `path`. Parsing the document into a tree would round long numbers, and take
-/// many times the record's size.
-fn find<'a>(json: &'a [u8], path: &str) -> Option<&'a [u8]> {
-    let start = path.split('.').try_fold(json, child)?;
-    let (IgnoredAny, rest) = split_value(start)?;
-    Some(start[..start.len() - rest.len()].trim_ascii())
-}
-
-/// Skips to the value of a member or an element of the object or array that starts `json`.
-fn child<'a>(json: &'a [u8], name: &str) -> Option<&'a [u8]> {
-    let skip = |json: &'a [u8]| split_value::<IgnoredAny>(json)?.1.strip_prefix(b",");
-    match json.trim_ascii_start().split_first()? {
-        (b'[', rest) => (0..name.parse::<usize>().ok()?).try_fold(rest, |rest, _| skip(rest)),
-        (b'{', mut members) => loop {
-            let (key, rest) = split_value::<String>(members)?;
-            let value = rest.strip_prefix(b":")?;
-            if key == name {
-                return Some(value);
-            }
-            members = skip(value)?;
-        },
-        _ => None,
-    }
-}
-
-fn split_value<T: DeserializeOwned>(json: &[u8]) -> Option<(T, &[u8])> {
-    let mut values = serde_json::Deserializer::from_slice(json).into_iter();
-    let value = values.next()?.ok()?;
-    Some((value, json[values.byte_offset()..].trim_ascii_start()))
-}
-
-/// A string may be given without its quotes. Other values are compared as they are written.
-fn equals(found: &[u8], wanted: &str) -> bool {
-    if !found.starts_with(b"\"") {
-        return found == wanted.as_bytes();
-    }
-    let unquoted = wanted.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
-    found == wanted.as_bytes()
-        || split_value::<String>(found).is_some_and(|(text, _)| text == unquoted.unwrap_or(wanted))
+/// Also looks behind JSON's escapes: twice, for a document within a string.
+fn contains(field: &[u8], text: &Regex) -> bool {
+    text.is_match(field)
+        || unescaped(field).is_some_and(|once| {
+            text.is_match(&once) || unescaped(&once).is_some_and(|twice| text.is_match(&twice))
+        })
 }
 
 #[cfg(test)]
-mod tests {
-    use corelog_client::{Headers, Offset, Timestamp};
-
-    use super::*;
-
-    #[test]
-    fn conditions_match_exactly_what_they_name() {
-        let value = r#" { "note": "ÄRGER, \"id\": 5}", "id" : 123456789012345678901234567890,
-            "lines": [{"n": 1}, {"n": null, "city": "K\u00f6ln"}], "none": [] }"#;
-        let record = Record {
-            offset: Offset::ZERO,
-            timestamp: Timestamp::NONE,
-            key: Some(b"customer-17"),
-            value: Some(value.as_bytes()),
-            headers: Headers::default(),
-        };
-        for (kind, text, matches) in [
-            ("text", "ärger", true),
-            ("text", "CUSTOMER", true),
-            ("text", ".*", false),
-            ("key", "customer-17", true),
-            ("key", "customer-1", false),
-            ("json", "id = 123456789012345678901234567890", true),
-            ("json", "id=123456789012345678901234567891", false),
-            ("json", "id=5", false),
-            ("json", "lines.0.n=1", true),
-            ("json", "lines.0.n=\"1\"", false),
-            ("json", "lines.1.n=null", true),
-            ("json", "lines.1.city=Köln", true),
-            ("json", "lines.1.city=\"Köln\"", true),
-            ("json", "lines.1", true),
-            ("json", "lines.2", false),
-            ("json", "lines.0.city", false),
-            ("json", "none.0", false),
-        ] {
-            let mut filter = Filter::default();
-            filter.add(kind, text).expect("it is valid");
-            assert_eq!(filter.matches(&record), matches, "{kind} {text}");
-        }
-    }
-}
+mod tests;

@@ -5,8 +5,11 @@
 
 mod cursor;
 mod filter;
+mod json_condition;
+mod json_path;
 mod lines;
 mod live;
+mod outcome;
 mod page;
 mod partition_scan;
 mod query;

@@ -19,7 +19,7 @@ use super::row::RecordRow;
 use super::topic_reader::{BatchSource, Fetched};
 
 pub(super) const MAX_DECOMPRESSED_BYTES: usize = 32 << 20;
-const FETCH_BYTES: u32 = 256 << 10;
+pub(super) const FETCH_BYTES: u32 = 256 << 10;
 /// Of a row's key, value and headers, each.
 const FIELD_BYTES: usize = 4 << 10;
 /// Matches beyond this are read again when their turn comes.
@@ -199,7 +199,12 @@ impl PartitionScan {
             Direction::Forward => self.unread.start = range.end,
             Direction::Backward => self.unread.end = range.start,
         }
-        Ok(bytes)
+        let records = self.rows.iter_mut().filter_map(|row| match &mut row.line {
+            Line::Record(record) => Some(&mut **record),
+            _ => None,
+        });
+        let records = Vec::from_iter(records);
+        Ok(bytes + source.add_outcomes(&self.partition, records).await)
     }
 
     /// Advances a seek that is under way. At the log's end, a backward scan begins.
@@ -256,7 +261,8 @@ impl PartitionScan {
                     self.reached = Some(timestamp);
                 }
                 if filter.matches(&record) {
-                    let record = Box::new(RecordRow::new(&self.partition, &record, FIELD_BYTES));
+                    let record =
+                        Box::new(RecordRow::new(&self.partition, batch, &record, FIELD_BYTES));
                     let row = Row {
                         offsets: offset..offset + 1,
                         timestamp,

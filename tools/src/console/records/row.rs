@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelog_client::{ConsumerRecord, Record, RecordHeader, TopicPartition};
+use corelog_client::{ConsumerRecord, Offset, Record, RecordHeader, TopicPartition};
+use corelog_protocol::record::BatchView;
 use serde::{Serialize, Serializer};
 
+use super::outcome::Outcome;
 use crate::json_record::OutputRecord;
 
 /// What each header counts beside its bytes, so that the number of empty ones is bounded too.
@@ -20,11 +22,18 @@ pub(super) struct RecordRow {
     value_bytes: Option<usize>,
     header_count: usize,
     truncated: bool,
+    /// `None` if it was written outside a transaction.
+    pub(super) transaction: Option<Outcome>,
 }
 
 impl RecordRow {
     /// Keeps `max_bytes` each of the key, the value and the headers.
-    pub(super) fn new(partition: &TopicPartition, record: &Record<'_>, max_bytes: usize) -> Self {
+    pub(super) fn new(
+        partition: &TopicPartition,
+        batch: &BatchView<'_>,
+        record: &Record<'_>,
+        max_bytes: usize,
+    ) -> Self {
         let mut truncated = false;
         let mut copy = |bytes: &[u8], max_bytes: usize| {
             truncated |= bytes.len() > max_bytes;
@@ -47,6 +56,7 @@ impl RecordRow {
             value_bytes: record.value.map(<[u8]>::len),
             header_count: record.headers.len(),
             truncated: truncated || headers.len() < record.headers.len(),
+            transaction: batch.is_transactional().then_some(Outcome::Unknown),
             record: ConsumerRecord {
                 topic: Arc::clone(&partition.topic),
                 partition: partition.partition,
@@ -58,6 +68,10 @@ impl RecordRow {
                 headers,
             },
         }
+    }
+
+    pub(super) fn offset(&self) -> Offset {
+        self.record.offset
     }
 
     /// Roughly the heap memory that it holds.

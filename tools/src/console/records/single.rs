@@ -79,16 +79,20 @@ pub(super) async fn respond(client: Client, path: RecordPath) -> Result<Response
         .filter(|it| it.offset == offset)
         .ok_or_else(gap)?;
     let bytes = match path.part {
-        None => return Ok(describe(&partition, &view(&batch), &record)),
+        None => {
+            let mut row = RecordRow::new(&partition, &view(&batch), &record, FIELD_BYTES);
+            reader.add_outcomes(&partition, vec![&mut row]).await;
+            return Ok(describe(&view(&batch), &row));
+        }
         Some(Download::Key) => record.key.ok_or_else(|| missing("has no key"))?,
         Some(_) => record.value.ok_or_else(|| missing("has no value"))?,
     };
     Ok(download(decoded.share(bytes)))
 }
 
-fn describe(partition: &TopicPartition, batch: &BatchView<'_>, record: &Record<'_>) -> Response {
+fn describe(batch: &BatchView<'_>, row: &RecordRow) -> Response {
     let body = json!({
-        "record": RecordRow::new(partition, record, FIELD_BYTES),
+        "record": row,
         "batch": {
             "base_offset": batch.base_offset().to_string(),
             "last_offset": batch.last_offset().to_string(),

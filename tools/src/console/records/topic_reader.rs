@@ -10,6 +10,9 @@ use corelog_client::{
     PartitionIndex, PartitionReplicas, TopicPartition,
 };
 
+use super::outcome;
+use super::row::RecordRow;
+
 /// A fetch gets so many timeouts, to outlast a failover and to carry a large batch.
 const FETCH_TIMEOUTS: u32 = 3;
 
@@ -28,6 +31,14 @@ pub(super) trait BatchSource: Sync {
         offset: i64,
         max_bytes: u32,
     ) -> impl Future<Output = Result<Fetched, ConsumeError>> + Send;
+
+    /// Sets the outcomes of the transactional ones among `rows`, which ascend by offset. Returns
+    /// the bytes fetched.
+    fn add_outcomes(
+        &self,
+        partition: &TopicPartition,
+        rows: Vec<&mut RecordRow>,
+    ) -> impl Future<Output = usize> + Send;
 }
 
 pub(super) enum Fetched {
@@ -44,8 +55,8 @@ pub(super) enum Fetched {
 
 pub(super) struct TopicReader {
     pub(super) topic: Arc<str>,
-    isolation: IsolationLevel,
-    lookups: Admin,
+    pub(super) isolation: IsolationLevel,
+    pub(super) lookups: Admin,
     fetches: Admin,
 }
 
@@ -92,6 +103,10 @@ impl TopicReader {
 }
 
 impl BatchSource for TopicReader {
+    async fn add_outcomes(&self, partition: &TopicPartition, rows: Vec<&mut RecordRow>) -> usize {
+        outcome::add(self, partition, rows).await
+    }
+
     async fn fetch(
         &self,
         partition: &TopicPartition,

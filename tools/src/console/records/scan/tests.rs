@@ -10,6 +10,7 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::super::partition_scan::view;
+use super::super::row::RecordRow;
 use super::super::topic_reader::Fetched;
 use super::*;
 
@@ -29,6 +30,10 @@ struct Logs {
 }
 
 impl BatchSource for Logs {
+    async fn add_outcomes(&self, _: &TopicPartition, _: Vec<&mut RecordRow>) -> usize {
+        0
+    }
+
     async fn fetch(
         &self,
         partition: &TopicPartition,
