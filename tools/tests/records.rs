@@ -322,3 +322,14 @@ fn several_topics_are_named_at_once() {
     assert_eq!(sorted(&fixture.consume(&["a,b"])), ["1", "2"]);
     assert_eq!(json("topic delete a,b c"), json!(["a", "b", "c"]));
 }
+
+#[test]
+fn a_timestamp_in_seconds_gets_a_warning() {
+    let fixture = Fixture::open(&[("orders", "1")]);
+    let mut producing = fixture.broker.corelog(&["produce", "orders", "--json"]);
+    producing.stderr(Stdio::piped());
+    let mut producing = Running::start(producing);
+    producing.feed_last(br#"{"value":1,"timestamp":1796119200}"#.to_vec());
+    assert!(producing.next_error().contains("line 1 is in 1970"));
+    producing.wait();
+}

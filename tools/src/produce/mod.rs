@@ -4,6 +4,7 @@ pub(crate) mod arguments;
 
 use std::io::{IsTerminal, stdin};
 use std::process::ExitCode;
+use std::sync::Once;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -156,6 +157,9 @@ async fn send(
         }
         record.key = given.key.as_deref();
         record.value = given.value.as_deref();
+        if let Some(timestamp @ 1_000_000_000..10_000_000_000) = given.timestamp {
+            warn_of_seconds(line, timestamp);
+        }
         record.timestamp = given.timestamp.map(Timestamp::new);
         headers.extend(given.headers.iter().map(|(key, value)| Header {
             key,
@@ -184,6 +188,16 @@ async fn send(
         .send(record.headers(&headers))
         .await
         .with_context(|| format!("line {line} was not sent"))
+}
+
+fn warn_of_seconds(line: u64, timestamp: i64) {
+    static WARNING: Once = Once::new();
+    WARNING.call_once(|| {
+        output::print_stderr(format_args!(
+            "corelog: warning: timestamps are milliseconds, so {timestamp} in line {line} is in 1970, and retention \
+             may delete the record at once; multiply seconds by 1000"
+        ));
+    });
 }
 
 fn split_key<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
