@@ -54,8 +54,6 @@ REASONS = [
     # Records.
     ("^Produce", r"LogStartOffset$", "of a refused batch"),
     ("^Produce 8|^DescribeLogDirs 1", r"(BaseOffset|ErrorCode|PartitionSize)$", "several batches for one partition are taken, as Kafka did before version 3"),
-    ("^Produce 10", r"ErrorCode$", "a batch that breaks off is damaged in transit: it is sent again"),
-    ("^Produce 15", r"RecordErrors$", "the error holds for the whole batch, and says so"),
     ("^Produce 17", r"ErrorCode$", "Kafka does not know what to say about a codec that does not exist"),
     ("^Produce (20|sequences-./repeated)", r"LogAppendTimeMs$", "a producer keeps the time that it gave a batch which was stored before"),
     ("^Fetch [56] ", r"AbortedTransactions$", "of an unknown partition: none, either way"),
