@@ -18,7 +18,7 @@ pub const LISTENERS_LEVEL: u16 = 4;
 /// Users, ACLs and quotas.
 pub const SECURITY_LEVEL: u16 = 5;
 /// An ACL's host may be a range, which an older node would match with no client. Also the change
-/// `InitAclMode`.
+/// `InitAclMode`, and transactional ids of more than 1,024 bytes.
 pub const ACL_RANGES_LEVEL: u16 = 6;
 
 /// The inclusive range of feature levels that a node supports.

@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::ApiError;
 
-/// Maximum length of a transactional id in bytes, the same as for a group id.
-const ID_BYTES_MAX: usize = 1024;
+/// Maximum length of a transactional id in bytes. Flink's begin with up to 1,000 characters of a
+/// task's name.
+const ID_BYTES_MAX: usize = 4096;
 
 /// A producer's `transactional.id`. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -87,3 +87,14 @@ fn a_zombie_stays_fenced() {
     owner.commit();
     assert_eq!(Reader::new(&broker).settled(0), ["owner"]);
 }
+
+#[test]
+fn the_longest_transactional_id_is_loaded() {
+    let dir = TempDir::new().unwrap();
+    let broker = start(dir.path());
+    let mut producer = Producer::new(&broker, "x".repeat(4096).leak(), V2);
+    producer.write(0, "before");
+    let broker = crash(broker, dir.path());
+    producer.reconnected(&broker).commit();
+    assert_eq!(Reader::new(&broker).settled(0), ["before"]);
+}

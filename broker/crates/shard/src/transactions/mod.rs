@@ -36,8 +36,8 @@ use std::rc::{Rc, Weak};
 use corelog_config::MIN_IN_SYNC;
 use corelog_coordinator::transaction::{Command, RequestContext, Response, TransactionConfig};
 use corelog_metadata::command::NewTopic;
-use corelog_metadata::{MetadataImage, TRANSACTIONS_TOPIC};
-use corelog_protocol::{LeaderEpoch, RouteHint, TopicId};
+use corelog_metadata::{ACL_RANGES_LEVEL, MetadataImage, TRANSACTIONS_TOPIC};
+use corelog_protocol::{ErrorCode, LeaderEpoch, RouteHint, TopicId};
 use corelog_replica::partition::Partition;
 use corelog_runtime::{Instant, Semaphore, now, unix_millis};
 use corelog_types::{ApiError, TopicPartition, TransactionalId};
@@ -342,6 +342,7 @@ impl Router {
         &self,
         id: &TransactionalId,
     ) -> Result<CoordinatorLocation, ApiError> {
+        check_id_length(id, self.image().feature_level)?;
         let transactions = self.shard.coordinators.transactions();
         if transactions.registry.topic_id().is_none() {
             // Boxed, so that this rare path does not enlarge every command's future.
@@ -362,6 +363,19 @@ impl Router {
         self.shard
             .locate_coordinator(TRANSACTIONS_TOPIC, key, KeyPartitioning::Absolute)
     }
+}
+
+/// A broker that lacks the feature level could not load a coordinator with a longer id.
+fn check_id_length(id: &TransactionalId, feature_level: u16) -> Result<(), ApiError> {
+    const BYTES_MAX: usize = 1024;
+    if id.as_str().len() <= BYTES_MAX || feature_level >= ACL_RANGES_LEVEL {
+        return Ok(());
+    }
+    let message = format!(
+        "a transactional id of more than {BYTES_MAX} bytes needs feature level {ACL_RANGES_LEVEL}: \
+         shorten it, or run `corelog cluster upgrade --finalize`"
+    );
+    Err(ApiError::new(ErrorCode::InvalidRequest, message))
 }
 
 fn request_context(image: &MetadataImage) -> RequestContext<'_> {

@@ -584,3 +584,17 @@ fn markers_that_leave_before_their_decision_is_durable_are_caught() {
     plant(None);
     assert!(caught.is_some());
 }
+
+#[test]
+fn a_long_id_needs_feature_level_6() {
+    for (bytes, level, is_valid) in [
+        (1024, 5, true),
+        (1025, 5, false),
+        (4096, 6, true),
+        (4097, 6, false),
+    ] {
+        let id = TransactionalId::try_from("x".repeat(bytes).as_str());
+        let checked = id.and_then(|id| super::check_id_length(&id, level));
+        assert_eq!(checked.is_ok(), is_valid, "{bytes} bytes at level {level}");
+    }
+}
