@@ -39,7 +39,7 @@ fn the_directories_of_a_killed_cluster_hold_everything_and_the_broker_that_was_b
 
     let reported = cluster.run(&["cluster", "upgrade"]);
     assert!(
-        reported.contains("--finalize` raises it to 5"),
+        reported.contains("--finalize` raises it to 6"),
         "{reported}"
     );
     let reported = cluster.run(&["cluster", "upgrade", "--finalize", "--yes"]);
