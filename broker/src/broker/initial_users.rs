@@ -8,6 +8,7 @@ use corelog_metadata::MetadataImage;
 use corelog_metadata::command::{Command, Outcome, SecurityCommand};
 use corelog_protocol::ErrorCode;
 use corelog_runtime::{sleep, spawn, timeout};
+use corelog_security::{Acl, Acls, ResourceType};
 use corelog_shard::Router;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -15,7 +16,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// Returns when the users exist, or after [`MAX_WAIT`] while a task keeps trying.
-pub(super) async fn create_initial_users(router: Router, verifier: Arc<Verifier>) {
+pub(super) async fn create_initial_users(
+    router: Router,
+    verifier: Arc<Verifier>,
+    allow_if_no_acl: bool,
+) {
     let Some(initial) = verifier.initial_users() else {
         if verifier.needs_stored_users() && !router.image().security.has_users() {
             tracing::warn!(
@@ -34,9 +39,22 @@ pub(super) async fn create_initial_users(router: Router, verifier: Arc<Verifier>
             "users.initial.file is missing or empty, and the cluster has no users: correct it and restart, or run `corelog --local DIR user create`"
         );
     } else {
-        spawn(submit(router.clone(), initial.clone())).detach();
+        let mut initial = initial.clone();
+        if allow_if_no_acl {
+            initial
+                .acls
+                .retain(|it| !locks_others_out(it, router.image().security.acls()));
+        }
+        spawn(submit(router.clone(), initial)).detach();
         let _ = timeout(MAX_WAIT, router.wait_for_image(has_users)).await;
     }
+}
+
+/// With `allow.everyone.if.no.acl.found`, the first ACL for `*` closes every resource of its type.
+fn locks_others_out(acl: &Acl, existing: &Acls) -> bool {
+    let is_alike =
+        |it: &Acl| it.resource_type == acl.resource_type && it.covers(&acl.resource_name);
+    acl.resource_type != ResourceType::Cluster && !existing.iter().any(is_alike)
 }
 
 async fn submit(router: Router, InitialUsers { users, acls }: InitialUsers) {
@@ -67,5 +85,21 @@ async fn submit(router: Router, InitialUsers { users, acls }: InitialUsers) {
             "cannot create the users of users.initial.file: {}",
             error.message
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_acl_for_every_name_locks_others_out() {
+        let mut existing = Acls::default();
+        for acl in Acl::administrator("User:a") {
+            let is_wildcard = acl.resource_type != ResourceType::Cluster;
+            assert_eq!(locks_others_out(&acl, &existing), is_wildcard);
+            existing.insert(&acl);
+            assert!(!locks_others_out(&acl, &existing));
+        }
     }
 }

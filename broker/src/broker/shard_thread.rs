@@ -279,7 +279,11 @@ async fn run_unboxed(
     let _acceptor = first.map(|first| {
         let acceptor = Rc::new(first.acceptor);
         let sockets = (Rc::clone(&acceptor), first.kafka);
-        let initial_users = create_initial_users(shard.router(), verifier);
+        let initial_users = create_initial_users(
+            shard.router(),
+            verifier,
+            config.allow_everyone_if_no_acl_found,
+        );
         let acl_mode = establish_acl_mode(shard.router(), config);
         let set_up_security = async {
             initial_users.await;
