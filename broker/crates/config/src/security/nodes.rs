@@ -47,6 +47,11 @@ impl BrokerConfig {
             .filter(|_| self.allow_everyone_if_no_acl_found)
             .or_else(|| (!self.restricts_native_clients()).then(NodeLogins::default))
     }
+
+    /// Whether the settings enforce ACLs that a client could bypass by acting as a node.
+    pub fn acls_need_cluster_secret(&self) -> bool {
+        self.enforces_acls_by_default() && self.node_logins().is_some()
+    }
 }
 
 impl BrokerConfig {

@@ -115,6 +115,13 @@ fn check_enabled(context: &RequestContext) -> Result<(), ApiError> {
     let server = context.server();
     let security = &server.router.image().security;
     let is_chosen = security.acl_mode().is_some();
+    if !is_chosen && server.config.acls_need_cluster_secret() {
+        return Err(ApiError::new(
+            ErrorCode::SecurityDisabled,
+            "a client could bypass ACLs by acting as a node: give every node the same \
+             `cluster.secret`, and then remove `cluster.secret.previous`",
+        ));
+    }
     if context.access().acl_mode() != AclMode::Off
         || (is_chosen && (server.config.is_secured() || !security.acls().is_empty()))
     {
