@@ -182,7 +182,7 @@ impl Handshake<'_> {
         if node.port_for_unlisted_nodes != Some(local.port()) {
             check_source(node, from, source, endpoint).await?;
         }
-        if endpoint != Endpoint::Metadata && node.ports_without_clients.contains(&local.port()) {
+        if endpoint != Endpoint::Metadata && node.closed_ports.contains(&local.port()) {
             check_access_to_records(node, source, local.ip().to_canonical()).await?;
         }
         Ok(())
@@ -270,8 +270,8 @@ fn check_transport(
     )))
 }
 
-/// A controller listener gives records only to a listed node, or at an address where any client
-/// could read them. A registration does not count: whoever reaches that listener can make one.
+/// A closed port gives records only to a listed node, or at an address where any client could read
+/// them. A registration does not count: whoever reaches the controller listener can make one.
 async fn check_access_to_records(
     node: &Node,
     source: IpAddr,

@@ -30,8 +30,8 @@ pub(super) struct Node {
     pub(super) addresses: Addresses,
     /// The local port at which a caller's address is not checked.
     pub(super) port_for_unlisted_nodes: Option<u16>,
-    /// The controller listeners that serve no clients.
-    pub(super) ports_without_clients: Vec<u16>,
+    /// The native ports that serve no client without a login.
+    pub(super) closed_ports: Vec<u16>,
     /// The hosts of the listeners that serve clients without a login.
     pub(super) open_hosts: Vec<String>,
     /// The warning about trusting remote nodes without a secret was logged.
@@ -44,7 +44,9 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn new(config: &BrokerConfig, tls: Option<TlsContext>, resolver: Resolver) -> Self {
         let ports = config.client_ports();
-        let closed = ports.iter().filter(|(_, port)| !port.serves_clients);
+        let closed = config
+            .native_ports()
+            .filter(|(_, port)| !port.admits_anonymous());
         let open = ports.iter().filter(|(_, port)| port.admits_anonymous());
         Self {
             id: config.broker_id,
@@ -55,7 +57,7 @@ impl Node {
             cluster_id: RefCell::new(config.cluster_id.clone()),
             addresses: Addresses::new(config.cluster_nodes.clone(), resolver),
             port_for_unlisted_nodes: config.port_for_unlisted_nodes(),
-            ports_without_clients: closed.map(|(it, _)| it.port).collect(),
+            closed_ports: closed.map(|(it, _)| it.port).collect(),
             open_hosts: open.map(|(it, _)| it.address().host().to_owned()).collect(),
             has_warned: Cell::new(false),
             logged: RefCell::default(),

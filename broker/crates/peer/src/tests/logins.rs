@@ -62,6 +62,15 @@ fn records_are_served_only_at_the_addresses_of_open_listeners_or_to_listed_nodes
 }
 
 #[test]
+fn a_registration_gives_no_records_at_a_native_listener_that_needs_a_login() {
+    let more = "controller.quorum.voters=1@10.0.0.1:9093,2@10.0.0.99:9093
+                listeners=PLAINTEXT://10.1.0.1:9092,QUORUM://10.0.0.1:9093
+                native.listeners=SASL_PLAINTEXT://10.0.0.1:9190";
+    let one = node(1, "PLAINTEXT://10.1.0.1", more);
+    assert_eq!(reaches(one, config(2)), [true, false]);
+}
+
+#[test]
 fn records_need_the_certificate_of_the_inter_broker_listener() {
     let with = |id, auth| node(id, "SSL://0.0.0.0", &format!("ssl.client.auth={auth}"));
     assert_eq!(
@@ -94,6 +103,8 @@ fn records_need_the_password_of_the_inter_broker_listener_until_a_secret_replace
         "cluster.secret=s\ncluster.secret.previous=none",
         "cluster.secret=s",
     );
+    let need_secret = ["", both, secret].map(|it| with(1, "a", it).acls_need_cluster_secret());
+    assert_eq!(need_secret, [true, true, false]);
     assert_eq!(reaches(with(1, "a", ""), config(2)), [true, false]);
     assert_eq!(reaches(with(1, "a", ""), with(2, "b", "")), [true, false]);
     for (one, two) in [("", ""), ("", both), (both, ""), (secret, both)] {
