@@ -8,7 +8,7 @@ mod model;
 mod probes;
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
 use corelog_broker::broker::Broker;
@@ -168,7 +168,7 @@ fn real_connections_get_what_their_ports_promise() {
     let mut seen = BTreeSet::new();
     let mut kinds = BTreeSet::new();
     let all = (0..500).map(|seed| Settings::draw(&mut StdRng::seed_from_u64(seed), &hosts));
-    for settings in all.filter(|it| kinds.insert(it.inter_broker_protection())) {
+    for settings in all.filter(|it| kinds.insert((it.inter_broker_protection(), it.is_open()))) {
         let directory = tempfile::tempdir().unwrap();
         let keys = directory.path().join("keys.pem");
         std::fs::write(&keys, own.signing_key.serialize_pem() + &own.cert.pem()).unwrap();
@@ -179,7 +179,7 @@ fn real_connections_get_what_their_ports_promise() {
         ];
         let config = BrokerConfig {
             data_dir: directory.path().join("data"),
-            cores: Cores::Count(1),
+            cores: Cores::Count(if settings.has_shard_listeners { 2 } else { 1 }),
             journal_file_bytes: ByteSize::mib(4),
             ..configure(&settings, &presets, keys.to_str().unwrap()).unwrap()
         };
@@ -187,6 +187,7 @@ fn real_connections_get_what_their_ports_promise() {
         let broker = Broker::start(config.clone()).unwrap();
         for tls in [None, Some(&client)] {
             seen.extend(probe_every_port(&broker, &config, &settings, tls));
+            probe_peer_listen(&config, tls);
         }
         broker.stop().unwrap();
     }
@@ -200,12 +201,36 @@ fn real_connections_get_what_their_ports_promise() {
 /// The settings of a single broker.
 fn on_free_ports(mut settings: Settings) -> Settings {
     settings.is_cluster = false;
-    let bind = |it: &model::Listener| TcpListener::bind((&*it.host, 0)).unwrap();
-    let sockets = Vec::from_iter(settings.listeners.iter().map(bind));
-    for (listener, socket) in settings.listeners.iter_mut().zip(sockets) {
-        listener.port = socket.local_addr().unwrap().port();
-    }
+    settings.peer_listen = Some((settings.listeners[0].host.clone(), 0));
+    let listeners = settings
+        .listeners
+        .iter_mut()
+        .map(|it| (&it.host, &mut it.port));
+    let peer = settings.peer_listen.as_mut().map(|it| (&it.0, &mut it.1));
+    let bind = |(host, port): (&String, &mut u16)| loop {
+        let first = TcpListener::bind((host.as_str(), 0)).unwrap();
+        *port = first.local_addr().unwrap().port();
+        // For the second shard.
+        if let Ok(second) = TcpListener::bind((host.as_str(), port.saturating_add(1))) {
+            break [first, second];
+        }
+    };
+    let _sockets = Vec::from_iter(listeners.chain(peer).map(bind));
     settings
+}
+
+/// It serves no client, and no node that the other ports would reject.
+fn probe_peer_listen(config: &BrokerConfig, tls: Option<&Arc<ClientConfig>>) {
+    let Some(address) = &config.peer_listen else {
+        return;
+    };
+    if tls.is_some() && !config.peer_protocols().has_tls() {
+        return;
+    }
+    let connect = || Probe::connect(address.resolve().unwrap(), tls);
+    assert_eq!(connect().native_client(), Access::Nothing);
+    let login = config.node_logins().map(|it| it.records);
+    assert_eq!(connect().node(), node_access(login, tls.is_some()));
 }
 
 /// Returns whether each port is native, and what it gave.
@@ -236,7 +261,7 @@ fn probe_every_port(
             "{context}"
         );
         if is_native {
-            let takes_password = listener.name.is_none() && settings.takes_password(tls.is_some());
+            let takes_password = settings.takes_password(listener.name, tls.is_some());
             assert_eq!(
                 Probe::connect(address, tls).logs_in_by_password(),
                 takes_password,
@@ -249,6 +274,13 @@ fn probe_every_port(
             assert_eq!(
                 Probe::connect(address, tls).node(),
                 node_access(login, false),
+                "{context}"
+            );
+        } else if settings.has_shard_listeners {
+            let second = SocketAddr::new(address.ip(), address.port() + 1);
+            assert_eq!(
+                Probe::connect(second, tls).kafka_client(),
+                found,
                 "{context}"
             );
         }

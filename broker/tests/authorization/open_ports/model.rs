@@ -13,6 +13,8 @@ const PROTOCOLS: [&str; 5] = [
     "SASL_SSL",
 ];
 const CLIENT_AUTH: [&str; 3] = ["none", "requested", "required"];
+/// The entry of `native.listeners`. The operator named it, so it counts as a listener of Kafka.
+const NATIVE: &str = "NATIVE";
 
 /// What a client without a password or certificate gets, while there are no ACLs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -43,20 +45,25 @@ pub(super) struct Settings {
     allows_everyone: bool,
     has_secret: bool,
     pub(super) is_cluster: bool,
+    pub(super) has_shard_listeners: bool,
+    pub(super) peer_listen: Option<(String, u16)>,
 }
 
 impl Settings {
     pub(super) fn draw(random: &mut StdRng, hosts: &[&str]) -> Self {
         let names = &["QUORUM", "A", "B", "C"][..random.random_range(2..=4)];
-        let listeners = names.iter().zip(9092..).map(|(name, port)| Listener {
+        let listener = |random: &mut StdRng, name: &'static str, port: u16| Listener {
             name,
             host: (*hosts.choose(random).unwrap()).to_owned(),
             port,
             protocol: PROTOCOLS.choose(random).unwrap(),
             client_auth: CLIENT_AUTH.get(random.random_range(0..6)).copied(),
-        });
-        Self {
-            listeners: listeners.collect(),
+        };
+        let listeners = names.iter().copied().zip((9092..).step_by(10));
+        let mut settings = Self {
+            listeners: listeners
+                .map(|(name, port)| listener(random, name, port))
+                .collect(),
             inter_broker: random.random_range(1..names.len()),
             client_auth: CLIENT_AUTH.choose(random).unwrap(),
             has_authorizer: random.random_ratio(1, 3),
@@ -64,14 +71,26 @@ impl Settings {
             allows_everyone: random.random(),
             has_secret: random.random_ratio(1, 4),
             is_cluster: random.random(),
+            has_shard_listeners: random.random(),
+            peer_listen: None,
+        };
+        if random.random_ratio(1, 3) {
+            settings.listeners.push(listener(random, NATIVE, 9290));
         }
+        if random.random_ratio(1, 3) {
+            let host = hosts.choose(random).filter(|it| !it.is_empty());
+            settings.peer_listen = host.map(|it| ((*it).to_owned(), 9390));
+        }
+        settings
     }
 
     /// As variables of Apache's image. `keys` is a PEM file with a key and its certificate.
     pub(super) fn variables(&self, keys: &str) -> Vec<(String, String)> {
-        let list = |from: usize, item: fn(&Listener) -> String| {
-            Vec::from_iter(self.listeners[from..].iter().map(item)).join(",")
+        let list = |listeners: &[Listener], item: fn(&Listener) -> String| {
+            Vec::from_iter(listeners.iter().map(item)).join(",")
         };
+        let count = self.listeners.partition_point(|it| it.name != NATIVE);
+        let (kafka, native) = self.listeners.split_at(count);
         let mut all = Vec::new();
         let mut set =
             |name: &str, value: &str| all.push((format!("KAFKA_{name}"), value.to_owned()));
@@ -84,19 +103,32 @@ impl Settings {
         set("CONTROLLER_LISTENER_NAMES", "QUORUM");
         set(
             "LISTENERS",
-            &list(0, |it| format!("{}://{}:{}", it.name, it.host, it.port)),
+            &list(kafka, |it| format!("{}://{}:{}", it.name, it.host, it.port)),
         );
         set(
             "ADVERTISED_LISTENERS",
-            &list(1, |it| format!("{}://one.invalid:{}", it.name, it.port)),
+            &list(&kafka[1..], |it| {
+                format!("{}://one.invalid:{}", it.name, it.port)
+            }),
         );
         set(
             "LISTENER_SECURITY_PROTOCOL_MAP",
-            &list(0, |it| format!("{}:{}", it.name, it.protocol)),
+            &list(&self.listeners, |it| format!("{}:{}", it.name, it.protocol)),
         );
         set(
             "INTER_BROKER_LISTENER_NAME",
             self.listeners[self.inter_broker].name,
+        );
+        if let [Listener { host, port, .. }] = native {
+            set("NATIVE_LISTENERS", &format!("{NATIVE}://{host}:{port}"));
+        }
+        if let Some((host, port)) = &self.peer_listen {
+            set("PEER_LISTEN", &format!("{host}:{port}"));
+            set("PEER_ADVERTISED", &format!("one.invalid:{port}"));
+        }
+        set(
+            "KAFKA_SHARD_LISTENERS",
+            &self.has_shard_listeners.to_string(),
         );
         set("SSL_KEYSTORE_LOCATION", keys);
         set("SSL_TRUSTSTORE_LOCATION", keys);
@@ -149,9 +181,13 @@ impl Settings {
         self.best_of(&self.listeners[..1], address, may_use_tls)
     }
 
-    /// Whether a password without a certificate suffices at the inter-broker listener (KIP-684).
-    pub(super) fn takes_password(&self, is_tls: bool) -> bool {
-        let listener = &self.listeners[self.inter_broker];
+    /// Whether a password without a certificate suffices at a native port (KIP-684).
+    pub(super) fn takes_password(&self, name: Option<&str>, is_tls: bool) -> bool {
+        let listener = match name {
+            None => &self.listeners[self.inter_broker],
+            Some(NATIVE) => self.listeners.last().unwrap(),
+            Some(_) => return false,
+        };
         match is_tls {
             true => listener.protocol == "SASL_SSL" && listener.client_auth != Some("required"),
             false => listener.protocol == "SASL_PLAINTEXT",
@@ -164,6 +200,12 @@ impl Settings {
         let needs_certificate =
             listener.protocol.ends_with("SSL") && listener.client_auth == Some("required");
         (listener.protocol, needs_certificate, self.has_authorizer)
+    }
+
+    /// Whether nothing is protected.
+    pub(super) fn is_open(&self) -> bool {
+        let is_plaintext = self.listeners.iter().all(|it| it.protocol == "PLAINTEXT");
+        is_plaintext && !self.has_authorizer && !self.has_secret
     }
 
     fn best_of(&self, listeners: &[Listener], address: &str, may_use_tls: bool) -> Access {
