@@ -3,11 +3,15 @@
 //! The producer state knows the bounds of what was appended since the log was opened or truncated.
 //! A checkpoint has only runs, so earlier batches are read from the log, five at most. Where the log
 //! no longer proves a duplicate, the batch is none: a wrong acknowledgement would lose records.
+//!
+//! Where bounds are not enough, a batch's records can be compared with those of its original.
 
+use corelog_protocol::record::BatchView;
 use corelog_protocol::{Offset, ProducerId, Sequence};
+use corelog_runtime::yield_now;
 
 use super::checks::BatchPrefix;
-use super::{MemoryWait, ReadLimits};
+use super::{MemoryWait, ReadBatches, ReadLimits};
 use crate::producers::REMEMBERED_BATCHES;
 use crate::{PartitionLog, ReadError};
 
@@ -17,6 +21,10 @@ const ONE_BATCH: ReadLimits = ReadLimits {
     max_bytes: 1,
     may_exceed: true,
 };
+
+/// The limit on an original, and on the decompressed records of either batch. A comparison does not
+/// yield, so a shard holds the memory of one at most.
+const MAX_COMPARED_BYTES: usize = 4 << 20;
 
 impl PartitionLog {
     /// Whether one of the last five batches of the producer's current epoch has exactly these
@@ -59,11 +67,34 @@ impl PartitionLog {
         Ok(false)
     }
 
-    /// Of the batch that begins at `offset`, if there is one. Takes no fetch permit, so that
-    /// consumers cannot delay a produce.
+    /// Whether the log proves that the stored batch with the sequences of `batch` has other keys or
+    /// values. An original that is gone, compacted, unreadable or too large proves nothing.
+    #[doc(hidden)]
+    pub async fn differs_from_original(&self, batch: &BatchView<'_>) -> bool {
+        let original = self.with_producers(|all| {
+            let producer = all.get(batch.producer_id()?)?;
+            producer.find(batch.base_sequence()?, batch.last_offset_delta())
+        });
+        let Some(offset) = original.map(|it| it.base_offset) else {
+            return false;
+        };
+        // A series of retries must not hold the shard.
+        yield_now().await;
+        let stored = match self.read_one_batch(offset).await {
+            Ok(read) if read.bytes <= MAX_COMPARED_BYTES => read.to_bytes(),
+            _ => return false,
+        };
+        BatchView::parse(&stored).is_ok_and(|(stored, _)| {
+            stored.base_offset() == offset
+                && stored.record_count() == batch.record_count()
+                && stored.header().crc != batch.header().crc
+                && keys_or_values_differ(&stored, batch) == Some(true)
+        })
+    }
+
+    /// Of the batch that begins at `offset`, if there is one.
     async fn last_offset_delta_at(&self, offset: Offset) -> Result<Option<i32>, ReadError> {
-        let read = self.read_pieces(offset, self.log_end_offset(), &ONE_BATCH, usize::MAX, None);
-        let read = match read.await {
+        let read = match self.read_one_batch(offset).await {
             Err(ReadError::OutOfRange { .. }) => return Ok(None),
             read => read?,
         };
@@ -71,4 +102,27 @@ impl PartitionLog {
             .filter(|it| it.base_offset == offset.get())
             .and_then(|it| i32::try_from(it.last_offset - it.base_offset).ok()))
     }
+
+    /// Takes no fetch permit, so that consumers cannot delay a produce.
+    async fn read_one_batch(&self, from: Offset) -> Result<ReadBatches, ReadError> {
+        self.read_pieces(from, self.log_end_offset(), &ONE_BATCH, usize::MAX, None)
+            .await
+    }
+}
+
+/// `None` if a batch is malformed or too large. Timestamps, headers and compression are ignored:
+/// the broker, or a client that builds its retry anew, may change them.
+fn keys_or_values_differ(stored: &BatchView<'_>, sent: &BatchView<'_>) -> Option<bool> {
+    let (mut stored_scratch, mut sent_scratch) = (Vec::new(), Vec::new());
+    let stored = stored
+        .records(&mut stored_scratch, MAX_COMPARED_BYTES)
+        .ok()?;
+    let sent = sent.records(&mut sent_scratch, MAX_COMPARED_BYTES).ok()?;
+    for (stored, sent) in stored.zip(sent) {
+        let (stored, sent) = (stored.ok()?, sent.ok()?);
+        if (stored.key, stored.value) != (sent.key, sent.value) {
+            return Some(true);
+        }
+    }
+    Some(false)
 }

@@ -13,7 +13,7 @@
 
 use std::pin::pin;
 
-use corelog_log::{Producer, Producers, SequenceRange};
+use corelog_log::{Producer, Producers, ReadError, SequenceRange};
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 use corelog_runtime::{Elapsed, Instant, now, timeout};
@@ -96,26 +96,27 @@ pub(crate) fn check_sequences(
     })
 }
 
-/// Checks that each duplicate has the bounds of one of its producer's last five batches. Sarama
-/// before 1.46.3 sends new records under an old sequence, and depends on their rejection.
+/// Checks that each duplicate repeats one of its producer's last five batches. Sarama before 1.46.3
+/// sends new records under an old sequence, and depends on their rejection.
 pub(super) async fn check_recent_batches(
     inner: &PartitionInner,
     duplicates: &[u8],
     deadline: Instant,
 ) -> Result<(), ApiError> {
     let role_generation = inner.replica.borrow().role_generation();
-    for batch in split_batches(duplicates).filter_map(|it| ProducerBatchInfo::of(&it.ok()?)) {
-        let ProducerBatchInfo {
-            id,
-            base_sequence,
-            last_offset_delta,
-            ..
-        } = batch;
-        let lookup = pin!(
-            inner
-                .log
-                .is_recent_batch(id, base_sequence, last_offset_delta)
-        );
+    for view in split_batches(duplicates).flatten() {
+        let Some(batch) = ProducerBatchInfo::of(&view) else {
+            continue;
+        };
+        let lookup = pin!(async {
+            let log = &inner.log;
+            let is_recent =
+                log.is_recent_batch(batch.id, batch.base_sequence, batch.last_offset_delta);
+            Ok::<_, ReadError>(
+                is_recent.await?
+                    && !(batch.may_reuse_sequence() && log.differs_from_original(&view).await),
+            )
+        });
         let found = timeout(deadline.duration_since(now()), inner.unless_deposed(lookup)).await;
         inner
             .replica
@@ -125,13 +126,13 @@ pub(super) async fn check_recent_batches(
             let reason = "timed out reading the log to compare a retry with its original";
             ApiError::new(ErrorCode::RequestTimedOut, reason)
         })??;
-        let is_recent = found.map_err(|error| {
+        let is_retry = found.map_err(|error| {
             inner.report_if_corrupt(&reject_read(&error));
             // CORRUPT_MESSAGE would blame the producer's batch.
             let reason = format!("cannot compare a retry with its original: {error}");
             ApiError::new(ErrorCode::KafkaStorageError, reason)
         })?;
-        if !is_recent {
+        if !is_retry {
             return Err(batch.not_a_retry());
         }
     }
@@ -202,6 +203,14 @@ impl ProducerBatchInfo {
             ));
         }
         Ok(None)
+    }
+
+    /// Whether new records may have the exact bounds of a recent batch. Sarama sends records that it
+    /// has not numbered at sequence 0. After it bumps its own epoch, it also sends records that it
+    /// numbered in the last one.
+    fn may_reuse_sequence(&self) -> bool {
+        self.base_sequence == Sequence::ZERO
+            || (self.epoch > ProducerEpoch::ZERO && !self.is_transactional)
     }
 
     fn not_a_retry(&self) -> ApiError {
