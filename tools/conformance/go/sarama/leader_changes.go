@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"corelog/conformance/checks"
 
@@ -29,7 +28,6 @@ func throughLeaderChanges(cluster *checks.Cluster) (string, error) {
 	config.Producer.Idempotent = true
 	config.Producer.RequiredAcks = sarama.WaitForAll
 	config.Producer.Return.Successes = true
-	config.Producer.Retry.Backoff = 400 * time.Millisecond
 	config.Producer.Retry.Max = 10
 	config.Net.MaxOpenRequests = 1
 	observer, err := sarama.NewClient(cluster.Addresses(), config)
@@ -52,50 +50,23 @@ func throughLeaderChanges(cluster *checks.Cluster) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	lost, asRetry := 0, 0
-	for value, ack := range sent.values.Range {
-		switch {
-		case stored[value.(string)]:
-		case ack.(acknowledgement).repeatsStartOfEpoch(observer):
-			asRetry++
-		default:
+	lost := 0
+	for value := range sent.values.Range {
+		if !stored[value.(string)] {
 			lost++
 		}
 	}
 	summary := fmt.Sprintf("%d records acknowledged, %d of them lost; %d sends failed", sent.acknowledged.Load(), lost, sent.failed.Load())
-	if asRetry > 0 {
-		summary += fmt.Sprintf("; Sarama dropped %d more by sending them as a retry", asRetry)
-	}
 	if lost > 0 {
 		return "", errors.New(summary)
 	}
 	return summary, nil
 }
 
-// A record's offset, and the count of acknowledged records at that time.
-type acknowledgement struct{ offset, number int64 }
-
-// Right after an epoch bump, sequence 0 is that of one of the last five batches. New records with its bounds are a retry
-// to Kafka too.
-func (it acknowledgement) repeatsStartOfEpoch(observer sarama.Client) bool {
-	leader, err := observer.Leader(ordersTopic, 0)
-	if err != nil || it.number-it.offset > 5*senders {
-		return false
-	}
-	request := &sarama.FetchRequest{Version: 4, MaxBytes: 1}
-	request.AddBlock(ordersTopic, 0, it.offset, 1, -1)
-	response, err := leader.Fetch(request)
-	if err != nil {
-		return false
-	}
-	found := response.GetBlock(ordersTopic, 0).RecordsSet
-	return len(found) > 0 && found[0].RecordBatch.ProducerEpoch > 0 && found[0].RecordBatch.FirstSequence == 0
-}
-
 // What concurrent senders have sent.
 type load struct {
 	begun, acknowledged, failed atomic.Int64
-	// The acknowledgement of each value that got one.
+	// The set of acknowledged values.
 	values sync.Map
 }
 
@@ -110,35 +81,26 @@ func (it *load) during(addresses []string, config *sarama.Config, events func() 
 	defer running.Wait()
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	running.Go(func() {
-		for ctx.Err() == nil {
-			it.sendRound(producer)
-		}
-	})
-	return events()
-}
-
-// The senders begin one after the other, so that some do while others are retried, but all within one retry's backoff.
-// A later record could fail in one batch with those of sequence 0. Sarama would then bump its epoch.
-func (it *load) sendRound(producer sarama.SyncProducer) {
-	var round sync.WaitGroup
-	pace := time.Tick(10 * time.Millisecond)
 	for range senders {
-		round.Go(func() { it.send(producer) })
-		<-pace
+		running.Go(func() {
+			for ctx.Err() == nil {
+				it.send(producer)
+			}
+		})
 	}
-	round.Wait()
+	return events()
 }
 
 func (it *load) send(producer sarama.SyncProducer) {
 	value := fmt.Sprint(it.begun.Add(1))
-	_, offset, err := producer.SendMessage(&sarama.ProducerMessage{Topic: ordersTopic, Value: sarama.StringEncoder(value)})
+	_, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: ordersTopic, Value: sarama.StringEncoder(value)})
 	if err != nil {
 		checks.Note(err)
 		it.failed.Add(1)
 		return
 	}
-	it.values.Store(value, acknowledgement{offset, it.acknowledged.Add(1)})
+	it.values.Store(value, nil)
+	it.acknowledged.Add(1)
 }
 
 // Waits for more than five batches, each of which has at most one record of a sender.
