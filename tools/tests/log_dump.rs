@@ -131,6 +131,9 @@ fn damage_is_shown_and_reported_by_the_exit_code() {
         let path = dir.path().join("start.blocks");
         fs::write(&path, garbage).unwrap();
         assert_eq!(log(&["dump"], &path).status.code(), Some(1));
+        let path = dir.path().join("shard-0.progress");
+        fs::write(&path, garbage).unwrap();
+        assert_eq!(log(&["dump"], &path).status.code(), Some(0));
         let path = dir.path().join("shard-0-0.journal");
         fs::write(&path, garbage).unwrap();
         assert_eq!(

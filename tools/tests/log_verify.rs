@@ -629,6 +629,11 @@ fn a_brokers_directory_is_checked_with_its_journals_and_checkpoints() {
     assert_damage(dir.path(), "start.checkpoint", "missing");
     fs::write(&start, whole).unwrap();
 
+    assert!((0..2).any(|shard| {
+        let dumped = log(&["dump"], &journal.join(format!("shard-{shard}.progress")));
+        String::from_utf8_lossy(&dumped.stdout).contains("writtenSequence: ")
+    }));
+
     let journals = [0, 1].map(|shard| journal.join(format!("shard-{shard}-0.journal")));
     let used = journals.iter().find(|path| {
         let dumped = log(&["dump", "--format", "json"], path);

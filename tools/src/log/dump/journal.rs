@@ -1,4 +1,5 @@
-//! Groups and entries of a journal file, of every generation that is still in it.
+//! Groups and entries of a journal file, of every generation that is still in it, and the journal's
+//! progress file.
 
 use std::fmt::{self, Display};
 use std::fs::File;
@@ -9,6 +10,7 @@ use corelog_broker::log::inspect::{BLOCK, GROUP_HEADER_BYTES, JournalEntry, Jour
 use serde::Serialize;
 
 use super::lines::Lines;
+use super::small;
 
 /// A body beyond this is not shown.
 const LARGEST_BODY: u64 = 256 << 20;
@@ -103,6 +105,45 @@ impl Display for EntryLine {
         }
         Ok(())
     }
+}
+
+#[derive(Serialize)]
+struct ProgressLine {
+    shard: u16,
+    generation: u64,
+    salt: String,
+    written_sequence: u64,
+    flushed_sequence: u64,
+}
+
+impl Display for ProgressLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "shard: {} generation: {} salt: {} writtenSequence: {} flushedSequence: {}",
+            self.shard, self.generation, self.salt, self.written_sequence, self.flushed_sequence
+        )
+    }
+}
+
+pub(super) fn progress(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
+    let Some(bytes) = small::read(path, BLOCK as u64, lines)? else {
+        return Ok(());
+    };
+    let Some(next_group) = JournalGroup::decode(&bytes) else {
+        // No damage: the file is never fsynced.
+        lines.remark("it records no progress")?;
+        return Ok(());
+    };
+    let line = ProgressLine {
+        shard: next_group.shard(),
+        generation: next_group.generation(),
+        salt: format!("{:016x}", next_group.salt()),
+        written_sequence: next_group.sequence().saturating_sub(1),
+        flushed_sequence: next_group.flushed_sequence(),
+    };
+    lines.item("progress", &line)?;
+    Ok(())
 }
 
 pub(super) fn dump(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {

@@ -68,6 +68,7 @@ fn dump(path: &Path, arguments: &DumpArguments, lines: &mut Lines) -> anyhow::Re
         "checkpoint" => small::checkpoint(path, lines)?,
         "blocks" => small::blocks(path, lines)?,
         "journal" => journal::dump(path, lines)?,
+        "progress" => journal::progress(path, lines)?,
         "metadata" | "properties" => small::text(path, lines)?,
         // `leader-epoch-checkpoint`, and Kafka's like `recovery-point-offset-checkpoint`.
         _ if name.ends_with("-checkpoint") => small::text(path, lines)?,
