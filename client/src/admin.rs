@@ -60,7 +60,6 @@ pub struct Admin {
 
 /// A summary of one topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TopicListing {
     /// The topic's name.
     pub name: String,

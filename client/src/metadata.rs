@@ -6,7 +6,6 @@ use crate::cluster::Topic;
 
 /// A partition's leader and replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PartitionInfo {
     /// The partition's index in its topic.
     pub partition: PartitionIndex,

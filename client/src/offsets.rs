@@ -16,7 +16,6 @@ use crate::record::TopicPartition;
 
 /// The result of ListOffsets for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ListedOffset {
     /// The offset. For a timestamp query, that of the first record at or after the timestamp.
     pub offset: Offset,

@@ -115,7 +115,6 @@ impl<'a> ProducerRecord<'a> {
 
 /// The location and timestamp of an acknowledged record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RecordMetadata {
     /// The topic's name.
     pub topic: Arc<str>,

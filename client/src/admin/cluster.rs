@@ -14,7 +14,6 @@ use crate::error::{AdminError, RequestError, message_or_default};
 
 /// The cluster and its live brokers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClusterDescription {
     /// The cluster's id.
     pub cluster_id: String,

@@ -22,7 +22,6 @@ const MAX_CONCURRENT_GROUPS: usize = 32;
 
 /// The description of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GroupDescription {
     /// Its name.
     pub group: String,
@@ -44,7 +43,6 @@ pub struct GroupDescription {
 
 /// One member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GroupMember {
     /// Its id.
     pub member_id: String,

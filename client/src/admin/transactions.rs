@@ -44,7 +44,6 @@ pub struct TransactionFilter {
 
 /// A transactional id and its latest transaction, as its coordinator knows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TransactionDescription {
     /// The id.
     pub transactional_id: String,

@@ -16,7 +16,6 @@ pub(super) const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 /// A whole record batch, as stored in the log. Its header has been validated, and so has its CRC if
 /// `check.crcs` is on.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct ConsumerBatch {
     /// The topic's name.
     pub topic: Arc<str>,

@@ -53,7 +53,6 @@ struct Run {
 
 /// The result for consecutive records of one partition. Either all were written, or none.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SettledRecords {
     /// The partition they were put into.
     pub partition: TopicPartition,

@@ -14,7 +14,6 @@ const DIGITS: u8 = 2;
 /// The latency from opening a batch to its acknowledgement, including lingering, weighted by record
 /// count. Precise to 1%. Zero until the first acknowledgement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DeliveryLatency {
     /// The average.
     pub mean: Duration,

@@ -116,7 +116,6 @@ impl Drop for Handle {
 
 /// Producer statistics since creation. The average batch size is `bytes / batches`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProducerMetrics {
     /// Records acknowledged.
     pub records: u64,

@@ -82,7 +82,6 @@ impl ExactSizeIterator for Headers<'_> {}
 /// A record cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("record {index} of the batch: {problem}")]
-#[non_exhaustive]
 pub struct RecordError {
     /// Which record, counted from 0.
     pub index: u32,

@@ -3,7 +3,6 @@
 /// Why a field could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("field {field} at byte {position}: {problem}")]
-#[non_exhaustive]
 pub struct ReadError {
     /// The field's name, as Kafka's schema spells it.
     pub field: &'static str,
