@@ -36,6 +36,48 @@ const TARGETS: &[(&str, &str)] = &[
     ("corelog_broker::types", "corelog_types"),
 ];
 
+/// Released loggers below `corelog_broker` that were renamed or split: former and current name.
+const RENAMED: &[(&str, &str)] = &[
+    ("control", "http"),
+    ("controller::active", "controller::starting_brokers"),
+    ("controller::leaving", "controller::shutdown"),
+    (
+        "controller::quorum::keeper",
+        "controller::quorum::maintenance",
+    ),
+    ("controller::turn", "controller::event_loop"),
+    ("data_dir::journal_room", "data_dir::journal_size"),
+    ("group::classic::takeover", "group::classic::migration"),
+    ("listener::native::entrance", "listener::native::acceptor"),
+    (
+        "log::journal::early_copies",
+        "log::journal::page_cache_copies",
+    ),
+    ("log::partition::folder", "log::partition::directory"),
+    ("log::reading::lists", "log::reading::txn_indexes"),
+    ("log::resources::disk_room", "log::resources::disk_space"),
+    ("log::resources::end", "log::resources::lifecycle"),
+    (
+        "log::resources::failure_mark",
+        "log::resources::failure_marker",
+    ),
+    ("peer::door", "peer::peer_acceptor"),
+    ("peer::greeting", "peer::handshake"),
+    ("replication::feeder", "replication::follower_connection"),
+    ("shard::foreign_epochs", "shard::imported_epochs"),
+    ("shard::in_sync_changes", "shard::isr_changes"),
+    ("shard::ledger", "shard::coordinator_log"),
+    ("shard::ledger::line", "shard::coordinator_log::event_queue"),
+    ("shard::postponed", "shard::deferred_opens"),
+    ("shard::setting_aside", "shard::corrupt_copies"),
+    ("shard::setting_aside", "shard::replica_repair"),
+    ("shard::state", "shard::apply"),
+    (
+        "shard::transactions::serve",
+        "shard::transactions::event_loop",
+    ),
+];
+
 /// The filter that `RUST_LOG` describes, or `default` if that is missing or invalid.
 pub fn filter_from_env(default: &str) -> EnvFilter {
     let directives = std::env::var(EnvFilter::DEFAULT_ENV).ok();
@@ -45,10 +87,10 @@ pub fn filter_from_env(default: &str) -> EnvFilter {
 
 /// Takes directives in the syntax of `RUST_LOG`, and repeats each for the targets of its loggers.
 pub fn with_targets(directives: &str) -> String {
+    let directives = with_current_names(directives);
     let mut named: Vec<_> = directives
         .split(',')
-        .map(str::trim)
-        .map(|it| it.split_at(it.find(['[', '=']).unwrap_or(it.len())))
+        .map(split_name)
         .filter(|(name, _)| !name.is_empty())
         .collect();
     // Of two directives for one target the later wins, and that must be the more specific one.
@@ -63,8 +105,33 @@ pub fn with_targets(directives: &str) -> String {
             }
         }
     }
-    all.push(directives.to_owned());
+    all.push(directives);
     all.join(",")
+}
+
+/// Repeats each directive that uses a logger's former name for its current name.
+fn with_current_names(directives: &str) -> String {
+    let mut all = Vec::new();
+    for directive in directives.split(',') {
+        all.push(directive.to_owned());
+        let (name, rest) = split_name(directive);
+        let Some(name) = name.strip_prefix("corelog_broker::") else {
+            continue;
+        };
+        for (former, current) in RENAMED {
+            if is_below(name, former) {
+                let module = &name[former.len()..];
+                all.push(format!("corelog_broker::{current}{module}{rest}"));
+            }
+        }
+    }
+    all.join(",")
+}
+
+/// Splits a directive after its logger's name.
+fn split_name(directive: &str) -> (&str, &str) {
+    let directive = directive.trim();
+    directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()))
 }
 
 /// `tracing`'s usual line, with the logger's name in place of the target.
@@ -107,7 +174,7 @@ mod tests {
     use super::*;
 
     /// The lines that pass these directives, without their time and level.
-    fn logged(directives: &str) -> Vec<String> {
+    fn logged_by(directives: &str, events: impl FnOnce()) -> Vec<String> {
         let (reader, writer) = io::pipe().unwrap();
         let subscriber = tracing_subscriber::fmt()
             .with_writer(Arc::new(writer))
@@ -115,14 +182,18 @@ mod tests {
             .event_format(LineFormat)
             .with_env_filter(with_targets(directives))
             .finish();
-        tracing::subscriber::with_default(subscriber, || {
-            tracing::info!(target: "corelog_broker::broker", "started");
-            tracing::info!(target: "corelog_log::journal", "in corelog_log");
-            tracing::info!(target: "corelog_replica::partition", "leads");
-        });
+        tracing::subscriber::with_default(subscriber, events);
         let text = io::read_to_string(reader).unwrap();
         let behind_level = |line: &str| line.split_once("INFO ").unwrap().1.to_owned();
         text.lines().map(behind_level).collect()
+    }
+
+    fn logged(directives: &str) -> Vec<String> {
+        logged_by(directives, || {
+            tracing::info!(target: "corelog_broker::broker", "started");
+            tracing::info!(target: "corelog_log::journal", "in corelog_log");
+            tracing::info!(target: "corelog_replica::partition", "leads");
+        })
     }
 
     #[test]
@@ -143,5 +214,27 @@ mod tests {
             logged("corelog_broker::log=off,corelog_broker::log=info"),
             [log]
         );
+    }
+
+    #[test]
+    fn a_renamed_logger_is_set_by_its_former_name() {
+        let events = || {
+            tracing::info!(target: "corelog_broker::http", "a");
+            tracing::info!(target: "corelog_shard::coordinator_log::event_queue", "b");
+            tracing::info!(target: "corelog_shard::coordinator_log::read", "c");
+        };
+        let http = "corelog_broker::http: a";
+        let queue = "corelog_broker::shard::coordinator_log::event_queue: b";
+        let read = "corelog_broker::shard::coordinator_log::read: c";
+        for (directives, expected) in [
+            ("corelog_broker::control=info", vec![http]),
+            ("corelog_broker::controller=info", vec![]),
+            ("corelog_broker::shard::ledger", vec![queue, read]),
+            ("corelog_broker::shard::ledger::line=info", vec![queue]),
+            ("corelog_broker::shard::ledger::read=info", vec![read]),
+            ("info,corelog_broker::shard::ledger=off", vec![http]),
+        ] {
+            assert_eq!(logged_by(directives, events), expected, "{directives}");
+        }
     }
 }
