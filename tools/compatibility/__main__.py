@@ -1,4 +1,4 @@
-"""Fails if a public interface lost or changed a recorded entry. Additions pass."""
+"""Fails if a public interface lost or changed a recorded entry. New entries pass."""
 
 import argparse
 import subprocess

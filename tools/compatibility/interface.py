@@ -6,6 +6,8 @@ from pathlib import Path
 
 # A name and its form: a type, a signature, or nothing. In a form, `_` stands for any type.
 Entry = tuple[str, str]
+# Ends the name of an entry that lists a trait's required items. The list may shrink.
+REQUIRES = " requires"
 
 
 @dataclass
@@ -29,6 +31,9 @@ class Interface:
             if found is None:
                 if not self._is_in_empty_value(name):
                     messages.append(f"removed: {name} {form}".rstrip())
+            elif name.endswith(REQUIRES):
+                added = {item for it in found for item in it.split()} - set(form.split())
+                messages += [f"changed: {name} `{item}` too" for item in sorted(added)]
             elif found != {"_"} or name not in self.empty:
                 if form in found or any(self._matches(form, it) for it in found):
                     continue

@@ -1,4 +1,4 @@
-"""Turns what the programs print into entries: help, metrics and JSON."""
+"""Turns what the programs print into entries: help, settings, metrics and JSON."""
 
 import json
 import re
@@ -24,6 +24,14 @@ def add_help(interface: Interface, command: str, text: str) -> list[str]:
                 interface.add(f"{command} {long} {choice}")
     commands = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
     return [name for name in re.findall(r"(?m)^  (\S+)", commands) if name != "help"]
+
+
+def add_settings(interface: Interface, owner: str, text: str) -> None:
+    """Takes the built-in defaults. The values in force may depend on the machine."""
+    for setting in json.loads(text):
+        name = f"{owner} {setting['name']}"
+        interface.add(name, setting["type"])
+        interface.add(f"{name} default", json.dumps(setting["default"]))
 
 
 def add_metrics(interface: Interface, text: str) -> None:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import IO
 
 from interface import Entry, Interface
-from outputs import add_help, add_json, add_metrics
+from outputs import add_help, add_json, add_metrics, add_settings
 
 # Only a program that hangs takes this long.
 TIMEOUT_S = 300
@@ -80,6 +80,7 @@ class Programs:
 
     def _read_broker(self) -> None:
         ports = " ".join(f"--{it}listen 127.0.0.1:0" for it in ("", "kafka-", "http-"))
+        # The defaults of Kafka's thread counts follow `--cores`.
         command = f"corelog-broker --data-dir one --cores 1 {ports} {BROKER_SETTINGS}"
         with self._start(command) as output:
             native, _, http = (next_line(output).split()[1] for _ in range(3))
@@ -110,8 +111,7 @@ class Programs:
     def _read_settings(self) -> None:
         for owner, name in (("broker", "1"), ("topic", "events")):
             text = self._json("corelog config describe", f"--{owner} {name} --all --verbose")
-            for setting in json.loads(text):
-                self.found["settings"].add(f"{owner} {setting['name']}", setting["type"])
+            add_settings(self.found["settings"], owner, text)
         # A client that is given an unknown setting lists those that it knows.
         for role, command in (
             ("admin", "topic list"),

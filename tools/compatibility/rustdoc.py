@@ -4,7 +4,7 @@ import html
 import re
 from pathlib import Path
 
-from interface import Interface
+from interface import REQUIRES, Interface
 
 # rustdoc prints an item of an inner crate from compiled metadata, with `Self` and type aliases
 # expanded. Types that consist of these words read the same either way.
@@ -15,6 +15,8 @@ PLAIN_WORD = re.compile(
 )
 # Traits of the compiler, and those that follow from a type's private fields and rarely matter.
 IGNORED_TRAIT = re.compile(r"Freeze|StructuralPartialEq|TrivialClone|\w*Unpin|\w*UnwindSafe")
+# Marks a type or variant that may grow: it is `#[non_exhaustive]`, or has private members.
+OPEN = ".."
 MEMBER = re.compile(
     r'<(?:section|span) id="(impl|method|tymethod|variant|structfield|associated\w+)[.-]([^"]*)"'
     r' class="([^"]*)".*?(?:class="code-header">(.*?)</h[34]>|<code>(.*?)</code>)',
@@ -47,7 +49,8 @@ class Crate:
                 self._read_item(page.read_text("utf-8"), path, kind)
 
     def _read_item(self, page: str, path: str, kind: str) -> None:
-        declaration = text_of(page.partition('item-decl">')[2].partition("</pre>")[0])
+        markup = page.partition('item-decl">')[2].partition("</pre>")[0]
+        declaration = text_of(markup)
         if kind == "fn":
             self._add_function(path, declaration)
         elif kind in ("constant", "static"):
@@ -56,9 +59,16 @@ class Crate:
             self.interface.add(path, f"type {self._type(declaration.partition(' = ')[2])}")
         else:
             self.interface.add(path, kind)
-            self._read_members(page, path)
+            members: dict[str, str] = {}
+            if kind == "trait":
+                self.interface.add(path + REQUIRES, " ".join(required_items(page)))
+            elif kind in ("struct", "enum"):
+                members = members_of(outline(markup))
+                if OPEN not in members:
+                    self.interface.add(f"{path} exhaustive", listed(members))
+            self._read_members(page, path, members)
 
-    def _read_members(self, page: str, path: str) -> None:
+    def _read_members(self, page: str, path: str, members: dict[str, str]) -> None:
         page = re.split(r'<h2 id="(?:blanket-impl|implementors|foreign-impls)', page)[0]
         page = re.sub(r'<h2 id="deref-methods.*?(?=<h2 id="trait-impl)', "", page, flags=re.DOTALL)
         # After `pub use New as Old`, the impls on the page of `Old` may name either.
@@ -78,7 +88,10 @@ class Crate:
                 self.interface.add(f"{path}.{anchor}", self._type_after_colon(text))
             elif kind == "variant" and header:
                 fields = self._types(enclosed(text[text.index("(") :])[0]) if "(" in text else ""
-                self.interface.add(member, f"variant({fields})" if fields else "variant")
+                form = f"variant({fields})" if fields else "variant"
+                if "{" in members[anchor] or OPEN in members[anchor]:
+                    form += " " + listed(members_of(members[anchor]))
+                self.interface.add(member, form)
             else:
                 self.interface.add(member, self._type_after_colon(text))
 
@@ -117,6 +130,37 @@ class Crate:
         if self._plain_only and not all(map(PLAIN_WORD.fullmatch, re.findall(r"\w+", text))):
             return "_"
         return text
+
+
+def required_items(page: str) -> list[str]:
+    """The methods, types and constants that each impl of a trait must have."""
+    sections = "".join(it for it in page.split('<h2 id="') if it.startswith("required-"))
+    return sorted(member[1] for member in MEMBER.findall(sections))
+
+
+def outline(markup: str) -> str:
+    """The declaration of a struct or an enum, with `OPEN` wherever it may grow."""
+    markup = re.sub(r"<summary.*?</summary>", "", markup)
+    markup = re.sub(r'<div class="code-attribute"> *#\[non_exhaustive\]</div>', OPEN, markup)
+    markup = re.sub(r"/\* private fields \*/|// some variants omitted", OPEN, markup)
+    return re.sub(r"\b(pub|struct|enum) ", "", text_of(markup))
+
+
+def members_of(declaration: str) -> dict[str, str]:
+    """The fields or variants in an outline, by name or position."""
+    members = {OPEN: ""} if declaration.startswith(OPEN) else {}
+    body = skip_generics(re.sub(r"^[. ]*\w+", "", declaration)).strip()
+    parts = enclosed(body)[0] if body.startswith(("{", "(")) else []
+    for position, part in enumerate(filter(None, parts)):
+        if part in (OPEN, "_"):
+            members[OPEN] = ""
+        else:
+            members[re.findall(r"[\w#]+", part)[0] if body[0] == "{" else str(position)] = part
+    return members
+
+
+def listed(members: dict[str, str]) -> str:
+    return "{" + (OPEN if OPEN in members else ", ".join(sorted(members))) + "}"
 
 
 def text_of(markup: str) -> str:

@@ -1,12 +1,13 @@
-"""Additions pass; removals and changes fail."""
+"""What breaks users fails; other additions pass."""
 
+import re
 import tempfile
 import unittest
 from collections.abc import Callable
 from pathlib import Path
 
 from interface import Interface, read_list, write_list
-from outputs import add_help, add_json, add_metrics
+from outputs import add_help, add_json, add_metrics, add_settings
 from rustdoc import Crate
 
 
@@ -28,16 +29,27 @@ def flags(interface: Interface, text: str) -> None:
     add_help(interface, "x", text)
 
 
-def rust(interface: Interface, members: str) -> None:
+def settings(interface: Interface, text: str) -> None:
+    add_settings(interface, "x", text)
+
+
+def rust(interface: Interface, page: str) -> None:
+    declared = re.search(r"pub (enum|trait)", page)
+    kind = declared[1] if declared else "struct"
     with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "index.html").write_text('<dt><a class="struct" href="a.html">Old</a></dt>')
-        Path(folder, "a.html").write_text(members)
+        Path(folder, "index.html").write_text(f'<dt><a class="{kind}" href="a.html">Old</a></dt>')
+        Path(folder, "a.html").write_text(page)
         found = Crate(Path(folder)).interface
     interface.forms, interface.aliases = found.forms, found.aliases
 
 
 def member(anchor: str, code: str) -> str:
     return f'<section id="{anchor}" class=""><h4 class="code-header">{code}</h4></section>'
+
+
+def item(code: str) -> str:
+    code = re.sub(r"#\[\w+\]", r'<div class="code-attribute">\g<0></div>', code)
+    return f'<pre class="rust item-decl"><code>{code}</code></pre>'
 
 
 class Compatibility(unittest.TestCase):
@@ -80,3 +92,49 @@ class Compatibility(unittest.TestCase):
             "impl-Send-for-Old", "impl Send for Old"
         )
         self.assertEqual(breaks(rust, before, before.replace("Old", "New")), [])
+
+    def test_a_changed_default_fails_whatever_the_value_in_force(self) -> None:
+        before = '[{"name": "a", "type": "long", "default": "1", "value": "2"}]'
+        found = breaks(settings, before, before.replace("1", "3"))
+        self.assertEqual(found, ['changed: x a default was `"1"`, is `"3"`'])
+        self.assertEqual(breaks(settings, before, before.replace("2", "3")), [])
+
+    def test_an_exhaustive_type_cannot_grow(self) -> None:
+        for code, addition in (
+            ("pub struct Old&lt;T&gt; { pub a: T, %s }", "pub b: u8,"),
+            ("pub struct Old { pub a: u8, %s }", "/* private fields */"),
+            ("pub struct Old(pub u8%s);", ", pub u8"),
+            ("pub struct Old(pub u8%s);", ", _"),
+            ("pub struct Old%s", " { pub a: u8 }"),
+            ("%spub struct Old { pub a: u8 }", "#[non_exhaustive]"),
+            ("pub enum Old { A = 1, %s }", "B = 2,"),
+            ("pub enum Old { #[non_exhaustive] A { a: u8 }, %s }", "B,"),
+            ("pub enum Old { A, %s }", "// some variants omitted"),
+        ):
+            with self.subTest(code % addition):
+                self.assertTrue(breaks(rust, item(code % ""), item(code % addition)))
+                code_open = "#[non_exhaustive]" + code
+                self.assertFalse(breaks(rust, item(code_open % ""), item(code_open % addition)))
+
+    def test_a_struct_with_private_fields_can_grow(self) -> None:
+        page = item("pub struct Old { %s /* private fields */ }")
+        self.assertEqual(breaks(rust, page % "", page % "pub a: u8,"), [])
+
+    def test_an_exhaustive_variant_cannot_grow(self) -> None:
+        def page(variant: str) -> str:
+            return item(f"#[non_exhaustive]pub enum Old {{ {variant} }}") + member("variant.A", "A")
+
+        one, two, mark = "A { a: u8 }", "A { a: u8, b: u8 }", "#[non_exhaustive]"
+        self.assertTrue(breaks(rust, page("A"), page(one)))
+        self.assertTrue(breaks(rust, page(one), page(two)))
+        self.assertTrue(breaks(rust, page(one), page(mark + one)))
+        self.assertFalse(breaks(rust, page(mark + one), page(mark + two)))
+
+    def test_a_trait_cannot_require_more(self) -> None:
+        empty = item("pub trait Old {}")
+        required = empty + '<h2 id="required-methods">' + member("tymethod.f", "fn f()")
+        provided = empty + '<h2 id="provided-methods">' + member("method.f", "fn f()")
+        self.assertEqual(breaks(rust, empty, required), ["changed: Old requires `f` too"])
+        self.assertTrue(breaks(rust, provided, required))
+        self.assertFalse(breaks(rust, empty, provided))
+        self.assertFalse(breaks(rust, required, provided))
