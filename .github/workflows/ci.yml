@@ -1,0 +1,42 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # Released commits are what the interfaces are compared with.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Install Rust, and what optional steps need
+        run: |
+          rustup toolchain install
+          sudo apt-get update
+          sudo apt-get install --yes kcat
+      - name: Run as root, so that the tests with loop devices run too
+        run: sudo env CI=true "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" .ci/run
+
+  licences:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          command: check licenses sources bans
