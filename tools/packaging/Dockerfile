@@ -1,8 +1,20 @@
-# Made by build.sh, which puts the binaries beside it. How to run it: broker/docs/containers.md
-FROM debian:stable-slim
+# From the top of the checkout: docker build --file tools/packaging/Dockerfile --tag corelog:0.1.0 .
+# How to run it: broker/docs/containers.md
+FROM docker.io/library/rust:1-slim-trixie AS build
+RUN apt-get update && apt-get install --yes --no-install-recommends make python3
+WORKDIR /source
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
+    CARGO_PROFILE_RELEASE_DEBUG=false tools/packaging/build.sh --out /programs programs
+
+# `build.sh --bins DIR docker` replaces this stage, so that nothing is compiled.
+FROM scratch AS programs
+COPY --from=build /programs /
+
+FROM docker.io/library/debian:stable-slim
 # The authorities verify the server of OAUTHBEARER's keys. netcat is for health checks such as
-# `nc -z localhost 9092`.
-RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates netcat-openbsd \
+# `nc -z localhost 9092`; curl and jq are for corelog-rollout.
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates curl jq netcat-openbsd \
     && rm -r /var/lib/apt/lists/*
 # Existing volumes belong to 999. Group 0 serves platforms that pick the user, such as OpenShift.
 RUN groupadd --system --gid 999 corelog \
@@ -13,7 +25,10 @@ RUN groupadd --system --gid 999 corelog \
 RUN install --directory --owner 999 --group 0 --mode 1777 /var/lib/kafka /var/lib/kafka/data \
     /bitnami/kafka /opt/kafka /tmp/kafka-logs \
     /tmp/kraft-combined-logs /tmp/kraft-broker-logs /tmp/kraft-controller-logs
-COPY corelog-broker corelog corelog-entrypoint /usr/bin/
+COPY --from=programs corelog-broker corelog /usr/bin/
+COPY --from=programs copyright third-party-notices /usr/share/doc/corelog/
+COPY tools/packaging/corelog-entrypoint tools/packaging/corelog-rollout /usr/bin/
+COPY tools/packaging/kafka-docker-run /etc/kafka/docker/run
 # Kubernetes checks runAsNonRoot only against a number.
 USER 999:999
 WORKDIR /var/lib/corelog

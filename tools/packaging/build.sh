@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # Makes a Debian package and a Docker image of the release build.
 #
-#   tools/packaging/build.sh [--bins DIR] [--out DIR] [deb|docker]...
+#   tools/packaging/build.sh [--bins DIR] [--out DIR] [deb|docker|programs]...
 #
 # Without a name it makes the package, and the image where Docker runs. --bins takes corelog-broker and
 # corelog as they are from a folder instead of building them; --out is where the package goes (.).
+# `docker` alone compiles in a container, so it needs neither Linux nor Rust. `programs` puts the two
+# programs and their licences into --out.
 set -euo pipefail
 umask 022
 here=$(cd "$(dirname "$0")" && pwd)
@@ -15,7 +17,7 @@ while [ $# -gt 0 ]; do
     case $1 in
     --bins) bins=${2:?--bins needs a folder} && shift ;;
     --out) out=${2:?--out needs a folder} && shift ;;
-    deb | docker) wanted+=("$1") ;;
+    deb | docker | programs) wanted+=("$1") ;;
     *) sed -n '2,/^set/{/^set/d;s/^# \{0,1\}//p}' "$0" >&2 && exit 2 ;;
     esac
     shift
@@ -28,24 +30,31 @@ if [ ${#wanted[@]} -eq 0 ]; then
         echo "no image: Docker does not run here"
     fi
 fi
-if [ -z "$bins" ]; then
-    (cd "$top" && cargo build --release --locked -p corelog-broker -p corelog)
-    bins=${CARGO_TARGET_DIR:-$top/target}/release
-fi
-version=$("$bins/corelog-broker" --version | awk '{ print $2 }')
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-mkdir "$work/bin"
-for name in corelog-broker corelog; do
-    # Keep the symbols, for backtraces.
-    strip --strip-debug -o "$work/bin/$name" "$bins/$name"
-done
+programs=$work/programs
+if [ -z "$bins" ] && [ "${wanted[*]}" != docker ]; then
+    (cd "$top" && cargo build --release --locked -p corelog-broker -p corelog)
+    bins=${CARGO_TARGET_DIR:-$top/target}/release
+fi
+if [ -n "$bins" ]; then
+    version=$("$bins/corelog-broker" --version | awk '{ print $2 }')
+    mkdir "$programs"
+    for name in corelog-broker corelog; do
+        # Keep the symbols, for backtraces.
+        strip --strip-debug -o "$programs/$name" "$bins/$name"
+    done
+    cp "$here/debian/copyright" "$programs"
+    "$here/notices.py" > "$programs/third-party-notices"
+else
+    version=$(awk -F '"' '/^version = / { print $2; exit }' "$top/Cargo.toml")
+fi
 
 # The packages of the shared libraries that the binaries need. A build for musl needs none.
 libraries() {
     local glibc
-    glibc=$(objdump -p "$work"/bin/* | sed -n 's/.*GLIBC_\([0-9]\)/\1/p' | sort -uV | tail -n 1)
+    glibc=$(objdump -p "$programs"/corelog* | sed -n 's/.*GLIBC_\([0-9]\)/\1/p' | sort -uV | tail -n 1)
     [ -z "$glibc" ] || echo "libc6 (>= $glibc), libgcc-s1, "
 }
 
@@ -55,11 +64,14 @@ deb() {
     # Each build gets a higher version, or apt would keep the older one.
     build=$version+$(date -u +%Y%m%d.%H%M%S)
     architecture=$(dpkg --print-architecture)
-    install -D -t "$root/usr/bin" "$work"/bin/*
+    install -D -t "$root/usr/bin" "$programs"/corelog*
     install -D -m 0644 "$here/corelog.toml" "$root/etc/corelog/corelog.toml"
     install -D -m 0644 "$here/corelog.service" "$root/usr/lib/systemd/system/corelog.service"
     install -D -m 0644 -t "$root/usr/share/doc/corelog" \
-        "$top/README.md" "$here/grafana.json" "$here/alerts.yml" "$here/debian/copyright"
+        "$here/grafana.json" "$here/alerts.yml" "$programs"/{copyright,third-party-notices}
+    # The pages keep their paths, so that the links between them work.
+    (cd "$top" && cp --parents --recursive --no-preserve=mode README.md ARCHITECTURE.md {bench,broker,protocol}/docs \
+        bench/*.md tools/README.md tools/*/README.md "$root/usr/share/doc/corelog")
     gzip -9n > "$root/usr/share/doc/corelog/changelog.gz" << CHANGELOG
 corelog ($build) unstable; urgency=medium
 
@@ -99,9 +111,7 @@ CONTROL
 }
 
 docker_image() {
-    mkdir "$work/image"
-    cp "$here"/{Dockerfile,corelog-entrypoint} "$work"/bin/* "$work/image/"
-    docker build --tag "corelog:$version" "$work/image"
+    docker build --file "$here/Dockerfile" --tag "corelog:$version" ${bins:+--build-context "programs=$programs"} "$top"
     # The image's C library may be older than this machine's.
     docker run --rm "corelog:$version" --version
 }
@@ -110,5 +120,6 @@ for what in "${wanted[@]}"; do
     case $what in
     deb) deb ;;
     docker) docker_image ;;
+    programs) mkdir -p "$out" && cp "$programs"/* "$out" ;;
     esac
 done

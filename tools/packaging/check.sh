@@ -87,6 +87,9 @@ check() {
     if command -v systemd-analyze > /dev/null; then
         systemd-analyze verify --man=no $unit
     fi
+    dpkg-deb --extract /tmp/corelog.deb /tmp/files
+    [ -s /tmp/files/usr/share/doc/corelog/broker/docs/operating.md ] || fail "the manual is missing"
+    grep -q '^rustls ' /tmp/files/usr/share/doc/corelog/third-party-notices || fail "the notices are missing"
     chown corelog: /var/lib/corelog
     run_unit $unit || fail "the unit's command does not serve"
     /tmp/first_steps.sh /usr/bin /tmp/README.md
