@@ -15,8 +15,8 @@ x-broker: &broker
   stop_grace_period: 5m
   read_only: true
   cap_drop: [ALL]
-  # Docker's default seccomp profile forbids io_uring, whose rings may count as locked memory.
-  security_opt: [seccomp=unconfined, no-new-privileges=true]
+  # Unlike Docker's default, this profile allows io_uring, whose rings may count as locked memory.
+  security_opt: [seccomp=./seccomp.json, no-new-privileges=true]
   ulimits:
     memlock: -1
   # Healthy means in sync, so that the next broker may be restarted.

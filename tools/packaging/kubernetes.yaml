@@ -1,4 +1,4 @@
-# Three brokers, for Kubernetes 1.28 or later. Set the image first. See broker/docs/containers.md.
+# Three brokers, for Kubernetes 1.28 or later. Set both images first. See broker/docs/containers.md.
 #
 #   kubectl create secret generic corelog --from-literal=cluster-secret="$(head -c 24 /dev/urandom | base64)"
 #   kubectl apply --filename tools/packaging/kubernetes.yaml
@@ -48,8 +48,12 @@ metadata:
 spec:
   serviceName: corelog-nodes
   replicas: 3
-  # No pod is ready alone. Updates still replace one pod at a time.
+  # No pod is ready alone.
   podManagementPolicy: Parallel
+  # RollingUpdate would stop a pod while another is unready. corelog-rollout replaces the pods instead.
+  updateStrategy:
+    type: OnDelete
+    rollingUpdate: null
   # DNS caches learn a pod's new address before the next pod stops.
   minReadySeconds: 30
   selector:
@@ -76,9 +80,9 @@ spec:
         runAsNonRoot: true
         fsGroup: 999
         fsGroupChangePolicy: OnRootMismatch
-        # RuntimeDefault forbids io_uring.
+        # RuntimeDefault forbids io_uring, so the brokers use epoll. seccomp.json allows it.
         seccompProfile:
-          type: Unconfined
+          type: RuntimeDefault
       containers:
         - name: broker
           image: corelog:0.1.0
@@ -137,3 +141,61 @@ spec:
         resources:
           requests:
             storage: 20Gi
+---
+# Evicts each outdated pod, only while all others are ready.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: corelog-rollout
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: corelog-rollout
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: corelog-rollout
+    spec:
+      serviceAccountName: corelog-rollout
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: rollout
+          image: corelog:0.1.0
+          command: [corelog-rollout, corelog]
+          resources:
+            requests: {cpu: 20m}
+            limits: {memory: 64Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: corelog-rollout
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: corelog-rollout
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: [corelog]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    verbs: [create]
+    # One entry for each of `replicas`.
+    resourceNames: [corelog-0, corelog-1, corelog-2]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: corelog-rollout
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: corelog-rollout}
+subjects:
+  - {kind: ServiceAccount, name: corelog-rollout}

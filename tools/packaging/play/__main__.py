@@ -1,29 +1,33 @@
-"""Plays the compose file and the StatefulSet through, without Docker or Kubernetes.
+"""Plays the image, the manifests and the chart through, without Docker or Kubernetes.
 
 Containers are made from the text of those files and of the Dockerfile, in Linux namespaces that
-reach no other network. It needs root, iproute2, kcat and the packages of requirements.txt.
+reach no other network. It needs root, iproute2, libseccomp, kcat, curl, jq, helm for the chart, and
+the packages of requirements.txt.
 """
 
 import argparse
 import os
+import secrets
 import shutil
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
+import chart
 from checks import Failure, run
 from compose import Compose
 from container import Host
 from deployment import Deployment
 from image import Image
-from kubernetes import RESOLVER_OPTIONS, Kubernetes
+from kubernetes import RESOLVER_OPTIONS, ZONES, Kubernetes
 from mounts import check_mounts
 from network import GATEWAY, Network
 from scenario import Bootstrap, Scenario
+from single import check_single_brokers
 
 HERE = Path(__file__).resolve().parent
-PLAYS = ("compose", "from-kafka", "kubernetes")
+PLAYS = ("single", "compose", "from-kafka", "kubernetes", "chart")
 PUBLISHED = "localhost:9092,localhost:9093,localhost:9094"
 
 
@@ -38,11 +42,19 @@ def main() -> int:
     if os.geteuid() != 0:
         parser.error("creating the namespaces needs root")
     if not options.inside:
-        return max(isolate(it, options.logs) for it in PLAYS if options.only in (None, it))
+        plays = [options.only] if options.only else PLAYS
+        return max(isolate(it, options.binaries, options.logs) for it in plays)
     try:
-        deployment, bootstrap = deploy(options.only, options.binaries, options.inside)
+        image = Image(
+            HERE.parent / "Dockerfile", options.inside / "programs", options.inside / "image"
+        )
+        host = Host(image, Network(), options.inside)
+        if options.only == "single":
+            check_single_brokers(host)
+            return 0
+        deployment, bootstrap = deploy(options.only, host)
         if options.only == "from-kafka":
-            check_mounts(deployment.host)
+            check_mounts(host)
         Scenario(deployment, bootstrap).play(all_orders=not options.quick)
     except (Failure, subprocess.TimeoutExpired) as failure:
         for log in sorted(options.inside.glob("*.log")):
@@ -52,11 +64,13 @@ def main() -> int:
     return 0
 
 
-def isolate(play: str, logs: Path | None) -> bool:
+def isolate(play: str, binaries: Path, logs: Path | None) -> bool:
     """Runs a play in namespaces whose processes and mounts end with it. True if it failed."""
     print(f"== {play}", flush=True)
     unshare = ("unshare", "--net", "--mount-proc", "--pid", "--fork", "--kill-child")
     with tempfile.TemporaryDirectory(prefix="corelog-play-") as directory:
+        build = str(HERE.parent / "build.sh")
+        run(build, "--bins", str(binaries), "--out", f"{directory}/programs", "programs")
         again = (sys.executable, "-Bu", *sys.argv, "--only", play, "--inside", directory)
         status = subprocess.call([*unshare, *again], umask=0o022)
         if logs:
@@ -66,13 +80,22 @@ def isolate(play: str, logs: Path | None) -> bool:
     return status != 0
 
 
-def deploy(play: str, binaries: Path, directory: Path) -> tuple[Deployment, Bootstrap]:
-    image = Image(HERE.parent / "Dockerfile", binaries, directory / "image")
-    host = Host(image, Network(), directory)
-    if play == "kubernetes":
+def deploy(play: str, host: Host) -> tuple[Deployment, Bootstrap]:
+    directory = host.directory
+    if play in ("kubernetes", "chart"):
         set_resolver(directory, f"nameserver {GATEWAY}\n{RESOLVER_OPTIONS}")
-        bootstrap = Bootstrap("corelog:9092", "corelog:9190", "corelog:9092")
-        return Kubernetes(host, HERE.parent / "kubernetes.yaml"), bootstrap
+        name = chart.RELEASE if play == "chart" else "corelog"
+        secret = directory / "secrets" / name
+        secret.mkdir(parents=True)
+        (secret / "cluster-secret").write_text(secrets.token_urlsafe())
+        bootstrap = Bootstrap(f"{name}:9092", f"{name}:9190", f"{name}:9092")
+        if play == "chart":
+            bootstrap.client_config = chart.create_secret(host, secret.parent)
+            bootstrap.racks = ZONES
+            manifest = chart.render()
+        else:
+            manifest = (HERE.parent / "kubernetes.yaml").read_text()
+        return Kubernetes(host, manifest, secret.parent), bootstrap
     # Docker's host cannot resolve the names of containers.
     set_resolver(directory, "nameserver 127.0.0.1\n")
     if play == "compose":

@@ -8,7 +8,7 @@ from typing import Any
 
 import yaml
 
-from checks import require, require_known, run
+from checks import require_known, run
 from container import Container, Host, Probe, Spec
 from deployment import Deployment
 from network import Address, forward, serve_names
@@ -17,6 +17,7 @@ from network import Address, forward, serve_names
 class Compose(Deployment):
     def __init__(self, host: Host, file: Path) -> None:
         super().__init__(host)
+        self._directory = file.parent
         text = re.sub(r"\$\{(\w+):-(.*?)}", lambda it: os.getenv(it[1]) or it[2], file.read_text())
         services = yaml.safe_load(text)["services"]
         for name, service in services.items():
@@ -43,7 +44,8 @@ class Compose(Deployment):
             "cap_drop environment healthcheck image ports read_only restart security_opt "
             "stop_grace_period ulimits user volumes",
         )
-        require("seccomp=unconfined" in service.get("security_opt", []), "seccomp forbids io_uring")
+        options = dict(it.split("=") for it in service.get("security_opt", []))
+        require_known(options, "no-new-privileges seccomp")
         mounts = (volume.split(":") for volume in service["volumes"])
         return Spec(
             name,
@@ -53,6 +55,7 @@ class Compose(Deployment):
             is_read_only=service.get("read_only", False),
             grace_s=seconds(service.get("stop_grace_period", "10s")),
             readiness=self._probe(service.get("healthcheck", {})),
+            seccomp_profile=self._directory / options["seccomp"] if "seccomp" in options else None,
         )
 
     def _probe(self, check: dict[str, Any]) -> Probe:

@@ -4,12 +4,14 @@ import shlex
 import shutil
 import subprocess
 import time
+import urllib.request
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Event, Thread
 
-from checks import require, run
+import seccomp
+from checks import TIMEOUT_S, require, run
 from image import Image
 from network import GATEWAY, Network
 
@@ -47,13 +49,18 @@ class Spec:
     grace_s: float = 10
     readiness: Probe | None = None
     liveness: Probe | None = None
+    # None stands for the image's entrypoint, and for the engine's default profile.
+    entrypoint: list[str] | None = None
+    seccomp_profile: Path | None = None
+    arguments: list[str] = field(default_factory=list)
 
 
 class Container:
     def __init__(self, host: Host, spec: Spec) -> None:
         self.spec, self.address = spec, host.network.attach()
         self.ready_since: float | None = None
-        self._host, self._root = host, host.directory / self.address
+        self.host, self._root = host, host.directory / self.address
+        self.log = host.directory / f"{spec.name}.log"
         self._process: subprocess.Popen[bytes] | None = None
         self._is_live, self._stopping = True, Event()
         self._probes: list[Thread] = []
@@ -62,12 +69,20 @@ class Container:
         (self._root / "etc/hosts").write_text(f"127.0.0.1 localhost\n{self.address} {spec.name}\n")
         resolver = f"nameserver {GATEWAY}\n{spec.resolver_options}"
         (self._root / "etc/resolv.conf").write_text(resolver)
+        self.copy_in("/.seccomp", seccomp.LAUNCHER.format(seccomp.to_bpf(spec.seccomp_profile)))
         for target in spec.volumes:
             (self._root / target.lstrip("/")).mkdir(parents=True, exist_ok=True)
 
+    def copy_in(self, path: str, script: str) -> None:
+        """Adds an executable file, which appears whole."""
+        partial = self._root / ".partial"
+        partial.write_text(script)
+        partial.chmod(0o755)
+        partial.rename(self._root / path.lstrip("/"))
+
     def command(self, *program: str) -> list[str]:
         """The command that runs a program in the container, without any capabilities."""
-        image, spec, root = self._host.image, self.spec, str(self._root)
+        image, spec, root = self.host.image, self.spec, str(self._root)
         steps = [
             ["hostname", spec.name],
             ["mount", "-o", "bind,ro" if spec.is_read_only else "bind", root, root],
@@ -84,13 +99,14 @@ class Container:
             *("prlimit", f"--memlock={MEMLOCK_BYTES}"),
             *("unshare", f"--root={root}", f"--wd={image.workdir}"),
             *("setpriv", f"--reuid={user}", f"--regid={group or 0}", "--clear-groups"),
-            *("--no-new-privs", "--bounding-set=-all"),
+            *("--no-new-privs", "--bounding-set=-all", "/.seccomp"),
             *("env", "-i", *map("=".join, environment.items()), *program),
         ]
 
     def start(self) -> None:
-        with (self._host.directory / f"{self.spec.name}.log").open("a") as log:
-            command = self.command(*self._host.image.entrypoint)
+        with self.log.open("a") as log:
+            entrypoint = self.spec.entrypoint or self.host.image.entrypoint
+            command = self.command(*entrypoint, *self.spec.arguments)
             self._process = subprocess.Popen(command, stdout=log, stderr=log)
         for probe, report in (
             (self.spec.readiness, self._set_ready),
@@ -105,6 +121,15 @@ class Container:
         require(self._process and self._process.poll() is None, f"{self.spec.name} has exited")
         require(self._is_live, f"{self.spec.name} failed its liveness probe")
 
+    def check_io_engine(self) -> None:
+        """The shipped profile gives io_uring, and the default one epoll."""
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with opener.open(f"http://{self.address}:9191/metrics", timeout=TIMEOUT_S) as response:
+            lines = response.read().decode().splitlines()
+        found = {float(it.split()[1]) for it in lines if it.startswith("corelog_shard_uses_epoll")}
+        expected = 0 if self.spec.seccomp_profile else 1
+        require(found == {expected}, f"{self.spec.name} has corelog_shard_uses_epoll {found}")
+
     def remove(self, *, crash: bool) -> None:
         """In a crash the network goes first, so that no connection is closed or reset."""
         self.check()
@@ -114,14 +139,14 @@ class Container:
             probe.join()
         self.ready_since = None
         if crash:
-            self._host.network.detach(self.address)
+            self.host.network.detach(self.address)
             self._process.kill()
             self._process.wait()
         else:
-            self._process.send_signal(self._host.image.stop_signal)
+            self._process.send_signal(self.host.image.stop_signal)
             status = self._process.wait(self.spec.grace_s)
             require(status == 0, f"{self.spec.name} stopped with {status}")
-            self._host.network.detach(self.address)
+            self.host.network.detach(self.address)
         shutil.rmtree(self._root)
 
     def _watch(self, probe: Probe, report: Callable[[bool], None]) -> None:
@@ -132,7 +157,7 @@ class Container:
                 report(failures == 0)
 
     def _set_ready(self, passed: bool) -> None:
-        self.ready_since = (self.ready_since or time.monotonic()) if passed else None
+        self.ready_since = (self.ready_since or time.time()) if passed else None
 
     def _set_live(self, passed: bool) -> None:
         self._is_live &= passed

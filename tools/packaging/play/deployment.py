@@ -1,7 +1,6 @@
 """What Docker and Kubernetes have in common: named containers whose volumes outlive them."""
 
 import shutil
-import time
 from abc import ABC, abstractmethod
 from pathlib import Path
 
@@ -10,8 +9,6 @@ from container import Container, Host, Spec
 
 
 class Deployment(ABC):
-    # How long a container must be ready before a rolling restart goes on.
-    min_ready_s: float = 0
     # Whether a ready broker is in sync, and not merely serving.
     probes_replicas = True
 
@@ -43,18 +40,16 @@ class Deployment(ABC):
         for volume in self.specs[name].volumes.values():
             shutil.rmtree(volume)
 
-    def ready(self, for_s: float = 0) -> list[Container]:
-        latest = time.monotonic() - for_s
-        running = list(self.running.values())
-        return [it for it in running if (since := it.ready_since) and since <= latest]
+    def ready(self) -> list[Container]:
+        return [it for it in list(self.running.values()) if it.ready_since]
 
     def check(self) -> None:
         for container in self.running.values():
             container.check()
 
-    def wait_until_ready(self, for_s: float = 0) -> None:
+    def wait_until_ready(self) -> None:
         def all_are_ready() -> bool:
             self.check()
-            return len(self.ready(for_s)) == len(self.specs)
+            return len(self.ready()) == len(self.specs)
 
         until(all_are_ready, "all brokers are ready")

@@ -1,7 +1,6 @@
-# A compose file for apache/kafka, with only `image` changed and `security_opt` added.
+# A compose file for apache/kafka, with only `image` changed.
 x-broker: &broker
   image: corelog:0.1.0
-  security_opt: [seccomp=unconfined]
 
 x-settings: &settings
   CLUSTER_ID: bWFkZS1mb3ItdGhlLXBsYQ

@@ -1,4 +1,7 @@
-"""Builds a root directory from the Dockerfile. This machine's /usr stands in for the base image."""
+"""Builds a root directory from the Dockerfile's last stage.
+
+This machine's /usr stands in for the base image.
+"""
 
 import json
 import shlex
@@ -12,7 +15,7 @@ AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
 
 
 class Image:
-    def __init__(self, dockerfile: Path, binaries: Path, directory: Path) -> None:
+    def __init__(self, dockerfile: Path, programs: Path, directory: Path) -> None:
         self.root, self.usr = directory / "root", directory / "usr"
         self.environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
         self.entrypoint: list[str] = []
@@ -22,10 +25,12 @@ class Image:
 
         self._create_base(directory)
         run("mount", "--bind", str(self.usr), str(self.root / "usr"))
-        for line in dockerfile.read_text().replace("\\\n", " ").splitlines():
+        self._programs, self._context = programs, dockerfile.parents[2]
+        stage = dockerfile.read_text().rpartition("\nFROM ")[2]
+        for line in stage.replace("\\\n", " ").splitlines()[1:]:
             if line and not line.startswith("#"):
                 instruction, argument = line.split(maxsplit=1)
-                self._apply(instruction, argument, [binaries, dockerfile.parent])
+                self._apply(instruction, argument)
         run("umount", str(self.root / "usr"))
 
     def _create_base(self, directory: Path) -> None:
@@ -36,13 +41,14 @@ class Image:
             (self.root / name).symlink_to(f"usr/{name}")
         for name in ("dev/null", "dev/urandom", "etc/passwd", "etc/group"):
             (self.root / name).touch()
+        (self.root / "dev/fd").symlink_to("/proc/self/fd")
         (self.root / "etc/nsswitch.conf").write_text("hosts: files dns\n")
         for name in ("upper", "work", "usr"):
             (directory / name).mkdir()
         layers = f"lowerdir=/usr,upperdir={directory}/upper,workdir={directory}/work"
         run("mount", "-t", "overlay", "-o", layers, "overlay", str(self.usr))
 
-    def _apply(self, instruction: str, argument: str, context: list[Path]) -> None:
+    def _apply(self, instruction: str, argument: str) -> None:
         match instruction:
             case "RUN" if argument.startswith("apt-get"):
                 if "ca-certificates" in argument.split():
@@ -52,10 +58,13 @@ class Image:
                 run("chroot", str(self.root), "/bin/sh", "-c", argument)
             case "COPY":
                 *sources, target = argument.split()
+                context, path = self._context, self.root / target.lstrip("/")
+                if sources[0] == "--from=programs":
+                    context, sources = self._programs, sources[1:]
+                (path if target.endswith("/") else path.parent).mkdir(parents=True, exist_ok=True)
                 for source in sources:
-                    found = [it / source for it in context if (it / source).exists()]
-                    require(found, f"there is no {source} in {context[0]}")
-                    shutil.copy(found[0], self.root / target.lstrip("/"))
+                    require((context / source).exists(), f"there is no {source} in {context}")
+                    shutil.copy(context / source, path)
             case "ENV":
                 self.environment.update(pair.partition("=")[::2] for pair in shlex.split(argument))
             case "VOLUME":
@@ -71,4 +80,4 @@ class Image:
             case "STOPSIGNAL":
                 self.stop_signal = signal.Signals[argument]
             case _:
-                require_known([instruction], "FROM EXPOSE")
+                require_known([instruction], "EXPOSE")

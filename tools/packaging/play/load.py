@@ -2,6 +2,7 @@
 
 import itertools
 from collections import Counter
+from pathlib import Path
 from threading import Event, Thread
 
 from confluent_kafka import KafkaError, Message, Producer
@@ -15,7 +16,9 @@ FORMAT = r"%p %o %s\n"
 
 
 class Load:
-    def __init__(self, bootstrap: str) -> None:
+    def __init__(self, bootstrap: str, client_config: Path | None) -> None:
+        lines = client_config.read_text().splitlines() if client_config else []
+        settings = dict(line.split("=", 1) for line in lines)
         self.acknowledged: list[str] = []
         self._errors: list[str] = []
         self._counts = [0] * PARTITIONS
@@ -29,6 +32,7 @@ class Load:
                 "socket.timeout.ms": 10_000,
                 "reconnect.backoff.max.ms": 1000,
                 "log_level": 0,
+                **settings,
             }
         )
         self._thread = Thread(target=self._produce, daemon=True)

@@ -2,11 +2,14 @@
 
 import itertools
 import json
+import subprocess
 import time
 from dataclasses import dataclass
+from pathlib import Path
 
 from checks import require, run, until
 from deployment import Deployment
+from kubernetes import Kubernetes
 from load import FORMAT, PARTITIONS, TOPIC, Load
 
 # Long enough for a broker to look for the others in vain.
@@ -21,6 +24,9 @@ class Bootstrap:
     native_inside: str
     kafka_outside: str
     native_outside: str | None = None
+    # How clients log in, by librdkafka's names.
+    client_config: Path | None = None
+    racks: tuple[str, ...] = ()
 
 
 class Scenario:
@@ -28,13 +34,17 @@ class Scenario:
         self._deployment, self._bootstrap = deployment, bootstrap
         self._names = list(deployment.specs)
         self._client = deployment.client()
+        file = bootstrap.client_config
+        self._kcat_login = ["-F", str(file)] if file else []
+        self._login = ["--client-config", str(file)] if file else []
 
     def play(self, *, all_orders: bool) -> None:
         orders = list(itertools.permutations(self._names))
         for order in orders if all_orders else orders[-1:]:
             self._form_cluster(order)
         self._corelog(f"topic create {TOPIC} --partitions {PARTITIONS} --replication-factor 3")
-        self._load = Load(self._bootstrap.kafka_outside)
+        self._check_racks_and_login()
+        self._load = Load(self._bootstrap.kafka_outside, self._bootstrap.client_config)
         self._load.wait_for_progress()
         for what, disturb in (
             ("a rolling restart", self._roll),
@@ -67,6 +77,7 @@ class Scenario:
         for name, spec in self._deployment.specs.items():
             has_data = any((it / "meta.properties").exists() for it in spec.volumes.values())
             require(has_data, f"{name} keeps its data outside its volume")
+            self._deployment.running[name].check_io_engine()
         print(f"ok: a cluster forms in the order {', '.join(order)}")
 
     def _check_probes_without_quorum(self, name: str) -> None:
@@ -77,11 +88,24 @@ class Scenario:
         if readiness := alone.spec.readiness:
             require(not readiness.passes(alone), f"{name} is ready without a quorum")
 
+    def _check_racks_and_login(self) -> None:
+        brokers = json.loads(self._corelog("cluster describe --format json"))["brokers"]
+        racks = tuple(sorted(it["rack"] for it in brokers if it["rack"]))
+        require(racks == self._bootstrap.racks, f"the racks are {racks}")
+        if self._login:
+            kcat = ("kcat", "-L", "-m", "3", "-b", self._bootstrap.kafka_outside)
+            for login in ([], [*self._kcat_login, "-Xsasl.username=nobody"]):
+                ended = subprocess.run([*kcat, *login], capture_output=True, check=False)
+                require(ended.returncode, "a client is served without an account")
+
     def _roll(self) -> None:
+        if isinstance(self._deployment, Kubernetes):
+            self._deployment.roll_out(meanwhile=self._load.wait_for_progress)
+            return
         for name in reversed(self._names):
             self._deployment.remove(name)
             self._deployment.start(name)
-            self._wait_until_ready(self._deployment.min_ready_s)
+            self._wait_until_ready()
 
     def _move(self) -> None:
         self._deployment.remove(self._names[0], crash=True)
@@ -102,15 +126,15 @@ class Scenario:
             self._deployment.start(name)
         self._wait_until_ready()
 
-    def _wait_until_ready(self, for_s: float = 0) -> None:
-        self._deployment.wait_until_ready(for_s)
+    def _wait_until_ready(self) -> None:
+        self._deployment.wait_until_ready()
         if not self._deployment.probes_replicas:
             self._corelog("cluster health --wait")
 
     def _compare_through_every_listener(self) -> None:
         bootstrap, inside = self._bootstrap, self._client.command
-        kcat = ("kcat", "-C", "-t", TOPIC, "-e", "-q", "-f", FORMAT, "-b")
-        consume = ("consume", TOPIC, "-e", "-f", FORMAT, "-b")
+        kcat = ("kcat", *self._kcat_login, "-C", "-t", TOPIC, "-e", "-q", "-f", FORMAT, "-b")
+        consume = (*self._login, "consume", TOPIC, "-e", "-f", FORMAT, "-b")
         self._corelog("cluster health --wait")
         self._load.compare(run(*inside(*kcat, bootstrap.kafka_inside)))
         self._load.compare(run(*inside("corelog", *consume, bootstrap.native_inside)))
@@ -121,7 +145,9 @@ class Scenario:
 
     def _compare_every_replica(self) -> None:
         """Drains all brokers but one, which then leads every partition."""
-        listed = json.loads(run("kcat", "-L", "-J", "-b", self._bootstrap.kafka_outside))
+        listed = json.loads(
+            run("kcat", *self._kcat_login, "-LJ", "-b", self._bootstrap.kafka_outside)
+        )
         brokers = {broker["id"] for broker in listed["brokers"]}
         require(len(brokers) == len(self._names), f"only the brokers {brokers} are listed")
         for leader in brokers:
@@ -132,4 +158,4 @@ class Scenario:
 
     def _corelog(self, words: str, *more: str) -> str:
         program = ("corelog", "-b", self._bootstrap.native_inside, *words.split(), *more)
-        return run(*self._client.command(*program))
+        return run(*self._client.command(*program, *self._login))
