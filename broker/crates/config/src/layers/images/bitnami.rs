@@ -14,6 +14,7 @@ use crate::{Secret, kafka, properties};
 /// Of the variables that are settings.
 pub(in crate::layers) const PREFIX: &str = "KAFKA_CFG_";
 const DIRECTORIES: [&str; 2] = ["bitnami/kafka/config", "opt/bitnami/kafka/config"];
+const JAAS_FILE: &str = "kafka_jaas.conf";
 
 const TLS: &str = "KAFKA_TLS_";
 const TYPE: &str = "KAFKA_TLS_TYPE";
@@ -154,7 +155,17 @@ impl ConfigLayers {
         let [clients, brokers, controllers] =
             [CLIENTS, BROKERS, CONTROLLERS].map(|it| users(variables, it));
         let (clients, brokers, controllers) = (clients?, brokers?, controllers?);
-        self.default_to_file("sasl.jaas.file", root, "kafka_jaas.conf")?;
+        self.default_to_file("sasl.jaas.file", root, JAAS_FILE)?;
+        // The image copies a mounted file to that path. Without one, the variables have the users.
+        let own = root.join(DIRECTORIES[1]).join(JAAS_FILE);
+        if self.config.sasl_jaas_file.as_ref() == Some(&own)
+            && matches!(own.try_exists(), Ok(false))
+        {
+            let file = mounted(root, JAAS_FILE);
+            if file.is_some() || !clients.is_empty() {
+                self.config.sasl_jaas_file = file;
+            }
+        }
         let has_file = self.config.sasl_jaas_file.is_some();
         if is_bitnamis(variables) && (has_file || !clients.is_empty() || !brokers.is_empty()) {
             self.default_to(

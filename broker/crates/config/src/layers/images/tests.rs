@@ -243,6 +243,25 @@ fn bitnamis_users_get_their_listeners() {
 }
 
 #[test]
+fn bitnamis_own_jaas_file_need_not_exist() {
+    let variables = "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:1|\
+        KAFKA_OPTS=-Djava.security.auth.login.config=ROOT/opt/bitnami/kafka/config/kafka_jaas.conf";
+    let with_users = format!("{variables}|KAFKA_CLIENT_USERS=a|KAFKA_CLIENT_PASSWORDS=hunter2");
+    let (config, _) = load(&with_users, &[]).unwrap();
+    assert_eq!(options(&config, "SASL_PLAINTEXT"), "user_a=hunter2");
+
+    let file = format!("KafkaServer {{ {PLAIN} user_b=hunter2; }};");
+    let mounted = [("bitnami/kafka/config/kafka_jaas.conf", file.as_str())];
+    let (config, _) = load(&with_users, &mounted).unwrap();
+    assert_eq!(options(&config, "SASL_PLAINTEXT"), "user_b=hunter2");
+
+    let elsewhere = with_users.replace("opt/bitnami", "etc");
+    for refused in [variables, elsewhere.as_str()] {
+        assert!(load(refused, &[]).unwrap_err().contains("No such file"));
+    }
+}
+
+#[test]
 fn bitnamis_variables_do_not_loosen_a_file() {
     for (in_file, variable, value) in [
         ("required", "KAFKA_TLS_CLIENT_AUTH", "none"),
