@@ -7,15 +7,14 @@ use super::{ConfigError, ConfigLayers, Dialect, Entry, key_names, nearest_key};
 use crate::BrokerConfig;
 use crate::kafka::{self, Prefixed, without_prefix};
 use crate::security::JAAS_CONFIG;
+use crate::table::DidYouMean;
 
 impl ConfigLayers {
     /// Sets a security setting, and keeps its error for [`Self::check_security_entries`].
     pub(super) fn set_security(&mut self, entry: &Entry) -> Result<(), ConfigError> {
         match self.try_set_security(entry) {
             Ok(()) => self.security_errors.remove(&entry.name),
-            Err(error @ ConfigError::UnknownKey { .. }) if entry.dialect == Dialect::Corelog => {
-                return Err(error);
-            }
+            Err(error @ ConfigError::UnknownKey { .. }) => return Err(error),
             Err(error) => self.security_errors.insert(entry.name.clone(), error),
         };
         Ok(())
@@ -49,6 +48,12 @@ impl ConfigLayers {
                 return Ok(());
             }
             (_, None) if kafka::is_listed(key) => return self.ignore_or_refuse(entry),
+            (_, None) if entry.dialect == Dialect::Kafka => {
+                return Err(entry.unusable(format!(
+                    "there is no setting `{name}`, here or in Apache Kafka: remove or correct it{}",
+                    DidYouMean(nearest_key(key))
+                )));
+            }
             (_, None) => {
                 return Err(ConfigError::UnknownKey {
                     origin: entry.origin.clone(),

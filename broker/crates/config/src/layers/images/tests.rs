@@ -110,6 +110,7 @@ fn a_guard_that_cannot_be_honoured_stops_a_secured_broker_and_is_never_listed_as
             "KAFKA_LISTENER_NAME_SSL_PLAIN_SASL_JAAS_CONFIG=A required a='hunter2",
             "closing quote",
         ),
+        ("KAFKA_SSL_ENABLED_MECHANISMS=SSL", "remove or correct it"),
         ("KAFKA_SECURITY_PROVIDERS=a.B", "Java"),
         ("KAFKA_TLS_CLIENTAUTH=required", "no such variable"),
         (
