@@ -150,6 +150,18 @@ fn what_kafka_left_in_a_new_data_directory_is_served() {
 }
 
 #[test]
+fn a_default_replication_factor_for_a_cluster_does_not_prevent_the_import() {
+    let dir = TempDir::new().unwrap();
+    let import = dir.path().join("data/import");
+    partition(&import.join("orders-0"), THEIR_ID, &batch_of(["a", "b"]));
+
+    let broker = BrokerProcess::start_with(dir.path(), 1, "default.replication.factor = 3");
+    let mut connection = broker.connect();
+    let orders = connection.topic("orders").id;
+    assert_eq!(connection.read_all(orders, 0).len(), 2);
+}
+
+#[test]
 fn a_broker_that_has_topics_takes_over_others() {
     let dir = TempDir::new().unwrap();
     let broker = BrokerProcess::start(dir.path(), 1);

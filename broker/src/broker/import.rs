@@ -160,6 +160,8 @@ impl Import {
                     OFFSETS_TOPIC => offsets_topic.new_topic(),
                     _ => NewTopic {
                         name: name.clone(),
+                        // The default may be meant for the cluster that this broker grows into.
+                        replication_factor: Some(1),
                         configs: self.kafka.settings_of(&name, &INFINITE_RETENTION),
                         ..NewTopic::default()
                     },
