@@ -119,7 +119,11 @@ impl<R: Rejectable> EventReceiver<R> {
                     }
                 },
                 Err(error) => {
-                    tracing::error!(partition = %id, %error, "{what} cannot be loaded");
+                    if error.is_leader_change() {
+                        tracing::info!(partition = %id, %error, "{what} were not loaded");
+                    } else {
+                        tracing::error!(partition = %id, %error, "{what} cannot be loaded");
+                    }
                     let reason = format!("the records of the {what} cannot be read: {error}");
                     (LOAD_BACKOFF, reason)
                 }

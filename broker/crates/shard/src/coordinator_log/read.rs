@@ -10,7 +10,7 @@ use corelog_log::MemoryWait;
 use corelog_protocol::record::{
     BatchError, BatchView, EndMarker, ReadBatchError, RecordError, split_batches,
 };
-use corelog_protocol::{IsolationLevel, Offset};
+use corelog_protocol::{ErrorCode, IsolationLevel, Offset};
 use corelog_replica::partition::{FetchCommand, FetchedData, Partition};
 use corelog_runtime::{Elapsed, now, timeout, yield_now};
 use corelog_types::{ApiError, ProducerIdAndEpoch, TopicPartition};
@@ -54,6 +54,13 @@ pub(crate) enum LoadError {
     Record { offset: Offset, error: RecordError },
     #[error("the record at offset {offset} is not what coordinators write: {reason}")]
     Foreign { offset: Offset, reason: String },
+}
+
+impl LoadError {
+    /// Whether this broker stopped leading during the load, as in any shutdown.
+    pub(super) fn is_leader_change(&self) -> bool {
+        matches!(self, Self::Read(error) if error.code == ErrorCode::NotLeaderOrFollower)
+    }
 }
 
 /// Calls `apply` on every entry, including those past the last stable offset. Returns their number,
@@ -156,4 +163,17 @@ fn contiguous(data: &FetchedData) -> Vec<u8> {
         bytes.extend_from_slice(slice);
     }
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_change_is_told_from_an_unreadable_log() {
+        let read = |code| LoadError::Read(ApiError::new(code, "the read failed"));
+        assert!(read(ErrorCode::NotLeaderOrFollower).is_leader_change());
+        assert!(!read(ErrorCode::CorruptMessage).is_leader_change());
+        assert!(!LoadError::Uncommitted.is_leader_change());
+    }
 }
