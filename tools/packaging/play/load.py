@@ -1,6 +1,7 @@
 """An idempotent producer that remembers the partition and offset of each acknowledged record."""
 
 import itertools
+import json
 from collections import Counter
 from pathlib import Path
 from threading import Event, Thread
@@ -23,6 +24,7 @@ class Load:
         self._errors: list[str] = []
         self._counts = [0] * PARTITIONS
         self._longest_s = 0.0
+        self._epoch = 0
         self._stopping = Event()
         self._producer = Producer(
             {
@@ -32,6 +34,8 @@ class Load:
                 "socket.timeout.ms": 10_000,
                 "reconnect.backoff.max.ms": 1000,
                 "log_level": 0,
+                "statistics.interval.ms": 1000,
+                "stats_cb": self._record_epoch,
                 **settings,
             }
         )
@@ -59,7 +63,12 @@ class Load:
         expected, read = Counter(self.acknowledged), Counter(printed.splitlines())
         lost, extra = list(expected - read), list(read - expected)
         require(not lost, f"{len(lost)} acknowledged records are lost or moved: {lost[:3]}")
-        require(not extra, f"{len(extra)} records are duplicated or unknown: {extra[:3]}")
+        # After an epoch bump, no broker can recognise librdkafka's retries (its issue 4953).
+        cause = f"with the producer at epoch {self._epoch}"
+        require(not extra, f"{len(extra)} records are duplicated or unknown, {cause}: {extra[:3]}")
+
+    def _record_epoch(self, statistics: str) -> None:
+        self._epoch = max(self._epoch, json.loads(statistics)["eos"]["producer_epoch"])
 
     def _produce(self) -> None:
         numbers = itertools.count()
