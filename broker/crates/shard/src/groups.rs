@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use corelog_config::BrokerConfig;
 use corelog_coordinator::group::consumer::Topics;
-use corelog_coordinator::group::coordinator::{Command, CoordinatorConfig, ListedGroup, Response};
+use corelog_coordinator::group::coordinator::{
+    Command, CoordinatorConfig, GroupBudget, ListedGroup, Response,
+};
 use corelog_metadata::OFFSETS_TOPIC;
 use corelog_metadata::command::NewTopic;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
@@ -52,6 +54,7 @@ impl OffsetsTopicOptions {
 /// The group coordinators of one shard.
 pub(super) struct GroupCoordinators {
     config: CoordinatorConfig,
+    pub(super) budget: Rc<GroupBudget>,
     topic: OffsetsTopicOptions,
     registry: Coordinators<GroupCoordinator>,
     topics: RefCell<GroupTopics>,
@@ -69,6 +72,7 @@ impl GroupCoordinators {
     pub(super) fn new(config: CoordinatorConfig, topic: OffsetsTopicOptions) -> Self {
         Self {
             config,
+            budget: Rc::default(),
             topic,
             registry: Coordinators::new(),
             topics: RefCell::default(),

@@ -1,5 +1,7 @@
 //! Rebuilds the group state machine by replaying its `__consumer_offsets` partition.
 
+use std::rc::Rc;
+
 use corelog_coordinator::group::coordinator::Coordinator;
 use corelog_protocol::kafka::{DecodedGroupRecord, GroupRecord, GroupRecordError};
 use corelog_runtime::now;
@@ -9,7 +11,7 @@ use crate::coordinator_log::{Entry, LoadError, replay};
 
 pub(super) async fn load(context: &CoordinatorContext) -> Result<Coordinator, LoadError> {
     let started = now();
-    let mut machine = Coordinator::new(context.config.clone());
+    let mut machine = Coordinator::with_budget(context.config.clone(), Rc::clone(&context.budget));
     let (id, partition) = (context.id, &context.partition);
     let records = replay(id, partition, |entry| apply(entry, &mut machine)).await?;
     machine.loaded(now());

@@ -30,7 +30,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use corelog_coordinator::group::coordinator::{
-    AllCommitted, Command, CoordinatorConfig, ListedGroup, Response,
+    AllCommitted, Command, CoordinatorConfig, GroupBudget, ListedGroup, Response,
 };
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::Partition;
@@ -63,6 +63,7 @@ struct CoordinatorContext {
     epoch: LeaderEpoch,
     partition: Rc<Partition>,
     config: CoordinatorConfig,
+    budget: Rc<GroupBudget>,
     metrics: Rc<ShardMetrics>,
     stats: Rc<CoordinatorStats>,
     connections: RefCell<NewestConnections>,
@@ -85,6 +86,7 @@ impl GroupCoordinator {
             partition: Rc::clone(&partition),
             connections: RefCell::new(NewestConnections::new(config.connections_max_idle)),
             config,
+            budget: Rc::clone(&shard.coordinators.groups().budget),
             metrics: Rc::clone(&shard.metrics),
             stats: Rc::clone(&stats),
         };

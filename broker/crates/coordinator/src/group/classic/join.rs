@@ -135,10 +135,7 @@ impl ClassicGroup {
             (record, self.config.max_record),
         ] {
             if bytes > max.as_usize() {
-                // The response has no field for a message.
-                let error = ClassicError::MetadataTooLarge { max };
-                tracing::warn!(group = %self.id, "a member is rejected: {error}");
-                return Err(error);
+                return Err(ClassicError::MetadataTooLarge { max });
             }
         }
         Ok(())

@@ -24,6 +24,7 @@
 //!
 //! Subscriptions and assignments are opaque here, and committed offsets are kept elsewhere.
 
+mod budget;
 mod canary;
 mod commits;
 mod config;
@@ -43,6 +44,7 @@ mod sync;
 #[cfg(test)]
 mod tests;
 
+pub(in crate::group) use budget::charged;
 pub use commits::CONSUMER;
 pub(crate) use commits::{CommitIdentity, OffsetExpiry};
 pub use config::ClassicConfig;

@@ -120,7 +120,6 @@ impl ClassicGroup {
             > max.as_usize()
         {
             let error = ClassicError::AssignmentsTooLarge { max };
-            tracing::warn!(group = %self.id, "the leader is rejected: {error}");
             if let Some(member) = self.members.get_mut(leader) {
                 member.respond_to_sync(|| Err(error), outcome);
             }

@@ -24,6 +24,7 @@
 //! Client-side assignors are not supported. Racks are recorded and described, but do not affect
 //! assignment.
 
+mod budget;
 mod canary;
 mod classic_members;
 mod commits;

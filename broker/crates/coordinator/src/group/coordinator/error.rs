@@ -38,6 +38,11 @@ pub enum CoordinatorError {
          again, or raise group.coordinator.pending.offsets.max"
     )]
     TooManyPending { max: usize },
+    #[error(
+        "the large groups of this shard would together exceed {max} bytes: subscribe to fewer topics, or \
+         raise shard.memory.bytes and offsets.topic.segment.bytes"
+    )]
+    GroupsTooLarge { max: usize },
 }
 
 impl CoordinatorError {
@@ -50,6 +55,7 @@ impl CoordinatorError {
             Self::Subscribed { .. } => ErrorCode::GroupSubscribedToTopic,
             // Retriable: the retry will see consistent metadata.
             Self::TopicChanged { .. } => ErrorCode::CoordinatorLoadInProgress,
+            Self::GroupsTooLarge { .. } => ErrorCode::GroupMaxSizeReached,
             Self::TooManyGroups { .. } => ErrorCode::PolicyViolation,
             Self::TooManyPending { .. } => ErrorCode::TransactionAbortable,
         }

@@ -9,6 +9,7 @@ use corelog_protocol::kafka::{ConsumerSubscription, GroupRecord};
 use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
+use super::budget::Charge;
 use super::command::{
     Command, Description, GroupKind, GroupState, MemberIdentity, RequestContext, Response,
 };
@@ -54,6 +55,8 @@ impl GroupContext<'_> {
 pub(super) struct Group {
     pub(super) members: Members,
     pub(super) offsets: Offsets,
+    /// Only large groups have one.
+    pub(super) charge: Option<Charge>,
     /// The group's entry in the coordinator's timers.
     timer: Option<Instant>,
 }
@@ -72,6 +75,7 @@ impl Group {
         Self {
             members: Members::None,
             offsets: Offsets::default(),
+            charge: None,
             timer: None,
         }
     }

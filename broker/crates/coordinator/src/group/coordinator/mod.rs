@@ -14,6 +14,7 @@
 //! | `command` | commands and responses |
 //! | `all_committed` | the offsets of all groups, for metrics |
 //! | `group` | one group, and dispatch by protocol |
+//! | `budget` | the memory that large groups share |
 //! | `migration` | classic requests in a consumer group, and downgrade |
 //! | `commits` | offset commit and fetch validation |
 //! | `offsets` | one group's committed offsets |
@@ -22,6 +23,7 @@
 //! | `records` | conversion to and from Kafka's records |
 
 mod all_committed;
+mod budget;
 pub mod canary;
 mod command;
 mod commits;
@@ -37,6 +39,7 @@ mod records;
 mod tests;
 
 pub use all_committed::AllCommitted;
+pub use budget::GroupBudget;
 pub use command::{
     Command, Commit, CommittedTopic, Description, GroupKind, GroupState, ListedGroup,
     MemberIdentity, RequestContext, Response,
@@ -48,6 +51,7 @@ pub use records::group_of;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::rc::Rc;
 
 use corelog_protocol::kafka::GroupRecord;
 use corelog_runtime::Instant;
@@ -73,6 +77,7 @@ pub type Released = (Token, Result<Response, CoordinatorError>);
 #[derive(Debug)]
 pub struct Coordinator {
     config: CoordinatorConfig,
+    budget: Rc<GroupBudget>,
     next_token: Token,
     /// Responses to parked requests, completed since the last [`Coordinator::take_released`].
     released: Vec<Released>,
@@ -104,8 +109,14 @@ const RECORDS_PER_TICK: usize = 4096;
 impl Coordinator {
     /// Creates an empty coordinator. [`Coordinator::apply`] loads it.
     pub fn new(config: CoordinatorConfig) -> Self {
+        Self::with_budget(config, Rc::default())
+    }
+
+    /// Like [`Coordinator::new`], with a budget that other coordinators share.
+    pub fn with_budget(config: CoordinatorConfig, budget: Rc<GroupBudget>) -> Self {
         Self {
             config,
+            budget,
             next_token: Token(0),
             released: Vec::new(),
             groups: BTreeMap::new(),
@@ -136,6 +147,7 @@ impl Coordinator {
         let mut timers = Vec::new();
         for (group_id, group) in &mut self.groups {
             group.loaded(now);
+            group.update_charge(&self.budget);
             timers.extend(group.next_timer().map(|at| (at, group_id.clone())));
         }
         self.timers.extend(timers);
@@ -174,6 +186,9 @@ impl Coordinator {
                 self.apply_in_transaction(producer, record);
             }
         }
+        if let Err(error) = &result {
+            self.budget.warn(group_id, error, context.now);
+        }
         self.remove_or_reschedule(group_id);
         Decision {
             records,
@@ -209,6 +224,13 @@ impl Coordinator {
             .groups
             .entry(group_id.clone())
             .or_insert_with(Group::new);
+        let growth = group.growth(&command);
+        self.budget.check(growth, &self.config)?;
+        let resizes = matches!(
+            command,
+            Command::Join(..) | Command::Leave(_) | Command::Delete
+        );
+        let resizes_by_records = matches!(command, Command::Heartbeat(_) | Command::Sync(_));
         let token = self.next_token;
         self.next_token = Token(token.0 + 1);
         let mut scope = GroupContext {
@@ -220,7 +242,12 @@ impl Coordinator {
             in_transaction,
             released: &mut self.released,
         };
-        group.handle(command, &mut scope)
+        let result = group.handle(command, &mut scope);
+        let is_resized = resizes || (resizes_by_records && !scope.records.is_empty());
+        if is_resized && (growth > 0 || group.charge.is_some()) {
+            group.update_charge(&self.budget);
+        }
+        result
     }
 
     /// Takes the responses to parked requests. They may be sent once the records produced with them
@@ -294,6 +321,9 @@ impl Coordinator {
                     in_transaction: &mut Vec::new(),
                     released: &mut self.released,
                 });
+                if group.charge.is_some() {
+                    group.update_charge(&self.budget);
+                }
             }
             self.remove_or_reschedule(&group_id);
         }
