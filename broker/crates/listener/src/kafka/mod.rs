@@ -30,6 +30,7 @@ mod operations;
 mod produce;
 mod produce_scanner;
 mod request;
+mod response_budget;
 mod sasl;
 mod sender;
 mod server;

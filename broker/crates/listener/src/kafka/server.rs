@@ -13,6 +13,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
 use super::nodes::Nodes;
+use super::response_budget::ResponseBudget;
 use crate::ReceiveBudget;
 use crate::options::ListenerOptions;
 use crate::server::{self, Origin, adopt, enforce_timeouts};
@@ -24,6 +25,8 @@ pub(super) struct Shared {
     pub(super) nodes: Arc<Nodes>,
     /// The last fetch session's id.
     pub(super) last_session: Cell<i32>,
+    /// For the responses to DescribeConfigs.
+    pub(super) response_budget: ResponseBudget,
 }
 
 /// A handle to one shard's Kafka listener. Cheap to clone.
@@ -46,6 +49,7 @@ impl KafkaListener {
         let shared = Shared {
             nodes,
             last_session: Cell::new(0),
+            response_budget: ResponseBudget::default(),
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [

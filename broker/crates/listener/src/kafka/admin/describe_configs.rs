@@ -21,6 +21,7 @@ use super::{broker_names, listener_configs};
 use crate::close::CloseReason;
 use crate::configs::{kafka_configs, static_config};
 use crate::kafka::context::{RequestContext, Response};
+use crate::kafka::response_budget::ResponseCharge;
 
 /// The response's room for what a request can name without end: duplicates, brokers and groups.
 /// Distinct topics have as much again, or `socket.request.max.bytes` if that is more.
@@ -41,17 +42,27 @@ enum Described {
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeConfigsRequest<'_> = context.decode()?;
-    Ok(context.finish_reply(encode(context, &request).await, Vec::new()))
+    let mut charge = context.server().shared.response_budget.begin();
+    let written = encode(context, &request, &mut charge).await;
+    let mut response = context.finish_reply(written, Vec::new());
+    if let Response::Reply(reply) = &mut response
+        && let Some(last) = reply.pieces.pop()
+    {
+        reply.pieces.push(charge.attach(last));
+    }
+    Ok(response)
 }
 
 async fn encode(
     context: &RequestContext,
     request: &DescribeConfigsRequest<'_>,
+    charge: &mut ResponseCharge,
 ) -> Result<Writer, WriteError> {
     let mut writer = context.begin_reply(context.version);
     let mut encoder = ResponseEncoder::new(&mut writer, context.version, request.resources.len())?;
     let request_bytes = context.server().config.socket_request_max_bytes.as_usize();
     let (mut for_topics, mut for_others) = (RESPONSE_BYTES.max(request_bytes), RESPONSE_BYTES);
+    let for_shard = for_topics + for_others;
     let mut topics = HashSet::new();
     for resource in &request.resources {
         let is_new_topic =
@@ -67,6 +78,10 @@ async fn encode(
             0 => Err(ApiError::new(
                 ErrorCode::InvalidRequest,
                 format!("{when_full}: ask for less"),
+            )),
+            _ if !charge.has_room(for_shard) => Err(ApiError::new(
+                ErrorCode::ThrottlingQuotaExceeded,
+                "other responses fill the memory: try again".to_owned(),
             )),
             _ => describe(context, resource, request.include_documentation),
         };
@@ -89,6 +104,7 @@ async fn encode(
             configs,
         })?;
         *room = room.saturating_sub(bytes);
+        charge.grow(bytes);
         yield_now().await;
     }
     encoder.finish()?;
