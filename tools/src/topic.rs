@@ -18,7 +18,7 @@ use serde::Serialize;
 pub(crate) use self::elect::ElectArguments;
 pub(crate) use self::reassign::ReassignArguments;
 use crate::admin::connect;
-use crate::args::{Format, Global, TopicCommand};
+use crate::args::{Format, Global, TopicCommand, UsageError};
 use crate::existing;
 use crate::output;
 use crate::table::Table;
@@ -26,8 +26,23 @@ use crate::table::Table;
 pub(crate) const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 pub(crate) async fn run(command: &TopicCommand, global: &Global) -> anyhow::Result<ExitCode> {
+    if let TopicCommand::Create { names, .. } = command {
+        check_later_names(names)?;
+    }
     let admin = connect(global).await?;
     existing::explained(&admin, carry_out(command, &admin, global.format)).await
+}
+
+/// A number after a name is most likely meant as the partition count.
+fn check_later_names(names: &[String]) -> Result<(), UsageError> {
+    for name in names.iter().skip(1) {
+        if !name.is_empty() && name.bytes().all(|it| it.is_ascii_digit()) {
+            return Err(UsageError(format!(
+                "for {name} partitions, write `-p {name}`; for a topic `{name}`, name it first"
+            )));
+        }
+    }
+    Ok(())
 }
 
 async fn carry_out(
@@ -354,4 +369,16 @@ async fn add_partitions(
         format!("{} {has} {count} partitions", it.name)
     });
     output::finish(printed, existing::report(admin, &failures, format).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check_later_names;
+
+    #[test]
+    fn a_number_is_only_taken_as_the_first_name() {
+        let check = |names: [&str; 2]| check_later_names(&names.map(str::to_owned));
+        assert!(check(["orders", "3"]).is_err_and(|it| it.0.contains("-p 3")));
+        assert!(check(["3", "orders3"]).is_ok());
+    }
 }
