@@ -4,7 +4,7 @@ use crate::json_text::{elements, members, split_value, string};
 
 /// Each step may scan the whole document.
 const MAX_STEPS: usize = 32;
-/// They have a meaning in other query languages, so a name that holds one must be quoted.
+/// They have a meaning in other query languages, so they end an unquoted name.
 const RESERVED: &str = ".[]=!<>~()?|&*,:'\"{}";
 
 pub(super) struct JsonPath(Vec<Step>);
@@ -18,6 +18,9 @@ enum Step {
 impl JsonPath {
     /// Parses the path that starts `text`, and returns what follows it.
     pub(super) fn parse(text: &str) -> Option<(Self, &str)> {
+        if let Some(plain) = Self::parse_plain(text) {
+            return Some(plain);
+        }
         let after_root = text
             .strip_prefix('$')
             .filter(|it| !it.starts_with(is_in_name));
@@ -34,6 +37,20 @@ impl JsonPath {
             rest = after;
         }
         None
+    }
+
+    /// Before an operator, names with spaces or punctuation need no quotes: `first name=Ann`.
+    fn parse_plain(text: &str) -> Option<(Self, &str)> {
+        let (path, rest) = text.split_at(text.find(['=', '!', '<', '>'])?);
+        let path = path.trim_end();
+        let names: Vec<&str> = path.strip_prefix("$.").unwrap_or(path).split('.').collect();
+        let is_plain = path.contains([' ', ':', ',', '(', ')', '{', '}'])
+            && !path.contains(['[', ']', '"', '\'', '*', '~', '|', '&'])
+            && !path.contains("()")
+            && !names.contains(&"")
+            && names.len() <= MAX_STEPS;
+        let steps = names.iter().map(|it| Step::Name(it.as_bytes().to_vec()));
+        is_plain.then(|| (Self(steps.collect()), rest))
     }
 
     /// Whether any value at this path passes `test`.

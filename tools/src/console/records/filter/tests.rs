@@ -76,6 +76,15 @@ fn comparisons_and_paths_work_with_and_without_their_prefix() {
 }
 
 #[test]
+fn names_with_spaces_and_colons_need_no_quotes() {
+    let value = r#"{"first name":"Ann","a:b":1,"c":{"net (EUR)":2}}"#;
+    for text in ["first name=Ann", "a:b=1", "c.net (EUR) = 2", "a:b!=2"] {
+        assert_eq!(search("json", text, value), Ok(true), "{text}");
+    }
+    assert_eq!(search("json", "first name=Bob", value), Ok(false));
+}
+
+#[test]
 fn what_is_not_understood_is_refused() {
     let texts = ";=1;a>;a=>1;a=~x;a~x;a gt 1;a:1;a>1,000;a=1 and b=2;a=1&&b=2;a=x*;a=\"x;a[;a[-1];\
         a[0:2];$..a;a.;a[?(@.b>1)];a.length()";
