@@ -95,7 +95,7 @@ fn remark(api: KafkaApi) -> &'static str {
         }
         KafkaApi::AlterClientQuotas => "Only byte rates are enforced",
         KafkaApi::AlterUserScramCredentials => {
-            "Passwords only over TLS or from the broker's machine"
+            "Only a super user may change a user in `super.users`"
         }
         KafkaApi::AlterReplicaLogDirs => "There is only one log directory",
         KafkaApi::UpdateFeatures => {

@@ -22,14 +22,22 @@ pub(super) type ChangeResult = Result<Vec<Acl>, ApiError>;
 /// request needs.
 pub(super) struct SecurityAdmin {
     access: Rc<Access>,
-    is_confidential: bool,
+    accepts_passwords: bool,
 }
 
 impl SecurityAdmin {
     pub(super) fn new(access: &Rc<Access>, identity: &Identity) -> Self {
         Self {
             access: Rc::clone(access),
-            is_confidential: identity.is_confidential,
+            accepts_passwords: identity.is_confidential,
+        }
+    }
+
+    /// Kafka accepts passwords on every listener, and its clients choose the node that gets them.
+    pub(super) fn for_kafka(access: &Rc<Access>) -> Self {
+        Self {
+            access: Rc::clone(access),
+            accepts_passwords: true,
         }
     }
 
@@ -94,7 +102,7 @@ impl SecurityAdmin {
             let message = "only a super user may change a user in `super.users`: log in as one, or use \
                            `corelog --local DIR` on a broker's machine";
             ApiError::new(ErrorCode::ClusterAuthorizationFailed, message)
-        } else if !self.is_confidential && !user.new_credentials().is_empty() {
+        } else if !self.accepts_passwords && !user.new_credentials().is_empty() {
             let message = "a password is accepted only over TLS or from the broker's machine. This one was \
                            sent unencrypted: choose another";
             ApiError::new(ErrorCode::UnacceptableCredential, message)

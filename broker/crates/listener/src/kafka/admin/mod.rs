@@ -120,6 +120,5 @@ fn rejection(error: TopicError) -> ApiError {
 }
 
 fn security_admin(context: &RequestContext) -> SecurityAdmin {
-    let connection = &context.connection;
-    SecurityAdmin::new(&connection.access, connection.authenticator.identity())
+    SecurityAdmin::for_kafka(&context.connection.access)
 }
