@@ -126,12 +126,20 @@ fn is_used(config: &BrokerConfig, name: &str) -> bool {
                 .chain(config.peer_tls_listeners().flatten())
                 .any(|it| it.eq_ignore_ascii_case(prefixed.listener))
         }
-        None if name.starts_with("sasl.") => config.uses_sasl(),
+        None if is_for_sasl(name) => config.uses_sasl(),
         // The keys of tokens are fetched over TLS.
         None if super::images::is_only_for_tls(name) => {
             config.uses_tls() || config.uses_mechanism(Mechanism::OAuthBearer.name())
         }
         None => config.is_secured() || config.enforces_acls_by_default(),
+    }
+}
+
+/// Also if `ssl.` was written for `sasl.`, as in `ssl.enabled.mechanisms`.
+fn is_for_sasl(name: &str) -> bool {
+    match name.strip_prefix("ssl.") {
+        Some(rest) => key_names().any(|it| it.strip_prefix("sasl.") == Some(rest)),
+        None => name.starts_with("sasl."),
     }
 }
 

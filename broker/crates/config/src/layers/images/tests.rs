@@ -110,7 +110,7 @@ fn a_guard_that_cannot_be_honoured_stops_a_secured_broker_and_is_never_listed_as
             "KAFKA_LISTENER_NAME_SSL_PLAIN_SASL_JAAS_CONFIG=A required a='hunter2",
             "closing quote",
         ),
-        ("KAFKA_SSL_ENABLED_MECHANISMS=SSL", "remove or correct it"),
+        ("KAFKA_SSL_ENABLED_PROTOCOL=TLSv1.3", "remove or correct it"),
         ("KAFKA_SECURITY_PROVIDERS=a.B", "Java"),
         ("KAFKA_TLS_CLIENTAUTH=required", "no such variable"),
         (
@@ -141,6 +141,15 @@ fn a_guard_that_cannot_be_honoured_stops_a_secured_broker_and_is_never_listed_as
         "ssl.client.auth=required",
     )];
     assert!(load("", &mounted).unwrap_err().contains("CORELOG_CONFIG"));
+}
+
+#[test]
+fn ssl_written_for_sasl_stops_only_a_broker_with_sasl() {
+    let misspelt = format!("{SSL}|KAFKA_SSL_ENABLED_MECHANISMS=PLAIN");
+    let (_, warnings) = load(&misspelt, &[]).unwrap();
+    assert!(warnings.contains("protect nothing: ssl.enabled.mechanisms"));
+    let error = load(&misspelt.replace("SSL://", "SASL_SSL://"), &[]).unwrap_err();
+    assert!(error.contains("remove or correct it"), "{error}");
 }
 
 #[test]
