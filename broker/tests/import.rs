@@ -237,7 +237,8 @@ async fn kafkas_users_log_in_with_the_rights_that_they_had() {
     for (user, password, is_allowed) in [
         ("owner", "owner-password", true),
         ("app", "app-password", false),
-        ("admin", authentication::PASSWORD, true),
+        // It logs in, but with these settings an administrator has only the cluster's ACL.
+        ("admin", authentication::PASSWORD, false),
     ] {
         let config = ClientConfig::new()
             .set("bootstrap.servers", broker.native())

@@ -281,11 +281,11 @@ fn names_that_no_topic_may_have_are_rejected_where_a_topic_would_be_made() {
         let expected = ErrorCode::InvalidTopicException.code();
         assert_eq!(response.topics[0].error_code, expected, "{name}");
     }
-    // Internal topics are not auto-created.
+    // As in Kafka, this creates the internal topic, which Burrow depends on.
     let body = client.ask(KafkaApi::Metadata, 9, &metadata_of("__consumer_offsets"));
     let response = MetadataResponse::decode(&body, 9).unwrap();
-    let expected = ErrorCode::UnknownTopicOrPartition.code();
-    assert_eq!(response.topics[0].error_code, expected);
+    assert_eq!(response.topics[0].error_code, ErrorCode::None.code());
+    assert!(response.topics[0].is_internal);
 }
 
 #[test]

@@ -371,8 +371,12 @@ fn the_next_transaction_is_not_rejected_and_costs_two_records() {
     simulate(async |disk| {
         let broker = Broker::start(&disk, 0).await;
         let mut producer = broker.init("a").await.unwrap();
+        // Later transactions' partitions wait for the markers together. Those of the first would
+        // share a record only if the scheduler lets both ask before the coordinator runs.
+        broker.add_to_transaction("a", producer).await.unwrap();
         for number in 0..10 {
             broker.write("a", producer, &number.to_string()).await;
+            assert_eq!(broker.records_in_coordinator_log(), 2 + number * 2);
             assert_eq!(broker.gauge("transactions_open"), 1);
             producer = broker.end("a", producer, Commit).await.unwrap();
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
-use corelog_config::BrokerConfig;
+use corelog_config::{BrokerConfig, Secret};
 use corelog_peer::{Call, Peers, Request};
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{
@@ -25,8 +25,16 @@ impl Call for Ping {
     type Answer = ();
 }
 
+/// Without a secret, a node is admitted by the address that it reached, and this machine has none.
+fn node_config() -> BrokerConfig {
+    BrokerConfig {
+        cluster_secret: Some(Secret::new("the secret of this test")),
+        ..BrokerConfig::default()
+    }
+}
+
 async fn assert_a_node_is_served(when: &str) {
-    let config = BrokerConfig::default();
+    let config = node_config();
     let (peers, address) = (Peers::new(&config), address().into());
     assert_eq!(
         peers
@@ -79,7 +87,7 @@ fn brokers_are_always_served_and_clients_up_to_the_connection_limit() {
         let (listener, start) = (Listener::bind(address()).unwrap(), Progress::default());
         let acceptor = Acceptor::open([listener], peer_acceptor, &options, start.clone());
         let _metadata_thread = spawn(async move {
-            let peers = Peers::new(&BrokerConfig::default());
+            let peers = Peers::new(&node_config());
             while let Some(incoming) = endpoints.metadata.next().await {
                 let handler = |request: Request| request.answer::<Ping>(async |Ping| ());
                 spawn(corelog_peer::serve(peers.clone(), incoming, handler)).detach();
