@@ -16,6 +16,7 @@ pub struct FileTimes {
 
 impl Storage {
     /// Reads a file's times.
+    #[doc(hidden)]
     pub async fn file_times(&self, path: &Path) -> io::Result<FileTimes> {
         let times = match &self.root {
             Root::Real(root) => root.file_times(path).await,
@@ -27,6 +28,7 @@ impl Storage {
     }
 
     /// Sets a file's modification time. A power loss may undo it.
+    #[doc(hidden)]
     pub async fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
         match &self.root {
             Root::Real(root) => root.set_modified(path, modified_ms).await,
