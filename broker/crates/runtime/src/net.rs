@@ -146,7 +146,7 @@ impl Listener {
                 }
             },
             Listening::Simulated(listener) => {
-                let (socket, peer_addr) = poll_fn(|context| listener.poll_accept(context)).await;
+                let (socket, peer_addr) = poll_fn(|context| listener.poll_accept(context)).await?;
                 Ok(AcceptedSocket {
                     socket: Accepted::Simulated(socket),
                     peer_addr,

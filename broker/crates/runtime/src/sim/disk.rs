@@ -144,6 +144,10 @@ struct State {
     is_write_lost: Option<WriteHook>,
     /// `Some` during a stall, with the deferred completions.
     stalled: Option<Vec<Completion>>,
+    /// Added to the latency of each fsync, and of each other operation.
+    sync_delay: Duration,
+    io_delay: Duration,
+    has_outliers: bool,
 }
 
 /// An in-memory disk. Clones share it.
@@ -172,6 +176,9 @@ impl SimulatedDisk {
             hook: None,
             is_write_lost: None,
             stalled: None,
+            sync_delay: Duration::ZERO,
+            io_delay: Duration::ZERO,
+            has_outliers: true,
         })))
     }
 
@@ -192,6 +199,25 @@ impl SimulatedDisk {
     pub fn clear_faults(&self) {
         let mut state = self.0.borrow_mut();
         (state.hook, state.is_write_lost) = (None, None);
+    }
+
+    /// Adds `sync` to every fsync submitted from now on, and `other` to every other operation.
+    #[doc(hidden)]
+    pub fn set_delays(&self, sync: Duration, other: Duration) {
+        let mut state = self.0.borrow_mut();
+        (state.sync_delay, state.io_delay) = (sync, other);
+    }
+
+    /// Whether one operation in 50 takes 20 times as long, as it does by default.
+    #[doc(hidden)]
+    pub fn set_has_outliers(&self, has_outliers: bool) {
+        self.0.borrow_mut().has_outliers = has_outliers;
+    }
+
+    /// The bytes that count against the capacity.
+    #[doc(hidden)]
+    pub fn used_bytes(&self) -> u64 {
+        self.0.borrow().used_now()
     }
 
     /// Makes all operations hang until `resume`.
@@ -597,13 +623,17 @@ impl State {
     }
 
     fn delay(&mut self, operation: Operation) -> Duration {
-        let (least, spread) = match operation {
-            Operation::Write | Operation::Allocate | Operation::Truncate => (20, 300),
-            Operation::SyncData | Operation::SyncDirectory | Operation::SyncTogether => (80, 1_000),
-            _ => (10, 150),
+        let (least, spread, added) = match operation {
+            Operation::Write | Operation::Allocate | Operation::Truncate => {
+                (20, 300, self.io_delay)
+            }
+            Operation::SyncData | Operation::SyncDirectory | Operation::SyncTogether => {
+                (80, 1_000, self.sync_delay)
+            }
+            _ => (10, 150, self.io_delay),
         };
         let micros = least + self.random.next_u64() % spread;
-        let slow = self.random.next_u32().is_multiple_of(50);
-        Duration::from_micros(if slow { micros * 20 } else { micros })
+        let slow = self.random.next_u32().is_multiple_of(50) && self.has_outliers;
+        added + Duration::from_micros(if slow { micros * 20 } else { micros })
     }
 }

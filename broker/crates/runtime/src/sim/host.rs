@@ -22,6 +22,7 @@ pub(super) struct Host {
     /// Incremented on every crash.
     pub(super) generation: Cell<u64>,
     pub(super) has_power: Cell<bool>,
+    pub(super) can_accept: Cell<bool>,
     /// While it is paused: the tasks that were woken meanwhile.
     pub(super) held: RefCell<Option<Vec<u64>>>,
 }
@@ -35,6 +36,7 @@ impl Host {
             skew: Cell::new(0),
             generation: Cell::new(0),
             has_power: Cell::new(true),
+            can_accept: Cell::new(true),
             held: RefCell::new(None),
         }
     }

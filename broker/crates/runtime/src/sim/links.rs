@@ -4,6 +4,7 @@
 //! cut or the destination has no power, a packet is retransmitted, and later ones queue behind it.
 //! After [`RETRANSMIT_TIMEOUT`] the sending end fails, and the other end is not notified. A packet that
 //! reaches a closed end triggers a reset over the reverse route. Connecting needs both directions.
+//! A route may also drop only packets above a size, which blocks the connections that carry one.
 //!
 //! Not modelled: a one-way cut also blocks the other direction's ACKs, and so eventually its data.
 
@@ -33,6 +34,8 @@ pub(super) struct Route {
     pub(super) is_port_closed: bool,
     /// Added to the random delay from `NetworkFaults`.
     pub(super) delay: Duration,
+    /// Larger packets are dropped.
+    pub(super) packet_bytes_max: Option<usize>,
 }
 
 /// The machines, and the routes between them.
@@ -234,6 +237,19 @@ impl Link {
             && !routes.route(&self.hosts[0], &self.hosts[1]).is_port_closed
     }
 
+    /// The size above which packets from this endpoint are dropped.
+    pub(super) fn packet_bytes_max(&self, core: &Core, from: usize) -> Option<usize> {
+        let route = (core.network().routes).route(&self.hosts[from], &self.hosts[1 - from]);
+        route.packet_bytes_max
+    }
+
+    fn fits(&self, core: &Core, from: usize, packet: &Packet) -> bool {
+        match (packet, self.packet_bytes_max(core, from)) {
+            (Packet::Bytes(bytes), Some(most)) => bytes.len() <= most,
+            _ => true,
+        }
+    }
+
     pub(super) fn send(self: &Rc<Self>, from: usize, packet: Packet) {
         if matches!(packet, Packet::End) && self.ends[from].get() != End::Open {
             return;
@@ -242,7 +258,7 @@ impl Link {
         core.run_at(self.arrival(&core, from), move || {
             let core = link.core();
             let is_first = link.pipes[from].borrow().waiting.is_empty();
-            if is_first && link.passes(&core, from) {
+            if is_first && link.passes(&core, from) && link.fits(&core, from, &packet) {
                 return link.arrive(from, packet);
             }
             link.pipes[from].borrow_mut().waiting.push(packet);
@@ -256,7 +272,10 @@ impl Link {
         let core = self.core();
         core.run_at(next_try(&core), move || {
             let core = self.core();
-            let passes = self.passes(&core, from) && self.hosts[from].has_power.get();
+            let fits = |packet: &Packet| self.fits(&core, from, packet);
+            let passes = self.passes(&core, from)
+                && self.hosts[from].has_power.get()
+                && self.pipes[from].borrow().waiting.iter().all(fits);
             if !passes && core.now() < give_up {
                 return self.try_again(from, give_up);
             }

@@ -247,7 +247,10 @@ impl SimulatedStream {
         if offered > capacity && self.link.window < TINY_WINDOW {
             self.core.network().tiny_window_writes.update(|it| it + 1);
         }
-        let count = self.part_of(capacity.min(offered));
+        // Random splits would carry a large write through a route that drops large packets.
+        let is_split = self.link.packet_bytes_max(&self.core, self.end).is_none();
+        let part_of = |most: usize| if is_split { self.part_of(most) } else { most };
+        let count = part_of(capacity.min(offered));
         let mut bytes: Vec<u8> = Vec::with_capacity(count);
         for part in parts {
             let taken = part.len().min(count - bytes.len());
@@ -263,7 +266,7 @@ impl SimulatedStream {
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             let most = PACKET_BYTES_MAX.min(rest.len() as u64) as usize;
-            let (packet, behind) = rest.split_at(self.part_of(most));
+            let (packet, behind) = rest.split_at(part_of(most));
             super::unmetered(|| self.link.send(self.end, Packet::Bytes(packet.to_vec())));
             rest = behind;
         }

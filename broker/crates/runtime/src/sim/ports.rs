@@ -161,11 +161,14 @@ impl SimulatedListener {
     pub(crate) fn poll_accept(
         &self,
         context: &mut Context<'_>,
-    ) -> Poll<(SimulatedSocket, SocketAddr)> {
+    ) -> Poll<io::Result<(SimulatedSocket, SocketAddr)>> {
+        if !self.core.host().can_accept.get() && !self.backlog.waiting.borrow().is_empty() {
+            return Poll::Ready(Err(io::Error::from_raw_os_error(libc::EMFILE)));
+        }
         let next = self.backlog.waiting.borrow_mut().pop_front();
         if let Some(stream) = next {
             let peer = stream.peer_addr();
-            return Poll::Ready((stream.into_socket(), peer));
+            return Poll::Ready(Ok((stream.into_socket(), peer)));
         }
         let mut acceptors = self.backlog.acceptors.borrow_mut();
         if !acceptors.iter().any(|it| it.will_wake(context.waker())) {

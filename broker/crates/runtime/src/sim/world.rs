@@ -141,6 +141,16 @@ impl World {
         routes.change(&from.host, &to.host, |route| route.delay = delay);
     }
 
+    /// Drops the packets of more than `bytes` in one direction, as a wrong MTU does. Later data of
+    /// the same connection waits behind them.
+    #[doc(hidden)]
+    pub fn drop_packets_above(&self, from: &Machine, to: &Machine, bytes: usize) {
+        let routes = &self.core.network().routes;
+        routes.change(&from.host, &to.host, |route| {
+            route.packet_bytes_max = Some(bytes)
+        });
+    }
+
     /// Ends the cuts and delays between the two.
     pub fn heal(&self, one: &Machine, other: &Machine) {
         let routes = &self.core.network().routes;
@@ -248,6 +258,12 @@ impl Machine {
     /// Resumes the tasks. A crash also ends a pause.
     pub fn resume(&self) {
         self.core.resume(&self.host);
+    }
+
+    /// While false, `accept` fails with EMFILE, and new connections wait in the backlog.
+    #[doc(hidden)]
+    pub fn set_can_accept(&self, can_accept: bool) {
+        self.host.can_accept.set(can_accept);
     }
 
     /// Sets its wall clock forwards, or backwards.

@@ -51,6 +51,11 @@ pub(super) fn heal(cluster: &Rc<Cluster>) {
             server.is_in_service.set(true);
         }
         server.machine.resume();
+        server.machine.set_can_accept(true);
+        server
+            .machine
+            .disk()
+            .set_delays(Duration::ZERO, Duration::ZERO);
         server.machine.disk().resume();
         server.machine.disk().leave_room(None);
         cluster.start(node);

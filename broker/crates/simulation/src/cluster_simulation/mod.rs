@@ -24,6 +24,7 @@ mod faults;
 mod load;
 mod model;
 mod overrides;
+mod partial_faults;
 mod plan;
 mod process;
 mod progress;

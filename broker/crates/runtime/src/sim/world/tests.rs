@@ -117,6 +117,36 @@ fn a_listening_socket_is_open_until_its_last_clone_goes() {
 }
 
 #[test]
+fn small_packets_pass_a_size_limit_unless_they_follow_a_large_one() {
+    for_seeds(async |world| {
+        let (client, server, received, mut connection) = pair(&world).await;
+        world.drop_packets_above(&client, &server, 2);
+        for bytes in ["ab", "cde", "f"] {
+            connection.write_all(bytes.as_bytes()).await.unwrap();
+        }
+        sleep(SECOND).await;
+        assert_eq!(received.get(), 2);
+        world.heal(&client, &server);
+        assert_eq!(receive(&mut connection, 6).await.unwrap(), b"abcdef");
+    });
+}
+
+#[test]
+fn a_connection_waits_for_a_machine_that_cannot_accept() {
+    for_seeds(async |world| {
+        let (client, server) = (world.add_machine(), world.add_machine());
+        let listener = Rc::new(server.enter(|| Listener::bind(port_of(&server)).unwrap()));
+        let _connection = dial(&client, &server).await.unwrap();
+        for can_accept in [false, true] {
+            server.set_can_accept(can_accept);
+            let listener = Rc::clone(&listener);
+            let accepted = server.run(async move { listener.accept().await.is_ok() });
+            assert_eq!(accepted.await, Some(can_accept));
+        }
+    });
+}
+
+#[test]
 fn bytes_wait_behind_a_cut_and_keep_their_order() {
     for_seeds(async |world| {
         let (client, server, received, mut connection) = pair(&world).await;
