@@ -13,6 +13,7 @@ mod executor;
 mod file;
 mod file_call;
 mod file_threads;
+mod idle_wait;
 mod operations;
 mod socket;
 #[cfg(test)]

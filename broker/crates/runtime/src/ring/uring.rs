@@ -16,6 +16,7 @@ use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode};
 
 use super::file_call::FileCall;
+use super::idle_wait::IdleWait;
 use super::operations::{Completion, Interest, Wait};
 use crate::io_engine::create_ring;
 
@@ -36,6 +37,8 @@ pub(super) struct Uring {
     calls_in_flight: usize,
     wake_fd: Arc<OwnedFd>,
     is_wake_fd_armed: bool,
+    /// Only where the kernel lacks `NO_IOWAIT`.
+    idle: Option<IdleWait>,
 }
 
 impl Uring {
@@ -45,16 +48,21 @@ impl Uring {
         cpu: Option<usize>,
         wake_fd: &Arc<OwnedFd>,
     ) -> io::Result<Self> {
-        let ring = create_ring(u32::try_from(entries).map_err(io::Error::other)?)?;
+        let mut ring = create_ring(u32::try_from(entries).map_err(io::Error::other)?)?;
         if let Some(cpu) = cpu {
             pin_io_workers(&ring, cpu);
         }
+        let idle = match ring.params().is_feature_no_iowait() {
+            true => None,
+            false => Some(IdleWait::new(&mut ring)?),
+        };
         Ok(Self {
             ring,
             unsubmitted: VecDeque::new(),
             calls_in_flight: 0,
             wake_fd: Arc::clone(wake_fd),
             is_wake_fd_armed: false,
+            idle,
         })
     }
 
@@ -85,9 +93,30 @@ impl Uring {
 
     /// Submits queued entries, and lets the kernel post completions.
     pub(super) fn enter(&mut self, wait: Wait) {
+        let deadline = match wait {
+            Wait::No => return self.enter_ring(wait),
+            Wait::Until(deadline) => Some(deadline),
+            Wait::ForCompletion => None,
+        };
+        let is_idle = self
+            .idle
+            .as_mut()
+            .is_some_and(|it| it.count_wait(Instant::now()));
+        if !is_idle || self.calls_in_flight > 0 {
+            return self.enter_ring(wait);
+        }
+        self.enter_ring(Wait::No);
+        let is_submitted = self.unsubmitted.is_empty() && self.ring.submission().is_empty();
+        if is_submitted && let Some(idle) = &self.idle {
+            idle.wait(&mut self.ring, &self.wake_fd, deadline);
+            self.enter_ring(Wait::No);
+        }
+    }
+
+    fn enter_ring(&mut self, wait: Wait) {
         let (ring, unsubmitted) = (&mut self.ring, &mut self.unsubmitted);
         if !mem::replace(&mut self.is_wake_fd_armed, true) {
-            // A multishot poll fires on every write, so the eventfd is never read.
+            // A multishot poll fires on every write, so the eventfd need not be read.
             let poll = opcode::PollAdd::new(Fd(self.wake_fd.as_raw_fd()), libc::POLLIN as u32);
             unsubmitted.push_back(poll.multi(true).build().user_data(WAKE_FD));
         }
@@ -115,8 +144,8 @@ impl Uring {
             }
         };
         let mut flags = EnterFlags::GETEVENTS | EnterFlags::EXT_ARG;
-        // Otherwise the kernel counts a wait for sockets as iowait. The flag needs Linux 6.15.
-        if self.calls_in_flight == 0 && ring.params().is_feature_no_iowait() {
+        // Otherwise the kernel counts a wait for sockets as iowait.
+        if self.calls_in_flight == 0 && self.idle.is_none() {
             flags |= EnterFlags::NO_IOWAIT;
         }
         // SAFETY: `arguments` has the type that `EXT_ARG` requires, and outlives the call.
@@ -166,4 +195,79 @@ fn pin_io_workers(ring: &IoUring, cpu: usize) {
     unsafe { libc::CPU_SET(cpu, &mut cpus) };
     // Best effort: affinity only affects performance.
     let _ = ring.submitter().register_iowq_aff(&cpus);
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::io::{Read, Write};
+    use std::os::unix::net::UnixStream;
+    use std::thread;
+    use std::time::Duration;
+
+    use rustix::event::{EventfdFlags, eventfd};
+
+    use super::super::executor::unpark;
+    use super::*;
+
+    /// A ring as on Linux 6.1. `None` where the tests run on epoll.
+    fn old_ring() -> Option<Uring> {
+        create_ring(8).ok()?;
+        let wake_fd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK).unwrap();
+        let mut uring = Uring::new(8, None, &Arc::new(wake_fd)).unwrap();
+        uring
+            .idle
+            .get_or_insert_with(|| IdleWait::new(&mut uring.ring).unwrap());
+        Some(uring)
+    }
+
+    #[test]
+    fn an_idle_wait_ends_for_a_socket_another_thread_and_its_deadline() {
+        let Some(mut uring) = old_ring() else { return };
+        let (mut socket, mut peer) = UnixStream::pair().unwrap();
+        let wake_fd = Arc::clone(&uring.wake_fd);
+        let limit = Instant::now() + Duration::from_secs(30);
+        for key in 0..8 {
+            // SAFETY: the socket stays open until the completion has been taken.
+            unsafe { uring.start_poll(key, socket.as_raw_fd(), Interest::Readable) };
+            let (soon, mut waits) = (Instant::now() + Duration::from_millis(5), 0);
+            while Instant::now() < soon {
+                uring.enter(Wait::Until(soon));
+                uring.take_completions(|_| panic!("nothing was sent"));
+                waits += 1;
+            }
+            assert!(waits < 10, "it spins");
+            thread::scope(|scope| {
+                scope.spawn(|| unpark(&wake_fd));
+                uring.enter(Wait::Until(limit));
+                uring.take_completions(|_| panic!("nothing was sent"));
+                scope.spawn(|| peer.write_all(b"x").unwrap());
+                let mut completed = None;
+                while completed != Some(key) {
+                    uring.enter(Wait::Until(limit));
+                    assert!(Instant::now() < limit, "a wake-up was lost");
+                    uring.take_completions(|it| completed = Some(it.key));
+                }
+            });
+            socket.read_exact(&mut [0]).unwrap();
+        }
+    }
+
+    #[test]
+    fn only_an_executor_that_seldom_waits_is_idle() {
+        let Some(mut idle) = old_ring().and_then(|it| it.idle) else {
+            return;
+        };
+        let mut now = Instant::now();
+        for (micros, waits, expected) in [(100, 128, false), (100_000, 1, true), (5_000, 99, true)]
+        {
+            let mut is_idle = !expected;
+            for _ in 0..waits {
+                now += Duration::from_micros(micros);
+                is_idle = idle.count_wait(now);
+            }
+            assert_eq!(is_idle, expected, "every {micros} µs");
+        }
+    }
 }
