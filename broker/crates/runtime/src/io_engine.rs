@@ -8,8 +8,8 @@ use super::backend::{self, Backend};
 use super::engine;
 
 const SECCOMP_REMEDY: &str = "Allow io_uring_setup, io_uring_enter and io_uring_register in the \
-    container's seccomp profile, or use none: `--security-opt seccomp=unconfined` with Docker, \
-    `security_opt: [seccomp=unconfined]` in a compose file, `seccompProfile: {type: Unconfined}` \
+    container's seccomp profile, as Corelog's tools/packaging/seccomp.json does: \
+    `--security-opt seccomp=FILE` with Docker, `security_opt` in a compose file, `seccompProfile` \
     in a pod's securityContext.";
 
 /// The kernel interface through which an executor does I/O.

@@ -95,7 +95,7 @@ fn probe_ring(report: &mut MachineReport, may_fall_back: bool) {
         ),
         Err((cause, remedy)) if may_fall_back => report.add(
             Severity::Warning,
-            format!("{cause} The broker falls back to epoll, which is as durable but slower."),
+            format!("{cause} The broker falls back to epoll, which is as durable but makes more system calls."),
             remedy,
         ),
         Err((cause, remedy)) => report.add(Severity::Blocker, cause, remedy),
