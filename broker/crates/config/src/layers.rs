@@ -9,6 +9,7 @@ mod roles;
 mod security;
 #[cfg(test)]
 mod tests;
+mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -185,6 +186,11 @@ impl ConfigLayers {
     }
 
     fn set(&mut self, entry: &Entry) -> Result<(), ConfigError> {
+        let converted = units::in_unit_of(&entry.name, &entry.value).map(|value| Entry {
+            value,
+            ..entry.clone()
+        });
+        let entry = converted.as_ref().unwrap_or(entry);
         if kafka::is_for_security(&entry.name) {
             self.security_entries
                 .insert(entry.name.clone(), entry.clone());
