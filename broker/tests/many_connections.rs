@@ -98,17 +98,12 @@ fn hold_connections<C: Idle>(count: usize) {
     assert!(broker.stop().success());
 }
 
+/// `.ci/nightly` sets `CORELOG_TEST_CONNECTIONS` to 10,000.
 #[test]
-fn two_thousand_connections_are_held_and_harm_nobody() {
-    hold_connections::<RawClient>(2_000);
-    hold_connections::<KafkaClient>(2_000);
-}
-
-#[test]
-#[ignore = "needs 15,000 open files; .ci/nightly runs it"]
-fn ten_thousand_connections_are_held_and_harm_nobody() {
-    hold_connections::<RawClient>(10_000);
-    hold_connections::<KafkaClient>(10_000);
+fn thousands_of_connections_are_held_and_harm_nobody() {
+    let count = std::env::var("CORELOG_TEST_CONNECTIONS").map_or(2_000, |it| it.parse().unwrap());
+    hold_connections::<RawClient>(count);
+    hold_connections::<KafkaClient>(count);
 }
 
 #[test]
