@@ -395,6 +395,9 @@ pub(crate) struct DoctorArguments {
     /// The broker's data directory. If it does not exist, its nearest existing parent is checked.
     #[arg(long, default_value = ".", value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
+    /// The broker's configuration file, for its `io.engine`. CORELOG_IO_ENGINE overrides that.
+    #[arg(long, env = "CORELOG_CONFIG", value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
 }
 
 /// `NAME=VALUE`.

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use corelog_broker::runtime::{Severity, probe_machine};
+use anyhow::Context;
+use corelog_broker::config::{ConfigLayers, IoEngineChoice};
+use corelog_runtime::{IoEngine, Severity, probe_machine_for};
 use serde::Serialize;
 
 use crate::args::{DoctorArguments, Format};
@@ -26,7 +28,13 @@ struct Finding {
 
 pub(crate) fn run(arguments: &DoctorArguments, format: Format) -> anyhow::Result<ExitCode> {
     let data_dir = nearest_existing(&arguments.data_dir);
-    let machine = probe_machine(&data_dir);
+    let engine = demanded_engine(arguments.config.as_deref()).unwrap_or_else(|error| {
+        output::print_stderr(format_args!(
+            "corelog: warning: assuming io.engine=auto: {error:#}"
+        ));
+        None
+    });
+    let machine = probe_machine_for(engine, &data_dir);
     let can_run = machine.blockers().next().is_none();
     let report = Report {
         data_dir,
@@ -59,6 +67,23 @@ pub(crate) fn run(arguments: &DoctorArguments, format: Format) -> anyhow::Result
         ExitCode::SUCCESS
     } else {
         ExitCode::from(1)
+    })
+}
+
+fn demanded_engine(file: Option<&Path>) -> anyhow::Result<Option<IoEngine>> {
+    const VARIABLE: &str = "CORELOG_IO_ENGINE";
+    let mut layers = ConfigLayers::new();
+    if let Ok(value) = std::env::var(VARIABLE) {
+        layers.environment([(VARIABLE.to_owned(), value)])?;
+    } else if let Some(path) = file {
+        let name = path.display().to_string();
+        let bytes = std::fs::read(path).with_context(|| format!("cannot read {name}"))?;
+        layers.file_of_any_format(&name, &bytes)?;
+    }
+    Ok(match layers.io_engine() {
+        IoEngineChoice::IoUring => Some(IoEngine::IoUring),
+        IoEngineChoice::Epoll => Some(IoEngine::Epoll),
+        _ => None,
     })
 }
 

@@ -9,6 +9,7 @@ mod cluster;
 mod cluster_recover;
 mod commands;
 mod console;
+mod doctor;
 mod groups;
 mod harness;
 mod lines_survive_a_kill;

@@ -120,6 +120,12 @@ impl ConfigLayers {
         })
     }
 
+    /// `io.engine` so far, for a caller that lacks the flags which complete the configuration.
+    #[doc(hidden)]
+    pub fn io_engine(&self) -> super::IoEngineChoice {
+        self.config.io_engine
+    }
+
     /// The configuration, checked as a whole.
     pub fn build(self) -> Result<BrokerConfig, ConfigError> {
         Ok(self.build_with_warnings()?.0)

@@ -75,7 +75,13 @@ pub fn probe_machine_for(engine: Option<IoEngine>, data_dir: &Path) -> MachineRe
         );
     }
     // A seccomp filter may kill the process that only tries io_uring.
-    if engine != Some(IoEngine::Epoll) {
+    if engine == Some(IoEngine::Epoll) {
+        report.add(
+            Severity::Info,
+            "The broker uses epoll, as io.engine demands.",
+            "",
+        );
+    } else {
         probe_ring(&mut report, engine.is_none() && !cfg!(feature = "glommio"));
     }
     if cfg!(feature = "glommio") {
