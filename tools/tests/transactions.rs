@@ -235,8 +235,11 @@ fn a_copy_has_the_committed_records_in_their_partitions_or_the_export_warns() {
         output.stdout
     };
     let export = "consume orders -e --format json";
-    run(export, 0, "aborted records are printed too");
+    let warning = "aborted records are printed too";
+    let as_member = run(&format!("{export} -g all"), 0, warning);
+    assert_eq!(as_member.len(), run(export, 0, warning).len());
     let export = format!("{export} --isolation-level read_committed");
+    run(&format!("{export} -g committed"), 0, "hides orders-0");
     fs::write(&file, run(&export, 0, "hides orders-0 from offset 4")).unwrap();
 
     fixture.text("topic create copy -p 3");

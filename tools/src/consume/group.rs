@@ -5,13 +5,15 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
-use corelog_client::{ClientConfig, Consumer, GroupConsumer, Offset, SeekTo, TopicPartition};
+use corelog_client::{
+    ClientConfig, Consumer, ConsumerRecord, GroupConsumer, Offset, SeekTo, TopicPartition,
+};
 
 use super::arguments::{ConsumeArguments, StartPosition};
 use super::printer::Printer;
 use super::selection::{Selection, Subscription};
-use super::{POLL, admin, partition_of};
-use crate::args::{Global, UsageError};
+use super::{POLL, admin, export, partition_of};
+use crate::args::{Format, Global, UsageError};
 use crate::interrupt::Interrupt;
 use crate::output;
 
@@ -49,8 +51,10 @@ pub(super) async fn consume(
         ("default.api.timeout.ms", "30000".to_owned()),
     ]);
     let printer = Printer::new(arguments, global.format)?;
+    let is_export = global.format == Format::Json;
+    let is_committed = config.get("isolation.level") == Some("read_committed");
     let opened = tokio::select! {
-        opened = open(arguments, &config) => opened?,
+        opened = open(arguments, &config, is_export && is_committed) => opened?,
         () = interrupt.came() => return Ok(ExitCode::SUCCESS),
     };
     let (mut consumer, ends) = opened;
@@ -62,6 +66,7 @@ pub(super) async fn consume(
         unwritten: BTreeMap::new(),
         unwanted: BTreeMap::new(),
         without_partitions_since: None,
+        warns_of_uncommitted: is_export && !is_committed,
     };
     let read = tokio::select! {
         read = reading.read(&mut consumer) => read,
@@ -88,11 +93,15 @@ pub(super) async fn consume(
 async fn open(
     arguments: &ConsumeArguments,
     config: &ClientConfig,
+    is_committed_export: bool,
 ) -> anyhow::Result<(GroupConsumer, Option<HashMap<TopicPartition, Offset>>)> {
     // The admin client reports a missing topic, whereas the group would wait for it.
     let admin = admin(config).await?;
     let selection = Selection::new(arguments);
     let partitions = selection.partitions(&[], &admin).await?;
+    if is_committed_export && arguments.exit_at_end {
+        export::warn_of_open_transactions(&admin, &partitions).await;
+    }
     let ends = match arguments.exit_at_end {
         true => Some(ends(&partitions, config).await?),
         false => None,
@@ -135,6 +144,7 @@ struct GroupReader {
     /// member or the next run.
     unwanted: BTreeMap<TopicPartition, Offset>,
     without_partitions_since: Option<Instant>,
+    warns_of_uncommitted: bool,
 }
 
 /// A member with no assignment after this long assumes that other members own all partitions.
@@ -143,7 +153,7 @@ const ASSIGNED_WITHIN: Duration = Duration::from_secs(15);
 impl GroupReader {
     async fn read(&mut self, consumer: &mut GroupConsumer) -> anyhow::Result<()> {
         while self.left > 0 && !self.is_at_end(consumer) {
-            for record in consumer.poll(POLL).await? {
+            for record in self.poll(consumer).await? {
                 let partition = partition_of(&record);
                 if self.left == 0 || self.is_beyond(&partition, record.offset) {
                     self.unwanted.entry(partition).or_insert(record.offset);
@@ -163,6 +173,26 @@ impl GroupReader {
             }
         }
         Ok(())
+    }
+
+    async fn poll(&mut self, consumer: &mut GroupConsumer) -> anyhow::Result<Vec<ConsumerRecord>> {
+        if !self.warns_of_uncommitted {
+            return Ok(consumer.poll(POLL).await?);
+        }
+        // Only a batch tells of a transaction. One at a time, since the next poll commits it.
+        let Some(batch) = consumer.poll_batches(POLL, 1).await?.pop() else {
+            return Ok(Vec::new());
+        };
+        if batch.view().is_transactional() {
+            export::warn_of_uncommitted(&batch);
+            self.warns_of_uncommitted = false;
+        }
+        let records = batch.records();
+        if records.is_err() {
+            let partition = TopicPartition::new(batch.topic, batch.partition);
+            self.unwanted.insert(partition, batch.position);
+        }
+        Ok(records?)
     }
 
     /// Seeks back to the first unprinted records, because closing commits the current positions.
