@@ -257,6 +257,7 @@ interface StreamLine {
     partitions: number[];
     partition_count: number;
     narrowed: "key" | "recent" | null;
+    warnings: string[];
     direction: "forward" | "backward";
     total_offsets: Int64;
   };

@@ -2,7 +2,7 @@
 
 import { badge, callout } from "../parts/controls.js";
 import { count, percent, plural, size } from "../parts/numbers.js";
-import { joined, sentence } from "../parts/text.js";
+import { joined, sentence, visible } from "../parts/text.js";
 import { time } from "../parts/time.js";
 import { amend } from "../route.js";
 import { element, html, nothing } from "../view.js";
@@ -96,6 +96,7 @@ export function warnings(topic, { error, start, unavailable, unreadable, unreada
   return [
     error && callout("bad", sentence(error)),
     start?.narrowed && callout("plain", narrowing(start)),
+    start?.warnings.map((it) => callout("warn", visible(it))),
     [...missing, ...batches].map((it) => callout("warn", it)),
     more ? callout("warn", `More batches that are left out: ${count(more)}.`) : nothing,
   ];

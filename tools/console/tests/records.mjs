@@ -75,6 +75,9 @@ export async function testRecords({ url, createTopic }) {
         await tab.keyboard.press("Enter");
         await expectTexts(tab.locator("td.offset"), offsets);
       }
+      await tab.getByLabel("Search records").fill("at.minute => 648");
+      await tab.keyboard.press("Enter");
+      await tab.getByText("Only the exact text").waitFor();
     }));
 
   await test("numbers beyond 2^53 are exact", () =>

@@ -11,7 +11,11 @@ const MAX_CONDITION_BYTES: usize = 4096;
 
 /// Matches the records that meet all its conditions.
 #[derive(Default)]
-pub(super) struct Filter(Vec<Condition>);
+pub(super) struct Filter {
+    conditions: Vec<Condition>,
+    /// About texts that look like conditions, but are not understood as such.
+    pub(super) warnings: Vec<String>,
+}
 
 enum Condition {
     /// Anywhere in the key, the value or the headers. A text such as `amount>100` also finds the
@@ -28,39 +32,52 @@ enum Condition {
 impl Filter {
     /// The error says what was expected.
     pub(super) fn add(&mut self, kind: &str, text: &str) -> Result<(), String> {
-        if self.0.len() == MAX_CONDITIONS || text.len() > MAX_CONDITION_BYTES {
+        if self.conditions.len() == MAX_CONDITIONS || text.len() > MAX_CONDITION_BYTES {
             return Err(format!(
                 "at most {MAX_CONDITIONS} filters of {MAX_CONDITION_BYTES} bytes each"
             ));
         }
-        self.0.push(match kind {
+        let condition = match kind {
             "key" => Condition::Key(text.to_owned()),
             "header" => Condition::header(text)?,
             "json" => Condition::Json(JsonCondition::parse(text)?),
             _ => {
-                let json = JsonCondition::parse(text).ok().filter(|_| {
+                let json = JsonCondition::parse(text);
+                if let Err(expected) = &json
+                    && text.contains(['=', '<', '>', '[', '~'])
+                {
+                    self.warnings.push(format!(
+                        "Only the exact text “{text}” is searched for. A condition needs {expected}."
+                    ));
+                }
+                let json = json.ok().filter(|_| {
                     text.contains(['=', '<', '>', '[', '.']) && text.contains(char::is_alphabetic)
                 });
                 Condition::Text(ignoring_case(text)?, json)
             }
-        });
+        };
+        self.conditions.push(condition);
         Ok(())
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.conditions.is_empty()
     }
 
     /// The key that every match has.
     pub(super) fn key(&self) -> Option<&[u8]> {
-        self.0.iter().find_map(|condition| match condition {
-            Condition::Key(key) => Some(key.as_bytes()),
-            _ => None,
-        })
+        self.conditions
+            .iter()
+            .find_map(|condition| match condition {
+                Condition::Key(key) => Some(key.as_bytes()),
+                _ => None,
+            })
     }
 
     pub(super) fn matches(&self, record: &Record<'_>) -> bool {
-        self.0.iter().all(|condition| condition.matches(record))
+        self.conditions
+            .iter()
+            .all(|condition| condition.matches(record))
     }
 }
 

@@ -23,6 +23,7 @@ pub(super) enum Line {
         partitions: Vec<i32>,
         partition_count: usize,
         narrowed: Option<Narrowing>,
+        warnings: Vec<String>,
         direction: Direction,
         total_offsets: String,
     },

@@ -22,6 +22,7 @@ pub(super) struct Selection {
     pub(super) cursor: Cursor,
     partition_count: usize,
     narrowed: Option<Narrowing>,
+    warnings: Vec<String>,
     leaderless: BTreeSet<PartitionIndex>,
 }
 
@@ -90,6 +91,7 @@ impl Selection {
             cursor,
             partition_count: count,
             narrowed,
+            warnings: query.filter.warnings.clone(),
             leaderless,
         })
     }
@@ -99,6 +101,7 @@ impl Selection {
             partitions: self.cursor.positions.keys().map(|it| it.get()).collect(),
             partition_count: self.partition_count,
             narrowed: self.narrowed,
+            warnings: self.warnings.clone(),
             direction,
             total_offsets: total_offsets.to_string(),
         }

@@ -95,6 +95,20 @@ fn what_is_not_understood_is_refused() {
     assert!(search("header", "a!=1", "").is_err());
 }
 
+#[test]
+fn a_text_that_fails_as_a_condition_gets_a_warning() {
+    for (texts, warnings) in [
+        ("a>1,000;a=>1;a=1 and b=2;a[-1]", 1),
+        ("a>1;a[0];Not paid.", 0),
+    ] {
+        for text in texts.split(';') {
+            let mut filter = Filter::default();
+            assert_eq!(filter.add("text", text), Ok(()));
+            assert_eq!(filter.warnings.len(), warnings, "{text}");
+        }
+    }
+}
+
 fn fragments() -> impl Strategy<Value = String> {
     let all = r#"a items 0 9e9 . . $ [ ] * " " ' \ \u d83d = ! < > - ü { } : , {"a": [0]"#;
     let fragment = prop::sample::select(Vec::from_iter(all.split(' ').chain([" ", "\0"])));
