@@ -17,7 +17,7 @@ const fn local_broker(index: u16) -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), NATIVE_PORT + 2 * index)
 }
 
-/// Adds the default port to the servers that have none.
+/// Adds the default port to the servers that have none, and drops Kafka's `PLAINTEXT://`.
 pub(crate) fn with_ports(servers: &str) -> String {
     let complete = |server: &str| match server.trim_matches(['[', ']']).parse::<IpAddr>() {
         // The client takes `::1:9190` for an address and a port.
@@ -29,7 +29,10 @@ pub(crate) fn with_ports(servers: &str) -> String {
         }
         Err(_) => format!("{server}:{NATIVE_PORT}"),
     };
-    Vec::from_iter(servers.split(',').map(str::trim).map(complete)).join(",")
+    let servers = servers
+        .split(',')
+        .map(|it| it.trim().trim_start_matches("PLAINTEXT://"));
+    Vec::from_iter(servers.map(complete)).join(",")
 }
 
 fn has_unbracketed_port(server: &str) -> bool {
@@ -79,7 +82,7 @@ mod tests {
     #[test]
     fn only_hosts_without_a_port_get_the_default() {
         assert_eq!(
-            with_ports("a, 10.0.0.1,::1,[::2]"),
+            with_ports("PLAINTEXT://a, 10.0.0.1,::1,[::2]"),
             "a:9190,10.0.0.1:9190,[::1]:9190,[::2]:9190"
         );
         for unchanged in ["a:1,[::1]:2", "::1:9192", "a:", "9190", ""] {
