@@ -1,3 +1,8 @@
+//! The table of a broker's settings: each one's name, type, default, range and explanation.
+//!
+//! It is one file because one `config_table!` makes the public struct, its parser and the rows of
+//! `docs/configuration.md`, and a struct's fields cannot be declared in several places.
+
 use std::path::PathBuf;
 use std::time::Duration;
 
