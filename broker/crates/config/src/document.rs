@@ -28,8 +28,9 @@ file.bytes = \"256 MiB\"
 - **Environment**: `log.segment.bytes` is `CORELOG_LOG_SEGMENT_BYTES`: capitals, and `_` for each dot.
 - **Flags**: `--set log.segment.bytes=1GiB` for any setting. `--data-dir`, `--listen`, `--kafka-listen`,
   `--http-listen`, `--cores`, `--broker-id` and `--cluster-nodes` are short for the most used ones.
-- **Units**: bytes may have `KiB`, `MiB`, `GiB` or `TiB`; milliseconds `ms`, `s`, `min`, `h` or `d`;
+- **Units**: bytes may have `KiB`, `MiB`, `GiB` or `TiB`; durations `ms`, `s`, `min`, `h` or `d`;
   microseconds `us`, `ms` or `s`. Where -1 bytes means no limit, so does any negative number.
+- **Lists** are separated by commas, except `super.users`. An empty value restores a default of *not set*.
 
 `--print-config` shows the result. Dynamic settings, made with `corelog config set` or `kafka-configs.sh`, override all three and
 survive restarts; `corelog config describe --broker 1` shows them.
@@ -229,7 +230,11 @@ fn row<C>(page: &mut String, key: &Key<C>, default: &C) {
     };
     let allowed = match key.allowed == Endpoints::ALLOWED && key.name != "listeners" {
         true => "like `listeners`".to_owned(),
-        false => range(key.allowed),
+        false => range(key.allowed).replace(", separated by commas", ""),
+    };
+    let allowed = match default.as_str() {
+        "not set" => allowed.trim_end_matches(", or empty"),
+        _ => allowed.as_str(),
     };
     page.push_str(&format!(
         "| `{}`{broker_name} | {default} | {allowed} | {} |\n",
