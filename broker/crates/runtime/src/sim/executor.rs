@@ -59,7 +59,8 @@ pub(crate) struct Core {
     host: RefCell<Rc<Host>>,
     /// The simulated thread of the running task.
     thread: Cell<Option<u64>>,
-    tasks: RefCell<BTreeMap<u64, Spawned>>,
+    /// `None` while the task is polled.
+    tasks: RefCell<BTreeMap<u64, Option<Spawned>>>,
     ready: Arc<Ready>,
     events: RefCell<BTreeMap<(u64, u64), Event>>,
     next_id: Cell<u64>,

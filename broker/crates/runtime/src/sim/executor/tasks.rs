@@ -37,7 +37,7 @@ impl Core {
             host,
             thread: self.thread.get(),
         };
-        self.tasks.borrow_mut().insert(id, task);
+        self.tasks.borrow_mut().insert(id, Some(task));
         self.ready.insert(id);
         Task {
             core: Rc::clone(self),
@@ -59,17 +59,17 @@ impl Core {
         self.thread.set(before);
     }
 
-    /// Polls a task once. It is removed from the table meanwhile, so that it may spawn and cancel
+    /// Polls a task once. Its entry in the table is empty meanwhile, so that it may spawn and cancel
     /// others.
     pub(super) fn poll_task(&self, id: u64) {
-        let task = self.tasks.borrow_mut().remove(&id);
+        let task = self.tasks.borrow_mut().get_mut(&id).and_then(Option::take);
         let Some(mut task) = task else {
             return; // It finished or was cancelled after it was woken.
         };
         let (host, generation) = (Rc::clone(&task.host), task.host.generation.get());
         if let Some(held) = &mut *host.held.borrow_mut() {
             held.push(id);
-            self.tasks.borrow_mut().insert(id, task);
+            self.tasks.borrow_mut().insert(id, Some(task));
             return;
         }
         self.on(&host, || {
@@ -78,8 +78,9 @@ impl Core {
             if task.future.as_mut().poll(&mut context).is_pending()
                 && host.generation.get() == generation
             {
-                self.tasks.borrow_mut().insert(id, task);
+                self.tasks.borrow_mut().insert(id, Some(task));
             } else {
+                self.tasks.borrow_mut().remove(&id);
                 drop(task);
             }
         });
@@ -90,7 +91,7 @@ impl Core {
     }
 
     fn cancel(&self, id: u64) {
-        let task = self.tasks.borrow_mut().remove(&id);
+        let task = self.tasks.borrow_mut().remove(&id).flatten();
         self.ready.remove(id);
         if let Some(task) = task {
             self.on(&Rc::clone(&task.host), || {
@@ -122,7 +123,9 @@ impl Core {
     /// Cancels the matching tasks, and returns whether there were any.
     fn cancel_all(&self, is_chosen: impl Fn(&Spawned) -> bool) -> bool {
         let tasks = self.tasks.borrow();
-        let chosen = tasks.iter().filter(|(_, task)| is_chosen(task));
+        let chosen = tasks
+            .iter()
+            .filter(|(_, task)| task.as_ref().is_some_and(&is_chosen));
         let ids: Vec<u64> = chosen.map(|(id, _)| *id).collect();
         drop(tasks);
         ids.iter().for_each(|id| self.cancel(*id));
