@@ -53,6 +53,8 @@ pub(super) struct Server {
     pub(super) shards: Cell<u16>,
     /// False before the node joins and after it leaves.
     pub(super) is_in_service: Cell<bool>,
+    /// The node never returns, and no operator replaces its replicas.
+    pub(super) is_abandoned: Cell<bool>,
     /// The broker is allowed to fail, because its disk is faulty or was replaced.
     pub(super) may_fail: Cell<bool>,
     /// The disk has failed, and a power loss is scheduled.
@@ -75,6 +77,7 @@ impl Cluster {
             machine: world.add_machine(),
             shards: Cell::new(0),
             is_in_service: Cell::new(node == 0 || !plan.grows),
+            is_abandoned: Cell::new(false),
             may_fail: Cell::new(false),
             will_lose_power: Cell::new(false),
             directory: Cell::new(DirectoryId::draw()),

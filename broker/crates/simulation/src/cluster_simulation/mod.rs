@@ -8,6 +8,7 @@
 //! are healed. The [`model`] checks invariants throughout and at the end;
 //! `broker/docs/testing.md` lists them. [`exactly_once`] is a workload for a cluster of one, with
 //! its own fault schedule and model. It and [`progress`] also run [`consumers`] of both protocols.
+//! [`half_dead`] checks latency, availability and health while brokers are slow or partly reachable.
 //!
 //! A failure prints the timeline of injected faults. `RUST_LOG=info` adds the brokers' logs.
 
@@ -21,6 +22,7 @@ mod disk_corruption;
 mod event_log;
 mod exactly_once;
 mod faults;
+mod half_dead;
 mod load;
 mod model;
 mod overrides;

@@ -84,6 +84,8 @@ pub(super) struct Plan {
     has_racks: bool,
     rebalances_leaders: bool,
     snapshot_interval: ByteSize,
+    /// Expired records and offsets are looked for every second.
+    expires_promptly: bool,
 }
 
 impl Plan {
@@ -116,6 +118,7 @@ impl Plan {
             has_racks: once_in(3),
             rebalances_leaders: once_in(3),
             snapshot_interval: ByteSize::kib(pick(&[16, 64, 1_024])),
+            expires_promptly: false,
         }
     }
 
@@ -221,6 +224,20 @@ impl Plan {
         }
     }
 
+    /// For [`super::half_dead`].
+    pub(super) fn half_dead<const NODES: usize>() -> Self {
+        Self {
+            nodes: NODES,
+            // The same at each start: a nearly full disk has no space for another journal.
+            shard_counts: if once_in(8) { &[2] } else { &[1] },
+            memory: ByteSize::mib(256),
+            restart_ms: 10_000,
+            rebalances_leaders: true,
+            expires_promptly: true,
+            ..Self::progress()
+        }
+    }
+
     pub(super) fn least_memory() -> Self {
         Self {
             memory: ByteSize::mib(16),
@@ -322,6 +339,10 @@ impl Plan {
             // Rare checkpoints, as by default: a checkpoint frees memory, which could mask a
             // deadlock.
             config.journal_checkpoint_bytes = ByteSize::mib(64);
+        }
+        if self.expires_promptly {
+            config.log_retention_check_interval = Duration::from_secs(1);
+            config.offsets_retention_check_interval = Duration::from_secs(1);
         }
         config.offsets_topic_num_partitions = self.offsets_partitions;
         config.transaction_state_log_num_partitions = 1;

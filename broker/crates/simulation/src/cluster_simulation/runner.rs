@@ -93,7 +93,8 @@ pub(super) fn simulate(
         .unwrap_or_else(|_| Err(format!("it has panicked: see above\n{}", event_log.text())))
 }
 
-async fn run_and_verify(cluster: &Rc<Cluster>, scenario: Scenario) {
+/// Forms the cluster, runs the scenario, heals all faults and checks the result.
+pub(super) async fn run_and_verify(cluster: &Rc<Cluster>, scenario: Scenario) {
     let observed = Rc::clone(cluster);
     let _watching = observer::watch(move |event| unmetered(|| observed.observe(event)));
     for node in cluster.nodes() {

@@ -53,6 +53,10 @@ pub(crate) struct Client {
     pub(crate) timeout_ms: u32,
     /// A request without a response by its deadline is a fault.
     pub(crate) requires_responses: bool,
+    /// See [`Client::persistent`].
+    pub(super) is_persistent: bool,
+    /// Where a persistent client looks up leaders and coordinators.
+    known_broker: Option<Node>,
     /// Claim the rack of whichever broker it connects to, so that followers serve its fetches.
     is_in_every_rack: bool,
     idle_connections: Rc<ConnectionPool>,
@@ -72,10 +76,33 @@ impl Client {
             cluster: Rc::clone(cluster),
             timeout_ms: TIMEOUT_MS,
             requires_responses: false,
+            is_persistent: false,
+            known_broker: None,
             is_in_every_rack: false,
             idle_connections,
             topics: None,
             coordinators: BTreeMap::new(),
+        }
+    }
+
+    /// Like Kafka's clients, it looks up leaders and coordinators at the broker that last responded,
+    /// until that names none; then it tries each in turn. Its transactions retry without limit, and
+    /// accept no fatal error.
+    pub(crate) fn persistent(cluster: &Rc<Cluster>, timeout_ms: u32) -> Self {
+        Self {
+            is_persistent: true,
+            known_broker: any(cluster.brokers()),
+            timeout_ms,
+            ..Self::new(cluster)
+        }
+    }
+
+    /// How often to send a request that other clients give up after `usual` tries.
+    pub(super) fn tries(&self, usual: u32) -> u32 {
+        if self.is_persistent {
+            UNLIMITED_TRIES
+        } else {
+            usual
         }
     }
 
@@ -121,16 +148,29 @@ impl Client {
         error_of: &'a mut dyn FnMut(&[u8]) -> ErrorCode,
     ) -> LocalBoxFuture<'a, Option<Response<Bytes>>> {
         Box::pin(async move {
-            for _ in 0..tries {
-                if let Some(node) = self.find(target).await
+            let mut turn = self.known_broker;
+            for tried in 0..tries {
+                let found = self.find(target).await;
+                if let Some(node) = found
                     && let Some(response) = self.call_node(node, request, payload).await
-                    && !is_transient(error_of(&response.message))
                 {
-                    return Some(response);
+                    self.known_broker = self.known_broker.and(found);
+                    if !is_transient(error_of(&response.message)) {
+                        return Some(response);
+                    }
+                } else if self.is_persistent {
+                    self.coordinators.retain(|_, node| Some(*node) != found);
+                    if found.is_none() || found == self.known_broker {
+                        let next =
+                            |known: Node| self.cluster.brokers().min_by_key(|it| *it <= known);
+                        turn = turn.and_then(next);
+                        self.known_broker = turn;
+                    }
                 }
                 self.coordinators.remove(&target);
                 self.forget_topics();
-                pause(10..150).await;
+                let backs_off = self.is_persistent && tried > 4;
+                pause(if backs_off { 200..600 } else { 10..150 }).await;
             }
             None
         })
@@ -268,7 +308,7 @@ impl Client {
     }
 
     async fn call_any<A: Message>(&mut self, request: &dyn Request) -> Option<A> {
-        let node = any(self.cluster.brokers())?;
+        let node = self.known_broker.or_else(|| any(self.cluster.brokers()))?;
         let response = self.call_node(node, request, &[]).await?;
         Some(A::decode(&response.message).unwrap())
     }

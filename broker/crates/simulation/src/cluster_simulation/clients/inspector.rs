@@ -91,8 +91,14 @@ pub(in super::super) fn healthy_image(cluster: &Cluster) -> Result<Arc<MetadataI
     for topic in image.topics() {
         for (index, state) in topic.indexed_partitions() {
             let is_in_sync = |it: &BrokerId| {
-                cluster.servers[node_of(*it)].is_in_service.get()
-                    && state.in_sync_replicas.contains(it)
+                let (server, is_member) = (
+                    &cluster.servers[node_of(*it)],
+                    state.in_sync_replicas.contains(it),
+                );
+                match server.is_abandoned.get() {
+                    true => !is_member,
+                    false => server.is_in_service.get() && is_member,
+                }
             };
             let lack = if state.leader.is_none() {
                 "has no leader"
@@ -194,7 +200,8 @@ pub(in super::super) async fn compare_replicas(
             return Ok(());
         };
         let mut first: Option<(Node, Content)> = None;
-        for node in state.replicas.iter().copied().map(node_of) {
+        let nodes = state.replicas.iter().copied().map(node_of);
+        for node in nodes.filter(|it| !cluster.servers[*it].is_abandoned.get()) {
             let content = match content_at(cluster, partition_id, node, end).await {
                 Ok(content) => content,
                 Err(why) => {

@@ -18,7 +18,7 @@ pub(super) mod reader;
 mod scrubber;
 pub(super) mod security;
 pub(super) mod topics;
-mod transactions;
+pub(super) mod transactions;
 
 use std::rc::Rc;
 

@@ -3,7 +3,8 @@
 use std::rc::Rc;
 
 use corelog_protocol::native::{
-    ChangeVoterRequest, ChangeVoterResponse, RemoveBrokerRequest, RemoveBrokerResponse,
+    ChangeVoterRequest, ChangeVoterResponse, DescribeClusterRequest, DescribeClusterResponse,
+    RemoveBrokerRequest, RemoveBrokerResponse,
 };
 use corelog_protocol::{BrokerId, ErrorCode};
 
@@ -37,6 +38,19 @@ pub(crate) async fn change_voter(client: &mut Client, id: BrokerId, votes: bool)
     let response = client.call(1, (Target::Any, &request, &[]), error_of).await;
     let response = response.map(|it| (it.message.error, it.message.error_message));
     cluster.note(format_args!("the response is {response:?}"));
+}
+
+/// What `corelog cluster health` learns from this node.
+pub(crate) async fn cluster_status(
+    client: &mut Client,
+    node: Node,
+) -> Option<DescribeClusterResponse> {
+    let request = DescribeClusterRequest {};
+    let never_retry = |_: &DescribeClusterResponse| ErrorCode::None;
+    let response = client
+        .call(1, (Target::Node(node), &request, &[]), never_retry)
+        .await?;
+    Some(response.message)
 }
 
 /// Removes the broker and abandons the partitions on its lost disk. The node waits for this before

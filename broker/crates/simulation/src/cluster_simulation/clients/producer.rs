@@ -98,7 +98,11 @@ pub(crate) async fn produce(
     sequences: Option<&mut Sequences>,
     transaction: Option<(&'static str, Transaction)>,
 ) -> bool {
-    let tries = if sequences.is_some() { TRIES } else { 1 };
+    let tries = if sequences.is_some() {
+        client.tries(TRIES)
+    } else {
+        1
+    };
     let batch = Batch::new(client, partition_id, sequences, transaction);
     send(
         client,
@@ -213,14 +217,16 @@ pub(super) fn verify(
 ) -> bool {
     let (result, cluster) = (&response.message.partitions[0], &client.cluster);
     let mut possible = Vec::new();
-    if (batch.follows).is_some_and(|last| !cluster.model().must_survive(last)) {
+    if !client.is_persistent
+        && (batch.follows).is_some_and(|last| !cluster.model().must_survive(last))
+    {
         possible.extend([
             ErrorCode::OutOfOrderSequenceNumber,
             ErrorCode::UnknownProducerId,
         ]);
     }
     if batch.transactional_id.is_some() {
-        possible.extend(super::transactions::PRODUCER_FATAL_ERRORS);
+        possible.extend(super::transactions::possible_errors(client));
     }
     if !client.expect("a produce", result.error, &possible) {
         return false;
