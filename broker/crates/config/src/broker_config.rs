@@ -447,6 +447,16 @@ config_table! {
             auto_leader_rebalance_enable: bool = true,
             Allowed::Boolean;
 
+        /// Whether a broker that is much slower or harder to reach than its peers is demoted.
+        "broker.outlier.detection.enable" =>
+            broker_outlier_detection_enable: bool = true,
+            Allowed::Boolean;
+
+        /// An fsync, or a rise in a link's round trip, below this never makes a broker an outlier.
+        "broker.outlier.latency.min.ms" =>
+            broker_outlier_latency_min: Duration = Duration::from_millis(50),
+            Allowed::millis(1, 600_000);
+
         /// How often the controller checks for leaders that are not preferred.
         "leader.imbalance.check.interval.seconds" =>
             leader_imbalance_check_interval_seconds: u32 = 30,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::cluster::{ClusterView, MemberView};
 use corelog_peer::LinkError;
+use corelog_protocol::BrokerId;
 use corelog_runtime::now;
 use corelog_telemetry::metrics::ClusterSnapshot;
 use futures_util::FutureExt;
@@ -40,7 +41,7 @@ impl Controller {
                 // The last heartbeat of a dead broker is stale.
                 trouble: session
                     .filter(|_| sessions.is_alive(broker, now()))
-                    .and_then(|it| it.heartbeat.problem()),
+                    .and_then(|it| it.heartbeat.problem().or_else(|| self.why_demoted(broker))),
             }
         };
         let mut members: Vec<MemberView> = quorum.members.iter().map(member).collect();
@@ -82,11 +83,17 @@ impl Controller {
             _ => {}
         }
         let health = self.self_check.health.borrow().clone();
-        let cannot_lead = health.into_problem();
+        let cannot_lead = health.into_problem().or_else(|| self.why_demoted(me));
         let cannot_lead = cannot_lead.filter(|_| image.brokers.len() > 1);
         let cannot_lead =
             cannot_lead.map(|why| format!("this broker gives up its leaderships: {why}"));
         troubles.extend(cannot_lead.clone());
+        for (id, demotion) in image.demotions.iter().filter(|(id, _)| **id != me) {
+            troubles.push(format!(
+                "broker {id} is demoted because {}",
+                demotion.reason
+            ));
+        }
         let summary = ReplicationStats::of(&image, me);
         let unconfirmed = (summary.has_replicas && self.is_unconfirmed()).then(|| {
             "most voters do not confirm this broker's metadata, so it may be fenced and out of sync".to_owned()
@@ -110,10 +117,23 @@ impl Controller {
             live_brokers: live,
             fenced_brokers: image.brokers.len() as u64 - live,
             draining_brokers: image.brokers.values().filter(|it| it.draining).count() as u64,
+            demotions: (image.brokers.keys())
+                .map(|id| (id.get(), image.demotions.get(id).map(|it| it.cause.name())))
+                .collect(),
             feature_level: image.feature_level,
             partitions: summary.all,
             decided: self.decided.get(),
         }
+    }
+
+    fn why_demoted(&self, broker: BrokerId) -> Option<String> {
+        let image = self.image();
+        let demotion = image.demotions.get(&broker)?;
+        Some(format!(
+            "it is demoted because {}. It returns after {} s without that",
+            demotion.reason,
+            demotion.probation_ms.div_ceil(1_000)
+        ))
     }
 
     /// An unfenced broker is ready even without an active controller. A dedicated controller node

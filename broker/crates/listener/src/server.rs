@@ -159,6 +159,7 @@ impl<C: ProtocolConnection> Server<C> {
                     self.log(|suppressed| {
                         tracing::warn!(%error, suppressed, "cannot accept a connection");
                     });
+                    self.router.record_accept_failure();
                     corelog_runtime::sleep(ACCEPT_PAUSE).await;
                 }
             }

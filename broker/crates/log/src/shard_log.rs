@@ -257,6 +257,12 @@ impl ShardLog {
         self.parts.commit.stalled_for()
     }
 
+    /// What the disk has done for this shard since the last call.
+    #[doc(hidden)]
+    pub fn take_disk_activity(&self) -> corelog_types::DiskActivity {
+        self.parts.commit.take_disk_activity()
+    }
+
     /// Resolves when the log directory has stopped.
     #[doc(hidden)]
     pub async fn failed(&self) -> LogFailure {

@@ -78,6 +78,7 @@ impl MetadataImage {
             }
             MetadataRecord::BrokerRegistered(registration) => {
                 self.brokers.insert(registration.id, registration.clone());
+                self.demotions.remove(&registration.id);
                 let topics = self.topics.values().map(|topic| &**topic);
                 self.shard_loads
                     .register(registration.id, registration.shards, topics);
@@ -96,6 +97,15 @@ impl MetadataImage {
                 let broker = broker.ok_or(ApplyError::UnknownBroker { id: *id })?;
                 (broker.draining, broker.stopping) = (*draining, *stopping);
             }
+            MetadataRecord::BrokerDemoted { id, demotion } => {
+                if !self.brokers.contains_key(id) {
+                    return Err(ApplyError::UnknownBroker { id: *id });
+                }
+                match demotion {
+                    Some(demotion) => self.demotions.insert(*id, demotion.clone()),
+                    None => self.demotions.remove(id),
+                };
+            }
             MetadataRecord::Security(record) => Arc::make_mut(&mut self.security).apply(record),
             MetadataRecord::FeatureLevelRaised { level } => {
                 self.feature_level = self.feature_level.max(*level);
@@ -105,6 +115,7 @@ impl MetadataImage {
                 let removed = self.brokers.remove(id);
                 removed.ok_or(ApplyError::UnknownBroker { id: *id })?;
                 self.shard_loads.unregister(*id);
+                self.demotions.remove(id);
                 Arc::make_mut(&mut self.settings).remove(&SettingsOwner::Broker(*id));
                 self.refresh_defaults()?;
             }

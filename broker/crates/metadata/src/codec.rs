@@ -1,5 +1,6 @@
 //! Encodes and decodes metadata records. `broker/docs/metadata_log.md` shows the format.
 
+mod demotion;
 mod partitions;
 mod reader;
 mod registration;
@@ -68,10 +69,11 @@ enum Kind {
     AclRemoved = 23,
     QuotaChanged = 24,
     SecurityChanged = 25,
+    BrokerDemoted = 26,
 }
 
 impl Kind {
-    const ALL: [Self; 25] = [
+    const ALL: [Self; 26] = [
         Self::ClusterFormed,
         Self::ControllerStarted,
         Self::BrokerRegistered,
@@ -97,6 +99,7 @@ impl Kind {
         Self::AclRemoved,
         Self::QuotaChanged,
         Self::SecurityChanged,
+        Self::BrokerDemoted,
     ];
 
     /// The newest version of it that this code reads.
@@ -273,6 +276,11 @@ fn write_body(record: &MetadataRecord, out: &mut Vec<u8>) -> Kind {
             stopping.put(out);
             Kind::BrokerDrained
         }
+        MetadataRecord::BrokerDemoted { id, demotion } => {
+            id.put(out);
+            demotion::write(demotion.as_ref(), out);
+            Kind::BrokerDemoted
+        }
         MetadataRecord::Security(record) => security::write(record, out),
     }
 }
@@ -406,6 +414,10 @@ fn read_body(
             id: body.get("broker id")?,
             draining: body.get("draining flag")?,
             stopping: body.get("stopping flag")?,
+        },
+        Kind::BrokerDemoted => MetadataRecord::BrokerDemoted {
+            id: body.get("broker id")?,
+            demotion: demotion::read(body)?,
         },
         Kind::UserChanged => security::read_user(body)?.into(),
         Kind::UserRemoved => MetadataRecord::Security(SecurityRecord::UserRemoved {

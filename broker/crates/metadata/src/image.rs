@@ -13,7 +13,7 @@ use super::partition_counts::{BrokerLoad, PartitionCounts};
 use super::shard_loads::ShardLoads;
 use super::topic_name::collision_key;
 use super::{
-    ApplyError, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
+    ApplyError, BrokerDemotion, BrokerRegistration, COMPARISON_LEVEL, FIRST_LEVEL, MetadataRecord,
     REPLICATION_LEVEL, SECURITY_LEVEL, SettingsOwner, TopicImage,
 };
 
@@ -31,6 +31,8 @@ pub struct MetadataImage {
     /// Determines which records and messages may be written. Never decreases.
     pub feature_level: u16,
     pub brokers: BTreeMap<BrokerId, BrokerRegistration>,
+    /// The registered brokers that are demoted as outliers.
+    pub demotions: BTreeMap<BrokerId, BrokerDemotion>,
     /// Producer ids below this one are allocated.
     pub next_producer_id: ProducerId,
     /// Whether groups map to partitions as in Kafka: see
@@ -64,6 +66,7 @@ impl MetadataImage {
             cluster_id: Arc::from(""),
             feature_level: FIRST_LEVEL,
             brokers: BTreeMap::new(),
+            demotions: BTreeMap::new(),
             next_producer_id: ProducerId::ZERO,
             kafka_group_partitioning: false,
             security: Arc::default(),
@@ -240,6 +243,11 @@ impl MetadataImage {
             .values()
             .cloned()
             .map(MetadataRecord::BrokerRegistered);
+        let demotions = self.demotions.iter();
+        let demotions = demotions.map(|(&id, it)| MetadataRecord::BrokerDemoted {
+            id,
+            demotion: Some(it.clone()),
+        });
         let topics = self.topics().map(|topic| MetadataRecord::TopicCreated {
             id: topic.id,
             name: topic.name.to_string(),
@@ -272,6 +280,7 @@ impl MetadataImage {
             .chain(defaults)
             .chain(settings)
             .chain(brokers)
+            .chain(demotions)
             .chain(topics)
             .chain(tombstones)
             .chain(self.security.to_records().map(MetadataRecord::Security))

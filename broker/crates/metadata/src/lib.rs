@@ -11,6 +11,7 @@ pub mod cluster_id;
 mod codec;
 pub mod command;
 mod defaults;
+mod demotion;
 mod features;
 mod identity;
 mod image;
@@ -34,9 +35,10 @@ pub use apply::ApplyError;
 pub use codec::{RecordError, decode_record, encode_record};
 pub use corelog_config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use defaults::{BrokerDefaults, topic_defaults_of};
+pub use demotion::{BrokerDemotion, DemotionCause};
 pub use features::{
-    ACL_RANGES_LEVEL, COMPARISON_LEVEL, FIRST_LEVEL, FeatureLevels, LISTENERS_LEVEL,
-    REPLICATION_LEVEL, SECURITY_LEVEL,
+    ACL_RANGES_LEVEL, COMPARISON_LEVEL, DEMOTION_LEVEL, FIRST_LEVEL, FeatureLevels,
+    LISTENERS_LEVEL, REPLICATION_LEVEL, SECURITY_LEVEL,
 };
 pub use identity::{DirectoryId, Incarnation, PreviousShutdown, ShutdownKind};
 pub use image::MetadataImage;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use corelog_protocol::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 use corelog_security::SecurityRecord;
 
-use super::{BrokerRegistration, PartitionChange, PartitionImage, SettingsOwner};
+use super::{BrokerDemotion, BrokerRegistration, PartitionChange, PartitionImage, SettingsOwner};
 
 /// A change to the metadata image.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -81,6 +81,12 @@ pub enum MetadataRecord {
         id: BrokerId,
         draining: bool,
         stopping: bool,
+    },
+    /// Demotes an outlier, or ends its demotion. The resulting partition changes are separate
+    /// records.
+    BrokerDemoted {
+        id: BrokerId,
+        demotion: Option<BrokerDemotion>,
     },
     /// Changes users, ACLs or quotas.
     Security(SecurityRecord),

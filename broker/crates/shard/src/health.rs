@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use corelog_types::DiskActivity;
+
+use super::router::Router;
 use super::state::ShardState;
 
 #[derive(Default, Debug)]
@@ -16,6 +19,9 @@ pub struct ShardHealth {
     pub append_progress: Option<u64>,
     /// A partition that it should lead and has not opened, while other replicas are in the ISR.
     pub unserved: Option<String>,
+    /// Since the last probe.
+    pub disk: DiskActivity,
+    pub has_accept_failed: bool,
 }
 
 impl ShardState {
@@ -28,6 +34,8 @@ impl ShardState {
                 None => (stalled > max_wait)
                     .then(|| format!("its disk has not responded for {} ms", stalled.as_millis())),
             },
+            disk: self.storage.log().take_disk_activity(),
+            has_accept_failed: self.has_accept_failed.take(),
             is_disk_full: self.storage.log().short_of_room_for().is_some(),
             has_followers: (self.peers.replication().last_echo())
                 .is_some_and(|at| at.elapsed() < max_wait),
@@ -38,5 +46,12 @@ impl ShardState {
                     .then(|| topic.partition_dir_name(id.partition))
             }),
         }
+    }
+}
+
+impl Router {
+    /// Notes that a listener could not accept a connection, as when descriptors have run out.
+    pub fn record_accept_failure(&self) {
+        self.shard.has_accept_failed.set(true);
     }
 }

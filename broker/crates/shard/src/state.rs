@@ -3,6 +3,7 @@
 //! Each keeps its state private. An operation that spans several, such as applying an image or
 //! repairing a replica, is a method of [`ShardState`] in a file of its own.
 
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -39,6 +40,8 @@ pub(crate) struct ShardState {
     pub(super) metrics: Rc<ShardMetrics>,
     pub(super) peers: PeerBrokers,
     pub(super) housekeeping: Housekeeping,
+    /// A listener has failed to accept a connection since the last health probe.
+    pub(super) has_accept_failed: Cell<bool>,
 }
 
 /// The resources and settings that a shard is built from.
@@ -89,6 +92,7 @@ impl ShardState {
             metrics: parts.metrics,
             peers: PeerBrokers::default(),
             housekeeping: Housekeeping::new(),
+            has_accept_failed: Cell::new(false),
         })
     }
 

@@ -2,6 +2,7 @@
 //!
 //! They are here so that the log, the coordinators and the controller need not depend on each other.
 
+mod disk_activity;
 mod field;
 mod field_reader;
 mod group_id;
@@ -12,6 +13,7 @@ mod transaction_request;
 
 use std::time::Duration;
 
+pub use disk_activity::DiskActivity;
 pub use field::{Field, FieldError, get_bytes, get_exact, put_bytes, put_count, put_list};
 pub use field_reader::FieldReader;
 pub use group_id::{GroupId, ID_BYTES_MAX, IdTooLong, MemberId};

@@ -98,6 +98,9 @@ impl AcceptorState {
                     if let Some(suppressed) = log_rate_limiter.allow(corelog_runtime::now()) {
                         tracing::warn!(%error, suppressed, "cannot accept a connection");
                     }
+                    if let Some(clients) = self.clients.get() {
+                        clients.server.router.record_accept_failure();
+                    }
                     corelog_runtime::sleep(ACCEPT_PAUSE).await;
                 }
             }

@@ -12,8 +12,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, timeout};
+use corelog_types::DiskActivity;
 use futures_util::future::join_all;
 
+use super::disk_times::DiskTimes;
 use super::files::{JournalFiles, JournalSlot};
 use super::format::ENTRY_HEADER_BYTES;
 use super::forming::{BypassingChunk, FormingGroup, PartitionEntry};
@@ -74,6 +76,7 @@ pub(crate) struct GroupCommitter {
     process_crash_safe: Cell<u64>,
     /// The last sequence up to which all groups are written.
     written: Cell<u64>,
+    disk_times: DiskTimes,
 }
 
 impl GroupCommitter {
@@ -94,6 +97,7 @@ impl GroupCommitter {
             last_began: Cell::new(None),
             flush_began: Cell::new(None),
             written: Cell::new(0),
+            disk_times: DiskTimes::default(),
         })
     }
 
@@ -104,6 +108,13 @@ impl GroupCommitter {
         let began = unwritten.map(|group| group.began).into_iter();
         let oldest = began.chain(self.flush_began.get()).min();
         oldest.map_or(Duration::ZERO, |began| now() - began)
+    }
+
+    pub(crate) fn take_disk_activity(&self) -> DiskActivity {
+        let groups = self.groups.borrow();
+        let unwritten = groups_after(&groups, self.written.get()).next();
+        let (write, fsync) = (unwritten.map(|it| it.began), self.flush_began.get());
+        self.disk_times.take(&self.resources.stats(), write, fsync)
     }
 
     /// Forms groups and starts their writes, until the logs stop.
@@ -326,6 +337,7 @@ impl GroupCommitter {
             let group = index_of(&groups, sequence).and_then(|index| groups.get_mut(index));
             if let Some(group) = group {
                 (group.survives_process_crash, group.is_written) = (true, true);
+                self.disk_times.writes.add(group.began.elapsed());
             }
             for group in groups_after(&groups, self.written.get()).take_while(|it| it.is_written) {
                 self.written.set(group.sequence);
@@ -374,6 +386,7 @@ impl GroupCommitter {
             self.flush_began.set(None);
             let took = now() - started;
             drop(flush);
+            self.disk_times.fsyncs.add(took);
             self.resources.flush_times.observe(took);
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
             self.resources.count(|stats| {

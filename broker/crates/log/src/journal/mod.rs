@@ -4,6 +4,7 @@
 mod append_throttle;
 mod bypass;
 mod commit;
+mod disk_times;
 mod extent_checksum;
 mod files;
 pub(crate) mod format;

@@ -109,3 +109,28 @@ fn a_log_of_a_level_that_this_build_lacks_is_not_read() {
     let rejected = decode_record(&bytes).unwrap_err();
     assert!(rejected.to_string().contains("feature level"), "{rejected}");
 }
+
+#[test]
+fn a_demotion_survives_a_snapshot_and_ends_with_the_next_registration() {
+    let id = BrokerId::new(2);
+    let demotion = BrokerDemotion {
+        cause: DemotionCause::SlowDisk,
+        reason: "slow".to_owned(),
+        probation_ms: 6_000,
+    };
+    let [demoted, restored] =
+        [Some(demotion), None].map(|demotion| MetadataRecord::BrokerDemoted { id, demotion });
+    let registered = MetadataRecord::BrokerRegistered(BrokerRegistration::new(id, "h", 9190, 4));
+    let empty = MetadataImage::empty(BrokerDefaults::default());
+    let image = empty.apply([&registered, &demoted]).unwrap();
+    assert_eq!(empty.apply(&image.to_records()).unwrap().demotions.len(), 1);
+    for end in [
+        &restored,
+        &registered,
+        &MetadataRecord::BrokerRemoved { id },
+    ] {
+        assert!(image.apply([end]).unwrap().demotions.is_empty());
+    }
+    let fixture = include_str!("../../../../fixtures/metadata_records_demotion.hex");
+    assert_as_in_fixture(fixture, vec![("demoted", demoted), ("restored", restored)]);
+}

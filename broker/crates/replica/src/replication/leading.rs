@@ -216,7 +216,9 @@ impl LeaderPartitions {
         led.partition.reject_waiting_if_replaced();
         let image = self.context.image();
         let may_join_isr = |broker, broker_epoch| {
+            let state = image.partition(led.id.topic_id, led.id.partition);
             image.may_join_isr(broker, broker_epoch)
+                && !state.is_some_and(|(topic, it)| image.is_kept_out_of_isr(broker, topic, it))
                 // A follower on a catch-up stream would stall the high watermark until it has
                 // caught up.
                 && led.latest(broker).is_some_and(|it| it.priority == Priority::InSync)

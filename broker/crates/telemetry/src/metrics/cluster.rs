@@ -20,6 +20,8 @@ pub struct ClusterSnapshot {
     pub live_brokers: u64,
     pub fenced_brokers: u64,
     pub draining_brokers: u64,
+    /// Each registered broker's id, with the cause if it is demoted as an outlier.
+    pub demotions: Vec<(i32, Option<&'static str>)>,
     pub feature_level: u16,
     pub partitions: PartitionStates,
     pub decided: ControllerStats,
@@ -85,6 +87,19 @@ impl Collector for ClusterSnapshot {
             brokers
                 .encode_family(&[("state", state)])?
                 .encode_gauge(&count)?;
+        }
+        let help = "1 for a broker that is demoted as an outlier. Every node tells the same.";
+        let mut demoted =
+            encoder.encode_descriptor("broker_demoted", help, None, MetricType::Gauge)?;
+        for (broker, cause) in &self.demotions {
+            let broker = broker.to_string();
+            let labels = [
+                ("broker", broker.as_str()),
+                ("cause", cause.unwrap_or("none")),
+            ];
+            demoted
+                .encode_family(&labels)?
+                .encode_gauge(&u64::from(cause.is_some()))?;
         }
         self.partitions.encode(&mut encoder)?;
         self.decided.encode(&mut encoder)
