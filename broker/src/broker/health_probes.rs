@@ -64,6 +64,7 @@ impl HealthProbes {
     /// shard.
     pub(super) fn check(&mut self) -> BrokerHealth {
         let max_wait = self.config.broker_session_timeout;
+        let mut sampled = BrokerHealth::default();
         for (shard_index, probe) in self.shards.iter_mut().enumerate() {
             probe.missed = probe.missed.saturating_add(1);
             if let Some(response) = probe.pending.as_mut().and_then(FutureExt::now_or_never) {
@@ -74,6 +75,8 @@ impl HealthProbes {
                     probe
                         .unserved
                         .observe(condition.unserved.as_ref().map(|_| ()), interval);
+                    sampled.disk.merge(condition.disk);
+                    sampled.has_accept_failed |= condition.has_accept_failed;
                     (probe.missed, probe.last) = (0, condition);
                 }
             }
@@ -92,6 +95,7 @@ impl HealthProbes {
             fault: self.first(|probe| probe.last.fault.clone()),
             degradation: self.first(|probe| probe.degradation(max_wait)),
             has_followers: self.shards.iter().any(|probe| probe.last.has_followers),
+            ..sampled
         }
     }
 

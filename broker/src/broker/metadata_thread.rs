@@ -217,6 +217,7 @@ async fn begin(
         controller.register(registration, &earlier).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
+    controller.measure_self(storage.clone());
     let overridden = controller.image().overridden_defaults();
     if !overridden.is_empty() {
         tracing::warn!(

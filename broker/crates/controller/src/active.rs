@@ -12,7 +12,8 @@ use corelog_runtime::{now, timeout};
 
 use super::bootstrap::{VOTERS, voter_count};
 use super::calls::{
-    ChangeVoters, Execute, ExecuteResponse, Heartbeat, Join, LeaseHeartbeat, Register, ViewCluster,
+    ChangeVoters, Execute, ExecuteResponse, Heartbeat, Join, LeaseHeartbeat, ProbeLink, Register,
+    ViewCluster,
 };
 use super::decide::brokers::{check_directory, check_level};
 use super::decide::unregister::reject_running;
@@ -44,6 +45,7 @@ impl Controller {
                 };
                 request.answer::<LeaseHeartbeat>(confirmation).await
             }
+            ProbeLink::KIND => request.answer::<ProbeLink>(async |_| ()).await,
             Execute::KIND => {
                 let decided = async |call: Execute| self.decide(call.command).await;
                 request.answer::<Execute>(decided).await

@@ -1,5 +1,6 @@
 //! RPCs between the nodes' metadata threads. Raft's own RPCs are in `quorum`.
 
+use bytes::Bytes;
 use corelog_config::{ClusterNodes, ListenAddress};
 use corelog_metadata::cluster::{ClusterView, ControllerError, VoterChange};
 use corelog_metadata::command::{Command, Outcome};
@@ -10,6 +11,7 @@ use corelog_peer::{Call, IDENTIFY};
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
+use super::outliers::Measurements;
 use super::store::{Member, RaftNodeId};
 
 /// Asks a node for its identity. Every node responds, even before it has joined a cluster.
@@ -94,6 +96,9 @@ pub(super) struct Heartbeat {
     /// The node is a broker, and has not yet seen a registration under its id.
     #[serde(default)]
     pub is_new_broker: bool,
+    /// `None` from a node that takes no part in outlier detection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub measurements: Option<Measurements>,
 }
 
 impl Heartbeat {
@@ -140,6 +145,12 @@ pub(super) struct Confirmation {
     pub directory: Option<DirectoryId>,
 }
 
+/// Tests whether large packets reach another broker, and how soon. Sent from feature level 6.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ProbeLink {
+    pub padding: Bytes,
+}
+
 /// Forwards a command from any broker to the controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Execute {
@@ -179,6 +190,7 @@ calls! {
     ViewCluster = 25 => ClusterView,
     ChangeVoters = 26 => Result<(), ControllerError>,
     LeaseHeartbeat = 30 => Confirmation,
+    ProbeLink = 35 => (),
 }
 
 #[cfg(test)]
@@ -196,5 +208,6 @@ mod tests {
         assert_matches_fixtures::<ViewCluster>();
         assert_matches_fixtures::<ChangeVoters>();
         assert_matches_fixtures::<LeaseHeartbeat>();
+        assert_matches_fixtures::<ProbeLink>();
     }
 }

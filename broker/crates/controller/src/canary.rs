@@ -25,6 +25,8 @@ canaries! {
     DegradedBrokerLeads,
     /// Leadership moves to brokers that cannot append either.
     DegradedSuccessor,
+    /// Brokers are not compared with their peers.
+    OutliersIgnored,
     /// A controller that receives no heartbeats does not resign, and fences all other brokers.
     UnreachableControllerStays,
     /// One voter's confirmation, instead of a majority's, renews a leader lease.

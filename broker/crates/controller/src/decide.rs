@@ -36,8 +36,9 @@ use corelog_metadata::{
 };
 use corelog_protocol::{BrokerId, ErrorCode, ProducerId, TopicId};
 
-pub(super) use self::demotion::{Demotion, demote};
+pub(super) use self::demotion::{DemotionStep, demote, expels_a_successor, reconcile_demotion};
 pub(super) use self::elections::{end_single_replica_recoveries, is_recovering_alone};
+pub(super) use self::in_sync::change_in_sync;
 pub(super) use self::leaders::rebalance;
 pub(super) use self::reassignments::grow_internal_topics;
 use self::summary::{PartitionList, format_brokers};
@@ -233,7 +234,7 @@ pub(crate) fn decide(
             id,
             abandon_partitions,
         } => unregister::unregister(image, *id, *abandon_partitions),
-        Command::ChangeInSync { proposals } => in_sync::change_in_sync(image, proposals),
+        Command::ChangeInSync { proposals } => change_in_sync(image, proposals, |_| false),
         Command::HandedOver { partitions } => leaders::complete_leader_transfers(image, partitions),
         Command::ReplicaDamaged {
             broker,

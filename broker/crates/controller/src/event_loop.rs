@@ -19,8 +19,8 @@ use corelog_telemetry::metrics::ControllerStats;
 use super::calls::Register;
 use super::decide::brokers::{self, RegistrationError};
 use super::decide::{
-    ControllerConfig, decide, demote, end_single_replica_recoveries, grow_internal_topics,
-    rebalance,
+    ControllerConfig, change_in_sync, decide, demote, end_single_replica_recoveries,
+    expels_a_successor, grow_internal_topics, rebalance, reconcile_demotion,
 };
 use super::quorum::{ProposeError, Quorum, Role};
 use super::sessions::{SessionAction, Sessions};
@@ -151,6 +151,15 @@ impl EventLoop {
     ) -> Result<Option<Outcome>, ControllerError> {
         let image = draft.image()?;
         let records = match work {
+            ControllerEvent::Command(Command::ChangeInSync { proposals }) => {
+                let demotions = &self.sessions.borrow().demotions;
+                let (suspects, avoided) = (demotions.suspect_leaders(), demotions.avoided(now()));
+                let decision = change_in_sync(image, proposals, |it| {
+                    expels_a_successor(image, it, &suspects, &avoided)
+                });
+                draft.records.extend(decision.records);
+                return Ok(Some(decision.outcome));
+            }
             ControllerEvent::Command(command) => {
                 let members = self.members_for(command);
                 let decision = decide(&self.rules, image, &members, command, &mut || {
@@ -196,10 +205,22 @@ impl EventLoop {
                 draft.records.extend(records);
                 grow_internal_topics(&self.rules, draft.image()?)
             }
+            SessionAction::StoreDemotion {
+                broker,
+                ref demotion,
+            } => {
+                let (id, demotion) = (broker, demotion.clone());
+                draft
+                    .records
+                    .push(MetadataRecord::BrokerDemoted { id, demotion });
+                reconcile_demotion(draft.image()?, broker)
+            }
             SessionAction::Demote { ref demotion, .. } => {
-                self.sessions
-                    .borrow_mut()
-                    .record_demotion(demotion.broker, now());
+                self.sessions.borrow_mut().demotions.record_moves(
+                    draft.image()?,
+                    demotion.broker,
+                    now(),
+                );
                 demote(draft.image()?, demotion)
             }
             SessionAction::ForgetDeletedTopics { through_offset } => {
@@ -207,7 +228,10 @@ impl EventLoop {
             }
             SessionAction::Rebalance => {
                 self.sessions.borrow_mut().record_rebalance(now());
-                rebalance(draft.image()?, &self.sessions.borrow().avoided(now()))
+                rebalance(
+                    draft.image()?,
+                    &self.sessions.borrow().demotions.avoided(now()),
+                )
             }
         };
         draft.records.extend(records);
@@ -268,6 +292,15 @@ fn log_action(action: &SessionAction) {
             tracing::warn!("broker {broker} is fenced: {reason}")
         }
         SessionAction::Unfence(broker) => tracing::info!("broker {broker} serves"),
+        SessionAction::StoreDemotion { broker, demotion } => match demotion {
+            Some(it) => tracing::warn!(
+                cause = it.cause.name(),
+                probation_ms = it.probation_ms,
+                "broker {broker} is demoted because {}",
+                it.reason
+            ),
+            None => tracing::info!("broker {broker} is not demoted any more"),
+        },
         SessionAction::Demote { demotion, reason } => tracing::warn!(
             forced = demotion.is_forced,
             "other replicas take over from broker {}: {reason}",

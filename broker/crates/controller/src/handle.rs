@@ -101,7 +101,8 @@ impl Deref for Controller {
 impl Controller {
     pub(super) fn start(local_node: Rc<LocalNode>, peers: Rc<Peers>, quorum: Quorum) -> Self {
         let sessions = Sessions::new(local_node.config.broker_session_timeout, now())
-            .with_leader_rebalancing(&local_node.config);
+            .with_leader_rebalancing(&local_node.config)
+            .with_outlier_detection(&local_node.config);
         let sessions = Rc::new(RefCell::new(sessions));
         let (jobs, waiting) = queue::bounded(BATCH_EVENTS_MAX);
         let decided = Rc::default();

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
-use corelog_types::LEASE_DURATION;
+use corelog_types::{DiskActivity, LEASE_DURATION};
 
 use super::canary::{Canary, is_planted};
 use super::handle::Controller;
+use super::outliers::Meters;
 
 /// Session timeouts that the shards may take to apply one image, which can add thousands of
 /// partitions.
@@ -28,6 +29,9 @@ pub struct BrokerHealth {
     pub degradation: Option<String>,
     /// A follower has confirmed one of this broker's leaders within the session timeout.
     pub has_followers: bool,
+    /// Since the last check.
+    pub disk: DiskActivity,
+    pub has_accept_failed: bool,
 }
 
 impl BrokerHealth {
@@ -69,6 +73,8 @@ pub(super) struct SelfCheck {
     pub behind_at: Cell<Option<Instant>>,
     /// Nodes that are known to be down: the last heartbeat got "connection refused".
     pub stopped: RefCell<BTreeSet<BrokerId>>,
+    /// `None` while this node takes no part in outlier detection.
+    pub meters: RefCell<Option<Meters>>,
     receiving: RefCell<StallTimer<i64>>,
     applying: RefCell<StallTimer<i64>>,
 }
@@ -89,7 +95,7 @@ impl Controller {
                 .or_else(|| self.metadata_failure())
                 .or(metadata.fault),
             degradation: shards.degradation.or(metadata.degradation),
-            has_followers: shards.has_followers,
+            ..shards
         };
         let before = self.self_check.health.replace(health.clone());
         if let (None, Some(why)) = (&before.fault, &health.fault) {

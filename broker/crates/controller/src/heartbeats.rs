@@ -80,6 +80,7 @@ impl Controller {
             deletions_finished,
             fault: None,
             degradation: None,
+            measurements: None,
             is_new_broker: self.local_node.config.is_broker(),
         }
     }
@@ -144,9 +145,11 @@ impl Controller {
             let is_shutting_down = self.is_shutting_down.is_set();
             let is_due = !is_idle_standalone && now() >= due;
             if is_due {
+                let shards = probe_shards();
+                newest.heartbeat.borrow_mut().measurements = self.measurements(&shards);
                 let BrokerHealth {
                     fault, degradation, ..
-                } = self.check_self(probe_shards());
+                } = self.check_self(shards);
                 if let Some(fault) = fault
                     .as_ref()
                     .filter(|_| self.local_node.progress.is_waiting())

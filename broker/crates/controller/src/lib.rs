@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `decide` | the records that a command produces; no I/O |
 //! | `sessions` | broker liveness; no I/O |
+//! | `outliers`, `demotions` | which live brokers are unfit, and for how long |
 //! | `bootstrap` | whether an empty node creates or joins a cluster; no I/O |
 //! | `store`, `quorum` | the metadata log on disk, and its replication |
 //! | `node`, `catch_up` | startup: joining the quorum and catching up |
@@ -28,6 +29,7 @@ pub mod canary;
 mod catch_up;
 mod confirmations;
 mod decide;
+mod demotions;
 mod election_stats;
 mod event_loop;
 mod handle;
@@ -35,6 +37,7 @@ mod health;
 mod heartbeats;
 mod node;
 pub mod observer;
+mod outliers;
 mod quorum;
 mod sessions;
 mod shutdown;

@@ -54,7 +54,7 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
-    fn new_peers(&self) -> Rc<Peers> {
+    pub(super) fn new_peers(&self) -> Rc<Peers> {
         Peers::with_tls(&self.config, self.tls.clone())
     }
 }

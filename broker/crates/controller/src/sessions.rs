@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use corelog_config::BrokerConfig;
-use corelog_metadata::{BrokerRegistration, Incarnation, MetadataImage};
+use corelog_metadata::{BrokerDemotion, BrokerRegistration, Incarnation, MetadataImage};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
 
 use super::calls::Heartbeat;
-use super::canary::{Canary, is_planted};
-use super::decide::{Demotion, demote};
+use super::decide::DemotionStep;
+use super::demotions::Demotions;
+use super::outliers::Observed;
 
-/// A degraded broker may look healthy only because it has no load. So it is avoided as a leader for
-/// two session timeouts, doubling after each relapse up to this many.
-const LEADER_BACKOFF_FACTOR_MAX: u32 = 64;
+/// Brokers are compared at most this often, however many send heartbeats.
+const COMPARISON_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Sessions {
     /// `broker.session.timeout.ms`
@@ -30,6 +30,8 @@ pub(super) struct Sessions {
     /// The interval of preferred leader rebalancing; `None` if disabled.
     rebalance_interval: Option<Duration>,
     rebalanced_at: Instant,
+    pub demotions: Demotions,
+    compared_at: Instant,
 }
 
 pub(super) struct Session {
@@ -39,12 +41,6 @@ pub(super) struct Session {
     pub new_since: Option<Instant>,
     /// A probe found that the process has exited.
     has_exited: bool,
-    /// When a heartbeat last reported a degradation.
-    degraded_at: Option<Instant>,
-    /// How long after `degraded_at` the broker is avoided as a leader.
-    avoided_for: Duration,
-    /// When its last grace period for leader transfers began.
-    demoted_at: Option<Instant>,
 }
 
 /// A metadata change that the sessions call for.
@@ -55,8 +51,13 @@ pub(super) enum SessionAction {
         reason: String,
     },
     Unfence(BrokerId),
+    /// Begins or ends the demotion of an outlier.
+    StoreDemotion {
+        broker: BrokerId,
+        demotion: Option<BrokerDemotion>,
+    },
     Demote {
-        demotion: Demotion,
+        demotion: DemotionStep,
         reason: String,
     },
     ForgetDeletedTopics {
@@ -74,6 +75,8 @@ impl Sessions {
             by_broker: BTreeMap::new(),
             rebalance_interval: None,
             rebalanced_at: now,
+            demotions: Demotions::new(timeout),
+            compared_at: now,
         }
     }
 
@@ -89,14 +92,10 @@ impl Sessions {
         self.rebalanced_at = now;
     }
 
-    /// Starts the broker's grace period for leader transfers, unless one is running.
-    pub(super) fn record_demotion(&mut self, broker: BrokerId, now: Instant) {
-        if let Some(session) = self.by_broker.get_mut(&broker) {
-            session
-                .demoted_at
-                .take_if(|at| now.duration_since(*at) >= self.timeout);
-            session.demoted_at.get_or_insert(now);
-        }
+    pub(super) fn with_outlier_detection(mut self, config: &BrokerConfig) -> Self {
+        let is_enabled = config.broker_outlier_detection_enable;
+        self.demotions.latency_min = is_enabled.then_some(config.broker_outlier_latency_min);
+        self
     }
 
     /// Restarts all session timeouts, because this node became the controller or was paused.
@@ -118,21 +117,18 @@ impl Sessions {
                 && self.session_of(it).is_some_and(|it| self.is_fresh(it, now))
         });
         if !is_id_in_use {
-            let last = self
-                .last(heartbeat.broker)
-                .filter(|it| it.heartbeat.incarnation == heartbeat.incarnation);
-            let degraded_at = heartbeat.degradation.as_ref().map(|_| now);
+            self.demotions.handle_heartbeat(&heartbeat, now);
             let new_since = self.last(heartbeat.broker).and_then(|it| it.new_since);
             let session = Session {
                 new_since: heartbeat.is_new_broker.then_some(new_since.unwrap_or(now)),
-                avoided_for: self.avoidance_after(last, &heartbeat, now),
-                degraded_at: degraded_at.or(last.and_then(|it| it.degraded_at)),
-                demoted_at: last.and_then(|it| it.demoted_at),
                 heartbeat,
                 received_at: now,
                 has_exited: false,
             };
             self.by_broker.insert(session.heartbeat.broker, session);
+            if now >= self.compared_at + COMPARISON_INTERVAL {
+                self.compare_brokers(image, now);
+            }
         }
         !is_id_in_use
     }
@@ -145,6 +141,7 @@ impl Sessions {
 
     pub(super) fn retain(&mut self, is_member: impl Fn(BrokerId) -> bool) {
         self.by_broker.retain(|broker, _| is_member(*broker));
+        self.demotions.retain(is_member);
     }
 
     pub(super) fn last(&self, broker: BrokerId) -> Option<&Session> {
@@ -178,8 +175,9 @@ impl Sessions {
             .is_rebalance_due(image, now)
             .then_some(SessionAction::Rebalance);
         let demotions = image
-            .live_brokers()
-            .filter_map(|it| self.demotion(image, it, now));
+            .brokers
+            .values()
+            .filter_map(|it| self.demotions.action(image, it, now));
         of_brokers
             .chain(demotions)
             .chain(self.expired_tombstones(image))
@@ -187,38 +185,26 @@ impl Sessions {
             .collect()
     }
 
-    fn avoidance_after(
-        &self,
-        last: Option<&Session>,
-        heartbeat: &Heartbeat,
-        now: Instant,
-    ) -> Duration {
-        let longest = self.timeout * LEADER_BACKOFF_FACTOR_MAX;
-        let is_remembered = |it: &&Session| {
-            it.degraded_at
-                .is_some_and(|at| now.duration_since(at) < longest * 2)
-        };
-        match last.filter(is_remembered) {
-            None => self.timeout * 2,
-            Some(last)
-                if last.heartbeat.degradation.is_none() && heartbeat.degradation.is_some() =>
-            {
-                longest.min(last.avoided_for * 2)
-            }
-            Some(last) => last.avoided_for,
-        }
-    }
-
-    /// The brokers that are degraded, or were a short time ago.
-    pub(super) fn avoided(&self, now: Instant) -> Vec<BrokerId> {
-        let sessions = self.by_broker.values().filter(|it| {
-            it.degraded_at
-                .is_some_and(|at| now.duration_since(at) < it.avoided_for)
+    fn compare_brokers(&mut self, image: &MetadataImage, now: Instant) {
+        let alive = image.brokers.values().filter(|broker| {
+            self.session_of(broker)
+                .is_some_and(|it| self.is_fresh(it, now))
         });
-        let avoided = sessions.map(|it| it.heartbeat.broker);
-        avoided
-            .filter(|_| !is_planted(Canary::DegradedSuccessor))
-            .collect()
+        let observed = Vec::from_iter(alive.filter_map(|broker| {
+            Some(Observed {
+                id: broker.id,
+                demoted_for: image.demotions.get(&broker.id).map(|it| it.cause),
+                is_fenced: broker.fenced,
+                measured: self
+                    .by_broker
+                    .get(&broker.id)?
+                    .heartbeat
+                    .measurements
+                    .as_ref()?,
+            })
+        }));
+        self.demotions.compare(image, &observed, now);
+        self.compared_at = now;
     }
 
     /// Why the controller should resign in favour of another voter, although a majority
@@ -246,40 +232,11 @@ impl Sessions {
                 "most voters follow it, but their heartbeats do not arrive: check that they can connect to it",
             );
         }
-        self.last(controller_id)?.heartbeat.degradation.as_ref()?;
-        let avoided = self.avoided(now);
-        (voters.len() > 1 && others().all(|it| !avoided.contains(it)))
-            .then_some("its broker is degraded")
-    }
-
-    /// A degraded broker has half a session timeout to transfer its leaderships before the change
-    /// is forced.
-    fn demotion(
-        &self,
-        image: &MetadataImage,
-        broker: &BrokerRegistration,
-        now: Instant,
-    ) -> Option<SessionAction> {
-        let session = self
-            .session_of(broker)
-            .filter(|_| !is_planted(Canary::DegradedBrokerLeads))?;
-        let reason = session.heartbeat.degradation.clone()?;
-        let is_overdue = |at| (self.timeout / 2..self.timeout).contains(&now.duration_since(at));
-        let demotion = Demotion {
-            broker: broker.id,
-            avoided: self.avoided(now),
-            is_forced: session.demoted_at.is_some_and(is_overdue),
-        };
-        // An earlier controller may already have named successors. The grace period must still
-        // start.
-        let has_begun = session
-            .demoted_at
-            .is_some_and(|at| now.duration_since(at) < self.timeout);
-        let dry_run = Demotion {
-            is_forced: demotion.is_forced || !has_begun,
-            ..demotion.clone()
-        };
-        (!demote(image, &dry_run).is_empty()).then_some(SessionAction::Demote { demotion, reason })
+        let avoided = self.demotions.avoided(now);
+        (self.demotions.is_unfit(controller_id)
+            && voters.len() > 1
+            && others().all(|it| !avoided.contains(it)))
+        .then_some("its broker is degraded")
     }
 
     /// A new controller first waits one session timeout, to learn which brokers are alive.

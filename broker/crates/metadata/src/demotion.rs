@@ -60,8 +60,9 @@ impl MetadataImage {
         topic: &TopicImage,
         partition: &PartitionImage,
     ) -> bool {
-        self.demotions.contains_key(&broker)
-            && partition.in_sync_replicas.len() >= topic.sufficient_isr(partition)
+        let stays = |it: &&BrokerId| self.brokers.get(*it).is_some_and(|it| !it.stopping);
+        let staying = partition.in_sync_replicas.iter().filter(stays);
+        self.demotions.contains_key(&broker) && staying.count() >= topic.sufficient_isr(partition)
     }
 }
 

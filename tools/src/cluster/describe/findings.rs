@@ -172,8 +172,8 @@ fn member_fault(member: &Member) -> Option<Finding> {
     let trouble = member.trouble.as_ref()?;
     Some(Finding {
         severity: Severity::Problem,
-        what: format!("broker {} runs, but cannot serve: {trouble}", member.id),
-        remedy: "look at its log, its `/ready` and its disk; until that is over, a partition takes records only if another replica can lead it"
+        what: format!("broker {} runs, but should not lead: {trouble}", member.id),
+        remedy: "its log and its `/health` say more. Until that is over, other replicas lead its partitions where they can"
             .to_owned(),
     })
 }

@@ -9,6 +9,8 @@ use corelog_protocol::BrokerId;
 pub(super) enum Availability {
     Serving,
     Draining,
+    /// As an outlier. Placement ignores this, since an assignment outlasts a demotion.
+    Demoted,
     Stopping,
     /// Fenced or not registered.
     Fenced,
@@ -33,30 +35,43 @@ impl Availability {
 
 /// The availability of every registered broker, sorted by id.
 #[derive(Clone, Debug)]
-pub(super) struct BrokerAvailability(Vec<(BrokerId, Availability)>);
+pub(super) struct BrokerAvailability {
+    registered: Vec<(BrokerId, Availability)>,
+    demoted: Vec<BrokerId>,
+}
 
 impl BrokerAvailability {
     pub(super) fn of(image: &MetadataImage) -> Self {
         let brokers = image.brokers.values();
-        Self(brokers.map(|it| (it.id, Availability::of(it))).collect())
+        Self {
+            registered: brokers.map(|it| (it.id, Availability::of(it))).collect(),
+            demoted: image.demotions.keys().copied().collect(),
+        }
     }
 
     /// Treats every broker as fenced.
     pub(super) const fn none() -> Self {
-        Self(Vec::new())
+        Self {
+            registered: Vec::new(),
+            demoted: Vec::new(),
+        }
     }
 
     pub(super) fn with(mut self, broker: BrokerId, availability: Availability) -> Self {
         match self.position(broker) {
-            Ok(at) => self.0[at].1 = availability,
-            Err(at) => self.0.insert(at, (broker, availability)),
+            Ok(at) => self.registered[at].1 = availability,
+            Err(at) => self.registered.insert(at, (broker, availability)),
         }
         self
     }
 
     pub(super) fn get(&self, broker: BrokerId) -> Availability {
         let at = self.position(broker);
-        at.map_or(Availability::Fenced, |at| self.0[at].1)
+        let availability = at.map_or(Availability::Fenced, |at| self.registered[at].1);
+        match self.demoted.contains(&broker) {
+            true => availability.max(Availability::Demoted),
+            false => availability,
+        }
     }
 
     pub(super) fn is_live(&self, broker: BrokerId) -> bool {
@@ -70,6 +85,6 @@ impl BrokerAvailability {
     }
 
     fn position(&self, broker: BrokerId) -> Result<usize, usize> {
-        self.0.binary_search_by_key(&broker, |(id, _)| *id)
+        self.registered.binary_search_by_key(&broker, |(id, _)| *id)
     }
 }

@@ -1,17 +1,18 @@
-//! Demotion: a broker that is alive but cannot append gives up each leadership that a healthy ISR
-//! member can take.
+//! Demotion: a live broker that is unfit gives up each leadership that a healthy ISR member can
+//! take. An outlier also leaves the ISRs that can spare it.
 //!
-//! It is not fenced. It keeps leading its other partitions, to serve reads and the deletions that
-//! free disk space.
+//! It is not fenced. It keeps following, and keeps leading its other partitions, to serve reads and
+//! the deletions that free disk space.
 
-use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
+use corelog_metadata::command::IsrProposal;
+use corelog_metadata::{DemotionCause, MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::BrokerId;
 
-use super::availability::BrokerAvailability;
+use super::availability::{Availability, BrokerAvailability};
 use super::builder::update_partitions;
 
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Demotion {
+pub(crate) struct DemotionStep {
     pub broker: BrokerId,
     /// Brokers that must not become the new leader.
     pub avoided: Vec<BrokerId>,
@@ -20,28 +21,86 @@ pub(crate) struct Demotion {
     pub is_forced: bool,
 }
 
-pub(crate) fn demote(image: &MetadataImage, demotion: &Demotion) -> Vec<MetadataRecord> {
+pub(crate) fn demote(image: &MetadataImage, demotion: &DemotionStep) -> Vec<MetadataRecord> {
     let (brokers, demoted) = (BrokerAvailability::of(image), demotion.broker);
-    let successor_of = |partition: &PartitionImage| {
-        // A replica that is draining or being removed would transfer the leadership back.
-        let can_lead = |it: &BrokerId| {
-            *it != demoted
-                && partition.in_sync_replicas.contains(it)
-                && !partition.removing.contains(it)
-                && !demotion.avoided.contains(it)
-                && brokers.get(*it) <= brokers.get(demoted)
-        };
-        brokers.best(partition.replicas.iter().copied().filter(can_lead))
-    };
-    let can_move = |it: &PartitionImage| it.leader == Some(demoted) && successor_of(it).is_some();
-    update_partitions(image, can_move, |builder| {
-        builder.successor = successor_of(builder);
-        if demotion.is_forced {
-            let successor = builder.successor.take();
-            builder.set_leader(successor);
-            // Otherwise the new leader would wait `replica.lag.time.max.ms` for the demoted broker.
-            builder.remove_from_isr(|it| it == demoted);
-            builder.reconcile(&brokers);
+    let cause = image.demotions.get(&demoted).map(|it| it.cause);
+    let without = brokers.clone().with(demoted, Availability::Fenced);
+    let is_held =
+        |it: &PartitionImage| it.replicas.len() > 1 && it.in_sync_replicas.contains(&demoted);
+    update_partitions(image, is_held, |builder| {
+        if builder.leader != Some(demoted) {
+            if cause.is_some()
+                && builder.in_sync_replicas.len() > builder.topic.sufficient_isr(builder)
+            {
+                builder.reconcile(&brokers);
+            }
+            return;
+        }
+        let among = |set: &[BrokerId]| successor(builder, set, &demotion.avoided, &brokers);
+        let in_sync = among(&builder.in_sync_replicas);
+        // It has expelled the followers that it cannot reach, and can commit nothing without them.
+        let is_alone =
+            cause == Some(DemotionCause::BrokenLink) && among(&builder.eligible).is_some();
+        match (in_sync, demotion.is_forced) {
+            (Some(_), false) => builder.successor = in_sync,
+            (Some(_), true) => {
+                builder.successor = None;
+                builder.set_leader(in_sync);
+                // Otherwise the new leader would wait `replica.lag.time.max.ms` for a broker that
+                // cannot append.
+                builder.remove_from_isr(|it| it == demoted && cause.is_none());
+                builder.reconcile(&brokers);
+            }
+            (None, true) if is_alone => builder.reconcile(&without),
+            (None, _) => {}
         }
     })
+}
+
+/// The partition changes that follow from the start or the end of an outlier's demotion, which
+/// `image` already has.
+pub(crate) fn reconcile_demotion(image: &MetadataImage, broker: BrokerId) -> Vec<MetadataRecord> {
+    let brokers = BrokerAvailability::of(image);
+    let is_held = |it: &PartitionImage| it.in_sync_replicas.contains(&broker);
+    update_partitions(image, is_held, |it| it.reconcile(&brokers))
+}
+
+/// Whether a leader among the `suspects` proposes to remove a follower that could succeed it.
+pub(crate) fn expels_a_successor(
+    image: &MetadataImage,
+    proposal: &IsrProposal,
+    suspects: &[BrokerId],
+    avoided: &[BrokerId],
+) -> bool {
+    let found = image.partition(proposal.seen.topic_id, proposal.seen.partition);
+    found.is_some_and(|(_, it)| {
+        it.leader.is_some_and(|leader| suspects.contains(&leader))
+            && successor(
+                it,
+                &proposal.leaving,
+                avoided,
+                &BrokerAvailability::of(image),
+            )
+            .is_some()
+    })
+}
+
+/// The best of the `candidates` to take over from the partition's leader.
+fn successor(
+    partition: &PartitionImage,
+    candidates: &[BrokerId],
+    avoided: &[BrokerId],
+    brokers: &BrokerAvailability,
+) -> Option<BrokerId> {
+    let leader = partition.leader?;
+    // A replica that is draining or being removed would transfer the leadership back.
+    let can_lead = |it: &BrokerId| {
+        *it != leader
+            && candidates.contains(it)
+            && !partition.removing.contains(it)
+            && !partition.unverified.contains(it)
+            && !avoided.contains(it)
+            && brokers.get(*it) <= brokers.get(leader)
+    };
+    brokers.best(partition.replicas.iter().copied().filter(can_lead))
 }

@@ -72,7 +72,7 @@ impl PartitionBuilder<'_> {
         if let [only] = self.replicas[..] {
             return self.reconcile_single_replica(only, brokers);
         }
-        self.shrink_isr_for_shutdown(brokers);
+        self.shrink_isr_where_spared(brokers);
         self.successor = self.wanted_successor(brokers);
         debug_assert!(
             self.successor

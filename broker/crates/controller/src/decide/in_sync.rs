@@ -14,13 +14,24 @@ use super::Decision;
 use super::availability::{Availability, BrokerAvailability};
 use super::builder::{PartitionBuilder, PartitionChanges};
 
-pub(super) fn change_in_sync(image: &MetadataImage, proposals: &[IsrProposal]) -> Decision {
+/// A proposal that `must_wait` changes nothing, so its leader repeats it.
+pub(crate) fn change_in_sync(
+    image: &MetadataImage,
+    proposals: &[IsrProposal],
+    must_wait: impl Fn(&IsrProposal) -> bool,
+) -> Decision {
     let (brokers, mut builders) = (BrokerAvailability::of(image), PartitionChanges::new(image));
     let outcomes = proposals.iter().map(|proposal| {
         let mut builder = check_epochs(&mut builders, proposal.seen)?;
+        if must_wait(proposal) {
+            return Err(ErrorCode::OperationNotAttempted);
+        }
         let mut outcome = Ok(());
         for &(broker, broker_epoch) in &proposal.joining {
-            match builder.replicas.contains(&broker) && image.may_join_isr(broker, broker_epoch) {
+            let may_join = builder.replicas.contains(&broker)
+                && image.may_join_isr(broker, broker_epoch)
+                && !image.is_kept_out_of_isr(broker, builder.topic, &builder);
+            match may_join {
                 true => builder.add_to_isr(broker),
                 false => outcome = Err(ErrorCode::IneligibleReplica),
             }
@@ -139,18 +150,24 @@ impl PartitionBuilder<'_> {
         }
     }
 
-    /// Removes followers in controlled shutdown from the ISR while they still respond, so that no
-    /// produce waits for them. A follower needed for min ISR stays.
-    pub(super) fn shrink_isr_for_shutdown(&mut self, brokers: &BrokerAvailability) {
-        while self.in_sync_replicas.len() > self.minimum() {
-            let goes = |it: &BrokerId| {
-                self.leader != Some(*it) && brokers.get(*it) == Availability::Stopping
-            };
-            let Some(at) = self.in_sync_replicas.iter().position(goes) else {
-                return;
-            };
-            let stopping = self.in_sync_replicas.remove(at);
-            self.update_last_known_eligible(&[stopping]);
+    /// Removes followers in controlled shutdown from the ISR while they still respond, and then
+    /// demoted ones, so that no produce waits for them. A follower that the ISR needs stays.
+    pub(super) fn shrink_isr_where_spared(&mut self, brokers: &BrokerAvailability) {
+        for (availability, needed) in [
+            (Availability::Stopping, self.minimum()),
+            (Availability::Demoted, self.topic.sufficient_isr(self)),
+        ] {
+            // A member that is stopping does not make up for a demoted one.
+            let counts = |it: &&BrokerId| brokers.get(**it) <= availability;
+            while self.in_sync_replicas.iter().filter(counts).count() > needed {
+                let goes =
+                    |it: &BrokerId| self.leader != Some(*it) && brokers.get(*it) == availability;
+                let Some(at) = self.in_sync_replicas.iter().position(goes) else {
+                    break;
+                };
+                let spared = self.in_sync_replicas.remove(at);
+                self.update_last_known_eligible(&[spared]);
+            }
         }
     }
 

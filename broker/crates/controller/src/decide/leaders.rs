@@ -7,7 +7,7 @@ use corelog_metadata::command::{Elected, Election, Outcome, PartitionEpochs, Top
 use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use corelog_protocol::{BrokerId, ErrorCode};
 
-use super::availability::BrokerAvailability;
+use super::availability::{Availability, BrokerAvailability};
 use super::builder::{PartitionBuilder, PartitionChanges, update_partitions};
 use super::in_sync::check_epochs;
 use super::{Decision, format_brokers};
@@ -100,6 +100,9 @@ fn elect_preferred(
         let first = builder.replicas[0];
         let why = match builder.in_sync_replicas.contains(&first) {
             _ if !brokers.is_live(first) => "is not live: start it".to_owned(),
+            _ if brokers.get(first) == Availability::Demoted => {
+                "is demoted: `corelog cluster health` says why".to_owned()
+            }
             true => {
                 format!("is drained or stopping: `corelog broker undrain {first}` ends a drain")
             }

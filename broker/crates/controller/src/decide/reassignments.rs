@@ -127,6 +127,11 @@ fn warnings(
             "the move of {name} waits for {fenced} to be started"
         ));
     }
+    if let Some(demoted) = that_are(Availability::Demoted) {
+        warnings.push(format!(
+            "the move of {name} waits for the demotion of {demoted} to end"
+        ));
+    }
     if let Some(drained) = that_are(Availability::Draining) {
         warnings.push(format!("{name} moves to {drained} in spite of a drain"));
     }

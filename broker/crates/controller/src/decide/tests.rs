@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod brokers;
+mod demotions;
 mod elections;
 mod features;
 mod fixture;

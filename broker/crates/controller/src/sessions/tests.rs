@@ -6,6 +6,7 @@ use corelog_protocol::TopicId;
 use corelog_runtime::Simulator;
 
 use super::*;
+use crate::outliers::Measurements;
 use crate::store::RaftNodeId;
 
 const SESSION: Duration = Duration::from_secs(3);
@@ -39,6 +40,7 @@ fn heartbeat(broker: BrokerId) -> Heartbeat {
         deletions_finished: None,
         fault: None,
         degradation: None,
+        measurements: None,
         is_new_broker: false,
     }
 }
@@ -230,4 +232,69 @@ fn restarts_do_not_prolong_the_wait_for_a_new_broker() {
         let new_since = sessions.last(broker).and_then(|it| it.new_since);
         assert_eq!(new_since, is_new_broker.then_some(began));
     }
+}
+
+/// Three brokers send a heartbeat every second. Returns after how many seconds a demotion begins or
+/// ends, if it does within five minutes.
+fn seconds_to_change(
+    sessions: &mut Sessions,
+    image: &mut MetadataImage,
+    now: &mut Instant,
+    is_faulty: bool,
+) -> Option<u64> {
+    (0..300).find(|_| {
+        *now += Duration::from_secs(1);
+        for broker in image.brokers.keys().copied() {
+            let measurements = Some(Measurements {
+                cannot_accept: is_faulty && broker == ONE,
+                ..Measurements::default()
+            });
+            sessions.handle_heartbeat(
+                Heartbeat {
+                    measurements,
+                    ..heartbeat(broker)
+                },
+                image,
+                *now,
+            );
+        }
+        let Some(SessionAction::StoreDemotion {
+            broker: id,
+            demotion,
+        }) = sessions.actions(image, *now).pop()
+        else {
+            return false;
+        };
+        *image = image
+            .apply(&[MetadataRecord::BrokerDemoted { id, demotion }])
+            .unwrap();
+        true
+    })
+}
+
+#[test]
+fn an_outliers_probation_doubles_under_any_controller_unless_detection_is_off() {
+    let mut image = image(&[
+        MetadataRecord::FeatureLevelRaised { level: 6 },
+        registered(ONE, false),
+        registered(TWO, false),
+        registered(BrokerId::new(3), false),
+    ]);
+    let (mut config, mut now) = (BrokerConfig::default(), begun().1);
+    let mut run = |sessions: &mut Sessions, is_faulty| {
+        seconds_to_change(sessions, &mut image, &mut now, is_faulty)
+    };
+    let mut sessions = begun().0.with_outlier_detection(&config);
+    assert_eq!(run(&mut sessions, false), None);
+    for probation in [6, 12, 24, 48, 96, 192, 192] {
+        assert_eq!(run(&mut sessions, true), Some(3));
+        sessions = begun().0.with_outlier_detection(&config);
+        assert_eq!(run(&mut sessions, true), None);
+        assert_eq!(run(&mut sessions, false), Some(probation - 1));
+    }
+    config.broker_outlier_detection_enable = false;
+    assert_eq!(
+        run(&mut begun().0.with_outlier_detection(&config), true),
+        None
+    );
 }

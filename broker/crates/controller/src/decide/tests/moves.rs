@@ -399,7 +399,7 @@ fn a_demoted_leader_transfers_leadership_to_a_healthy_replica_or_is_replaced_and
 {
     let after = |avoided: &[i32], is_forced| {
         let mut fixture = Fixture::on(&[1, 2, 3], &[]);
-        let demotion = Demotion {
+        let demotion = DemotionStep {
             broker: id(1),
             avoided: avoided.iter().copied().map(id).collect(),
             is_forced,

@@ -11,6 +11,7 @@ mod fixture;
 mod in_sync;
 mod leaders;
 mod liveness;
+mod outliers;
 mod quorum;
 mod topics;
 
@@ -67,6 +68,8 @@ scenarios! {
         partition::LeaseNeverExpires => "stands still";
     liveness::nobody_can_dial_the_controller, progress:
         corelog_controller::UnreachableControllerStays => "stands still";
+    outliers::a_slow_disk_is_in_the_isr_only_when_needed, progress:
+        corelog_controller::OutliersIgnored => "in vain for the demotion";
     in_sync::the_last_replica_loses_power, dedicated_controllers:
         corelog_controller::LostTailStaysElectable => "lacks committed records";
     in_sync::the_only_isr_member_crashes, dedicated_controllers:
@@ -155,6 +158,13 @@ fn added_partitions_are_confirmed_when_a_slow_broker_has_them() {
 fn a_broker_that_is_behind_does_not_deny_a_new_topic() {
     assert_passes(2, Plan::dedicated_controllers, |cluster| {
         Box::pin(topics::a_topic_is_created_beside_a_stalled_disk(cluster))
+    });
+}
+
+#[test]
+fn a_distant_broker_is_no_outlier() {
+    assert_passes(1, Plan::progress, |cluster| {
+        Box::pin(outliers::a_broker_is_distant(cluster))
     });
 }
 

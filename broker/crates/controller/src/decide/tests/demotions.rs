@@ -1,0 +1,88 @@
+//! What the demotion of an outlier does to its partitions.
+
+use corelog_metadata::{BrokerDemotion, DemotionCause};
+
+use super::fixture::{Fixture, id};
+use super::*;
+
+fn store(fixture: &mut Fixture, broker: i32, cause: Option<DemotionCause>) {
+    let demotion = cause.map(|cause| BrokerDemotion {
+        cause,
+        reason: String::new(),
+        probation_ms: 0,
+    });
+    fixture.apply(&[MetadataRecord::BrokerDemoted {
+        id: id(broker),
+        demotion,
+    }]);
+    fixture.apply(&reconcile_demotion(&fixture.image, id(broker)));
+}
+
+fn force(fixture: &mut Fixture, broker: i32) {
+    let demotion = DemotionStep {
+        broker: id(broker),
+        avoided: Vec::new(),
+        is_forced: true,
+    };
+    fixture.apply(&demote(&fixture.image, &demotion));
+}
+
+#[test]
+fn an_outlier_is_in_the_isr_only_while_that_needs_it() {
+    let mut fixture = Fixture::on(&[1, 2, 3], &[]);
+    store(&mut fixture, 1, Some(DemotionCause::SlowDisk));
+    fixture.transfer_leader();
+    assert_eq!(fixture.state(), "2 leads [1,2,3] sync [2,3]");
+    assert_eq!(
+        fixture.propose(fixture.proposal(&[1], &[])),
+        Err(ErrorCode::IneligibleReplica)
+    );
+    fixture.fence(3);
+    fixture.join(1);
+    assert_eq!(fixture.partition().in_sync_replicas.len(), 2);
+    fixture.unfence(3);
+    fixture.join(3);
+    assert_eq!(fixture.state(), "2 leads [1,2,3] sync [2,3]");
+    store(&mut fixture, 1, None);
+    fixture.join(1);
+    assert_eq!(fixture.partition().in_sync_replicas.len(), 3);
+}
+
+#[test]
+fn no_isr_falls_below_its_minimum_or_to_one_replica_for_an_outlier() {
+    for (replicas, minimum) in [(&[1, 2, 3][..], "3"), (&[1, 2][..], "1")] {
+        let mut fixture = Fixture::on(replicas, &[("min.insync.replicas", minimum)]);
+        store(&mut fixture, 1, Some(DemotionCause::SlowDisk));
+        force(&mut fixture, 1);
+        assert_eq!(fixture.partition().leader, Some(id(2)));
+        assert_eq!(fixture.partition().in_sync_replicas.len(), replicas.len());
+    }
+}
+
+#[test]
+fn a_leader_that_has_expelled_the_followers_it_cannot_reach_is_replaced_from_the_elr() {
+    let mut fixture = Fixture::on(&[1, 2, 3], &[]);
+    let proposal = fixture.proposal(&[], &[2, 3]);
+    assert!(expels_a_successor(&fixture.image, &proposal, &[id(1)], &[]));
+    assert!(!expels_a_successor(
+        &fixture.image,
+        &proposal,
+        &[id(2)],
+        &[]
+    ));
+    fixture.propose(proposal).unwrap();
+    store(&mut fixture, 1, Some(DemotionCause::BrokenLink));
+    force(&mut fixture, 1);
+    assert_eq!(fixture.partition().leader, Some(id(2)));
+    assert_eq!(fixture.partition().recovering_since, None);
+}
+
+#[test]
+fn an_outlier_joins_the_isr_before_a_stopping_broker_leaves_it() {
+    let mut fixture = Fixture::on(&[1, 2, 3], &[]);
+    store(&mut fixture, 3, Some(DemotionCause::SlowDisk));
+    fixture.controlled_shutdown(1);
+    fixture.join(3);
+    fixture.transfer_leader();
+    assert_eq!(fixture.state(), "2 leads [1,2,3] sync [2,3]");
+}

@@ -1,0 +1,289 @@
+//! Decides when a live broker is demoted, and when it returns. No I/O.
+//!
+//! A broker is *unfit* while it reports that it cannot append, or is an [outlier](super::outliers).
+//! It then gives up its leaderships, and gets none until it has been fit for its probation. An
+//! outlier's demotion is also stored in the metadata, which keeps it out of the ISRs.
+//!
+//! Every voter keeps this state, so a new controller continues where the last one stopped.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corelog_metadata::{
+    BrokerDemotion, BrokerRegistration, DemotionCause, Incarnation, MetadataImage,
+};
+use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
+
+use super::calls::Heartbeat;
+use super::canary::{Canary, is_planted};
+use super::decide::{DemotionStep, demote};
+use super::outliers::{Observed, Suspicion, observation_period, suspects};
+use super::sessions::SessionAction;
+
+/// A broker may look fit only because it has no load. So its probation lasts two session timeouts,
+/// doubling after each relapse up to this many.
+const PROBATION_SESSIONS_MAX: u32 = 64;
+
+pub(super) struct Demotions {
+    /// `broker.session.timeout.ms`
+    session: Duration,
+    /// `broker.outlier.latency.min.ms`; `None` if outliers are not detected.
+    pub latency_min: Option<Duration>,
+    by_broker: BTreeMap<BrokerId, Fitness>,
+}
+
+/// What is known of one incarnation.
+#[derive(Default)]
+struct Fitness {
+    incarnation: Option<Incarnation>,
+    /// From its last heartbeat.
+    degradation: Option<String>,
+    suspected: Option<Suspected>,
+    /// The image of the last comparison had its demotion.
+    is_stored: bool,
+    unfit_at: Option<Instant>,
+    probation: Duration,
+    /// When its last grace period for leader transfers began.
+    transfers_began: Option<Instant>,
+    /// The image offset at which it had nothing to give up, and when. Saves a scan of all
+    /// partitions at each heartbeat.
+    settled: Cell<Option<(i64, Instant)>>,
+}
+
+struct Suspected {
+    latest: Suspicion,
+    since: Instant,
+    /// It has lasted long enough for a demotion.
+    is_confirmed: bool,
+}
+
+impl Demotions {
+    pub(super) fn new(session: Duration) -> Self {
+        Self {
+            session,
+            latency_min: None,
+            by_broker: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn handle_heartbeat(&mut self, heartbeat: &Heartbeat, now: Instant) {
+        let fitness = self.by_broker.entry(heartbeat.broker).or_default();
+        let incarnation = Some(heartbeat.incarnation);
+        if fitness.incarnation != incarnation {
+            *fitness = Fitness {
+                incarnation,
+                ..Fitness::default()
+            };
+        }
+        if heartbeat.degradation.is_some() {
+            if fitness.degradation.is_none() && !fitness.is_stored {
+                fitness.probation = fitness.next_probation(self.session, now);
+            }
+            fitness.unfit_at = Some(now);
+        }
+        fitness.degradation.clone_from(&heartbeat.degradation);
+    }
+
+    pub(super) fn retain(&mut self, is_member: impl Fn(BrokerId) -> bool) {
+        self.by_broker.retain(|broker, _| is_member(*broker));
+    }
+
+    /// Compares the brokers whose heartbeats arrive. Call several times per session.
+    pub(super) fn compare(&mut self, image: &MetadataImage, alive: &[Observed<'_>], now: Instant) {
+        let latency_min = self
+            .latency_min
+            .filter(|_| image.supports_demotions() && !is_planted(Canary::OutliersIgnored));
+        let mut suspects = latency_min
+            .map(|it| suspects(alive, it))
+            .unwrap_or_default();
+        let period = observation_period(self.session);
+        for (id, fitness) in &mut self.by_broker {
+            let registered = image.brokers.get(id).map(|it| it.incarnation);
+            let stored = image
+                .demotions
+                .get(id)
+                .filter(|_| registered == fitness.incarnation);
+            let last = fitness.suspected.take();
+            fitness.suspected = suspects.remove(id).map(|latest| {
+                // A stored cause is replaced only by one that lasts.
+                let last = last.filter(|it| stored.is_none() || it.latest.cause == latest.cause);
+                if last.is_none() {
+                    tracing::debug!("broker {id} may be an outlier: {}", latest.reason);
+                }
+                let since = last.map_or(now, |it| it.since);
+                let is_confirmed = now - since >= confirmation_time(latest.cause, period);
+                Suspected {
+                    latest,
+                    since,
+                    is_confirmed,
+                }
+            });
+            if let Some(stored) = stored {
+                fitness.probation = Duration::from_millis(stored.probation_ms.into());
+                let is_silent = alive.iter().all(|it| it.id != *id);
+                if !fitness.is_stored || fitness.suspected.is_some() || is_silent {
+                    fitness.unfit_at = Some(now);
+                }
+            }
+            fitness.is_stored = stored.is_some();
+        }
+    }
+
+    pub(super) fn is_unfit(&self, broker: BrokerId) -> bool {
+        self.by_broker
+            .get(&broker)
+            .is_some_and(|it| it.degradation.is_some() || it.is_outlier())
+    }
+
+    /// The brokers that are unfit or on probation.
+    pub(super) fn avoided(&self, now: Instant) -> Vec<BrokerId> {
+        let all = self.by_broker.iter();
+        all.filter(|(_, it)| it.is_outlier() || it.is_on_probation(now))
+            .filter(|_| !is_planted(Canary::DegradedSuccessor))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// The brokers that are demoted as outliers, or about to be for their links. If their followers
+    /// lag, the fault is probably their own.
+    pub(super) fn suspect_leaders(&self) -> Vec<BrokerId> {
+        let is_cut_off = |it: &Suspected| it.latest.cause == DemotionCause::BrokenLink;
+        let all = self.by_broker.iter();
+        all.filter(|(_, it)| it.is_stored || it.suspected.as_ref().is_some_and(is_cut_off))
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
+    /// What is due for this broker.
+    pub(super) fn action(
+        &self,
+        image: &MetadataImage,
+        broker: &BrokerRegistration,
+        now: Instant,
+    ) -> Option<SessionAction> {
+        let fitness = self.by_broker.get(&broker.id);
+        let fitness = fitness.filter(|it| it.incarnation == Some(broker.incarnation))?;
+        let (stored, broker) = (image.demotions.get(&broker.id), broker.id);
+        match fitness.confirmed() {
+            Some(suspicion) if stored.is_none_or(|it| it.cause != suspicion.cause) => {
+                let next = fitness.next_probation(self.session, now).as_millis() as u32;
+                let demotion = Some(BrokerDemotion {
+                    cause: suspicion.cause,
+                    reason: suspicion.reason.clone(),
+                    probation_ms: stored.map_or(next, |it| it.probation_ms),
+                });
+                Some(SessionAction::StoreDemotion { broker, demotion })
+            }
+            None if stored.is_some() && self.may_return(image, fitness, now) => {
+                Some(SessionAction::StoreDemotion {
+                    broker,
+                    demotion: None,
+                })
+            }
+            _ => self.moves(image, broker, fitness, now),
+        }
+    }
+
+    /// A probation ends early if other outliers leave too few brokers.
+    fn may_return(&self, image: &MetadataImage, fitness: &Fitness, now: Instant) -> bool {
+        let outliers = self.by_broker.values().filter(|it| it.is_outlier());
+        let is_needed = outliers.count() * 2 >= image.brokers.len();
+        fitness.is_stored
+            && fitness.suspected.is_none()
+            && (is_needed || !fitness.is_on_probation(now))
+    }
+
+    /// Starts the broker's grace period for leader transfers, unless one is running or has just
+    /// ended.
+    pub(super) fn record_moves(&mut self, image: &MetadataImage, broker: BrokerId, now: Instant) {
+        let grace = self.grace_period(image, broker);
+        if let Some(fitness) = self.by_broker.get_mut(&broker) {
+            fitness.transfers_began.take_if(|at| now - *at >= grace * 2);
+            fitness.transfers_began.get_or_insert(now);
+        }
+    }
+
+    /// How long a broker has to transfer its leaderships before the change is forced. One that is
+    /// only slow is likely to succeed, and then loses no acks=1 record.
+    fn grace_period(&self, image: &MetadataImage, broker: BrokerId) -> Duration {
+        match image.demotions.get(&broker).map(|it| it.cause) {
+            None | Some(DemotionCause::BrokenLink) => self.session / 2,
+            Some(_) => self.session,
+        }
+    }
+
+    fn moves(
+        &self,
+        image: &MetadataImage,
+        broker: BrokerId,
+        fitness: &Fitness,
+        now: Instant,
+    ) -> Option<SessionAction> {
+        let stored = image.demotions.get(&broker).map(|it| &it.reason);
+        let reason = fitness.degradation.as_ref().or(stored)?.clone();
+        let grace = self.grace_period(image, broker);
+        let is_settled = |(offset, at): (i64, Instant)| offset == image.offset && now - at < grace;
+        if !image.is_live(broker)
+            || fitness.settled.get().is_some_and(is_settled)
+            || is_planted(Canary::DegradedBrokerLeads)
+        {
+            return None;
+        }
+        let mut demotion = DemotionStep {
+            broker,
+            avoided: self.avoided(now),
+            is_forced: true,
+        };
+        if demote(image, &demotion).is_empty() {
+            fitness.settled.set(Some((image.offset, now)));
+            return None;
+        }
+        let waited = fitness
+            .transfers_began
+            .map(|at| now - at)
+            .filter(|it| *it < grace * 2);
+        demotion.is_forced = waited.is_some_and(|it| it >= grace);
+        // Successors may be named already. The grace period must still start.
+        let is_due = waited.is_none() || !demote(image, &demotion).is_empty();
+        is_due.then_some(SessionAction::Demote { demotion, reason })
+    }
+}
+
+impl Fitness {
+    fn confirmed(&self) -> Option<&Suspicion> {
+        self.suspected
+            .as_ref()
+            .filter(|it| it.is_confirmed)
+            .map(|it| &it.latest)
+    }
+
+    fn is_outlier(&self) -> bool {
+        self.is_stored || self.confirmed().is_some()
+    }
+
+    fn is_on_probation(&self, now: Instant) -> bool {
+        self.unfit_at.is_some_and(|at| now - at < self.probation)
+    }
+
+    fn next_probation(&self, session: Duration, now: Instant) -> Duration {
+        let longest = session * PROBATION_SESSIONS_MAX;
+        match self.unfit_at.is_some_and(|at| now - at < longest * 2) {
+            true => longest.min(self.probation * 2),
+            false => session * 2,
+        }
+    }
+}
+
+/// How long a suspicion must last without a break.
+fn confirmation_time(cause: DemotionCause, period: Duration) -> Duration {
+    match cause {
+        // They have repeated already. This waits for the peers to report a pause that all shared.
+        DemotionCause::Pauses => period / 6,
+        // A broker that has died falls silent first.
+        DemotionCause::BrokenLink | DemotionCause::CannotAccept => period,
+        // A single delay stays in the medians for up to one period.
+        DemotionCause::SlowDisk | DemotionCause::SlowLink => period * 5 / 3,
+    }
+}

@@ -1,0 +1,216 @@
+//! Finds outliers: brokers that are much slower or harder to reach than their peers.
+//!
+//! Each broker measures itself and its links (`probes`, `meters`), and reports that in its
+//! heartbeats. [`suspects`] compares the latest reports, without I/O or memory of its own.
+//! `demotions` decides when a suspicion has lasted long enough. See decision 36.
+
+mod measurements;
+mod meters;
+mod probes;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use corelog_metadata::DemotionCause;
+use corelog_protocol::BrokerId;
+
+pub(super) use self::measurements::Measurements;
+use self::measurements::{BadLink, DiskReport};
+pub(super) use self::meters::Meters;
+
+/// An outlier's disk latency, or its time in pauses, is this many times that of most peers.
+const OUTLIER_FACTOR: u64 = 8;
+/// Bytes per second that explain no delay, on any disk or network.
+const LIGHT_LOAD: u64 = 1 << 20;
+/// A broker's own traffic may queue for this many times `broker.outlier.latency.min.ms`.
+const QUEUEING_FACTOR: u64 = 5;
+const PAUSES_MIN: u64 = 3;
+const PAUSED_MS_MIN: u64 = 1_000;
+
+/// The unit of all observation times. A session timeout below the default does not shorten it:
+/// a comparison needs enough samples.
+pub(super) fn observation_period(session_timeout: Duration) -> Duration {
+    session_timeout.max(Duration::from_secs(3))
+}
+
+/// A broker whose heartbeats arrive.
+pub(super) struct Observed<'a> {
+    pub id: BrokerId,
+    pub demoted_for: Option<DemotionCause>,
+    pub is_fenced: bool,
+    pub measured: &'a Measurements,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct Suspicion {
+    pub cause: DemotionCause,
+    /// What was measured, and the remedy.
+    pub reason: String,
+}
+
+/// The brokers that look like outliers now. Unless they are a minority, the fault is the cluster's,
+/// and nobody new is suspected. `latency_min` is `broker.outlier.latency.min.ms`.
+pub(super) fn suspects(
+    brokers: &[Observed<'_>],
+    latency_min: Duration,
+) -> BTreeMap<BrokerId, Suspicion> {
+    let mut suspects = BTreeMap::new();
+    for broker in brokers {
+        // Each of these distorts the later measurements, and those of the links.
+        let suspicion = cannot_accept(broker)
+            .or_else(|| pauses(broker, brokers))
+            .or_else(|| slow_disk(broker, brokers, latency_min));
+        suspects.extend(suspicion.map(|it| (broker.id, it)));
+    }
+    let others = Vec::from_iter(brokers.iter().filter(|it| !suspects.contains_key(&it.id)));
+    suspects.extend(ends_of_bad_links(&others, latency_min));
+    if suspects.len() * 2 >= brokers.len() {
+        suspects.retain(|id, _| brokers.iter().any(|it| it.id == *id && it.is_demoted()));
+    }
+    suspects
+}
+
+fn cannot_accept(broker: &Observed<'_>) -> Option<Suspicion> {
+    broker.measured.cannot_accept.then(|| Suspicion {
+        cause: DemotionCause::CannotAccept,
+        reason: "it cannot accept connections: raise its limit of open files, or see its log for another cause".to_owned(),
+    })
+}
+
+fn pauses(broker: &Observed<'_>, all: &[Observed<'_>]) -> Option<Suspicion> {
+    let (count, millis) = (broker.measured.pauses, broker.measured.paused_ms);
+    let steady = all
+        .iter()
+        .filter(|it| it.measured.paused_ms <= millis / OUTLIER_FACTOR);
+    let is_outlier = count >= PAUSES_MIN
+        && millis >= PAUSED_MS_MIN
+        && broker.is_outnumbered(steady.count(), all.len());
+    is_outlier.then(|| Suspicion {
+        cause: DemotionCause::Pauses,
+        reason: format!(
+            "its process keeps pausing ({count} times, {millis} ms in all): check its machine for \
+             swapping, CPU limits and stolen time"
+        ),
+    })
+}
+
+/// A disk that is slow under load is an outlier only if a peer is quick under as much. A demoted
+/// broker must do twice as well to be cleared, so that one at the threshold does not come and go.
+fn slow_disk(
+    broker: &Observed<'_>,
+    all: &[Observed<'_>],
+    latency_min: Duration,
+) -> Option<Suspicion> {
+    let (margin, same_load_percent) = match broker.is_demoted() {
+        true => (2, 50),
+        false => (1, 90),
+    };
+    // Only a broker that is demoted for its disk probes it while idle.
+    let is_probed = broker.demoted_for == Some(DemotionCause::SlowDisk);
+    let counts = |it: &DiskReport| is_probed || !it.is_idle;
+    let own = broker.measured.disk.filter(counts)?;
+    let micros = own.latency_us.saturating_mul(margin);
+    if Duration::from_micros(micros) < latency_min {
+        return None;
+    }
+    let disks = all.iter().filter_map(|it| it.measured.disk).filter(counts);
+    let quick = disks
+        .clone()
+        .filter(|it| it.latency_us <= micros / OUTLIER_FACTOR);
+    if !broker.is_outnumbered(quick.clone().count(), disks.count()) {
+        return None;
+    }
+    let peer = quick.max_by_key(|it| it.bytes_per_second)?;
+    let is_comparable = own.bytes_per_second <= LIGHT_LOAD
+        || peer.bytes_per_second >= own.bytes_per_second / 100 * same_load_percent;
+    is_comparable.then(|| Suspicion {
+        cause: DemotionCause::SlowDisk,
+        reason: format!(
+            "its disk is slow (a durable write takes {} ms, and {} ms on a peer): check the device, \
+             its I/O limits, and what else uses it",
+            own.latency_us / 1_000,
+            peer.latency_us.div_ceil(1_000)
+        ),
+    })
+}
+
+/// Few brokers without which all links are sound. A single bad link does not tell which end is at
+/// fault, but producers wait for it until one is demoted.
+fn ends_of_bad_links(
+    brokers: &[&Observed<'_>],
+    latency_min: Duration,
+) -> Vec<(BrokerId, Suspicion)> {
+    let (mut links, mut blamed) = (bad_links(brokers, latency_min), Vec::new());
+    while !links.is_empty() {
+        let of = |id: BrokerId| links.iter().filter(move |(ends, _)| ends.contains(&id));
+        let worst = brokers
+            .iter()
+            .max_by_key(|it| (of(it.id).count(), it.is_demoted(), it.is_fenced, it.id));
+        let id = worst.expect("a link has ends").id;
+        let peers = of(id).flat_map(|(ends, _)| *ends).filter(|it| *it != id);
+        let peers = Vec::from_iter(peers.map(|it| format!("node {it}"))).join(", ");
+        let added_ms = of(id).map(|(_, link)| link.added_ms).min().flatten();
+        blamed.push((id, link_suspicion(&peers, added_ms)));
+        links.retain(|ends, _| !ends.contains(&id));
+    }
+    if blamed.len() * 2 > brokers.len() {
+        blamed.clear();
+    }
+    blamed
+}
+
+/// The links among `brokers` that either end reports, by their ends in ascending order.
+fn bad_links(brokers: &[&Observed<'_>], latency_min: Duration) -> BTreeMap<[BrokerId; 2], BadLink> {
+    let mut links = BTreeMap::new();
+    for from in brokers {
+        for link in &from.measured.bad_links {
+            let Some(to) = brokers.iter().find(|it| it.id == link.to) else {
+                continue;
+            };
+            let may_be_queueing = (from.measured.is_busy || to.measured.is_busy)
+                && !(from.is_demoted() || to.is_demoted())
+                && link
+                    .added_ms
+                    .is_some_and(|it| Duration::from_millis(it / QUEUEING_FACTOR) < latency_min);
+            if !may_be_queueing {
+                let ends = [from.id.min(to.id), from.id.max(to.id)];
+                let known = links.entry(ends).or_insert(*link);
+                known.added_ms = known.added_ms.min(link.added_ms);
+            }
+        }
+    }
+    links
+}
+
+fn link_suspicion(peers: &str, added_ms: Option<u64>) -> Suspicion {
+    match added_ms {
+        Some(millis) => Suspicion {
+            cause: DemotionCause::SlowLink,
+            reason: format!(
+                "its round trip to {peers} has grown by {millis} ms: check the network, or restart \
+                 it to accept the longer route"
+            ),
+        },
+        None => Suspicion {
+            cause: DemotionCause::BrokenLink,
+            reason: format!(
+                "large packets, or all, are lost between it and {peers}: check the MTU, the routes \
+                 and the firewall"
+            ),
+        },
+    }
+}
+
+impl Observed<'_> {
+    fn is_demoted(&self) -> bool {
+        self.demoted_for.is_some()
+    }
+
+    /// Whether `sound` of `all` brokers are a majority. Half suffice for one that is demoted
+    /// already, so that a peer's restart does not clear it.
+    fn is_outnumbered(&self, sound: usize, all: usize) -> bool {
+        sound * 2 + usize::from(self.is_demoted()) > all
+    }
+}

@@ -1,0 +1,47 @@
+//! What a broker reports of itself in each heartbeat. It stays far below the size of a packet, so
+//! that it arrives where large packets are lost.
+
+use corelog_protocol::BrokerId;
+use serde::{Deserialize, Serialize};
+
+/// More bad links would not change who is blamed.
+pub(super) const BAD_LINKS_MAX: usize = 8;
+
+#[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Measurements {
+    /// `None` before the first write.
+    pub disk: Option<DiskReport>,
+    /// It moves more bytes than when its links were last sound.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_busy: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub bad_links: Vec<BadLink>,
+    /// The recent pauses of its process, and their sum.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pauses: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub paused_ms: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub cannot_accept: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct DiskReport {
+    /// The median time of a write and an fsync.
+    pub latency_us: u64,
+    pub bytes_per_second: u64,
+    /// Nothing was written lately, so the latency is an old one.
+    pub is_idle: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct BadLink {
+    pub to: BrokerId,
+    /// How much longer than its shortest the round trip is. `None` if probes get no response.
+    pub added_ms: Option<u64>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

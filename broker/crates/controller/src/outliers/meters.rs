@@ -1,0 +1,203 @@
+//! Condenses a broker's samples of its disk, its links and its pauses into [`Measurements`]. No
+//! I/O; the caller passes in the time. Medians keep single delays from counting.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use corelog_protocol::BrokerId;
+use corelog_runtime::Instant;
+use corelog_types::DiskActivity;
+
+use super::LIGHT_LOAD;
+use super::measurements::{BAD_LINKS_MAX, BadLink, DiskReport, Measurements};
+
+/// The probes of a link whose median counts.
+const PROBES: usize = 5;
+/// This many failures in a row make a link broken.
+const FAILED_PROBES: usize = 2;
+/// A busy scheduler causes shorter delays.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+/// Pauses are remembered for this many observation periods.
+const PAUSE_PERIODS: u32 = 10;
+
+pub(crate) struct Meters {
+    period: Duration,
+    /// `broker.outlier.latency.min.ms`
+    latency_min: Duration,
+    /// Those of the last period.
+    disk_samples: VecDeque<(Instant, DiskActivity)>,
+    disk_latency: Option<Duration>,
+    /// The highest bytes per second of the disk.
+    peak_disk_rate: u64,
+    sound_rate: SoundRate,
+    links: BTreeMap<BrokerId, LinkMeter>,
+    /// When each ended, and its length.
+    pauses: VecDeque<(Instant, Duration)>,
+    accept_failed_at: Option<Instant>,
+}
+
+/// A link is compared with its own past, since a distant peer is no fault.
+#[derive(Default)]
+struct LinkMeter {
+    shortest: Option<Duration>,
+    /// The newest first; `None` for a failed probe.
+    round_trips: VecDeque<Option<Duration>>,
+}
+
+/// The bytes per second, of disk and cache, that a broker has lately moved over sound links. The
+/// highest rate of a period counts once the next is sound too, since a queue takes time to show.
+#[derive(Default)]
+struct SoundRate {
+    proven: u64,
+    previous: Option<u64>,
+    /// The start of this period, and its highest rate.
+    current: Option<(Instant, u64)>,
+}
+
+impl Meters {
+    pub(super) fn new(period: Duration, latency_min: Duration) -> Self {
+        Self {
+            period,
+            latency_min,
+            disk_samples: VecDeque::new(),
+            disk_latency: None,
+            peak_disk_rate: 0,
+            sound_rate: SoundRate::default(),
+            links: BTreeMap::new(),
+            pauses: VecDeque::new(),
+            accept_failed_at: None,
+        }
+    }
+
+    pub(super) fn record_disk(&mut self, activity: DiskActivity, now: Instant) {
+        self.disk_samples.push_back((now, activity));
+    }
+
+    pub(super) fn record_accept_failure(&mut self, now: Instant) {
+        self.accept_failed_at = Some(now);
+    }
+
+    pub(super) fn record_probe(&mut self, to: BrokerId, round_trip: Option<Duration>) {
+        let link = self.links.entry(to).or_default();
+        link.shortest = link.shortest.into_iter().chain(round_trip).min();
+        link.round_trips.push_front(round_trip);
+        link.round_trips.truncate(PROBES);
+    }
+
+    pub(super) fn forget_link(&mut self, to: BrokerId) {
+        self.links.remove(&to);
+    }
+
+    /// A timer has fired `late`.
+    pub(super) fn record_wakeup(&mut self, late: Duration, now: Instant) {
+        self.pauses
+            .retain(|(at, _)| now - *at < self.period * PAUSE_PERIODS);
+        if late >= PAUSE_MIN {
+            self.pauses.push_back((now, late));
+        }
+    }
+
+    pub(super) fn has_fsynced_within(&self, time: Duration, now: Instant) -> bool {
+        let mut samples = self.disk_samples.iter();
+        samples.any(|(at, it)| it.fsync.is_some() && now - *at < time)
+    }
+
+    /// Also drops old samples.
+    pub(super) fn report(&mut self, now: Instant) -> Measurements {
+        self.disk_samples.retain(|(at, _)| now - *at < self.period);
+        let disk = self.disk_report();
+        let rate = self.rate(|it| it.bytes + it.cached_bytes);
+        let links = self.links.iter();
+        let bad_links = links.filter_map(|(to, it)| it.fault(*to, self.latency_min));
+        let bad_links = Vec::from_iter(bad_links.take(BAD_LINKS_MAX));
+        self.sound_rate
+            .observe(bad_links.is_empty().then_some(rate), self.period, now);
+        let paused: Duration = self.pauses.iter().map(|(_, length)| *length).sum();
+        Measurements {
+            disk,
+            is_busy: rate > LIGHT_LOAD.max(self.sound_rate.proven / 10 * 11),
+            bad_links,
+            pauses: match self.is_still_pausing(now) {
+                true => self.pauses.len() as u64,
+                false => 0,
+            },
+            paused_ms: paused.as_millis() as u64,
+            cannot_accept: self
+                .accept_failed_at
+                .is_some_and(|at| now - at < self.period / 3),
+        }
+    }
+
+    fn disk_report(&mut self) -> Option<DiskReport> {
+        let bytes_per_second = self.rate(|it| it.bytes);
+        self.peak_disk_rate = self.peak_disk_rate.max(bytes_per_second);
+        let samples = || self.disk_samples.iter().map(|(_, it)| it);
+        let fsync = median(samples().filter_map(|it| it.fsync));
+        // At full load, writes queue on whichever disk is slightly the slowest.
+        let write = median(samples().filter_map(|it| it.write))
+            .filter(|_| !is_near_peak(bytes_per_second, self.peak_disk_rate));
+        // Without an fsync, a disk would look quicker than those of peers that have to fsync.
+        let latency = fsync.map(|fsync| fsync + write.unwrap_or_default());
+        self.disk_latency = latency.or(self.disk_latency);
+        Some(DiskReport {
+            latency_us: self.disk_latency?.as_micros() as u64,
+            bytes_per_second,
+            is_idle: latency.is_none(),
+        })
+    }
+
+    fn rate(&self, bytes: impl Fn(&DiskActivity) -> u64) -> u64 {
+        let sum: u64 = self.disk_samples.iter().map(|(_, it)| bytes(it)).sum();
+        (sum as f64 / self.period.as_secs_f64()) as u64
+    }
+
+    /// The pauses are over when two are overdue.
+    fn is_still_pausing(&self, now: Instant) -> bool {
+        let ends = self.pauses.iter().map(|(at, _)| *at);
+        let gaps = ends.clone().zip(ends.skip(1)).map(|(one, next)| next - one);
+        let overdue = self.period.max(median(gaps).unwrap_or_default() * 2);
+        self.pauses
+            .back()
+            .is_some_and(|(at, _)| now - *at < overdue)
+    }
+}
+
+impl SoundRate {
+    /// `rate` is `None` while a link is bad.
+    fn observe(&mut self, rate: Option<u64>, period: Duration, now: Instant) {
+        let Some(rate) = rate else {
+            (self.previous, self.current) = (None, None);
+            return;
+        };
+        if let Some((_, highest)) = self.current.take_if(|(began, _)| now - *began >= period) {
+            self.proven = self.previous.replace(highest).unwrap_or(self.proven);
+        }
+        let (_, highest) = self.current.get_or_insert((now, 0));
+        *highest = rate.max(*highest);
+    }
+}
+
+impl LinkMeter {
+    fn fault(&self, to: BrokerId, latency_min: Duration) -> Option<BadLink> {
+        let probes = self.round_trips.iter();
+        if probes.clone().take_while(|it| it.is_none()).count() >= FAILED_PROBES {
+            return Some(BadLink { to, added_ms: None });
+        }
+        let shortest = self.shortest?;
+        let added = median(probes.flatten().copied())?.saturating_sub(shortest);
+        (added >= latency_min.max(shortest * 2)).then_some(BadLink {
+            to,
+            added_ms: Some(added.as_millis() as u64),
+        })
+    }
+}
+
+fn is_near_peak(rate: u64, peak: u64) -> bool {
+    rate > LIGHT_LOAD.max(peak / 2)
+}
+
+fn median(times: impl Iterator<Item = Duration>) -> Option<Duration> {
+    let mut times = Vec::from_iter(times);
+    times.sort_unstable();
+    times.get(times.len() / 2).copied()
+}

@@ -1,0 +1,192 @@
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use corelog_metadata::DemotionCause::{BrokenLink, Pauses, SlowDisk, SlowLink};
+use corelog_runtime::Simulator;
+use corelog_types::DiskActivity;
+
+use super::*;
+
+const LATENCY_MIN: Duration = ms(50);
+const PERIOD: Duration = ms(3_000);
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// Brokers count from 1.
+fn blamed(all: &[Measurements], demoted: &[(i32, DemotionCause)]) -> Vec<(i32, DemotionCause)> {
+    let observed = (1..).zip(all).map(|(id, measured)| Observed {
+        id: BrokerId::new(id),
+        demoted_for: demoted.iter().find(|it| it.0 == id).map(|it| it.1),
+        is_fenced: false,
+        measured,
+    });
+    let found = suspects(&Vec::from_iter(observed), LATENCY_MIN);
+    found.iter().map(|(id, it)| (id.get(), it.cause)).collect()
+}
+
+fn disk(millis: u64, mib_per_second: u64) -> Measurements {
+    Measurements {
+        disk: Some(DiskReport {
+            latency_us: millis * 1_000,
+            bytes_per_second: mib_per_second << 20,
+            is_idle: false,
+        }),
+        ..Measurements::default()
+    }
+}
+
+fn links(brokers: usize, bad: &[(usize, i32)], added_ms: Option<u64>) -> Vec<Measurements> {
+    let mut all = vec![Measurements::default(); brokers];
+    for (from, to) in bad {
+        all[from - 1].bad_links.push(BadLink {
+            to: BrokerId::new(*to),
+            added_ms,
+        });
+    }
+    all
+}
+
+#[test]
+fn a_slow_disk_is_an_outlier_only_among_a_quick_majority() {
+    let of = |millis: &[u64]| blamed(&Vec::from_iter(millis.iter().map(|it| disk(*it, 0))), &[]);
+    assert_eq!(of(&[4, 600, 4]), [(2, SlowDisk)]);
+    assert_eq!(of(&[600, 600, 4, 4, 4]), [(1, SlowDisk), (2, SlowDisk)]);
+    for millis in [[600, 600, 600], [600, 500, 4], [40, 1, 1], [140, 20, 20]] {
+        assert_eq!(of(&millis), [], "{millis:?}");
+    }
+    assert_eq!(of(&[600, 4]), []);
+}
+
+#[test]
+fn a_disk_that_does_more_work_than_its_peers_may_be_slower() {
+    assert_eq!(blamed(&[disk(900, 200), disk(2, 150), disk(2, 0)], &[]), []);
+    assert_eq!(
+        blamed(&[disk(900, 200), disk(2, 200), disk(2, 0)], &[]),
+        [(1, SlowDisk)]
+    );
+}
+
+#[test]
+fn a_demoted_broker_is_not_cleared_by_the_threshold_or_by_idle_or_absent_peers() {
+    let demoted = [(1, SlowDisk)];
+    let mut idle = disk(4, 0);
+    idle.disk.as_mut().unwrap().is_idle = true;
+    for all in [
+        vec![disk(40, 0), disk(4, 0), disk(4, 0)],
+        vec![disk(600, 0), idle.clone(), idle],
+        vec![disk(600, 0), disk(4, 0)],
+    ] {
+        assert_eq!(blamed(&all, &[]), []);
+        assert_eq!(blamed(&all, &demoted), demoted);
+    }
+    assert_eq!(blamed(&[disk(9, 0), disk(4, 0), disk(4, 0)], &demoted), []);
+}
+
+#[test]
+fn the_broker_that_bad_links_share_is_blamed_whoever_reports_them() {
+    for bad in [[(1, 2), (1, 3)], [(2, 1), (3, 1)], [(1, 2), (3, 1)]] {
+        assert_eq!(blamed(&links(3, &bad, None), &[]), [(1, BrokenLink)]);
+        assert_eq!(
+            blamed(&links(5, &bad, Some(90)), &[(2, SlowLink)]),
+            [(1, SlowLink)]
+        );
+    }
+    assert_eq!(blamed(&links(3, &[(1, 2), (2, 3), (3, 1)], None), &[]), []);
+    assert_eq!(
+        blamed(&links(3, &[(1, 4), (2, 4)], None), &[]),
+        [],
+        "4 is dead"
+    );
+}
+
+#[test]
+fn one_bad_link_costs_one_broker_and_always_the_same() {
+    let all = links(3, &[(1, 2), (2, 1)], None);
+    assert_eq!(blamed(&all, &[]), [(2, BrokenLink)]);
+    assert_eq!(blamed(&all, &[(1, BrokenLink)]), [(1, BrokenLink)]);
+}
+
+#[test]
+fn a_busy_brokers_traffic_explains_some_delay_on_its_links() {
+    for (added_ms, outliers) in [(200, 0), (300, 1)] {
+        let mut all = links(3, &[(2, 1), (3, 1)], Some(added_ms));
+        all[0].is_busy = true;
+        assert_eq!(blamed(&all, &[]).len(), outliers);
+    }
+}
+
+#[test]
+fn a_link_is_judged_by_its_own_past_and_not_by_single_probes() {
+    let (mut meters, now) = (Meters::new(PERIOD, LATENCY_MIN), Simulator::new(0).now());
+    let mut after = |probes: &[Option<u64>]| {
+        for millis in probes {
+            meters.record_probe(BrokerId::new(2), millis.map(ms));
+        }
+        meters.report(now).bad_links.first().map(|it| it.added_ms)
+    };
+    assert_eq!(after(&[Some(150); 5]), None);
+    assert_eq!(after(&[Some(900), None]), None);
+    assert_eq!(after(&[None]), Some(None));
+    assert_eq!(after(&[Some(600); 3]), Some(Some(450)));
+    assert_eq!(after(&[Some(300); 3]), None);
+}
+
+#[test]
+fn pauses_count_while_they_repeat_and_the_peers_have_none() {
+    let (mut meters, mut now) = (Meters::new(PERIOD, LATENCY_MIN), Simulator::new(0).now());
+    let alone = |it| blamed(&[it, disk(1, 0), disk(1, 0)], &[]);
+    for _ in 0..3 {
+        assert_eq!(alone(meters.report(now)), []);
+        now += ms(4_000);
+        meters.record_wakeup(ms(1_000), now);
+    }
+    assert_eq!(blamed(&vec![meters.report(now); 3], &[]), []);
+    assert_eq!(alone(meters.report(now + ms(7_000))), [(1, Pauses)]);
+    assert_eq!(alone(meters.report(now + ms(8_000))), []);
+}
+
+#[test]
+fn slow_writes_count_only_when_the_disk_does_less_than_it_has_done() {
+    let (mut meters, mut now) = (Meters::new(PERIOD, LATENCY_MIN), Simulator::new(0).now());
+    for (bytes, latency_us) in [(900 << 20, 1_000), (90 << 20, 501_000)] {
+        now += PERIOD;
+        let (write, fsync) = (Some(ms(500)), Some(ms(1)));
+        meters.record_disk(
+            DiskActivity {
+                write,
+                fsync,
+                bytes,
+                cached_bytes: 0,
+            },
+            now,
+        );
+        assert_eq!(meters.report(now).disk.unwrap().latency_us, latency_us);
+    }
+    assert!(meters.report(now + PERIOD).disk.unwrap().is_idle);
+}
+
+#[test]
+fn only_a_load_that_has_risen_explains_a_slow_link() {
+    let (mut meters, mut now) = (Meters::new(PERIOD, LATENCY_MIN), Simulator::new(0).now());
+    let mut is_busy_after = |mib: u64, round_trip| {
+        let reports = (0..20).map(|_| {
+            now += ms(1_000);
+            meters.record_disk(
+                DiskActivity {
+                    bytes: mib << 20,
+                    ..DiskActivity::default()
+                },
+                now,
+            );
+            meters.record_probe(BrokerId::new(2), Some(ms(round_trip)));
+            meters.report(now).is_busy
+        });
+        Vec::from_iter(reports)[19]
+    };
+    assert!(!is_busy_after(900, 1));
+    assert!(!is_busy_after(5, 1));
+    assert!(!is_busy_after(5, 100));
+    assert!(!is_busy_after(5, 1));
+    assert!(is_busy_after(100, 100), "an earlier burst proves nothing");
+}

@@ -1,0 +1,61 @@
+//! Scenarios with a broker that is demoted as an outlier, or must not be.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::super::cluster::Cluster;
+use super::super::plan::{Node, id_of, node_of};
+use super::super::random::pause;
+use super::fixture::{Fixture, within};
+
+fn demoted(cluster: &Cluster) -> Vec<Node> {
+    let image = cluster.model().metadata.newest().unwrap();
+    image.demotions.keys().copied().map(node_of).collect()
+}
+
+async fn assert_demoted_for_a_while(cluster: &Cluster, nodes: &[Node]) {
+    for _ in 0..120 {
+        pause(100..101).await;
+        if demoted(cluster) != nodes {
+            return cluster.fail(format!("{:?} are demoted, not {nodes:?}", demoted(cluster)));
+        }
+    }
+}
+
+/// The demotion outlasts the load and the controller. The broker stands in while another is down.
+pub(super) async fn a_slow_disk_is_in_the_isr_only_when_needed(cluster: &Rc<Cluster>) {
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let [slow, second, third] = fixture.replicas_leader_first();
+    cluster.slow_disk(slow, Duration::from_millis(200));
+    within(cluster, "the demotion", async {
+        while fixture.state().in_sync_replicas.contains(&id_of(slow)) {
+            fixture.write(1).await;
+            pause(200..400).await;
+        }
+    })
+    .await;
+    assert_demoted_for_a_while(cluster, &[slow]).await;
+
+    let controller = cluster.model().metadata.controller().unwrap();
+    fixture.kill(controller);
+    fixture.write(1).await;
+    fixture.start(controller).await;
+    fixture.until_in_sync(&[second, third]).await;
+    cluster.slow_disk(slow, Duration::ZERO);
+    fixture.until_in_sync(&[slow, second, third]).await;
+}
+
+/// A broker starts in another region, 200 ms from its peers.
+pub(super) async fn a_broker_is_distant(cluster: &Rc<Cluster>) {
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let [first, second, distant] = fixture.replicas_leader_first();
+    fixture.kill(distant);
+    for other in [first, second] {
+        fixture.delay(other, distant, 100);
+        fixture.delay(distant, other, 100);
+    }
+    fixture.start(distant).await;
+    fixture.write(2).await;
+    assert_demoted_for_a_while(cluster, &[]).await;
+    fixture.until_in_sync(&[first, second, distant]).await;
+}
