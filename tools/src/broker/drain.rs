@@ -76,12 +76,14 @@ pub(super) async fn drain(
         warning,
         dry_run: arguments.dry_run,
     };
+    let had = left(&before, id, drain).count();
     let left: Vec<Partition<'_>> = left(&last, id, drain).collect();
     // The operator was already warned about partitions with no other possible leader.
     let is_foreseen = |it: &Partition<'_>| {
         drain == Drain::Leaders && report.warning.is_some() && it.state.successor.is_none()
     };
-    let has_failed = waits && !left.iter().all(is_foreseen);
+    let has_moved_nothing = !left.is_empty() && left.len() >= had;
+    let has_failed = waits && (has_moved_nothing || !left.iter().all(is_foreseen));
     let printed = output::print(format, &report, |out| {
         let has = format!(
             "it leads {} partitions and holds {} replicas",

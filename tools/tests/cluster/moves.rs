@@ -152,6 +152,10 @@ fn an_unclean_election_says_what_is_lost_and_asks(cluster: &mut Cluster, dir: &P
         &["broker", "drain", "4"],
         "have no leader while the broker is stopped: audit-0",
     );
+    // The first drain may move other partitions. The second has only this one left.
+    cluster.output(&["broker", "drain", "4", "--yes"]);
+    cluster.rejects(&["broker", "drain", "4", "--yes"], "audit-0");
+    cluster.run(&["broker", "undrain", "4"]);
     cluster.kill(4);
     cluster.described(&["live", "live", "fenced", "fenced"], true);
     assert!(
