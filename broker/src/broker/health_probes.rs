@@ -94,7 +94,6 @@ impl HealthProbes {
         BrokerHealth {
             fault: self.first(|probe| probe.last.fault.clone()),
             degradation: self.first(|probe| probe.degradation(max_wait)),
-            has_followers: self.shards.iter().any(|probe| probe.last.has_followers),
             ..sampled
         }
     }

@@ -27,8 +27,6 @@ pub struct BrokerHealth {
     /// Why the broker cannot append, though it may serve reads. It should lead only where no
     /// healthy replica can.
     pub degradation: Option<String>,
-    /// A follower has confirmed one of this broker's leaders within the session timeout.
-    pub has_followers: bool,
     /// Since the last check.
     pub disk: DiskActivity,
     pub has_accept_failed: bool,
@@ -156,9 +154,8 @@ impl Controller {
             })
     }
 
-    /// The metadata is unconfirmed, and either a voter has entries that do not arrive here, or this
-    /// broker reaches neither followers nor a majority while enough voters may be running to
-    /// replace it.
+    /// The metadata is unconfirmed, and either a voter has entries that do not arrive here, or
+    /// enough voters may be running to change it without this broker.
     pub(super) fn is_outdated(&self) -> bool {
         if !self.is_unconfirmed() {
             return false;
@@ -172,8 +169,7 @@ impl Controller {
         };
         let may_have_quorum =
             (members.voters.iter()).all(|it| it.iter().filter(may_run).count() * 2 > it.len());
-        self.is_recent(check.behind_at.get())
-            || may_have_quorum && !check.health.borrow().has_followers
+        self.is_recent(check.behind_at.get()) || may_have_quorum
     }
 
     fn is_recent(&self, time: Option<Instant>) -> bool {

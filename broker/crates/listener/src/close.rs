@@ -112,7 +112,7 @@ pub(super) enum CloseReason {
         .api.name()
     )]
     StaleConnection { api: KafkaApi },
-    /// Kafka clients prefer a connected broker for Metadata, and would never find the new leaders.
+    /// Clients prefer a connected broker for lookups, and would never find the new leaders.
     #[error("this broker's metadata is outdated, so the client is to ask another")]
     OutdatedMetadata,
     #[error("the response to a Kafka request {} cannot be encoded: {error}", .api.name())]

@@ -21,6 +21,7 @@ mod local_address;
 pub mod native;
 mod negotiation;
 mod options;
+mod outdated_lookups;
 mod produce_slot;
 mod receive_budget;
 mod receiver;

@@ -33,12 +33,15 @@ impl Router {
 
     /// Waits until this shard has applied all metadata that its broker knows to be committed,
     /// without contacting other nodes. Call it before reporting an unknown topic. Returns false on
-    /// timeout, in which case the topic may exist.
+    /// timeout or if the broker is outdated, in which case the topic may exist.
     pub async fn catch_up_with_metadata(&self) -> bool {
         /// Short, because later requests on a Kafka connection wait too.
         const TIMEOUT: Duration = Duration::from_secs(1);
         if self.image().brokers.len() <= 1 {
             return true;
+        }
+        if self.is_outdated() {
+            return false;
         }
         let caught_up = async {
             let request = |reply| ShardMessage::HighestMetadataOffset { reply };

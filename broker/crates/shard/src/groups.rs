@@ -173,10 +173,8 @@ impl ShardState {
             ..
         } = &command
         {
-            let added = self
-                .add_to_transaction(partition, *producer, txn_producer.clone())
-                .await;
-            added.map_err(to_offset_commit_error)?;
+            self.add_offsets_to_transaction(partition, *producer, txn_producer.clone())
+                .await?;
         }
         coordinator.execute(group_id, command, max_wait).await
     }
@@ -321,26 +319,6 @@ impl Router {
             groups.sort_unstable_by(|a, b| a.group_id.cmp(&b.group_id));
             Ok(groups)
         })
-    }
-}
-
-/// Verification fails with Produce error codes. Maps the transient ones to
-/// COORDINATOR_LOAD_IN_PROGRESS, which clients retry for TxnOffsetCommit.
-fn to_offset_commit_error(rejection: ApiError) -> ApiError {
-    match rejection.code {
-        ErrorCode::NotEnoughReplicas
-        | ErrorCode::NotLeaderOrFollower
-        | ErrorCode::KafkaStorageError
-        // These concern the transaction coordinator, which has moved or does not know the topic
-        // yet.
-        | ErrorCode::NotCoordinator
-        | ErrorCode::UnknownTopicId
-        | ErrorCode::UnknownTopicOrPartition
-        | ErrorCode::ConcurrentTransactions => ApiError {
-            code: ErrorCode::CoordinatorLoadInProgress,
-            ..rejection
-        },
-        _ => rejection,
     }
 }
 

@@ -13,8 +13,6 @@ pub struct ShardHealth {
     /// reads and deletions.
     pub fault: Option<String>,
     pub is_disk_full: bool,
-    /// A follower has recently echoed a timestamp from this shard.
-    pub has_followers: bool,
     /// Set while appends are pending: a counter that changes whenever one makes progress.
     pub append_progress: Option<u64>,
     /// A partition that it should lead and has not opened, while other replicas are in the ISR.
@@ -37,8 +35,6 @@ impl ShardState {
             disk: self.storage.log().take_disk_activity(),
             has_accept_failed: self.has_accept_failed.take(),
             is_disk_full: self.storage.log().short_of_room_for().is_some(),
-            has_followers: (self.peers.replication().last_echo())
-                .is_some_and(|at| at.elapsed() < max_wait),
             append_progress: self.storage.log().append_progress(),
             unserved: self.replicas.find_offline(|id| {
                 let (topic, state) = image.partition(id.topic_id, id.partition)?;

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use corelog_metadata::{MetadataImage, PartitionImage};
+use corelog_metadata::MetadataImage;
 use corelog_protocol::LeaderEpoch;
 use corelog_replica::partition::{LeadershipOrigin, LeaseInputs, Partition};
-use corelog_runtime::now;
 use corelog_types::TopicPartition;
 
 use super::ownership::OwnedPartition;
@@ -74,19 +73,6 @@ impl ShardState {
 }
 
 impl Router {
-    /// Whether the image names this broker as leader although it has most likely been replaced.
-    /// Metadata responses then report no leader, or clients would keep coming back.
-    pub fn is_replaced_as_leader(&self, partition: &PartitionImage) -> bool {
-        partition.leader == Some(self.shard.broker_id())
-            && partition.isr_and_elr().nth(1).is_some()
-            && self
-                .shard
-                .replicas
-                .quorum_confirmations()
-                .borrow()
-                .is_outdated(now)
-    }
-
     /// Like [`Router::image`], but includes an image that is still being applied. It names the new
     /// leader of a partition that has just rejected a request.
     pub fn latest_image(&self) -> Arc<MetadataImage> {

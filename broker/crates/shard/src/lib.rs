@@ -44,6 +44,7 @@ mod mesh;
 mod message;
 mod metadata_cache;
 pub mod observer;
+mod outdated;
 mod ownership;
 #[cfg(test)]
 mod ownership_tests;
@@ -81,6 +82,7 @@ pub use mesh::metadata_mesh_index;
 pub use message::{
     ConnectionState, ListenerKind, MigratedConnection, ShardMessage, StopPhase, StopReply,
 };
+pub use outdated::UnprovenLeaderships;
 pub use pending_produce::{Backpressure, PendingProduce};
 pub use produce_routing::ProduceRouting;
 pub use replica_logs::ReplicaLogs;

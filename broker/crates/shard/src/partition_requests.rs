@@ -48,7 +48,7 @@ impl Router {
         Box::pin(self.route(DeleteRecords, commands))
     }
 
-    /// The partitions' offsets and sizes.
+    /// The partitions' offsets and sizes. On an outdated broker, this needs their leases.
     pub fn describe(
         &self,
         partitions: Vec<TopicPartition>,
@@ -209,7 +209,9 @@ impl PartitionRequest for DeleteRecords {
     }
 
     async fn execute(self, partition: &Partition, command: Self::Command) -> DeleteRecordsOutcome {
-        partition.delete_records(command).await
+        partition
+            .outcome_as_leader(partition.delete_records(command))
+            .await
     }
 }
 
@@ -257,6 +259,7 @@ impl PartitionRequest for DescribeProducers {
     }
 
     async fn execute(self, partition: &Partition, _: Self::Command) -> DescribeProducersOutcome {
-        partition.describe_producers(self.0)
+        let request = async { partition.describe_producers(self.0) };
+        partition.outcome_as_leader(request).await
     }
 }

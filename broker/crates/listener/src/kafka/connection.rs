@@ -31,6 +31,7 @@ use crate::flow::{FlowControl, InFlight};
 use crate::frame_buffer::FrameBuffer;
 use crate::kafka::fetch_session::FetchSessions;
 use crate::local_address::LocalAddress;
+use crate::outdated_lookups::OutdatedLookups;
 use crate::receiver::{Receiver, discard_input};
 use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
 use crate::watch::ReceiverState;
@@ -48,6 +49,7 @@ pub(super) struct Connection {
     /// The original accept time, preserved across connection migration.
     pub(super) accepted_at: Instant,
     pub(super) local_address: LocalAddress,
+    pub(super) outdated_lookups: OutdatedLookups,
     pub(super) sessions: RefCell<FetchSessions>,
     pub(super) affinity: RefCell<ShardAffinity>,
     /// Tells the sender to return the socket.
@@ -76,6 +78,7 @@ impl ProtocolConnection for Connection {
             peer,
             accepted_at,
             local_address: LocalAddress::default(),
+            outdated_lookups: OutdatedLookups::default(),
             sessions: RefCell::default(),
         })
     }

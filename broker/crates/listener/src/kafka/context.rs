@@ -155,6 +155,30 @@ impl RequestContext {
         self.reply_with(response, Vec::new())
     }
 
+    /// Encodes the response to a lookup, which on an outdated broker may end the connection.
+    pub(super) fn reply_to_lookup<'a>(
+        &self,
+        response: &impl KafkaMessage<'a>,
+        is_withheld: bool,
+    ) -> Response {
+        let is_outdated = self.server().router.is_outdated();
+        let lookups = &self.connection.outdated_lookups;
+        match self.reply(response) {
+            Response::Reply(reply) if lookups.is_last(is_outdated, is_withheld) => {
+                Response::Last(reply, Box::new(CloseReason::OutdatedMetadata))
+            }
+            response => response,
+        }
+    }
+
+    /// Replaces an `error` that denies a topic without proof by `redirect`.
+    pub(super) fn unless_unproven(&self, error: ErrorCode, redirect: ErrorCode) -> ErrorCode {
+        match self.server().router.is_unproven_absence(error) {
+            true => redirect,
+            false => error,
+        }
+    }
+
     /// Encodes a response with `records`, given in the order of their placeholders.
     pub(super) fn reply_with<'a>(
         &self,

@@ -13,6 +13,7 @@ use corelog_protocol::kafka::messages::metadata::{
 use corelog_protocol::kafka::messages::{MetadataRequest, MetadataResponse};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 use corelog_security::Operation;
+use corelog_shard::UnprovenLeaderships;
 
 use super::context::{RequestContext, Response};
 use super::nodes::NodeMap;
@@ -56,22 +57,26 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
     }
     let image = server.router.image();
     let nodes = context.nodes(&image);
-    let mut is_outdated = false;
-    let mut is_replaced = |partition: &PartitionImage| {
-        let is_replaced = server.router.is_replaced_as_leader(partition);
-        is_outdated |= is_replaced;
-        is_replaced
+    let unproven = match &asked {
+        None => {
+            let all = image.topics().map(|topic| &**topic);
+            server.router.unproven_leaderships(all).await
+        }
+        Some(asked) => {
+            let found = asked.iter().filter_map(|asked| find(&image, asked));
+            server.router.unproven_leaderships(found).await
+        }
     };
     let topics = match &asked {
         None => image
             .topics()
             .filter(|topic| access.may_describe_topic(&topic.name))
-            .map(|topic| describe(nodes, topic, context.version, &mut is_replaced))
+            .map(|topic| describe(nodes, topic, context.version, &unproven))
             .collect(),
         Some(asked) => asked
             .iter()
             .map(|asked| match find(&image, asked) {
-                Some(topic) => describe(nodes, topic, context.version, &mut is_replaced),
+                Some(topic) => describe(nodes, topic, context.version, &unproven),
                 None => missing(context, asked, &rejected),
             })
             .collect(),
@@ -95,7 +100,7 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
             })
             .collect(),
         cluster_id: Some(&image.cluster_id),
-        controller_id: nodes.controller(),
+        controller_id: nodes.controller(server.router.is_outdated()),
         topics,
         cluster_authorized_operations: operations::of_cluster(
             access,
@@ -111,12 +116,7 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
         );
     }
     response.topics.extend(denied.into_iter().flatten());
-    Ok(match context.reply(&response) {
-        Response::Reply(reply) if is_outdated => {
-            Response::Last(reply, Box::new(CloseReason::OutdatedMetadata))
-        }
-        response => response,
-    })
+    Ok(context.reply_to_lookup(&response, !unproven.is_empty()))
 }
 
 /// Removes duplicate topics.
@@ -293,11 +293,11 @@ fn describe<'a>(
     nodes: NodeMap<'_>,
     topic: &'a TopicImage,
     version: i16,
-    mut is_replaced: impl FnMut(&PartitionImage) -> bool,
+    unproven: &UnprovenLeaderships,
 ) -> MetadataResponseTopic<'a> {
     let partition = |(index, partition): (PartitionIndex, &PartitionImage)| {
         let mut nodes = nodes.of_partition(topic.id, index, partition);
-        nodes.leader.take_if(|_| is_replaced(partition));
+        nodes.leader.take_if(|_| unproven.contains(topic.id, index));
         MetadataResponsePartition {
             error_code: nodes.metadata_error(version).code(),
             partition_index: index.get(),

@@ -198,10 +198,17 @@ impl<'a> NodeMap<'a> {
     }
 
     /// The controller id to advertise; -1 if no node is live. Any broker forwards admin requests to
-    /// the real controller, so prefer this one, which is known to be up.
-    pub(super) fn controller(self) -> i32 {
-        let own = self.of_broker(self.own.broker).find(|it| !it.is_fenced);
-        own.or_else(|| self.live().next()).map_or(-1, |it| it.id)
+    /// the real controller, so prefer this one, which is known to be up, unless it `is_outdated`.
+    pub(super) fn controller(self, is_outdated: bool) -> i32 {
+        let preferred = match is_outdated {
+            true => self
+                .live()
+                .find(|it| self.broker(it.id) != Some(self.own.broker)),
+            false => self.of_broker(self.own.broker).find(|it| !it.is_fenced),
+        };
+        preferred
+            .or_else(|| self.live().next())
+            .map_or(-1, |it| it.id)
     }
 
     /// The listener at which the client reaches `broker`.

@@ -78,7 +78,7 @@ async fn execute(context: RequestContext) -> Result<Response, CloseReason> {
         KafkaApi::IncrementalAlterConfigs => admin::alter_configs_incrementally(&context).await,
         KafkaApi::DescribeCluster => admin::describe_cluster(&context),
         KafkaApi::DescribeLogDirs => admin::describe_log_dirs(&context).await,
-        KafkaApi::DescribeTopicPartitions => admin::describe_topic_partitions(&context),
+        KafkaApi::DescribeTopicPartitions => admin::describe_topic_partitions(&context).await,
         KafkaApi::DescribeProducers => admin::describe_producers(&context).await,
         KafkaApi::DescribeAcls => admin::acls::describe(&context),
         KafkaApi::CreateAcls => admin::acls::create(&context).await,

@@ -37,6 +37,7 @@ use crate::close::{CloseMode, CloseReason};
 use crate::flow::FlowControl;
 use crate::frame_buffer::FrameBuffer;
 use crate::local_address::LocalAddress;
+use crate::outdated_lookups::OutdatedLookups;
 use crate::receiver::{Receiver, discard_input};
 use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
 
@@ -50,6 +51,7 @@ pub(super) struct Connection {
     /// The original accept time, preserved across connection migration.
     pub(super) accepted_at: Instant,
     pub(super) local_address: LocalAddress,
+    pub(super) outdated_lookups: OutdatedLookups,
     /// From Hello.
     client_id: OnceCell<String>,
     /// Set if Hello named a rack.
@@ -77,6 +79,7 @@ impl ProtocolConnection for Connection {
             peer,
             accepted_at,
             local_address: LocalAddress::default(),
+            outdated_lookups: OutdatedLookups::default(),
             flow: server.new_flow(),
             client_id: OnceCell::new(),
             reader: OnceCell::new(),

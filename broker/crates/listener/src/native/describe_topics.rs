@@ -11,6 +11,7 @@ use corelog_protocol::native::messages::{
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex};
 use corelog_replica::partition::DescribeOutcome;
 use corelog_security::{Operation, ResourceType};
+use corelog_shard::UnprovenLeaderships;
 use corelog_types::TopicPartition;
 
 use super::metadata::{find, leader_shard, name_and_id, names_unknown_topic, visible_topics};
@@ -34,6 +35,9 @@ pub(super) async fn handle(
             selectors.into_iter().map(find).collect()
         }
     };
+    let unproven = router
+        .unproven_leaderships(found.iter().flatten().copied())
+        .await;
     let led = found.iter().flatten().flat_map(|topic| {
         let led = topic
             .indexed_partitions()
@@ -45,7 +49,7 @@ pub(super) async fn handle(
     });
     let mut outcomes = router.describe(led.collect()).await.into_iter();
     let topics = found.into_iter().map(|topic| match topic {
-        Ok(topic) => describe(&access, &image, topic, &mut outcomes),
+        Ok(topic) => describe(&access, &image, topic, &unproven, &mut outcomes),
         Err((selector, error)) => unknown(selector, error, is_behind),
     });
     DescribeTopicsResponse {
@@ -62,13 +66,18 @@ fn describe(
     access: &Access,
     image: &MetadataImage,
     topic: &TopicImage,
+    unproven: &UnprovenLeaderships,
     outcomes: &mut impl Iterator<Item = DescribeOutcome>,
 ) -> TopicDescription {
     let partitions = topic
         .indexed_partitions()
         .map(|(index, partition)| {
             let outcome = is_led(access, partition).then(|| outcomes.next()).flatten();
-            describe_partition(image, topic, (index, partition), outcome)
+            let mut described = describe_partition(image, topic, (index, partition), outcome);
+            described
+                .leader
+                .take_if(|_| unproven.contains(topic.id, index));
+            described
         })
         .collect();
     TopicDescription {

@@ -8,7 +8,7 @@ use corelog_protocol::native::messages::{
 };
 use corelog_protocol::{BrokerId, Durability, ErrorCode, PartitionIndex, ShardId, TopicId};
 use corelog_security::Operation;
-use corelog_shard::Router;
+use corelog_shard::UnprovenLeaderships;
 
 use crate::access::Access;
 use crate::duplicates;
@@ -18,6 +18,7 @@ pub(super) fn handle(
     access: &Access,
     local_address: &LocalAddress,
     request: MetadataRequest,
+    unproven: &UnprovenLeaderships,
 ) -> MetadataResponse {
     let router = access.router();
     let image = router.image();
@@ -35,14 +36,14 @@ pub(super) fn handle(
         .collect();
     let topics = match request.topics {
         None => visible_topics(access, &image)
-            .map(|topic| describe(router, &image, topic))
+            .map(|topic| describe(unproven, &image, topic))
             .collect(),
         Some(mut selectors) => {
             duplicates::limit(&mut selectors, TopicSelector::clone);
             selectors
                 .into_iter()
                 .map(|selector| match find(access, &image, &selector) {
-                    Ok(topic) => describe(router, &image, topic),
+                    Ok(topic) => describe(unproven, &image, topic),
                     Err(error) => unknown(selector, error),
                 })
                 .collect()
@@ -50,7 +51,7 @@ pub(super) fn handle(
     };
     MetadataResponse {
         cluster_id: image.cluster_id.to_string(),
-        controller: Some(router.broker_id()),
+        controller: (!router.is_outdated()).then(|| router.broker_id()),
         metadata_offset: image.offset,
         metadata_epoch: image.epoch,
         brokers,
@@ -58,16 +59,30 @@ pub(super) fn handle(
     }
 }
 
-/// Handles a request that [names an unknown topic](names_unknown_topic). A broker with stale
-/// metadata cannot know that the topic does not exist, so it returns the retriable
-/// LEADER_NOT_AVAILABLE.
+/// Handles a request that [names an unknown topic](names_unknown_topic), or reaches an outdated
+/// broker. With stale metadata, an unknown topic gets the retriable LEADER_NOT_AVAILABLE.
 pub(super) async fn respond_after_catching_up(
     access: Rc<Access>,
     local_address: LocalAddress,
     request: MetadataRequest,
 ) -> MetadataResponse {
     let is_behind = !access.router().catch_up_with_metadata().await;
-    let mut response = handle(&access, &local_address, request);
+    let (router, image) = (access.router(), access.router().image());
+    let unproven = match &request.topics {
+        None => {
+            router
+                .unproven_leaderships(visible_topics(&access, &image))
+                .await
+        }
+        Some(selectors) => {
+            let found = selectors.iter().filter_map(|selector| match selector {
+                TopicSelector::Name(name) => image.topic(name),
+                TopicSelector::Id(id) => image.topic_by_id(*id),
+            });
+            router.unproven_leaderships(found.map(|it| &**it)).await
+        }
+    };
+    let mut response = handle(&access, &local_address, request, &unproven);
     for topic in &mut response.topics {
         if is_behind && topic.error == ErrorCode::UnknownTopicOrPartition {
             topic.error = ErrorCode::LeaderNotAvailable;
@@ -130,15 +145,20 @@ pub(super) fn leader_shard(
     }
 }
 
-fn describe(router: &Router, image: &MetadataImage, topic: &TopicImage) -> TopicMetadata {
-    let leader = |it: &PartitionImage| it.leader.filter(|_| !router.is_replaced_as_leader(it));
+fn describe(
+    unproven: &UnprovenLeaderships,
+    image: &MetadataImage,
+    topic: &TopicImage,
+) -> TopicMetadata {
+    let leader =
+        |index, it: &PartitionImage| it.leader.filter(|_| !unproven.contains(topic.id, index));
     let partition = |(index, partition): (PartitionIndex, &PartitionImage)| PartitionMetadata {
-        error: match leader(partition) {
+        error: match leader(index, partition) {
             Some(_) => ErrorCode::None,
             None => ErrorCode::LeaderNotAvailable,
         },
         index,
-        leader: leader(partition),
+        leader: leader(index, partition),
         leader_shard: leader_shard(image, topic.id, index, partition.leader),
         leader_epoch: partition.leader_epoch,
         replicas: partition.replicas.to_vec(),

@@ -9,6 +9,7 @@ use corelog_protocol::native::messages::{
     MetadataRequest,
 };
 use corelog_protocol::native::{ApiKey, DecodeError, Message};
+use corelog_shard::UnprovenLeaderships;
 use corelog_types::ApiError;
 use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture};
@@ -34,6 +35,9 @@ pub(super) enum Response {
     Reply(Reply),
     /// A response that must keep per-partition order.
     Ordered(Order, ResponseSequence, Reply),
+    /// The response to a coordinator lookup, which on an outdated broker may end the connection.
+    /// For metadata, native clients change brokers by themselves.
+    Lookup(Reply),
     /// The request has no reply.
     Nothing,
     /// Produce with acks=0 that failed.
@@ -76,6 +80,14 @@ impl Completion {
                     .complete(response_sequence, outgoing(reply), |reply| {
                         connection.outbox.push(reply)
                     });
+            }
+            Response::Lookup(reply) => {
+                connection.outbox.push(outgoing(reply));
+                let is_outdated = connection.server.router.is_outdated();
+                // Never at once, because the connection carries other requests concurrently.
+                if connection.outdated_lookups.is_last(is_outdated, false) {
+                    connection.close(CloseReason::OutdatedMetadata);
+                }
             }
             Response::Nothing => {}
             Response::Close(close) => connection.close(close),
@@ -186,8 +198,12 @@ fn begin(
         }
         ApiKey::Metadata => {
             let asked: MetadataRequest = decode(request)?;
-            if !metadata::names_unknown_topic(&access, asked.topics.as_deref()) {
-                let metadata = metadata::handle(&access, &connection.local_address, asked);
+            if !metadata::names_unknown_topic(&access, asked.topics.as_deref())
+                && !server.router.is_outdated()
+            {
+                let unproven = UnprovenLeaderships::default();
+                let metadata =
+                    metadata::handle(&access, &connection.local_address, asked, &unproven);
                 return Ok(Dispatched::Done(Response::Reply(Reply::Metadata(metadata))));
             }
             let local_address = connection.local_address.clone();
@@ -245,7 +261,8 @@ fn begin(
         }
         ApiKey::FindCoordinator => {
             let response = groups::find_coordinators(Rc::clone(server), access, decode(request)?);
-            reply(response, Reply::FindCoordinator)
+            let reply = response.map(Reply::FindCoordinator);
+            reply.map(Response::Lookup).boxed_local()
         }
         ApiKey::ListGroups => {
             decode::<ListGroupsRequest>(request)?;
@@ -272,7 +289,8 @@ fn begin(
         ApiKey::FindTransactionCoordinator => {
             let response =
                 transactions::find_coordinators(Rc::clone(server), access, decode(request)?);
-            reply(response, Reply::FindTransactionCoordinator)
+            let reply = response.map(Reply::FindTransactionCoordinator);
+            reply.map(Response::Lookup).boxed_local()
         }
         ApiKey::InitTransactions => {
             let response = transactions::init(

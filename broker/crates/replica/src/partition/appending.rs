@@ -59,7 +59,10 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     };
     let checked = match checked {
         Ok(checked) => checked,
-        Err(rejection) => return inner.reject(produce.reply, rejection),
+        // The topic's settings may have changed.
+        Err(rejection) => {
+            return inner.reject(produce.reply, inner.unless_lease_expired(rejection));
+        }
     };
     let is_transactional = checked.has_transactional;
     let admitted = match is_transactional {

@@ -23,7 +23,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, ErrorCode, OffsetQuery};
-use corelog_runtime::{Instant, now, sleep, sleep_until, spawn, timeout};
+use corelog_runtime::{Instant, now, sleep, sleep_until, timeout};
 use corelog_types::{ApiError, LEASE_DURATION, QuorumConfirmations};
 use futures_util::future::LocalBoxFuture;
 
@@ -31,7 +31,6 @@ use super::canary::{Canary, is_planted};
 use super::in_sync::IsrTracker;
 use super::lease_probes::SharedLeaseProbes;
 use super::replica::RoleGeneration;
-use super::reply::ProduceReply;
 use super::request::{ListOffsetsCommand, ListOffsetsOutcome, OffsetSpec};
 use super::{Partition, PartitionCompletions, PartitionInner, send_completions};
 
@@ -164,12 +163,6 @@ impl Partition {
         self.inner.check_lease()
     }
 
-    /// Like [`Partition::check_lease`], but waits for a renewal during the grace period.
-    #[doc(hidden)]
-    pub async fn wait_for_lease(&self) -> Result<(), ApiError> {
-        self.inner.wait_for_lease().await
-    }
-
     /// Like `Partition::list_offsets`, for a request that arrived at `asked`. A result that depends
     /// on the end of the log is returned only once leadership is confirmed as of that time, so it
     /// is never below an offset acknowledged before the request.
@@ -283,28 +276,6 @@ impl PartitionInner {
         }
     }
 
-    /// Rejects a produce because of its producer state.
-    ///
-    /// OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to a producer, and a new leader may have accepted the
-    /// missing batches during this lease. That error is therefore sent only after a fresh
-    /// leadership confirmation, from a separate task so that later produces are not delayed.
-    pub(super) fn reject_for_producer_state(
-        self: &Rc<Self>,
-        reply: ProduceReply,
-        rejection: ApiError,
-    ) {
-        let (rejection, asked) = (self.unless_lease_expired(rejection), now());
-        if rejection.code != ErrorCode::OutOfOrderSequenceNumber || self.has_led_at(asked) {
-            return self.reject(reply, rejection);
-        }
-        let (inner, role_generation) = (Rc::clone(self), self.replica.borrow().role_generation());
-        spawn(async move {
-            let expiry = inner.confirm(role_generation, asked).await.err();
-            inner.reject(reply, expiry.unwrap_or(rejection));
-        })
-        .detach();
-    }
-
     /// Waits for confirmation that no newer leader existed at `time`. This takes a round trip to
     /// the electable replicas, or the next heartbeat to the voters if one is down, and at most one
     /// lease.
@@ -346,7 +317,7 @@ impl PartitionInner {
     }
 
     /// Whether leadership has been confirmed at or after `time`.
-    fn has_led_at(&self, time: Instant) -> bool {
+    pub(super) fn has_led_at(&self, time: Instant) -> bool {
         let (leader_lease, replica) = (self.leader_lease.borrow(), self.replica.borrow());
         let is_confirmed =
             |it: &LeaderLease| it.confirmed_at(replica.isr_tracker(), now()) >= Some(time);

@@ -15,7 +15,7 @@
 //! | `roles` | transitions between leader and follower |
 //! | `leader_replication`, `in_sync` | serving followers; the ISR |
 //! | `following`, `follower` | truncation and appends on a follower |
-//! | `leader_lease`, `leader_transfer` | fencing a deposed leader; planned leader changes |
+//! | `leader_lease`, `final_responses`, `leader_transfer` | fencing a deposed leader; planned leader changes |
 //!
 //! The transport between replicas is in the broker's `replication` module. The methods it calls are
 //! internal, hidden from the documentation, and may change.
@@ -31,6 +31,7 @@ pub mod canary;
 mod change_notifier;
 mod delete_records;
 mod fetch_handle;
+mod final_responses;
 mod follower;
 mod following;
 mod in_sync;
@@ -351,6 +352,9 @@ impl Partition {
     #[doc(hidden)]
     pub fn describe(&self) -> DescribeOutcome {
         if let Some(rejection) = self.inner.replica.borrow().not_leading() {
+            return self.inner.rejected(rejection);
+        }
+        if let Err(rejection) = self.inner.check_not_deposed() {
             return self.inner.rejected(rejection);
         }
         let size = PartitionSize {

@@ -78,7 +78,9 @@ impl Verification {
         match response {
             Ok(()) => inner.mailbox.unpark(self.producer),
             Err(rejection) => {
-                let rejection = to_produce_error(rejection);
+                // An unreachable coordinator may mean that this leader is the one cut off.
+                let redirection = inner.check_lease().err();
+                let rejection = redirection.unwrap_or_else(|| to_produce_error(rejection));
                 let offsets = Some(inner.replica.borrow().offsets());
                 for produce in inner.mailbox.take_parked(self.producer) {
                     produce

@@ -109,7 +109,6 @@ impl FollowerConnection {
         let sent_at = head.echo.map(|it| self.began + Duration::from_nanos(it));
         if sent_at <= Some(now()) {
             self.echo.set(self.echo.get().max(sent_at));
-            self.leading.last_echo.update(|last| last.max(sent_at));
         }
         Some(reports)
     }

@@ -8,7 +8,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use corelog_protocol::{BrokerId, LeaderEpoch};
-use corelog_runtime::{Alarm, Instant, Notify, Task, now, spawn, yield_now};
+use corelog_runtime::{Alarm, Notify, Task, now, spawn, yield_now};
 use corelog_telemetry::metrics::FollowerLags;
 use corelog_types::TopicPartition;
 
@@ -25,7 +25,6 @@ const PARTITIONS_PER_YIELD: usize = 128;
 pub(super) struct LeaderPartitions {
     pub(super) context: Rc<ReplicationContext>,
     pub(super) catch_up_reads: CatchUpReads,
-    pub(super) last_echo: Cell<Option<Instant>>,
     led: RefCell<BTreeMap<TopicPartition, Rc<LeaderPartition>>>,
     /// The same partitions, by subscription number.
     numbered: RefCell<BTreeMap<u64, Rc<LeaderPartition>>>,
@@ -70,7 +69,6 @@ impl LeaderPartitions {
         Rc::new(Self {
             context,
             catch_up_reads: CatchUpReads::default(),
-            last_echo: Cell::default(),
             led: RefCell::default(),
             numbered: RefCell::default(),
             next_number: Cell::new(0),

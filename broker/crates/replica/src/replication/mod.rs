@@ -51,7 +51,7 @@ use corelog_log::ShardLog;
 use corelog_metadata::MetadataImage;
 use corelog_peer::{Peers, Stream};
 use corelog_protocol::{BrokerId, LeaderEpoch, RouteHint};
-use corelog_runtime::{Instant, ShutdownSignal, now};
+use corelog_runtime::{ShutdownSignal, now};
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
 use corelog_telemetry::metrics::{FollowerLags, ShardMetrics};
 use corelog_types::TopicPartition;
@@ -220,11 +220,6 @@ impl Replication {
     pub fn has_recently_lost_leader(&self, matters: impl FnMut(BrokerId) -> bool) -> bool {
         self.running()
             .is_some_and(|it| it.context.lost_leaders.borrow().at(now()).any(matters))
-    }
-
-    /// Send time of the latest timestamp that any follower has echoed.
-    pub fn last_echo(&self) -> Option<Instant> {
-        self.running()?.leading.last_echo.get()
     }
 
     /// Closes all streams permanently.

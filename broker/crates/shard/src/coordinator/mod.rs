@@ -26,6 +26,7 @@ mod tests;
 mod transactions;
 
 use std::cell::RefCell;
+use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -40,7 +41,7 @@ use corelog_types::{ApiError, GroupId, Marker, TopicPartition};
 
 pub(super) use counts::CoordinatorStats;
 
-use super::coordinator_log::{EventQueue, no_lease};
+use super::coordinator_log::{EventQueue, no_lease, unavailable};
 use super::state::ShardState;
 use request::Request;
 use stale_connections::NewestConnections;
@@ -113,15 +114,15 @@ impl GroupCoordinator {
             Command::CommitOffsets { .. } => Some(self.commit_order.acquire(1).await),
             _ => None,
         };
-        self.partition.wait_for_lease().await.map_err(no_lease)?;
-        self.event_queue
+        let request = self
+            .event_queue
             .ask_in_order(order, |reply| Request::Command {
                 group_id,
                 command,
                 max_wait,
                 reply,
-            })
-            .await
+            });
+        self.partition.as_leader(no_lease, pin!(request)).await
     }
 
     /// Writes a transaction marker. Responds once it is durable and the transaction's offsets are
@@ -137,7 +138,10 @@ impl GroupCoordinator {
     }
 
     pub(super) async fn list(&self) -> Result<Vec<ListedGroup>, ApiError> {
-        self.event_queue.ask(|reply| Request::List { reply }).await
+        // Admin clients do not retry ListGroups after NOT_COORDINATOR.
+        let redirect = |cause: ApiError| unavailable(&cause.message);
+        let request = self.event_queue.ask(|reply| Request::List { reply });
+        self.partition.as_leader(redirect, pin!(request)).await
     }
 
     pub(super) async fn committed(&self, most: usize) -> Result<AllCommitted, ApiError> {

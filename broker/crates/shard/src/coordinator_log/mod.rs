@@ -10,7 +10,7 @@
 //! retriable error, and the state is reloaded from the log.
 //!
 //! A coordinator belongs to one leader epoch and writes only in that epoch. Many responses involve
-//! no write, so it accepts requests only while its partition holds the leader lease.
+//! no write, so clients' requests pass through `Partition::as_leader`.
 //!
 //! This module treats records as opaque.
 //!

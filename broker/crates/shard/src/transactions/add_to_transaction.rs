@@ -2,7 +2,9 @@
 //! `AddPartitionsToTxnManager`.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 
+use corelog_protocol::ErrorCode;
 use corelog_replica::partition::Verification;
 use corelog_runtime::spawn;
 use corelog_types::{
@@ -11,6 +13,7 @@ use corelog_types::{
 };
 
 use super::calls::CoordinatorOperation;
+use crate::coordinator_log::no_lease;
 use crate::router::Router;
 use crate::serve::local_partition;
 use crate::state::ShardState;
@@ -69,19 +72,36 @@ async fn add_to_transaction(
 }
 
 impl ShardState {
-    /// Returns once a partition of this shard is a part of the producer's transaction.
-    pub(crate) async fn add_to_transaction(
+    /// Returns once a group coordinator's log is a part of the producer's transaction.
+    pub(crate) async fn add_offsets_to_transaction(
         &self,
-        partition: TopicPartition,
+        coordinator_log: TopicPartition,
         producer: ProducerIdAndEpoch,
         txn_producer: TransactionalProducer,
     ) -> Result<(), ApiError> {
-        let partition = local_partition(self, partition)?;
-        partition
-            .add_to_transaction(
-                producer,
-                &self.coordinators.transaction_context(txn_producer),
-            )
-            .await
+        let partition = local_partition(self, coordinator_log).map_err(to_offset_commit_error)?;
+        let context = self.coordinators.transaction_context(txn_producer);
+        let request = pin!(async {
+            let added = partition.add_to_transaction(producer, &context).await;
+            added.map_err(to_offset_commit_error)
+        });
+        partition.as_leader(no_lease, request).await
     }
+}
+
+/// Verification fails with Produce error codes. Maps the transient ones to those that clients
+/// retry for TxnOffsetCommit.
+fn to_offset_commit_error(rejection: ApiError) -> ApiError {
+    let code = match rejection.code {
+        ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError => ErrorCode::NotCoordinator,
+        ErrorCode::NotEnoughReplicas
+        // These concern the transaction coordinator, which has moved or does not know the topic
+        // yet.
+        | ErrorCode::NotCoordinator
+        | ErrorCode::UnknownTopicId
+        | ErrorCode::UnknownTopicOrPartition
+        | ErrorCode::ConcurrentTransactions => ErrorCode::CoordinatorLoadInProgress,
+        code => code,
+    };
+    ApiError { code, ..rejection }
 }

@@ -2,6 +2,7 @@
 //! transactions.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 
 use corelog_coordinator::transaction::{ListFilter, TransactionSummary};
 use corelog_metadata::TRANSACTIONS_TOPIC;
@@ -39,8 +40,10 @@ impl ShardState {
             let request = |reply| Request::List(scope, reply);
             let listed = async {
                 let coordinator = self.transaction_coordinator(coordinator_log)?;
+                // The coordinators' grace periods would add up.
                 coordinator.partition.check_lease().map_err(no_lease)?;
-                coordinator.event_queue.ask(request).await
+                let request = pin!(coordinator.event_queue.ask(request));
+                coordinator.partition.as_leader(no_lease, request).await
             };
             match listed.await {
                 Ok(ids) => {

@@ -31,6 +31,7 @@ mod tests;
 mod write_markers;
 
 use std::cell::Cell;
+use std::pin::pin;
 use std::rc::{Rc, Weak};
 
 use corelog_config::MIN_IN_SYNC;
@@ -222,13 +223,9 @@ impl ShardState {
         command: Command,
     ) -> Result<Response, ApiError> {
         let coordinator = self.transaction_coordinator(coordinator_log)?;
-        coordinator
-            .partition
-            .wait_for_lease()
-            .await
-            .map_err(no_lease)?;
         let request = |reply| Request::Command(id, command, reply);
-        coordinator.event_queue.ask(request).await
+        let request = pin!(coordinator.event_queue.ask(request));
+        coordinator.partition.as_leader(no_lease, request).await
     }
 
     /// Executes independent commands concurrently.

@@ -132,7 +132,10 @@ impl ShardState {
             Err(rejection) => Err(rejection),
         };
         match written {
-            Err(_) if self.is_unknown_partition(id) => Ok(()),
+            // A replicated partition may have records under a later leader, while this broker has
+            // not even heard of it. If it was deleted, the coordinator learns so and stops naming
+            // a leader epoch.
+            Err(_) if marker.leader_epoch.is_none() && self.is_unknown_partition(id) => Ok(()),
             written => written,
         }
     }

@@ -48,7 +48,7 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
     Ok(context.reply(&DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: &image.cluster_id,
-        controller_id: nodes.controller(),
+        controller_id: nodes.controller(context.server().router.is_outdated()),
         brokers: brokers.collect(),
         cluster_authorized_operations: operations::of_cluster(
             context.access(),

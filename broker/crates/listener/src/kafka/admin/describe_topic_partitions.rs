@@ -12,6 +12,7 @@ use corelog_protocol::kafka::messages::{
 };
 use corelog_protocol::{ErrorCode, PartitionIndex};
 use corelog_security::Operation;
+use corelog_shard::UnprovenLeaderships;
 
 use crate::close::CloseReason;
 use crate::kafka::context::{RequestContext, Response};
@@ -20,7 +21,7 @@ use crate::kafka::operations;
 /// `max.request.partition.size.limit` of Kafka.
 const PARTITIONS_MAX: usize = 2000;
 
-pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
+pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: DescribeTopicPartitionsRequest<'_> = context.decode()?;
     let image = context.server().router.image();
     let access = context.access();
@@ -47,6 +48,11 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
             first = cursor.partition_index as usize;
         }
     }
+    let found = names.iter().filter_map(|name| image.topic(name));
+    let router = &context.server().router;
+    let unproven = router
+        .unproven_leaderships(found.map(|topic| &**topic))
+        .await;
     let limit = usize::try_from(request.response_partition_limit).unwrap_or(0);
     let mut remaining = limit.clamp(1, PARTITIONS_MAX);
     let mut topics = Vec::new();
@@ -66,7 +72,7 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
         }
         let partitions = topic.indexed_partitions().skip(first).take(remaining);
         let partitions: Vec<_> = partitions
-            .map(|it| describe(context, &image, topic, it))
+            .map(|it| describe(context, &image, topic, it, &unproven))
             .collect();
         let end = first + partitions.len();
         remaining -= partitions.len();
@@ -84,7 +90,7 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
             break;
         }
     }
-    Ok(context.reply(&DescribeTopicPartitionsResponse {
+    let response = DescribeTopicPartitionsResponse {
         topics,
         next_cursor: next_cursor.map(|(topic_name, partition_index)| {
             Box::new(Cursor {
@@ -93,7 +99,8 @@ pub(in crate::kafka) fn handle(context: &RequestContext) -> Result<Response, Clo
             })
         }),
         ..Default::default()
-    }))
+    };
+    Ok(context.reply_to_lookup(&response, !unproven.is_empty()))
 }
 
 fn missing<'a>(
@@ -105,7 +112,7 @@ fn missing<'a>(
         ErrorCode::UnknownTopicOrPartition if check_name(name).is_err() => {
             ErrorCode::InvalidTopicException
         }
-        code => code,
+        code => context.unless_unproven(code, ErrorCode::LeaderNotAvailable),
     };
     DescribeTopicPartitionsResponseTopic {
         error_code: context.record_error(code),
@@ -120,9 +127,11 @@ fn describe(
     image: &MetadataImage,
     topic: &TopicImage,
     (index, partition): (PartitionIndex, &PartitionImage),
+    unproven: &UnprovenLeaderships,
 ) -> DescribeTopicPartitionsResponsePartition {
     let map = context.nodes(image);
-    let nodes = map.of_partition(topic.id, index, partition);
+    let mut nodes = map.of_partition(topic.id, index, partition);
+    nodes.leader.take_if(|_| unproven.contains(topic.id, index));
     DescribeTopicPartitionsResponsePartition {
         error_code: nodes.error().code(),
         partition_index: index.get(),

@@ -52,7 +52,7 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
             error_message: Some(&rejection.message),
         },
     });
-    Ok(context.reply(&match context.version {
+    let response = match context.version {
         FIRST_WITH_MANY.. => FindCoordinatorResponse {
             coordinators: coordinators.collect(),
             ..Default::default()
@@ -68,7 +68,8 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
                 ..Default::default()
             }
         }
-    }))
+    };
+    Ok(context.reply_to_lookup(&response, found.iter().any(Result::is_err)))
 }
 
 /// Returns the leader and the partition of the coordinator's log for `key`.
@@ -78,17 +79,17 @@ async fn find(
     key: &str,
 ) -> Result<(BrokerId, TopicPartition), ApiError> {
     let router = &context.server().router;
-    let location = match key_type {
+    let found = match key_type {
         GROUP => {
             context.access().check_group(Operation::Describe, key)?;
-            router.coordinator(&group_id_or_none(key)?).await?
+            router.coordinator(&group_id_or_none(key)?).await
         }
         TRANSACTION => {
             context
                 .access()
                 .check_transactional_id(Operation::Describe, key)?;
             let id = TransactionalId::try_from(key)?;
-            router.transaction_coordinator(&id).await?
+            router.transaction_coordinator(&id).await
         }
         other => {
             return Err(ApiError::new(
@@ -97,6 +98,7 @@ async fn find(
             ));
         }
     };
+    let location = router.proven_coordinator(found).await?;
     Ok((location.broker, location.partition))
 }
 

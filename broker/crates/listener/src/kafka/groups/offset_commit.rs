@@ -106,7 +106,8 @@ impl ValidatedOffsets {
             };
             let errors = topic.partitions.iter().map(|partition| {
                 let commit = found.and_then(|topic| check_commit(context, topic, partition));
-                commit.map(|commit| commits.push(commit)).err()
+                let error = commit.map(|commit| commits.push(commit)).err()?;
+                Some(context.unless_unproven(error, ErrorCode::CoordinatorNotAvailable))
             });
             errors.collect()
         });

@@ -82,7 +82,7 @@ fn other_brokers_are_shown_as_they_registered() {
     let nodes = own.among(&image, &reached);
     let live: Vec<_> = nodes.live().map(|it| it.id).collect();
     assert_eq!(live, [1024, 1025, 1026, 3]);
-    assert_eq!(nodes.controller(), 3);
+    assert_eq!(nodes.controller(false), 3);
     for partition in (0..10).map(PartitionIndex::new) {
         let number = shard_of(TOPIC, partition, 5).get() % 3;
         let node = nodes.serving(TOPIC, partition, BrokerId::new(1)).unwrap();
@@ -107,7 +107,7 @@ fn a_replica_is_offline_if_its_broker_is_fenced_or_does_not_speak_kafkas_protoco
     let image = image([broker(1, 1, "a", &[]), broker(2, 1, "b", &[9092]), fenced]);
     let nodes = own.among(&image, &reached);
     assert_eq!(nodes.live().map(|it| it.id).collect::<Vec<_>>(), [2]);
-    assert_eq!(nodes.controller(), 2);
+    assert_eq!(nodes.controller(false), 2);
     for (id, leader, offline, error) in [
         (1, None, vec![1], ErrorCode::ListenerNotFound),
         (2, Some(2), vec![], ErrorCode::None),

@@ -51,7 +51,8 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
         let partitions = topic.partitions.iter().map(|&partition_index| {
             let own = right
                 .and(writable(&image, topic.name, partition_index))
-                .err();
+                .err()
+                .map(|it| context.unless_unproven(it, ErrorCode::CoordinatorNotAvailable));
             AddPartitionsToTxnPartitionResult {
                 partition_index,
                 partition_error_code: error_code_for_version(context, own.unwrap_or(whole)),

@@ -34,6 +34,7 @@ pub(in crate::native) async fn find_coordinators(
             Ok(group_id) => server.router.coordinator(&group_id).await,
             Err(rejection) => Err(rejection),
         };
+        let location = server.router.proven_coordinator(location).await;
         coordinators.push(match location {
             Ok(location) => Coordinator {
                 group,

@@ -112,6 +112,10 @@ async fn commit_as(
                     commits.push(commit);
                     (ErrorCode::None, None)
                 }
+                Err(rejection) if server.router.is_unproven_absence(rejection.code) => {
+                    let code = ErrorCode::CoordinatorNotAvailable;
+                    return error_response(ApiError { code, ..rejection });
+                }
                 Err(rejection) => {
                     server.record_error(rejection.code);
                     error_parts(rejection)

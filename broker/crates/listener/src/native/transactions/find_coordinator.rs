@@ -26,6 +26,7 @@ pub(in crate::native) async fn handle(
             Ok(id) => server.router.transaction_coordinator(&id).await,
             Err(rejection) => Err(rejection),
         };
+        let location = server.router.proven_coordinator(location).await;
         let (location, error, error_message) = parts(&server, location);
         coordinators.push(TransactionCoordinator {
             transactional_id,

@@ -5,8 +5,8 @@ use corelog_metadata::{
 };
 use corelog_protocol::{BrokerId, RouteHint};
 use corelog_replica::partition::ReadFrom;
-use corelog_runtime::{SimulatedDisk, spawn};
-use corelog_types::TopicPartition;
+use corelog_runtime::{SimulatedDisk, spawn, timeout};
+use corelog_types::{LEASE_DURATION, TopicPartition};
 
 use super::*;
 
@@ -149,8 +149,14 @@ fn groups_are_not_loaded_before_the_log_end_is_committed() {
             .apply(&[changed(Some(OTHER), &both), changed(Some(BROKER), &both)])
             .await;
         assert!(waiting.await.is_err(), "the follower has never answered");
-        broker.voters_confirm();
-        let rejection = committed(&broker.router(), 0).await.unwrap_err();
+        let router = broker.router();
+        let mut asked = std::pin::pin!(committed(&router, 0));
+        let rejection = loop {
+            broker.voters_confirm();
+            if let Ok(response) = timeout(LEASE_DURATION / 2, &mut asked).await {
+                break response.unwrap_err();
+            }
+        };
         assert!(
             rejection.message.contains("not committed yet"),
             "{rejection:?}"
