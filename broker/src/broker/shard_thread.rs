@@ -366,7 +366,7 @@ async fn start_first_shard(
     progress.begin("reading the journals", 0);
     let topics = known_topics(&image, config.broker_id);
     let began = now();
-    let absence = |id| absence_in(&known, id);
+    let absence = |id| absence_in(&known, config.broker_id, id);
     let rules = recovery_rules(&image, config);
     let recovered = recover_with_rules(storage, &topics, &absence, progress, rules).await?;
     tracing::info!("recovered: {}", recovered.report);
@@ -471,13 +471,20 @@ pub(super) fn known_topics(image: &MetadataImage, broker: BrokerId) -> KnownTopi
 }
 
 /// Why a partition is not among the [`known_topics`], if the metadata can tell.
-fn absence_in(known: &StartupMetadata, id: TopicPartition) -> Option<AbsenceReason> {
+fn absence_in(
+    known: &StartupMetadata,
+    broker: BrokerId,
+    id: TopicPartition,
+) -> Option<AbsenceReason> {
     let Some(topic) = known.image.topic_by_id(id.topic_id) else {
         return known.is_confirmed.then_some(AbsenceReason::TopicGone);
     };
     let folder = topic.partition_dir_name(id.partition);
     Some(match topic.partition(id.partition) {
         None if !known.is_confirmed => AbsenceReason::NotInTopic { folder },
+        Some(state) if known.is_confirmed && state.has_released(broker) => {
+            AbsenceReason::Released { folder }
+        }
         Some(_) | None => AbsenceReason::Elsewhere { folder },
     })
 }

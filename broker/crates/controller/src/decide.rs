@@ -16,6 +16,7 @@ mod leaders;
 mod log_comparison;
 mod placement;
 mod reassignments;
+mod released;
 mod security;
 mod summary;
 mod topic_configs;

@@ -106,7 +106,7 @@ impl Kind {
     fn newest_version(self) -> u8 {
         match self {
             Self::BrokerRegistered => 4,
-            Self::TopicCreated | Self::PartitionsAdded | Self::PartitionsChanged => 3,
+            Self::TopicCreated | Self::PartitionsAdded | Self::PartitionsChanged => 4,
             _ => 1,
         }
     }

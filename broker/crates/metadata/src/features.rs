@@ -20,6 +20,8 @@ pub const SECURITY_LEVEL: u16 = 5;
 /// An ACL's host may be a range, which an older node would match with no client. Also the change
 /// `InitAclMode`, and transactional ids of more than 1,024 bytes.
 pub const ACL_RANGES_LEVEL: u16 = 6;
+/// A partition records which former replicas may delete their files.
+pub const RELEASE_LEVEL: u16 = 6;
 /// Brokers probe their links, and the controller stores which outliers it has demoted.
 pub const DEMOTION_LEVEL: u16 = 6;
 

@@ -38,7 +38,7 @@ pub use defaults::{BrokerDefaults, topic_defaults_of};
 pub use demotion::{BrokerDemotion, DemotionCause};
 pub use features::{
     ACL_RANGES_LEVEL, COMPARISON_LEVEL, DEMOTION_LEVEL, FIRST_LEVEL, FeatureLevels,
-    LISTENERS_LEVEL, REPLICATION_LEVEL, SECURITY_LEVEL,
+    LISTENERS_LEVEL, RELEASE_LEVEL, REPLICATION_LEVEL, SECURITY_LEVEL,
 };
 pub use identity::{DirectoryId, Incarnation, PreviousShutdown, ShutdownKind};
 pub use image::MetadataImage;

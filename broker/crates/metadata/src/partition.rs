@@ -52,6 +52,9 @@ pub struct PartitionImage {
     /// The epoch of an election by log comparison. Older records that its leader lacks are not
     /// provably uncommitted. Cleared when all replicas are in the ISR.
     pub log_comparison_epoch: Option<LeaderEpoch>,
+    /// Former replicas, and those being added, that hold no committed record that the leader
+    /// lacks. Empty below [`RELEASE_LEVEL`](crate::RELEASE_LEVEL).
+    pub released: Replicas,
 }
 
 /// A change to a partition; `None` leaves a field unchanged. Always bumps the partition epoch.
@@ -76,6 +79,7 @@ pub struct PartitionChange {
     pub log_reports: Option<Vec<LogReport>>,
     /// True sets `log_comparison_epoch` to the resulting leader epoch; false clears it.
     pub is_compared: Option<bool>,
+    pub released: Option<Replicas>,
 }
 
 impl PartitionImage {
@@ -98,6 +102,7 @@ impl PartitionImage {
             last_known_eligible: Replicas::new(),
             log_reports: Vec::new(),
             log_comparison_epoch: None,
+            released: Replicas::new(),
         }
     }
 
@@ -119,6 +124,27 @@ impl PartitionImage {
     /// The replicas that have all committed records.
     pub fn isr_and_elr(&self) -> impl Iterator<Item = BrokerId> + Clone {
         self.in_sync_replicas.iter().chain(&self.eligible).copied()
+    }
+
+    /// The epoch of an election whose leader may lack committed records, until all replicas are in
+    /// the ISR.
+    pub fn unproven_since(&self) -> Option<LeaderEpoch> {
+        self.recovering_since.max(self.log_comparison_epoch)
+    }
+
+    /// Whether `broker`'s replica, which `after` no longer has, may hold committed records that the
+    /// leader lacks.
+    pub fn may_lose_last_copy(&self, broker: BrokerId, after: &Self) -> bool {
+        self.leader.is_none()
+            || after.unproven_since() > self.unproven_since()
+            || self.unproven_since().is_some() && !self.in_sync_replicas.contains(&broker)
+    }
+
+    /// Whether `broker` may delete the files of a former replica, however many changes it missed.
+    pub fn has_released(&self, broker: BrokerId) -> bool {
+        self.released.contains(&broker)
+            && !self.replicas.contains(&broker)
+            && self.isr_and_elr().next().is_some()
     }
 
     /// The replica's log report since the partition lost its leader.
@@ -188,6 +214,7 @@ impl PartitionImage {
             change.last_known_eligible.as_ref(),
         );
         take(&mut self.log_reports, change.log_reports.as_ref());
+        take(&mut self.released, change.released.as_ref());
         if let Some(is_compared) = change.is_compared {
             self.log_comparison_epoch = is_compared.then_some(self.leader_epoch);
         }
@@ -214,6 +241,7 @@ impl PartitionChange {
             last_known_eligible: None,
             log_reports: None,
             is_compared: None,
+            released: None,
         }
     }
 
@@ -242,6 +270,7 @@ impl PartitionChange {
             log_reports: changed(&old.log_reports, &new.log_reports),
             is_compared: changed(&old.log_comparison_epoch, &new.log_comparison_epoch)
                 .map(|it| it.is_some()),
+            released: changed(&old.released, &new.released),
         }
     }
 }

@@ -22,7 +22,7 @@ impl ShardState {
         previous_epoch: Option<LeaderEpoch>,
     ) {
         let (state, epoch_if_leader) = (owned.state(), partition.epoch_if_leader());
-        partition.set_unproven_before(state.recovering_since.max(state.log_comparison_epoch));
+        partition.set_unproven_before(state.unproven_since());
         if state.replicas.len() == 1 {
             return partition.update_lease(None);
         }

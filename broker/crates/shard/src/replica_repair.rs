@@ -11,10 +11,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_log::QuarantineReason;
+use corelog_metadata::MetadataImage;
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command::{Command, Outcome};
-use corelog_metadata::{MetadataImage, PartitionImage};
-use corelog_protocol::{BrokerId, ErrorCode};
+use corelog_protocol::ErrorCode;
 use corelog_replica::replication::ReplicaFault;
 use corelog_runtime::{Event, sleep, spawn, timeout};
 use corelog_types::{ApiError, TopicPartition};
@@ -194,7 +194,8 @@ impl ShardState {
         // The reassignment itself accounts for one epoch.
         let was_away = new.brokers.get(&me).is_some_and(|it| it.fenced)
             && after.leader_epoch.get() - before.leader_epoch.get() > 1;
-        if !has_failed_before && !was_away && !may_be_last_copy(me, before, after) {
+        let is_spare = after.has_released(me) || !was_away && !before.may_lose_last_copy(me, after);
+        if is_spare && !has_failed_before {
             return false;
         }
         let found =
@@ -213,55 +214,5 @@ impl ShardState {
             }
         }
         true
-    }
-}
-
-/// Whether a leader was elected that may lack committed records, and this broker's replica has not been in its ISR.
-fn may_be_last_copy(broker: BrokerId, before: &PartitionImage, after: &PartitionImage) -> bool {
-    let unproven_since = |it: &PartitionImage| it.recovering_since.max(it.log_comparison_epoch);
-    before.leader.is_none()
-        || unproven_since(after) > unproven_since(before)
-        || unproven_since(before).is_some() && !before.in_sync_replicas.contains(&broker)
-}
-
-#[cfg(test)]
-mod tests {
-    use corelog_protocol::LeaderEpoch;
-
-    use super::*;
-
-    #[test]
-    fn a_replica_that_is_moved_away_is_kept_only_if_an_election_may_have_passed_it_over() {
-        let [moved, other] = [1, 2].map(BrokerId::new);
-        let (both, left) = (
-            PartitionImage::with_replicas(&[other, moved]),
-            PartitionImage::with_replicas(&[other]),
-        );
-        let behind = PartitionImage {
-            in_sync_replicas: left.replicas.clone(),
-            ..both.clone()
-        };
-        let offline = PartitionImage {
-            leader: None,
-            ..behind.clone()
-        };
-        let unclean = |it: &PartitionImage| PartitionImage {
-            recovering_since: Some(LeaderEpoch::new(1)),
-            ..it.clone()
-        };
-        for (before, after, is_kept) in [
-            (&both, &left, false),
-            (&behind, &left, false),
-            (&unclean(&both), &unclean(&left), false),
-            (&offline, &left, true),
-            (&both, &unclean(&left), true),
-            (&unclean(&behind), &left, true),
-        ] {
-            assert_eq!(
-                may_be_last_copy(moved, before, after),
-                is_kept,
-                "{before:?}"
-            );
-        }
     }
 }

@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use corelog_metadata::command::{NamedPartition, TopicError, TopicSelector};
 use corelog_metadata::{
-    MetadataImage, MetadataRecord, PartitionChange, PartitionImage, TopicImage,
+    MetadataImage, MetadataRecord, PartitionChange, PartitionImage, RELEASE_LEVEL, TopicImage,
 };
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 
 use super::find;
+use super::released::released_after;
 
 /// A mutable copy of a partition. Its transitions are in `elections`, `log_comparison`, `in_sync` and
 /// `reassignments`.
@@ -21,6 +22,7 @@ pub(super) struct PartitionBuilder<'a> {
     pub index: PartitionIndex,
     /// [`MetadataImage::compares_logs`]
     pub compares_logs: bool,
+    image: &'a MetadataImage,
     before: &'a PartitionImage,
     state: PartitionImage,
 }
@@ -34,7 +36,7 @@ pub(super) struct PartitionChanges<'a> {
 
 impl<'a> PartitionBuilder<'a> {
     pub(super) fn new(
-        image: &MetadataImage,
+        image: &'a MetadataImage,
         topic: &'a TopicImage,
         index: PartitionIndex,
         before: &'a PartitionImage,
@@ -43,6 +45,7 @@ impl<'a> PartitionBuilder<'a> {
             topic,
             index,
             compares_logs: image.compares_logs(),
+            image,
             before,
             state: before.clone(),
         }
@@ -69,8 +72,16 @@ impl<'a> PartitionBuilder<'a> {
     }
 
     fn change(&self) -> Option<PartitionChange> {
-        let is_changed = self.state != *self.before;
-        is_changed.then(|| PartitionChange::between(self.index, self.before, &self.state))
+        if self.state == *self.before {
+            return None;
+        }
+        let mut change = PartitionChange::between(self.index, self.before, &self.state);
+        if self.image.feature_level >= RELEASE_LEVEL {
+            let is_fenced = |broker| self.image.brokers.get(&broker).map(|it| it.fenced);
+            let released = released_after(self.before, &self.state, is_fenced);
+            change.released = (released != self.before.released).then_some(released);
+        }
+        Some(change)
     }
 }
 

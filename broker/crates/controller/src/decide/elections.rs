@@ -107,6 +107,7 @@ impl PartitionBuilder<'_> {
             partition_epoch: self.partition_epoch,
             recovering_since: self.recovering_since,
             is_leader_transferred: self.is_leader_transferred,
+            released: self.released.clone(),
             ..PartitionImage::with_replicas(&[only])
         };
     }

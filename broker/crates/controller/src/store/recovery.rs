@@ -171,6 +171,8 @@ fn with_recovery_gap(image: &MetadataImage) -> Result<MetadataImage, MetadataErr
                 partition.partition_epoch.saturating_add(RECOVERY_EPOCH_GAP);
             // The logs may have grown since this copy of the metadata.
             partition.log_reports.clear();
+            // A lost change may have moved the partition back to a released broker.
+            partition.released.clear();
         }
     }
     let next = ProducerId::new(image.next_producer_id.get() + i64::from(RECOVERY_GAP));

@@ -1,8 +1,8 @@
 //! Cleans up replicas that were moved off this broker while their topic still exists.
 //!
 //! Their topic is not marked as deleted, and `start.checkpoint` and the last run's journals still
-//! mention them. This is not data loss, so recovery drops them. Their files go to `quarantine`,
-//! because an unclean election while the broker was down may have made them the only copy.
+//! mention them. This is not data loss, so recovery drops them. Unless the controller has released
+//! them, their files go to `quarantine`: an unclean election may have made them the only copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -20,6 +20,8 @@ use crate::{LogError, RecoveryError};
 /// Why the metadata does not assign a partition to this broker.
 #[derive(Debug)]
 pub enum AbsenceReason {
+    /// It has moved to other brokers, which have all its committed records.
+    Released { folder: String },
     /// It is assigned to other brokers, with no proof that they have its records.
     Elsewhere { folder: String },
     /// The topic has fewer partitions: either cluster recovery dropped it, or the metadata was
@@ -42,6 +44,13 @@ pub(super) async fn finish_departures(
     let mut departed = BTreeSet::new();
     for id in unknown_partitions {
         let is_gone = match absence(id) {
+            Some(AbsenceReason::Released { folder }) => {
+                tracing::debug!(partition = folder, "removing a replica that was moved away");
+                has_gone(
+                    id,
+                    directory::remove_unopened(storage, id, &data.join(folder)).await,
+                )
+            }
             Some(AbsenceReason::Elsewhere { folder }) => {
                 has_gone(id, quarantine_partition(storage, id, &folder).await)
             }

@@ -309,3 +309,25 @@ fn a_damaged_copy_that_is_kept_waits_for_an_operator() {
         }
     });
 }
+
+#[test]
+fn a_start_deletes_a_released_replica_wherever_the_power_is_cut() {
+    let released = || AbsenceReason::Released {
+        folder: DIR.to_owned(),
+    };
+    for steps in 1.. {
+        let (mut simulator, disk, rig) = running(steps);
+        drop(rig);
+        simulator.crash();
+        let finished = simulator.run_steps(steps, recover_without_it(&disk, released));
+        simulator.crash();
+        let found = simulator.run(recover_without_it(&disk, released));
+        assert_eq!(found.suspects, [], "cut after {steps} steps");
+        for folder in ["data/topic-1", "quarantine"] {
+            assert!(!has_files_in(&simulator, folder), "{steps} steps");
+        }
+        if finished.is_some() {
+            break;
+        }
+    }
+}

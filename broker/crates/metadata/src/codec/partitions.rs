@@ -25,13 +25,18 @@ const UNVERIFIED: u16 = 1 << 10;
 const LAST_KNOWN_ELIGIBLE: u16 = 1 << 11;
 const LOG_ENDS: u16 = 1 << 12;
 const COMPARED: u16 = 1 << 13;
+const RELEASED: u16 = 1 << 14;
 
 const FIELDS_OF_VERSION_1: u16 = LEADER | REPLICAS | IN_SYNC;
 const FIELDS_OF_VERSION_2: u16 = (LEADER_TRANSFERRED << 1) - 1;
 const FIELDS_OF_VERSION_3: u16 = (COMPARED << 1) - 1;
+const FIELDS_OF_VERSION_4: u16 = (RELEASED << 1) - 1;
 
 /// The oldest version that can encode all `partitions`.
 pub(super) fn version_of_partitions(partitions: &[PartitionImage]) -> u8 {
+    if partitions.iter().any(|it| !it.released.is_empty()) {
+        return 4;
+    }
     let needs_3 = |it: &PartitionImage| {
         !it.unverified.is_empty()
             || !it.last_known_eligible.is_empty()
@@ -56,7 +61,8 @@ pub(super) fn version_of_changes(changes: &[PartitionChange]) -> u8 {
     match changes.iter().fold(0, |all, it| all | fields(it)) {
         all if all & !FIELDS_OF_VERSION_1 == 0 => 1,
         all if all & !FIELDS_OF_VERSION_2 == 0 => 2,
-        _ => 3,
+        all if all & !FIELDS_OF_VERSION_3 == 0 => 3,
+        _ => 4,
     }
 }
 
@@ -86,6 +92,9 @@ pub(super) fn write_partitions(partitions: &[PartitionImage], out: &mut Vec<u8>)
         put_list(&partition.last_known_eligible, out);
         write_reports(&partition.log_reports, out);
         LeaderEpoch::to_sentinel(partition.log_comparison_epoch).put(out);
+        if version > 3 {
+            put_list(&partition.released, out);
+        }
     }
 }
 
@@ -130,6 +139,9 @@ fn read_partition(version: u8, body: &mut Reader<'_>) -> Result<PartitionImage, 
     partition.log_reports = read_reports(body)?;
     partition.log_comparison_epoch =
         LeaderEpoch::from_sentinel(body.get::<i32>("epoch of the comparison")?);
+    if version > 3 {
+        partition.released = body.brokers("released replicas")?;
+    }
     Ok(partition)
 }
 
@@ -191,6 +203,7 @@ fn fields(change: &PartitionChange) -> u16 {
         (LAST_KNOWN_ELIGIBLE, change.last_known_eligible.is_some()),
         (LOG_ENDS, change.log_reports.is_some()),
         (COMPARED, change.is_compared.is_some()),
+        (RELEASED, change.released.is_some()),
     ];
     let there = bits.into_iter().filter(|(_, is_there)| *is_there);
     there.map(|(bit, _)| bit).sum()
@@ -230,6 +243,9 @@ pub(super) fn write_changes(changes: &[PartitionChange], out: &mut Vec<u8>) {
         if let Some(is_compared) = change.is_compared {
             is_compared.put(out);
         }
+        if let Some(released) = &change.released {
+            put_list(released, out);
+        }
     }
 }
 
@@ -249,7 +265,8 @@ fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, Re
             FIELDS_OF_VERSION_1,
         ),
         2 => (body.get::<u16>("list of fields")?, FIELDS_OF_VERSION_2),
-        _ => (body.get::<u16>("list of fields")?, FIELDS_OF_VERSION_3),
+        3 => (body.get::<u16>("list of fields")?, FIELDS_OF_VERSION_3),
+        _ => (body.get::<u16>("list of fields")?, FIELDS_OF_VERSION_4),
     };
     if fields & !known != 0 {
         return Err(RecordError::OutOfRange {
@@ -279,5 +296,6 @@ fn read_change(version: u8, body: &mut Reader<'_>) -> Result<PartitionChange, Re
         last_known_eligible: list(body, LAST_KNOWN_ELIGIBLE, "last known eligible replicas")?,
         log_reports: has(LOG_ENDS).then(|| read_reports(body)).transpose()?,
         is_compared: (has(COMPARED).then(|| body.get("flag for a comparison"))).transpose()?,
+        released: list(body, RELEASED, "released replicas")?,
     })
 }

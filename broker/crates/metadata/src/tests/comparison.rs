@@ -1,4 +1,4 @@
-//! The records of feature level 3.
+//! The records of feature level 3, and the released replicas of level 6.
 
 use corelog_protocol::Offset;
 
@@ -54,5 +54,30 @@ fn records_have_the_bytes_of_the_fixture() {
     assert_as_in_fixture(
         include_str!("../../../../fixtures/metadata_records_level_3.hex"),
         vec![("partitions_changed", changed), ("topic_created", created)],
+    );
+}
+
+#[test]
+fn released_replicas_have_the_bytes_of_the_fixture() {
+    let moved = PartitionImage {
+        released: [BrokerId::new(4)][..].into(),
+        ..plain()
+    };
+    let changed = MetadataRecord::PartitionsChanged {
+        id: TOPIC,
+        changes: vec![PartitionChange::between(
+            PartitionIndex::ZERO,
+            &plain(),
+            &moved,
+        )],
+    };
+    let added = MetadataRecord::PartitionsAdded {
+        id: TOPIC,
+        first: PartitionIndex::ZERO,
+        partitions: vec![moved],
+    };
+    assert_as_in_fixture(
+        include_str!("../../../../fixtures/metadata_records_released.hex"),
+        vec![("partitions_changed", changed), ("partitions_added", added)],
     );
 }
