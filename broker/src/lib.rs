@@ -51,6 +51,8 @@ pub mod log {
             ReplicaMarks, START_CHECKPOINT, SavedBlocks, Scan, SegmentManifest, Summary, TimeEntry,
             aborted_entries, base_offset_of, offset_entries, saved_blocks, time_entries,
         };
+        #[doc(hidden)]
+        pub use corelog_log::quarantine_stem;
     }
 
     /// Parts of the log that `benches/parts.rs` times alone. Nothing else calls them from here.

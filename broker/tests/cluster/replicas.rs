@@ -116,3 +116,25 @@ async fn a_broker_whose_partitions_disappear_restarts_itself_and_copies_them() {
     traffic.is_whole_without(&cluster, &[]).await;
     cluster.stop(2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_replica_with_the_longest_name_is_replaced() {
+    let mut cluster = Cluster::replicated(3, "");
+    let operator = Operator::of(&cluster).await;
+    operator.sees(&ALL, &ALL).await;
+    let topic: &str = "x".repeat(249).leak();
+    let _traffic = Traffic::begin(&cluster, topic, 1).await;
+    cluster.stop(2);
+    let checkpoint = cluster.data_dir(2).join("journal/start.checkpoint");
+    let mut bytes = fs::read(&checkpoint).unwrap();
+    bytes[20] ^= 4;
+    fs::write(checkpoint, bytes).unwrap();
+    operator.sees(&[1, 3], &ALL).await;
+    cluster.run(&[2]);
+    operator.sees_all_in_sync().await;
+    let quarantine = cluster.data_dir(2).join("quarantine");
+    eventually("the corrupt copy is deleted", async || {
+        fs::read_dir(&quarantine).unwrap().count() == 0
+    })
+    .await;
+}

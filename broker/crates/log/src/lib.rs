@@ -59,7 +59,7 @@ pub use partition::{
     AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules,
     RevocableBatches, SegmentOverview,
 };
-pub use paths::{DATA_FOLDER, ShardFile};
+pub use paths::{DATA_FOLDER, ShardFile, quarantine_stem};
 pub use producers::{Producer, Producers, SequenceRange};
 pub use quarantine::quarantine_in;
 pub use reading::{

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use corelog_protocol::ShardId;
+use siphasher::sip::SipHasher24;
 
 /// The directory of all journals and checkpoints, inside the data directory.
 pub(crate) const JOURNAL_FOLDER: &str = "journal";
@@ -10,6 +11,26 @@ pub(crate) const JOURNAL_FOLDER: &str = "journal";
 pub const DATA_FOLDER: &str = "data";
 /// The directory of quarantined replicas, inside the data directory.
 pub(super) const QUARANTINE_DIR: &str = "quarantine";
+
+/// What the longest suffix in `quarantine` leaves of a file name's 255 bytes.
+const QUARANTINE_STEM_BYTES_MAX: usize = 255 - ".1700000000000.elsewhere".len();
+
+/// What the names of a partition's directories in `quarantine` begin with: `<topic>-<index>`. If
+/// that leaves no room for a suffix, the topic's name ends early, in `~` and a hash.
+pub fn quarantine_stem(directory: &str) -> String {
+    if directory.len() <= QUARANTINE_STEM_BYTES_MAX {
+        return directory.to_owned();
+    }
+    let index = directory
+        .rsplit('-')
+        .next()
+        .and_then(|it| it.parse::<u32>().ok());
+    let hash = SipHasher24::new().hash(directory.as_bytes());
+    let end = format!("~{hash:016x}-{}", index.unwrap_or_default());
+    let mut lengths = (0..=QUARANTINE_STEM_BYTES_MAX - end.len()).rev();
+    let start = lengths.find_map(|length| directory.get(..length));
+    format!("{}{end}", start.unwrap_or_default())
+}
 
 /// A shard's file in the journal directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +96,18 @@ impl ShardFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_in_quarantine_fits_a_directory_and_stays_distinct() {
+        assert_eq!(quarantine_stem("orders-0"), "orders-0");
+        for length in 220..249 {
+            let stem = |last| quarantine_stem(&format!("{}{last}-99999", "a".repeat(length)));
+            assert!(format!("{}.1700000000000.elsewhere", stem('a')).len() <= 255);
+            assert!(stem('a').ends_with("-99999"));
+            assert_ne!(stem('a'), stem('b'));
+            assert_eq!(quarantine_stem(&stem('a')), stem('a'));
+        }
+    }
 
     #[test]
     fn names_are_read_as_they_are_written_and_no_other() {

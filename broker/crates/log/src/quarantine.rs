@@ -13,7 +13,7 @@ use corelog_runtime::unix_millis;
 use futures_util::future::LocalBoxFuture;
 
 use super::partition::{PartitionLog, directory};
-use super::paths::QUARANTINE_DIR;
+use super::paths::{QUARANTINE_DIR, quarantine_stem};
 use super::segments::log_file_name;
 use super::{LogError, ReadError, ShardLog};
 
@@ -64,7 +64,7 @@ impl PartitionLog {
     }
 
     async fn unused_path_in_quarantine(&self) -> io::Result<PathBuf> {
-        let name = self.dir().file_name().unwrap_or_default().display();
+        let name = quarantine_stem(&self.dir().file_name().unwrap_or_default().to_string_lossy());
         let mut time = unix_millis();
         loop {
             let path = Path::new(QUARANTINE_DIR).join(format!("{name}.{time}.cut"));

@@ -11,7 +11,7 @@ use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
 use super::partition::directory;
-use super::paths::{DATA_FOLDER, QUARANTINE_DIR};
+use super::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 use super::{LogError, LogFailure, ShardLog};
 
 /// Why a replica was quarantined. Determines the suffix of its directory's name.
@@ -63,7 +63,7 @@ impl ShardLog {
         why: QuarantineReason,
     ) -> Result<PathBuf, LogError> {
         let _under_way = self.begin_deletion()?.ok_or_else(LogFailure::closed)?;
-        let name = format!("{dir}.{}{}", unix_millis(), why.ending());
+        let name = format!("{}.{}{}", quarantine_stem(dir), unix_millis(), why.ending());
         let (from, to) = (
             Path::new(DATA_FOLDER).join(dir),
             Path::new(QUARANTINE_DIR).join(name),
@@ -108,7 +108,7 @@ impl ShardLog {
         self.logs().get(id).is_some()
     }
 
-    /// Calls `decide` with the original directory name of each corrupt replica in quarantine, and
+    /// Calls `decide` with the [`quarantine_stem`] of each corrupt replica in quarantine, and
     /// carries out the result.
     #[doc(hidden)]
     pub async fn dispose_of_corrupt(
@@ -137,7 +137,8 @@ impl ShardLog {
                 }
                 CorruptCopyAction::Keep => {
                     let kept = quarantine_dir.join(format!(
-                        "{dir}.{time}{}",
+                        "{}.{time}{}",
+                        quarantine_stem(dir),
                         QuarantineReason::Diverged.ending()
                     ));
                     self.move_dir(&path, &kept).await?;

@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use corelog_log::CorruptCopyAction;
+use corelog_log::{CorruptCopyAction, quarantine_stem};
 use corelog_metadata::{MetadataImage, PartitionImage, shard_of};
 use corelog_protocol::{BrokerId, PartitionIndex};
 use corelog_runtime::Event;
@@ -45,7 +45,13 @@ pub(super) async fn watch(shard: Rc<ShardState>, has_copies: Rc<Event>) {
 fn decide(shard: &ShardState, image: &MetadataImage, directory: &str) -> Option<CorruptCopyAction> {
     let (name, index) = directory.rsplit_once('-')?;
     let index = PartitionIndex::from_sentinel(index.parse().ok()?)?;
-    let topic = image.topic(name);
+    let topic = match name.split_once('~') {
+        Some((start, _)) => image.topics().find(|it| {
+            it.name.starts_with(start)
+                && quarantine_stem(&it.partition_dir_name(index)) == directory
+        }),
+        None => image.topic(name),
+    };
     let Some((topic, state)) = topic.and_then(|it| Some((it, it.partition(index)?))) else {
         return (shard.id().get() == 0).then_some(CorruptCopyAction::Remove);
     };

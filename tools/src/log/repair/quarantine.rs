@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
+use corelog_broker::log::inspect::quarantine_stem;
 
 use crate::log::place::SegmentFile;
 use crate::log::survey::{Field, Fix, Restored, SegmentScan, indexes_of};
@@ -129,7 +130,7 @@ impl Quarantine {
     pub(super) fn new(root: &Path, partition: &str) -> Quarantine {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         let millis = since.map_or(0, |since| since.as_millis());
-        let name = format!("{partition}-{millis}");
+        let name = format!("{}-{millis}", quarantine_stem(partition));
         Quarantine {
             folder: root.join("quarantine").join(name),
         }

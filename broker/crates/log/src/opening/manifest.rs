@@ -22,7 +22,7 @@ use super::LogLoader;
 use crate::LogError;
 use crate::canary::{Canary, is_planted};
 use crate::partition::{Gaps, ListedSegment, Manifest, PartitionStart, first_dirty};
-use crate::paths::QUARANTINE_DIR;
+use crate::paths::{QUARANTINE_DIR, quarantine_stem};
 use crate::segments::{
     OFFSET_ENTRY_BYTES, ScanResult, ScanStart, Segment, Source, checksums, log_file_name, walk,
 };
@@ -187,9 +187,12 @@ impl LogLoader<'_> {
     /// Looks for `quarantine/<partition>-<time>`, where a repair keeps what it removed.
     async fn was_repaired(&self) -> bool {
         let name = self.dir.file_name().unwrap_or_default();
-        let prefix = format!("{}-", name.display());
+        let name = name.to_string_lossy();
+        // Older versions of the tool shorten no name.
+        let prefixes = [format!("{name}-"), format!("{}-", quarantine_stem(&name))];
+        let is_own = |entry: &str| prefixes.iter().any(|it| entry.starts_with(it));
         let kept = self.storage().list(Path::new(QUARANTINE_DIR)).await;
-        kept.is_ok_and(|kept| kept.iter().any(|it| it.name.starts_with(&prefix)))
+        kept.is_ok_and(|kept| kept.iter().any(|it| is_own(&it.name)))
     }
 
     /// Scans a closed segment from its last index entry, or from its start if that entry is

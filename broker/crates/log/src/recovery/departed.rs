@@ -14,7 +14,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::{KnownTopics, Recovered};
 use crate::partition::directory;
-use crate::paths::{DATA_FOLDER, QUARANTINE_DIR};
+use crate::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 use crate::{LogError, RecoveryError};
 
 /// Why the metadata does not assign a partition to this broker.
@@ -149,7 +149,11 @@ async fn quarantine_partition(
 
 async fn quarantine(storage: &Storage, name: &str) -> Result<(), LogError> {
     let (from, quarantine_dir) = (Path::new(DATA_FOLDER).join(name), Path::new(QUARANTINE_DIR));
-    let to = quarantine_dir.join(format!("{name}.{}.elsewhere", unix_millis()));
+    let to = quarantine_dir.join(format!(
+        "{}.{}.elsewhere",
+        quarantine_stem(name),
+        unix_millis()
+    ));
     let created = storage.create_dir_all(quarantine_dir).await;
     created.map_err(LogError::io("create", quarantine_dir))?;
     // Otherwise a power loss could keep the rename but lose its target directory.
