@@ -4,7 +4,7 @@
 //! On detection the replica stops following, so it cannot rejoin the ISR with its old log. The
 //! controller removes it from the ISR and ELR, unless it is the only complete replica; then it
 //! stays in place and is reported again. Its directory is moved, not deleted. A corrupt copy is
-//! removed when the new one joins the ISR. One with records that the leader lacks is left for the
+//! removed later (`corrupt_copies`). One with records that the leader lacks is left for the
 //! operator.
 
 use std::rc::Rc;
