@@ -1,5 +1,6 @@
 //! `corelog cluster start`, and the commands that describe and change a cluster.
 
+mod compacted_copy;
 mod console;
 mod moves;
 mod replicas_fixture;

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use corelog_config::CLEANER_BACKOFF;
 use corelog_runtime::{now, sleep, yield_now};
+use corelog_types::TopicPartition;
 
 use super::replicas::PartitionSlot;
 use super::state::ShardState;
+use super::tombstone_retention::TombstoneRetention;
 
 /// A changed backoff setting takes effect within this time.
 const LONGEST_SLEEP: Duration = Duration::from_secs(15);
@@ -15,11 +17,26 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(15);
 /// Repeatedly compacts the dirtiest log, sleeping for `backoff` when there is no work. Ends when
 /// the shard's log has stopped, which logs the reason itself.
 pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
+    let mut tombstones = TombstoneRetention::default();
     loop {
         // Wait for current metadata: the cleanup policy or tombstone retention may have changed.
         shard.registered().await;
-        let readable = |id| match shard.replicas.get(id) {
-            Some(PartitionSlot::Open(partition)) => Some(partition.offsets().last_stable_offset),
+        let fenced = shard
+            .image()
+            .brokers
+            .values()
+            .filter(|it| it.fenced)
+            .map(|it| it.id)
+            .collect();
+        tombstones.set_fenced(fenced, now());
+        let readable = |id: TopicPartition| match shard.replicas.get(id) {
+            Some(PartitionSlot::Open(partition)) => {
+                let image = shard.image();
+                let (topic, state) = image.partition(id.topic_id, id.partition)?;
+                let retention = topic.config.delete_retention_ms;
+                partition.keep_tombstones(tombstones.are_needed(state, retention, now()));
+                Some(partition.offsets().last_stable_offset)
+            }
             Some(PartitionSlot::Offline(_)) | None => None,
         };
         match shard.storage.log().compact_next(readable).await {

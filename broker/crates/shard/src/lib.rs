@@ -71,6 +71,7 @@ mod stats;
 mod storage;
 #[doc(hidden)]
 pub mod testing;
+mod tombstone_retention;
 mod transactions;
 
 pub use connection_limit::{ConnectionLimit, ConnectionPermit};

@@ -60,6 +60,12 @@ impl<'a> Job<'a> {
         let mut scratch = ScratchMemory::take(&self.compaction.resources.memory).await?;
         self.collect_keys(&mut round, end, &mut scratch, &mut yield_budget)
             .await?;
+        // A drop raises the end of dropped tombstones, which must stay within what is compacted.
+        if self.log.compaction.keeps_tombstones.get()
+            || self.log.dropped_tombstones_end() >= round.end()
+        {
+            round.keep_tombstones();
+        }
         let fill = round.map().fill_percent();
         self.compaction.map_fill_percent.set(fill);
         if is_planted(Canary::FirstDirtyBeforeSwap) {

@@ -190,6 +190,7 @@ impl Compaction {
             }
             ended => ended,
         };
+        log.compaction.is_dropping_tombstones.set(false);
         let micros = u64::try_from((now() - started).as_micros()).unwrap_or(u64::MAX);
         self.resources.count(|stats| {
             stats.compaction_micros += micros;

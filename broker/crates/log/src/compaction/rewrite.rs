@@ -51,6 +51,7 @@ pub(super) struct Round {
     last_batches: LastBatches,
     transactions: Transactions,
     met_transactions: bool,
+    keeps_tombstones: bool,
     dropped_tombstones_end: Offset,
     filter: Filter,
 }
@@ -72,6 +73,7 @@ impl Round {
             last_batches,
             transactions: Transactions::default(),
             met_transactions: false,
+            keeps_tombstones: false,
             dropped_tombstones_end: Offset::ZERO,
             filter: Filter::new(),
         }
@@ -103,6 +105,11 @@ impl Round {
         aborted: impl Iterator<Item = (ProducerId, RangeInclusive<Offset>)>,
     ) {
         self.transactions.expect(aborted);
+    }
+
+    /// Makes the second pass retain tombstones and markers past their delete horizon.
+    pub(super) fn keep_tombstones(&mut self) {
+        self.keeps_tombstones = true;
     }
 
     /// Frees the buffers that are reused between batches.
@@ -193,7 +200,7 @@ impl Round {
             return Ok(Outcome::Unchanged);
         }
         match batch.delete_horizon() {
-            Some(horizon) if horizon <= self.now => {
+            Some(horizon) if self.has_passed(horizon) => {
                 self.dropped_tombstones_end = batch.next_offset();
                 Ok(without_records(batch, must_stay, out))
             }
@@ -220,7 +227,7 @@ impl Round {
             return Ok(without_records(batch, must_stay, out));
         }
         let horizon = batch.delete_horizon();
-        let tombstones_go = horizon.is_some_and(|horizon| horizon <= self.now);
+        let tombstones_go = horizon.is_some_and(|horizon| self.has_passed(horizon));
         let (map, end) = (&self.map, self.end);
         let dropped_end = &mut self.dropped_tombstones_end;
         let stays = |record: &Record<'_>| {
@@ -245,6 +252,10 @@ impl Round {
         }
         self.filter.write(batch, new_horizon, out)?;
         Ok(Outcome::Rewritten)
+    }
+
+    fn has_passed(&self, horizon: Timestamp) -> bool {
+        !self.keeps_tombstones && horizon <= self.now
     }
 
     fn new_horizon(&self) -> Timestamp {

@@ -23,8 +23,12 @@ impl Compaction {
     pub(super) async fn persist_dropped_tombstones(
         &self,
         log: &PartitionLog,
-        end: Offset,
+        mut end: Offset,
     ) -> Result<(), CleanerError> {
+        // Markers do not expire in offset order, and an interrupted copy must notice every drop.
+        if end > Offset::ZERO && !log.compaction.is_dropping_tombstones.replace(true) {
+            end = end.max(Offset::new(log.dropped_tombstones_end().get() + 1));
+        }
         log.note_dropped_tombstones(end);
         let is_durable = log.state().checkpointed().dropped_tombstones_end >= end;
         if is_durable || is_planted(Canary::TombstoneDroppedUnannounced) {

@@ -15,6 +15,10 @@ pub(crate) struct CompactionState {
     pub(crate) swapping: Cell<bool>,
     /// A batch could not be read.
     pub(crate) uncleanable: Cell<bool>,
+    /// Expired tombstones and markers stay, because a replica is being copied.
+    pub(crate) keeps_tombstones: Cell<bool>,
+    /// The running compaction drops tombstones or markers.
+    pub(crate) is_dropping_tombstones: Cell<bool>,
 }
 
 impl CompactionState {
@@ -24,6 +28,8 @@ impl CompactionState {
             first_dirty: Cell::new(first_dirty),
             swapping: Cell::new(false),
             uncleanable: Cell::new(false),
+            keeps_tombstones: Cell::new(false),
+            is_dropping_tombstones: Cell::new(false),
         }
     }
 

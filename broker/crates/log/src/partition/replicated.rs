@@ -47,9 +47,23 @@ impl PartitionLog {
 
     /// The offset after the last tombstone or transaction marker that compaction has dropped. A
     /// follower whose log ends below it would miss that record, and must be replicated from
-    /// scratch. Survives crashes.
+    /// scratch. Survives crashes. Every compaction that drops one raises it, by one if necessary.
     pub fn dropped_tombstones_end(&self) -> Offset {
         self.state().dropped_tombstones_end()
+    }
+
+    /// Sets whether the next compactions keep expired tombstones and markers.
+    #[doc(hidden)]
+    pub fn keep_tombstones(&self, keeps: bool) {
+        self.compaction.keeps_tombstones.set(keeps);
+    }
+
+    /// Whether a compaction is still replacing the segments below
+    /// [`PartitionLog::dropped_tombstones_end`]. A copy that began now could get a record from an
+    /// old segment, and miss its tombstone in a new one.
+    #[doc(hidden)]
+    pub fn is_dropping_tombstones(&self) -> bool {
+        self.compaction.is_dropping_tombstones.get()
     }
 
     /// Raises [`PartitionLog::dropped_tombstones_end`] to the leader's value. It becomes durable

@@ -64,7 +64,7 @@ pub(super) fn compare(
     // A copy started after those tombstones were dropped cannot hold the records that they deleted.
     let lacks_tombstones = !is_empty
         && end < dropped_tombstones_end
-        && follower.dropped_tombstones_end != dropped_tombstones_end;
+        && follower.dropped_tombstones_end < dropped_tombstones_end;
     // Records below the leader's log start offset cannot be compared.
     let has_nothing_in_common = match is_empty {
         true => end < leader.log_start,

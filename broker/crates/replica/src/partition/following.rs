@@ -2,7 +2,7 @@
 //! which executes the decisions of [`follower`](super::follower).
 
 use corelog_log::{AppendError, AppendReservation, RearrangeError};
-use corelog_protocol::{Durability, ErrorCode, Offset};
+use corelog_protocol::{BrokerId, Durability, ErrorCode, Offset};
 use corelog_runtime::{Permit, oneshot};
 use corelog_types::ApiError;
 
@@ -214,8 +214,13 @@ impl PartitionInner {
         {
             self.repair(RepairAction::ResetTo(start)).await?;
         }
-        self.log
-            .note_dropped_tombstones(replica_batch.dropped_tombstones_end);
+        let dropped_end = replica_batch.dropped_tombstones_end;
+        self.copied_from
+            .set(self.followed_broker().map(|it| (it, dropped_end)));
+        // A log that reaches further has received those tombstones, and drops them by itself.
+        if replica_batch.from < dropped_end {
+            self.log.note_dropped_tombstones(dropped_end);
+        }
         let (replica_batch, batches) = (replica_batch.metadata(), replica_batch.batches);
         let was_behind = self.log.log_end_offset() < replica_batch.high_watermark;
         self.appending_bytes.set(batches.len());
@@ -277,6 +282,24 @@ impl PartitionInner {
         self.replica.borrow().offsets().high_watermark
     }
 
+    fn followed_broker(&self) -> Option<BrokerId> {
+        Some(self.replica.borrow_mut().follower().ok()?.leader()?.broker)
+    }
+
+    /// How far the leader may have dropped tombstones and markers without this log missing one.
+    ///
+    /// Replicas drop different markers below the same offset. So the marker of an open transaction
+    /// is certain only to be on the broker that sent its records.
+    fn unneeded_tombstones_end(&self) -> Offset {
+        if self.log.first_unstable_offset().is_none() {
+            return self.log.dropped_tombstones_end();
+        }
+        match self.copied_from.get() {
+            Some((broker, end)) if Some(broker) == self.followed_broker() => end,
+            _ => Offset::ZERO,
+        }
+    }
+
     fn position(&self) -> FollowerPosition {
         let offsets = self.replica.borrow().offsets();
         let log = log_offsets(&self.log, offsets.durability);
@@ -290,7 +313,7 @@ impl PartitionInner {
                 is_at_memory: offsets.durability == Durability::Memory,
             },
             last_epoch: self.with_leader_epochs(|epochs| epochs.last_record_epoch()),
-            dropped_tombstones_end: self.log.dropped_tombstones_end(),
+            dropped_tombstones_end: self.unneeded_tombstones_end(),
         }
     }
 }

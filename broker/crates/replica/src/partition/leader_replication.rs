@@ -97,9 +97,10 @@ impl Partition {
                 .ok_or_else(|| not_compared(follower))?;
             let dropped_tombstones_end = log.dropped_tombstones_end();
             // Since the divergence check, compaction has dropped tombstones that the follower
-            // lacks.
+            // lacks, or it is still dropping them.
             if from < dropped_tombstones_end
-                && agreed.dropped_tombstones_end != dropped_tombstones_end
+                && (agreed.dropped_tombstones_end != dropped_tombstones_end
+                    || log.is_dropping_tombstones())
             {
                 return Err(not_compared(follower));
             }

@@ -103,7 +103,8 @@ use corelog_log::{
 };
 use corelog_protocol::record::EndMarker;
 use corelog_protocol::{
-    Acks, Durability, ErrorCode, LeaderEpoch, PartitionIndex, RouteHint, Timestamp,
+    Acks, BrokerId, Durability, ErrorCode, LeaderEpoch, Offset, PartitionIndex, RouteHint,
+    Timestamp,
 };
 use corelog_runtime::{Event, Instant, Task, now, oneshot, spawn, unix_millis};
 use corelog_telemetry::metrics::{Counter, PartitionStats, Sent, ShardMetrics};
@@ -163,6 +164,8 @@ struct PartitionInner {
     has_rejected_truncation: Cell<bool>,
     /// See [`Partition::set_unproven_before`].
     unproven_before: Cell<Option<LeaderEpoch>>,
+    /// The sender of the last replica batch, and its end of dropped tombstones.
+    copied_from: Cell<Option<(BrokerId, Offset)>>,
     /// When a failed read was last logged.
     read_error_logged: Cell<Option<Instant>>,
     has_read_corruption: Cell<bool>,
@@ -234,6 +237,7 @@ impl Partition {
             appends_ended: Cell::new(false),
             has_rejected_truncation: Cell::new(false),
             unproven_before: Cell::new(None),
+            copied_from: Cell::new(None),
             read_error_logged: Cell::new(None),
             has_read_corruption: Cell::new(false),
             finished: Event::new(),

@@ -15,6 +15,12 @@ impl Partition {
         self.inner.log.expire_producers();
     }
 
+    /// Sets whether compaction keeps expired tombstones and markers.
+    #[doc(hidden)]
+    pub fn keep_tombstones(&self, keeps: bool) {
+        self.inner.log.keep_tombstones(keeps);
+    }
+
     /// Rolls the active segment if it is due, and advances the log start offset past expired
     /// segments. Returns true if deleted segments need a checkpoint before their files can be
     /// removed.

@@ -200,6 +200,12 @@ fn a_log_that_has_missed_tombstones_is_recopied_but_once() {
         [],
         "its copy was interrupted"
     );
+    assert_eq!(log(30, 69).repair(&leader, false), [reset_to(0)]);
+    assert_eq!(
+        log(30, 75).repair(&leader, false),
+        [],
+        "its last leader had dropped more"
+    );
 }
 
 #[test]

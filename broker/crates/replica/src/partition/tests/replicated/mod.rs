@@ -21,6 +21,7 @@ mod follower_reads;
 mod hung_disk;
 mod lease;
 mod log_start;
+mod tombstones;
 mod transfers;
 mod truncation;
 

@@ -1,0 +1,59 @@
+//! Which dropped tombstones and markers a follower tells its leader that it can do without.
+
+use super::*;
+
+async fn append(rig: &Rig, mut batch: ReplicaBatch<Bytes>, dropped_end: i64) -> i64 {
+    batch.dropped_tombstones_end = Offset::new(dropped_end);
+    let position = rig.partition.follow(FollowerCommand::Append(batch)).await;
+    position.unwrap().dropped_tombstones_end.get()
+}
+
+async fn change_leader(rig: &Rig) -> i64 {
+    let epoch = LeaderEpoch::new(EPOCH.get() + 1);
+    let assignment = Assignment {
+        leader: Leader::Other(RouteHint {
+            broker: SECOND,
+            shard: ShardId::new(0),
+        }),
+        partition_epoch: 2,
+        replicas: &ALL,
+        in_sync_replicas: &ALL[1..],
+        ..Assignment::alone(epoch)
+    };
+    rig.partition.assign(&assignment, &config("sync"));
+    let position = rig.partition.follow(FollowerCommand::Begin(epoch)).await;
+    position.unwrap().dropped_tombstones_end.get()
+}
+
+/// It may still hold the deleted records, and pass them on as a leader.
+#[test]
+fn a_follower_does_not_claim_to_have_dropped_what_it_has_received() {
+    simulate("sync", |rig| async move {
+        follow_at(&rig, "sync").await;
+        append(&rig, batch_of_three(0, 0), 0).await;
+        assert_eq!(append(&rig, batch_of_three(3, 3), 2).await, 0);
+    });
+}
+
+#[test]
+fn a_copy_continues_under_another_leader_unless_it_waits_for_a_marker() {
+    for (transactional, expected) in [(false, 10), (true, 0)] {
+        simulate("sync", move |rig| async move {
+            follow_at(&rig, "sync").await;
+            let mut builder = BatchBuilder::new(Compression::None, 128);
+            let timestamp = Timestamp::new(corelog_runtime::unix_millis());
+            builder.append(timestamp, None, Some(b"x"), &[]).unwrap();
+            let stamp = ProducerStamp {
+                id: ProducerId::new(1),
+                epoch: ProducerEpoch::ZERO,
+                base_sequence: Sequence::new(0),
+                transactional,
+            };
+            let mut bytes = builder.finish(Some(stamp)).to_vec();
+            corelog_protocol::record::patch_base_offset(&mut bytes, Offset::ZERO, EPOCH);
+            let batch = batch_of_three(0, 0).map(|_| Bytes::from(bytes));
+            assert_eq!(append(&rig, batch, 10).await, 10);
+            assert_eq!(change_leader(&rig).await, expected);
+        });
+    }
+}
