@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use corelog_config::{BrokerConfig, IoEngineChoice};
 use corelog_protocol::ShardId;
+use corelog_runtime::wall_clock::WallClock;
 use corelog_runtime::{
     ExecutorOptions, IoEngine, Progress, ShardThread, Storage, launch_shard_on, remote,
 };
@@ -46,10 +47,13 @@ impl Threads {
         assert_eq!(cpus.len(), node.shards.len(), "one CPU entry per shard");
         let (mut threads, mut begins) = (Vec::new(), Vec::new());
         let engine = demanded_engine(config);
+        let wall_clock = WallClock::default();
         let mut storage = || {
             let ((begin, may_begin), path) = (remote::channel(), data_dir.to_owned());
             begins.push(begin);
+            let wall_clock = wall_clock.clone();
             async move || {
+                wall_clock.install();
                 may_begin.await.ok()?;
                 Some(Storage::real(path).await)
             }

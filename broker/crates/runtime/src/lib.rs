@@ -38,6 +38,7 @@ mod task;
 pub mod testing;
 mod time;
 pub mod tls;
+pub mod wall_clock;
 
 #[cfg(feature = "glommio")]
 use on_glommio as engine;
@@ -72,8 +73,8 @@ pub use sync::{
 pub use task::{Task, beside, spawn, yield_now, yield_to_ready_tasks};
 pub use time::{
     Alarm, Elapsed, Instant, now, random_u64, sleep, sleep_until, thread_cpu_time, timeout,
-    unix_millis,
 };
+pub use wall_clock::{expiry_millis, unix_millis};
 
 /// Allocation dominates the simulations' run time.
 #[cfg(test)]

@@ -1,11 +1,11 @@
-//! The clock, timers and randomness. In the simulator all three come from the seed.
+//! The monotonic clock, timers and randomness. In the simulator all three come from the seed.
 
 use std::future::{Future, poll_fn};
 use std::ops::{Add, AddAssign, Sub};
 use std::pin::{Pin, pin};
 use std::sync::OnceLock;
 use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -81,17 +81,6 @@ pub fn now() -> Instant {
             let elapsed = START.get_or_init(std::time::Instant::now).elapsed();
             Instant::from_nanos(0) + elapsed
         }
-    }
-}
-
-/// The wall clock in milliseconds since the Unix epoch, as used in record timestamps.
-pub fn unix_millis() -> i64 {
-    match backend::current() {
-        Some(Backend::Simulated(core)) => core.unix_millis(),
-        Some(Backend::Real) | None => match SystemTime::now().duration_since(UNIX_EPOCH) {
-            Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
-            Err(before) => -i64::try_from(before.duration().as_millis()).unwrap_or(i64::MAX),
-        },
     }
 }
 

@@ -15,6 +15,7 @@ use rand::{RngCore, SeedableRng};
 
 use super::super::backend::{self, Backend};
 use super::super::time::Instant;
+use super::super::wall_clock::WallClock;
 use super::host::{Host, NOMINAL_RATE};
 use super::network::Network;
 use super::ready::Ready;
@@ -144,8 +145,10 @@ impl Core {
         self.host.borrow().to_local_time(self.now())
     }
 
-    pub(crate) fn unix_millis(&self) -> i64 {
-        self.host.borrow().unix_millis_at(self.now())
+    /// Passes `read` the current machine's clock and system time.
+    pub(crate) fn with_wall_clock<T>(&self, read: impl FnOnce(&WallClock, i64) -> T) -> T {
+        let host = self.host.borrow();
+        read(&host.wall_clock.borrow(), host.unix_millis_at(self.now()))
     }
 
     pub(crate) fn random_u64(&self) -> u64 {

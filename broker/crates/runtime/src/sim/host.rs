@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 
 use super::super::time::Instant;
+use super::super::wall_clock::WallClock;
 
 /// The fixed-point rate of a clock without drift.
 pub(super) const NOMINAL_RATE: u64 = 1 << 16;
@@ -19,6 +20,8 @@ pub(super) struct Host {
     rate: u64,
     /// Milliseconds that its wall clock is ahead.
     pub(super) skew: Cell<i64>,
+    /// Of the running process.
+    pub(super) wall_clock: RefCell<WallClock>,
     /// Incremented on every crash.
     pub(super) generation: Cell<u64>,
     pub(super) has_power: Cell<bool>,
@@ -34,6 +37,7 @@ impl Host {
             address,
             rate,
             skew: Cell::new(0),
+            wall_clock: RefCell::default(),
             generation: Cell::new(0),
             has_power: Cell::new(true),
             can_accept: Cell::new(true),

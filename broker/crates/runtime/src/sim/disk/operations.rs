@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::super::super::fs::{Device, DirEntry, FileTimes, FreeSpace, OpenMode};
-use super::super::super::time::unix_millis;
+use super::super::super::wall_clock::system_millis;
 use super::super::image::Change;
 use super::super::namespace::Entry;
 use super::super::{heap, unmetered};
@@ -22,7 +22,7 @@ pub(crate) struct SimulatedFile {
 impl SimulatedDisk {
     pub(crate) async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimulatedFile> {
         let at = path.to_path_buf();
-        let now = unix_millis();
+        let now = system_millis();
         let (inode, generation) = self
             .operate(Operation::Open, path, move |state| {
                 let inode = match (state.namespace.file(&at), mode) {
@@ -320,7 +320,7 @@ impl SimulatedFile {
         let fault = self.disk.fault(operation, &self.path);
         let id = {
             let mut state = self.disk.0.borrow_mut();
-            state.inode(inode).times.modified_ms = unix_millis();
+            state.inode(inode).times.modified_ms = system_millis();
             let id = state.next_sequence();
             state.in_flight.insert(id, (inode, change));
             id

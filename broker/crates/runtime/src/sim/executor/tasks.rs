@@ -112,6 +112,7 @@ impl Core {
     pub(in crate::sim) fn end_tasks_of(&self, host: &Rc<Host>) {
         host.generation.set(host.generation.get() + 1);
         host.held.take();
+        host.wall_clock.take();
         loop {
             self.on(host, || self.network.clear_host(host));
             if !self.cancel_all(|task| Rc::ptr_eq(&task.host, host)) {
