@@ -61,7 +61,7 @@ struct LeaderSession {
     /// Set once this shard leads the partition in the epoch that the follower named.
     led: Option<(Rc<LeaderPartition>, ChangeSubscription)>,
     stage: SessionState,
-    /// The previous session was on a catch-up stream.
+    /// The previous session came near the log end on a catch-up stream.
     has_caught_up: bool,
 }
 
@@ -165,11 +165,12 @@ impl LeaderSessions {
                 self.early.insert(number);
                 return;
             };
-            let before = led.latest(self.follower);
-            feed.has_caught_up = before.is_some_and(|it| it.priority != Priority::InSync);
             if !led.admit(feed.session) {
                 return self.end_with(number, LeaderMessage::Retry);
             }
+            let caught_up_at = led.caught_up_at.borrow_mut().remove(&self.follower);
+            feed.has_caught_up =
+                caught_up_at.is_some_and(|it| position.reached.log_end_offset >= it);
             // Discard the previous session's offsets. This session's count only after the check.
             led.partition
                 .follower_disconnected(self.follower, epoch, false);

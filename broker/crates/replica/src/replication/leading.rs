@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use corelog_protocol::{BrokerId, LeaderEpoch};
+use corelog_protocol::{BrokerId, LeaderEpoch, Offset};
 use corelog_runtime::{Alarm, Notify, Task, now, spawn, yield_now};
 use corelog_telemetry::metrics::FollowerLags;
 use corelog_types::TopicPartition;
@@ -52,6 +52,8 @@ pub(super) struct LeaderPartition {
     is_over: Cell<bool>,
     /// Each follower's latest session.
     sessions: RefCell<Vec<SessionId>>,
+    /// The followers that were sent back to the in-sync stream, and at which offset.
+    pub(super) caught_up_at: RefCell<BTreeMap<BrokerId, Offset>>,
     watch: ChangeSubscription,
 }
 
@@ -103,6 +105,7 @@ impl LeaderPartitions {
             number,
             is_over: Cell::new(false),
             sessions: RefCell::default(),
+            caught_up_at: RefCell::default(),
             watch: partition.watch(&self.changed, number),
         });
         led.watch.mark_changed();

@@ -183,6 +183,9 @@ impl LeaderSessions {
             self.leading
                 .priority_for(led, follower, &self.opening, from, feed.has_caught_up);
         if wanted_priority != priority {
+            if wanted_priority == Priority::InSync {
+                led.caught_up_at.borrow_mut().insert(follower, from);
+            }
             return self.end_with(number, LeaderMessage::Move(wanted_priority));
         }
         let batches = match priority {

@@ -5,7 +5,7 @@ use corelog_protocol::Acks;
 use corelog_runtime::sim::World;
 use corelog_runtime::sleep;
 
-use super::rig::{Node, Roles, SECOND, Shard, TWO, assert_equal, start, until};
+use super::rig::{Node, Roles, SECOND, Shard, TWO, assert_equal, id, start, until};
 
 const LISTED: [(&str, &str); 2] = [
     ("leader.replication.throttled.replicas", "0:1"),
@@ -98,5 +98,21 @@ fn a_follower_in_sync_is_never_throttled() {
         }
         leader.produce(0, Acks::All, 20, 100_000).await;
         assert_eq!(leader.shard.streams.get(), 1);
+    });
+}
+
+#[test]
+fn a_follower_that_begins_again_stays_throttled() {
+    World::run(1, async |world| {
+        let (leader, follower) = start(&world, 1, &LISTED).await;
+        leader.set(&[(LEADER_THROTTLE, "1")]).await;
+        leader.assign(Roles::WITHOUT_FOLLOWER).await;
+        leader.produce(0, Acks::All, 30, 100_000).await;
+        for _ in 0..2 {
+            follower.assign(Roles::WITHOUT_FOLLOWER).await;
+            sleep(SECOND).await;
+            assert!(follower.ends()[0].get() <= 1);
+            follower.run(async |it| it.replication.remove(id(0))).await;
+        }
     });
 }
