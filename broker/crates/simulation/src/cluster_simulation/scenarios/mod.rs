@@ -13,6 +13,7 @@ mod leaders;
 mod liveness;
 mod outliers;
 mod quorum;
+mod repairs;
 mod topics;
 
 use corelog_replica::partition;
