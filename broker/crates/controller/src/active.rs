@@ -278,7 +278,10 @@ impl Controller {
         {
             return Err(id_in_use(broker, &address));
         }
-        self.submit(ControllerEvent::Register(call)).await.map(drop)
+        let registered = self.submit(ControllerEvent::Register(call)).await;
+        // The registration may wait for probes.
+        self.sessions_changed.notify_waiters();
+        registered.map(drop)
     }
 
     /// Rejects a new cluster's first registration until the metadata is as well replicated as

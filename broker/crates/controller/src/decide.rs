@@ -41,6 +41,7 @@ pub(super) use self::demotion::{DemotionStep, demote, expels_a_successor, reconc
 pub(super) use self::elections::{end_single_replica_recoveries, is_recovering_alone};
 pub(super) use self::in_sync::change_in_sync;
 pub(super) use self::leaders::rebalance;
+pub(super) use self::log_comparison::{elect_by_majority, has_reports_of_majority};
 pub(super) use self::reassignments::grow_internal_topics;
 use self::summary::{PartitionList, format_brokers};
 

@@ -19,8 +19,9 @@ use corelog_telemetry::metrics::ControllerStats;
 use super::calls::Register;
 use super::decide::brokers::{self, RegistrationError};
 use super::decide::{
-    ControllerConfig, change_in_sync, decide, demote, end_single_replica_recoveries,
-    expels_a_successor, grow_internal_topics, rebalance, reconcile_demotion,
+    ControllerConfig, change_in_sync, decide, demote, elect_by_majority,
+    end_single_replica_recoveries, expels_a_successor, grow_internal_topics, rebalance,
+    reconcile_demotion,
 };
 use super::quorum::{ProposeError, Quorum, Role};
 use super::sessions::{SessionAction, Sessions};
@@ -38,6 +39,8 @@ pub(super) enum ControllerEvent {
     Sessions,
     /// Clears the recovering state of single-replica partitions, if all brokers have seen it.
     EndRecoveries,
+    /// Ends the log comparisons that lack only a minority of the ELR.
+    ElectByMajority,
 }
 
 pub(super) struct QueuedEvent {
@@ -168,10 +171,7 @@ impl EventLoop {
                 draft.records.extend(decision.records);
                 return Ok(Some(decision.outcome));
             }
-            ControllerEvent::Register(call) => {
-                brokers::check_incarnation(image, &call.registration, call.replaces)?;
-                brokers::register(image, call.registration.clone(), call.last_run)?
-            }
+            ControllerEvent::Register(call) => self.register(draft, call)?,
             ControllerEvent::RegisterStandalone(broker) => {
                 brokers::register_standalone(image, broker.clone())
             }
@@ -181,16 +181,67 @@ impl EventLoop {
                 end_single_replica_recoveries(image)
             }
             ControllerEvent::EndRecoveries => Vec::new(),
+            ControllerEvent::ElectByMajority => elect_by_majority(image),
             ControllerEvent::Sessions => {
-                let actions = self.sessions.borrow().actions(image, now());
-                return actions
-                    .into_iter()
-                    .try_for_each(|action| self.apply_action(draft, action))
-                    .map(|()| None);
+                let actions = self.sessions.borrow_mut().due_actions(image, now());
+                return self.apply_actions(draft, actions).map(|()| None);
             }
         };
         draft.records.extend(records);
         Ok(None)
+    }
+
+    /// An unfenced previous incarnation is fenced together with the brokers that died with it.
+    fn register(
+        &self,
+        draft: &mut PendingEntry<'_>,
+        call: &Register,
+    ) -> Result<Vec<MetadataRecord>, ControllerError> {
+        let (image, id) = (draft.image()?, call.registration.id);
+        brokers::check_incarnation(image, &call.registration, call.replaces)?;
+        let register = |image: &MetadataImage| {
+            brokers::register(image, call.registration.clone(), call.last_run)
+        };
+        let records = register(image)?;
+        let Some(replaced) = image
+            .brokers
+            .get(&id)
+            .filter(|it| !it.fenced && !records.is_empty())
+        else {
+            return Ok(records);
+        };
+        self.sessions.borrow_mut().record_replaced(replaced, now());
+        let mut fences = self.sessions.borrow_mut().due_actions(image, now());
+        fences.retain(|it| it.fenced_broker().is_some());
+        if self.sessions.borrow().awaited().is_some() {
+            let message = "waiting for the controller to learn which other brokers are running";
+            return Err(ControllerError::refused(
+                ErrorCode::NotController,
+                message.to_owned(),
+            ));
+        }
+        if fences.len() == 1 {
+            return Ok(records);
+        }
+        self.apply_actions(draft, fences)?;
+        Ok(register(draft.image()?)?)
+    }
+
+    /// Fences first, and in one change: a broker that left an ISR on its own would miss the ELR.
+    fn apply_actions(
+        &self,
+        draft: &mut PendingEntry<'_>,
+        actions: Vec<SessionAction>,
+    ) -> Result<(), ControllerError> {
+        let fenced: Vec<_> = actions
+            .iter()
+            .filter_map(SessionAction::fenced_broker)
+            .collect();
+        let records = brokers::fence(draft.image()?, &fenced);
+        draft.records.extend(records);
+        actions
+            .into_iter()
+            .try_for_each(|action| self.apply_action(draft, action))
     }
 
     fn apply_action(
@@ -199,7 +250,7 @@ impl EventLoop {
         action: SessionAction,
     ) -> Result<(), ControllerError> {
         let records = match action {
-            SessionAction::Fence { broker, .. } => brokers::fence(draft.image()?, broker),
+            SessionAction::Fence { .. } => Vec::new(),
             SessionAction::Unfence(broker) => {
                 let records = brokers::unfence(draft.image()?, broker);
                 draft.records.extend(records);

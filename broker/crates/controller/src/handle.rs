@@ -140,6 +140,7 @@ impl Controller {
         }));
         this.learn_addresses(None, &this.image());
         this.spawn_background(this.clone().watch_sessions());
+        this.spawn_background(this.clone().watch_comparisons());
         this
     }
 

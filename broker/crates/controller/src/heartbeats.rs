@@ -27,6 +27,7 @@ use super::event_loop::ControllerEvent;
 use super::handle::Controller;
 use super::health::BrokerHealth;
 use super::node::identify;
+use super::outages::Probes;
 use super::quorum::Role;
 use super::sessions::Sessions;
 use super::store::RaftNodeId;
@@ -428,7 +429,7 @@ impl Controller {
     pub(super) async fn watch_sessions(self) {
         let config = &self.local_node.config;
         let (mut watch, mut role, mut last_check) = (self.quorum.watch(), None, now());
-        let mut scanned_offset = None;
+        let (mut scanned_offset, mut probes) = (None, Probes::new());
         let mut recovering = TopicFilter::new(|it| it.partitions.iter().any(is_recovering_alone));
         loop {
             let sessions_changed = self.sessions_changed.notified();
@@ -443,9 +444,10 @@ impl Controller {
                 if was != role || was_paused || self.is_idle_standalone() {
                     sessions.reset_timeouts(now());
                 }
-                leads && !sessions.actions(&self.image(), now()).is_empty()
+                leads && !sessions.due_actions(&self.image(), now()).is_empty()
             };
             last_check = now();
+            self.probe_awaited(&mut probes);
             if leads
                 && let Some(why) = self.reason_to_resign()
                 && self.quorum.resign().await

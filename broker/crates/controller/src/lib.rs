@@ -14,6 +14,7 @@
 //! | `handle` | the handle that forwards requests to the active controller |
 //! | `active`, `event_loop` | the active controller's request handlers and event loop |
 //! | `heartbeats`, `confirmations` | heartbeats, and the responses that renew leader leases |
+//! | `outages` | probes and elections when several brokers fail at once |
 //! | `shutdown` | controlled shutdown |
 //!
 //! A command completes only after every shard of the receiving broker has applied it, so a client
@@ -37,6 +38,7 @@ mod health;
 mod heartbeats;
 mod node;
 pub mod observer;
+mod outages;
 mod outliers;
 mod quorum;
 mod sessions;

@@ -4,6 +4,8 @@
 //! persisted: a new controller grants every broker a full session timeout, unless its process is
 //! known to have exited.
 
+mod failures;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -12,6 +14,8 @@ use corelog_metadata::{BrokerDemotion, BrokerRegistration, Incarnation, Metadata
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
 
+use self::failures::FailureCheck;
+pub(super) use self::failures::Finding;
 use super::calls::Heartbeat;
 use super::decide::DemotionStep;
 use super::demotions::Demotions;
@@ -30,6 +34,8 @@ pub(super) struct Sessions {
     /// The interval of preferred leader rebalancing; `None` if disabled.
     rebalance_interval: Option<Duration>,
     rebalanced_at: Instant,
+    /// Set while an unfenced broker is dead.
+    failure_check: Option<FailureCheck>,
     pub demotions: Demotions,
     compared_at: Instant,
 }
@@ -75,6 +81,7 @@ impl Sessions {
             by_broker: BTreeMap::new(),
             rebalance_interval: None,
             rebalanced_at: now,
+            failure_check: None,
             demotions: Demotions::new(timeout),
             compared_at: now,
         }
@@ -101,6 +108,7 @@ impl Sessions {
     /// Restarts all session timeouts, because this node became the controller or was paused.
     pub(super) fn reset_timeouts(&mut self, now: Instant) {
         self.active_since = now;
+        self.failure_check = None;
     }
 
     /// Records a heartbeat. Returns false for a second process under the id of a live registered

@@ -9,6 +9,8 @@ use corelog_metadata::{
 };
 use corelog_security::SecurityRecord;
 
+use super::decide::has_reports_of_majority;
+
 /// `image` must already include `records`.
 pub(super) fn of(records: &[MetadataRecord], image: &MetadataImage) -> Vec<String> {
     let minimum = |record: &MetadataRecord| match record {
@@ -101,7 +103,7 @@ fn of_absent_replicas(
         let mut live = state.replicas.iter().filter(|it| image.is_live(**it));
         let has_reports =
             !state.log_reports.is_empty() && live.all(|it| state.report_of(*it).is_some());
-        has_reports.then_some((change.partition, state))
+        (has_reports && !has_reports_of_majority(image, state)).then_some((change.partition, state))
     });
     let (index, state) = offline.next()?;
     let cause = match state

@@ -206,14 +206,26 @@ pub(crate) fn unfence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord
     records
 }
 
-/// Fences a broker that timed out or is shutting down. It loses its leaderships and leaves the
-/// ISRs.
-pub(crate) fn fence(image: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> {
-    if !image.is_live(id) {
+/// Fences brokers that timed out or are shutting down. They lose their leaderships and leave the
+/// ISRs at once, so all of them join the ELR of an ISR that falls below its minimum.
+pub(crate) fn fence(image: &MetadataImage, ids: &[BrokerId]) -> Vec<MetadataRecord> {
+    let live: Vec<_> = ids
+        .iter()
+        .copied()
+        .filter(|it| image.is_live(*it))
+        .collect();
+    if live.is_empty() {
         return Vec::new();
     }
-    let mut records = reconcile_broker(image, id, Availability::Fenced);
-    records.push(MetadataRecord::BrokerChanged { id, fenced: true });
+    let brokers = live.iter().fold(BrokerAvailability::of(image), |all, id| {
+        all.with(*id, Availability::Fenced)
+    });
+    let has_replica = |it: &PartitionImage| it.replicas.iter().any(|it| live.contains(it));
+    let mut records = update_partitions(image, has_replica, |it| it.reconcile(&brokers));
+    records.extend(
+        live.iter()
+            .map(|&id| MetadataRecord::BrokerChanged { id, fenced: true }),
+    );
     records
 }
 

@@ -11,16 +11,19 @@
 //! broker restarts.
 //!
 //! The election is clean if an ELR member's log was compared. If the ELR is empty, the best log
-//! wins and the partition is marked recovering. Only an operator or
-//! `unclean.leader.election.enable` ends the wait early.
+//! wins and the partition is marked recovering. A live majority of the ELR [ends the
+//! wait](elect_by_majority) cleanly; otherwise only an operator or
+//! `unclean.leader.election.enable` does.
 
 use corelog_metadata::command::{Outcome, ReplicaLogInfo};
-use corelog_metadata::{Incarnation, LogReport, LogSummary, MetadataImage};
+use corelog_metadata::{
+    Incarnation, LogReport, LogSummary, MetadataImage, MetadataRecord, PartitionImage,
+};
 use corelog_protocol::BrokerId;
 
 use super::Decision;
 use super::availability::BrokerAvailability;
-use super::builder::{PartitionBuilder, PartitionChanges};
+use super::builder::{PartitionBuilder, PartitionChanges, update_partitions};
 
 pub(super) fn report_logs(
     image: &MetadataImage,
@@ -56,6 +59,27 @@ pub(super) fn report_logs(
     }
 }
 
+/// Whether most ELR members, and at least two, are live and have reported a usable log. Each had all
+/// committed records, so one still has unless all their disks are faulty.
+pub(crate) fn has_reports_of_majority(image: &MetadataImage, state: &PartitionImage) -> bool {
+    let counts = |it: &&LogReport| {
+        it.log.is_some() && state.eligible.contains(&it.broker) && image.is_live(it.broker)
+    };
+    let reports = state.log_reports.iter().filter(counts).count();
+    state.leader.is_none() && reports >= 2 && reports * 2 > state.eligible.len()
+}
+
+/// Elects the best live log wherever a [majority](has_reports_of_majority) has reported.
+pub(crate) fn elect_by_majority(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let brokers = BrokerAvailability::of(image);
+    let is_decidable = |it: &PartitionImage| has_reports_of_majority(image, it);
+    update_partitions(image, is_decidable, |builder| {
+        let best = builder.best_log(&brokers, |it| brokers.is_live(it));
+        builder.set_compared_leader(best.expect("live replicas have usable logs"));
+        builder.reconcile(&brokers);
+    })
+}
+
 impl PartitionBuilder<'_> {
     /// For a broker that crashed, but by the topic's durability should have lost nothing.
     pub(super) fn mark_unverified(&mut self, broker: BrokerId) {
@@ -83,10 +107,7 @@ impl PartitionBuilder<'_> {
             && self.eligible.iter().any(|it| !self.has_unusable_log(*it))
             && let Some(leader) = best.filter(|it| brokers.is_live(*it))
         {
-            self.add_to_isr(leader);
-            self.set_leader(Some(leader));
-            self.log_comparison_epoch = Some(self.leader_epoch);
-            return;
+            return self.set_compared_leader(leader);
         }
         // A reassignment or drain must never be the cause of data loss.
         let may_lead = |it: BrokerId| !self.adding.contains(&it) || is_compared(it);
@@ -101,6 +122,12 @@ impl PartitionBuilder<'_> {
         if let Some(leader) = unclean.filter(|it| brokers.is_live(*it)) {
             self.set_unclean_leader(leader);
         }
+    }
+
+    fn set_compared_leader(&mut self, leader: BrokerId) {
+        self.add_to_isr(leader);
+        self.set_leader(Some(leader));
+        self.log_comparison_epoch = Some(self.leader_epoch);
     }
 
     /// The candidate with the best reported log. A replica outside the ELR may have records that an

@@ -187,7 +187,14 @@ async fn take_down(cluster: &Rc<Cluster>, nodes: &[Node]) {
 /// Starts the nodes in random order, sometimes so far apart that the first can hold an election
 /// without the last.
 async fn start(cluster: &Rc<Cluster>, nodes: Vec<Node>) {
-    for node in shuffled(nodes) {
+    let mut nodes = shuffled(nodes);
+    // Starting voters wait for a voter, so only the fourth node can miss a log comparison.
+    let late = (nodes.len() > 3 && once_in(3)).then_some(3);
+    nodes.sort_by_key(|it| Some(*it) == late);
+    for node in nodes {
+        if Some(node) == late && !cluster.is_running(node) {
+            pause(3_000..4_500).await;
+        }
         pause(0..pick(&[5, 5, 100, 1_500])).await;
         cluster.servers[node].is_in_service.set(true);
         cluster.start(node);

@@ -37,7 +37,7 @@ fn unfenced(image: &MetadataImage, id: i32) -> MetadataImage {
 }
 
 pub(super) fn fenced(image: &MetadataImage, id: i32) -> MetadataImage {
-    image.apply(&fence(image, BrokerId::new(id))).unwrap()
+    image.apply(&fence(image, &[BrokerId::new(id)])).unwrap()
 }
 
 pub(super) fn cluster_of(brokers: impl IntoIterator<Item = BrokerRegistration>) -> MetadataImage {
@@ -81,7 +81,7 @@ fn a_fenced_broker_takes_only_its_own_partitions_away_and_brings_them_back() {
     let gone = fenced(&three(), 2);
     assert_eq!(leaders(&gone), [(1, 0), (-1, 1), (3, 0)]);
     assert_eq!(gone.live_brokers().count(), 2);
-    assert_eq!(fence(&gone, BrokerId::new(2)), []);
+    assert_eq!(fence(&gone, &[BrokerId::new(2)]), []);
     let waiting = &gone.topic("orders").unwrap().partitions[1];
     assert_eq!(waiting.in_sync_replicas[..], [BrokerId::new(2)]);
 

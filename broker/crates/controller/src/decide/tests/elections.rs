@@ -330,7 +330,7 @@ fn a_failover_of_thousands_of_leaders_is_one_record_of_few_bytes() {
         partitions: round.iter().cycle().take(9_999).cloned().collect(),
     }]);
     let began = std::time::Instant::now();
-    let records = crate::decide::brokers::fence(&fixture.image, id(1));
+    let records = crate::decide::brokers::fence(&fixture.image, &[id(1)]);
     let mut bytes = Vec::new();
     for record in &records {
         corelog_metadata::encode_record(record, &mut bytes);

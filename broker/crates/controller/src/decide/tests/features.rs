@@ -38,11 +38,11 @@ fn at_level_1_nothing_is_written_that_the_previous_version_cannot_read() {
         abandon_partitions: true,
     };
     let steps: [Step<'_>; 7] = [
-        &|image| fence(image, id(2)),
+        &|image| fence(image, &[id(2)]),
         &|image| register(image, upgraded(2, 2), None).unwrap(),
         &|image| unfence(image, id(2)),
         &|image| grow_internal_topics(&rules(), image),
-        &|image| fence(image, id(1)),
+        &|image| fence(image, &[id(1)]),
         &|image| decide(&rules(), image, &[], &abandon, &mut || TopicId::ZERO).records,
         &|image| rebalance(image, &[]),
     ];

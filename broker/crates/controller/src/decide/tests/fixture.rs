@@ -155,7 +155,15 @@ impl Fixture {
     }
 
     pub(super) fn fence(&mut self, broker: i32) {
-        self.apply(&fence(&self.image, id(broker)));
+        self.fence_together(&[broker]);
+    }
+
+    pub(super) fn fence_together(&mut self, brokers: &[i32]) {
+        self.apply(&fence(&self.image, &ids(brokers)));
+    }
+
+    pub(super) fn elect_by_majority(&mut self) {
+        self.apply(&elect_by_majority(&self.image));
     }
 
     pub(super) fn unfence(&mut self, broker: i32) {

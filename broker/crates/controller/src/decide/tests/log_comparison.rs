@@ -191,3 +191,58 @@ fn below_level_3_nothing_is_compared() {
     fixture.restart(3, ShutdownKind::Killed);
     assert_eq!(fixture.state(), "3 leads [1,2,3] sync [3]");
 }
+
+#[test]
+fn any_two_of_three_that_died_together_elect_a_complete_log_after_every_crash() {
+    for configs in [&[], MINIMUM_1] {
+        for (sound, bad) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
+            let mut fixture = Fixture::on(&[1, 2, 3], configs).comparing();
+            for _ in 0..2 {
+                fixture.fence_together(&[1, 2, 3]);
+                returns(&mut fixture, bad, 300);
+                fixture.elect_by_majority();
+                assert_eq!(fixture.partition().leader, None, "one log proves nothing");
+                returns(&mut fixture, sound, 600);
+                fixture.elect_by_majority();
+                let (it, state) = (fixture.partition(), fixture.state());
+                assert_eq!(it.leader, Some(id(sound)), "{state}");
+                assert_eq!(it.recovering_since, None, "{state}");
+                assert_eq!(it.log_comparison_epoch, Some(it.leader_epoch), "{state}");
+                if configs == MINIMUM_1 {
+                    fixture.join(bad);
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_left_a_working_isr_makes_no_majority() {
+    let mut fixture = crashed(&[]);
+    returns(&mut fixture, 1, 300);
+    returns(&mut fixture, 2, 300);
+    fixture.elect_by_majority();
+    assert_eq!(fixture.partition().leader, None);
+}
+
+#[test]
+fn five_replicas_need_three_live_and_usable_logs() {
+    let mut fixture = Fixture::of(5).comparing();
+    let all = [1, 2, 3, 4, 5];
+    let created = fixture.create(NewTopic {
+        assignment: Some(vec![ids(&all)]),
+        ..topic("t")
+    });
+    created.unwrap();
+    fixture.fence_together(&all);
+    returns(&mut fixture, 1, 700);
+    fixture.fence(1);
+    fixture.restart(2, ShutdownKind::PowerLost);
+    fixture.report(2, None);
+    for (broker, end) in [(3, 300), (4, 600), (5, 500)] {
+        assert_eq!(fixture.partition().leader, None);
+        returns(&mut fixture, broker, end);
+        fixture.elect_by_majority();
+    }
+    assert_eq!(fixture.partition().leader, Some(id(4)));
+}

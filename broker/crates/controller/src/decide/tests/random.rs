@@ -51,7 +51,7 @@ impl Model {
         let broker = *BROKERS.choose(&mut self.random).unwrap();
         let fixture = &mut self.fixture;
         let is_last = fixture.partition().isr_and_elr().all(|it| it == id(broker));
-        match self.random.random_range(0..28) {
+        match self.random.random_range(0..30) {
             0..=2 => fixture.fence(broker),
             3..=5 => fixture.unfence(broker),
             6 => fixture.restart(broker, ShutdownKind::Killed),
@@ -101,6 +101,8 @@ impl Model {
                 }
             }
             23..=26 => self.report(broker),
+            27 => fixture.fence_together(&some_brokers(&mut self.random)),
+            28 => fixture.elect_by_majority(),
             _ => {}
         }
     }

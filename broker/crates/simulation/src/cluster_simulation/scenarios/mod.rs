@@ -11,6 +11,7 @@ mod fixture;
 mod in_sync;
 mod leaders;
 mod liveness;
+mod outages;
 mod outliers;
 mod quorum;
 mod repairs;
