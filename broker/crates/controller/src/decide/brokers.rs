@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::availability::{Availability, BrokerAvailability};
 use super::builder::{PartitionBuilder, update_partitions};
-use super::elections::reconcile_broker;
+use super::elections::{reconcile_broker, reconcile_changed};
 use super::unregister::{remedy_for_lost_disk, sole_replicas};
 use crate::canary::{Canary, is_planted};
 
@@ -100,7 +100,18 @@ pub(crate) fn register(
         losses.require_verification(builder);
         builder.reconcile(&brokers);
     });
-    Ok(with_registration(image, records, broker, true))
+    let changes = records.len();
+    let mut records = with_registration(image, records, broker, true);
+    // New defaults may lower min ISR.
+    if matches!(
+        records[changes],
+        MetadataRecord::ClusterDefaultsChanged { .. }
+    ) && let Ok(before) = image.apply(&records[..changes])
+        && let Ok(after) = before.apply(&records[changes..])
+    {
+        records.extend(reconcile_changed(&before, &after));
+    }
+    Ok(records)
 }
 
 /// Registers the cluster's only member, unfenced. One record bumps the epochs of all partitions

@@ -32,7 +32,8 @@ pub(super) fn reconcile_broker(
 }
 
 /// Reconciles the replicated partitions of the topics whose config has changed since `before`,
-/// which may allow an unclean election or complete a reassignment.
+/// which may allow an unclean election or complete a reassignment. No record since `before` may
+/// have changed a partition.
 pub(super) fn reconcile_changed(
     before: &MetadataImage,
     image: &MetadataImage,
@@ -42,7 +43,14 @@ pub(super) fn reconcile_changed(
         image,
         image.topics_differing_from(before),
         |it| it.replicas.len() > 1,
-        |it| it.reconcile(&brokers),
+        |it| {
+            // Applying a lower min ISR drops the ELR, whose members belong in the last known ELR.
+            if let Some((_, old)) = before.partition(it.topic.id, it.index) {
+                it.eligible.clone_from(&old.eligible);
+                it.clear_stale_elr();
+            }
+            it.reconcile(&brokers);
+        },
     )
 }
 

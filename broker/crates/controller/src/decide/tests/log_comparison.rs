@@ -246,3 +246,24 @@ fn five_replicas_need_three_live_and_usable_logs() {
     }
     assert_eq!(fixture.partition().leader, Some(id(4)));
 }
+
+/// Broker 1 then loses records that were acknowledged when two replicas had them.
+#[test]
+fn lowering_min_isr_keeps_the_elr_for_a_comparison() {
+    const NAME: &str = "min.insync.replicas";
+    let ways: [fn(&mut Fixture); 2] = [
+        |it| it.set(NAME, Some("1")),
+        |it| it.set_for(SettingsOwner::AllBrokers, NAME, "1").unwrap(),
+    ];
+    for lower in ways {
+        let mut fixture = Fixture::on(&[1, 2, 3], &[]).comparing();
+        fixture.fence(3);
+        fixture.fence(2);
+        lower(&mut fixture);
+        assert_eq!(fixture.state(), "1 leads [1,2,3] sync [1] last [2]");
+        returns(&mut fixture, 1, 300);
+        assert_eq!(fixture.partition().leader, None);
+        returns(&mut fixture, 2, 600);
+        assert_eq!(fixture.partition().leader, Some(id(2)));
+    }
+}
