@@ -350,3 +350,24 @@ fn a_reader_that_grants_credit_and_does_not_read_holds_little_and_is_dropped() {
     assert_eq!(producer.produce(topic_id, 0, &batch).error, ErrorCode::None);
     assert!(broker.stop().success());
 }
+
+#[test]
+fn a_batch_that_fits_no_frame_ends_its_partition_and_is_not_skipped() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, "");
+    let mut producer = broker.connect();
+    let topic_id = producer.create_topic(NewTopicBuilder::new("pushed", 1));
+    for bytes in [40_000, 40_000, 100_000, 1] {
+        producer.produce(topic_id, 0, &batch_of(["x".repeat(bytes).as_str()]));
+    }
+    drop((producer, broker));
+
+    let settings = "socket.request.max.bytes = 65536\nmessage.max.bytes = 65536";
+    let broker = BrokerProcess::start_with(dir.path(), 1, settings);
+    let mut reader = broker.connect();
+    let id = subscribe(&mut reader, u64::MAX, vec![position(topic_id, 0, 0)]);
+    assert_eq!(values(&mut reader, id, 2).len(), 2);
+    let (last, _) = push(&mut reader, id);
+    assert_eq!(last.partitions[0].error, ErrorCode::MessageTooLarge);
+    assert_no_push(&mut reader);
+}

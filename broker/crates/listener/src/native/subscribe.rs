@@ -158,6 +158,7 @@ pub(super) fn subscribe(
         credit: Rc::clone(&credit),
         max_push_bytes: (subscribe.max_push_bytes as usize)
             .min(options.max_fetch_bytes)
+            .min(options.frame_limits.max_payload as usize)
             .clamp(1, connection.outbox.push_limit()),
         isolation: subscribe.isolation,
     };
@@ -297,6 +298,16 @@ impl Pusher {
                 .check_topic_id(Operation::Read, position.topic_id)
         {
             outcome = FetchOutcome::rejected(denial, None);
+        }
+        let limit = connection.server.options.frame_limits.max_payload as usize;
+        let bytes = outcome.result.as_ref().map_or(0, |it| it.data.len());
+        if bytes > limit {
+            let message = format!(
+                "the batch at offset {} has {bytes} bytes, and socket.request.max.bytes allows {limit}: raise it",
+                position.fetch_offset
+            );
+            outcome =
+                FetchOutcome::rejected(ApiError::new(ErrorCode::MessageTooLarge, message), None);
         }
         let (response, data) = partition_response(
             &connection.server.router,
