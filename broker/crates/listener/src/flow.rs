@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
-use corelog_runtime::Instant;
+use corelog_runtime::{Instant, now, timeout};
 use corelog_shard::Backpressure;
 use corelog_telemetry::metrics::{RequestKind, ShardMetrics};
 use futures_util::future::select;
@@ -141,15 +141,34 @@ impl FlowControl {
         .await
     }
 
+    pub(super) fn has_backpressure(&self) -> bool {
+        !self.backpressure.borrow().is_empty()
+    }
+
+    /// Waits for the queues that earlier requests have filled. If `deadline` comes first, they
+    /// remain for the next request.
+    pub(super) async fn wait_for_queues(&self, deadline: Option<Instant>) {
+        let full = self.backpressure.take();
+        let freed = async {
+            for queue in &full {
+                // Each connection may have one request in a full queue. Once this one has none,
+                // waiting for the others' would only delay its request past the timeout.
+                select(pin!(self.idle()), pin!(queue.wait_for_capacity())).await;
+            }
+        };
+        let Some(deadline) = deadline else {
+            return freed.await;
+        };
+        let is_in_time = timeout(deadline.duration_since(now()), freed).await.is_ok();
+        if !is_in_time {
+            self.backpressure.replace(full);
+        }
+    }
+
     /// Waits until the connection is below its limits, then admits a request of `bytes`.
     ///
     /// One request may overshoot the byte limit, so that any request can be served.
     pub(super) async fn admit(self: &Rc<Self>, bytes: usize, received: Instant) -> InFlight {
-        for backpressure in self.backpressure.take() {
-            // Each connection may have one request in a full queue. Once this one has none, waiting
-            // for the others' would only delay its request past the timeout.
-            select(pin!(self.idle()), pin!(backpressure.wait_for_capacity())).await;
-        }
         poll_fn(|context| {
             if self.requests_in_flight.get() < self.max_requests
                 && self.bytes_in_flight.get() < self.max_bytes

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use corelog_runtime::ReadHalf;
+use corelog_runtime::{Instant, ReadHalf, now};
 
 use super::close::CloseReason;
 use super::flow::{FlowControl, InFlight};
@@ -35,6 +35,8 @@ pub(super) struct Receiver<F> {
     in_parts: usize,
     /// That frame's length.
     parts_length: usize,
+    /// See [`Receiver::arrived_at`].
+    arrived_at: Instant,
 }
 
 impl<F: Framing> Receiver<F> {
@@ -53,6 +55,7 @@ impl<F: Framing> Receiver<F> {
             bytes_since_yield: 0,
             in_parts: 0,
             parts_length: 0,
+            arrived_at: now(),
         }
     }
 
@@ -141,10 +144,31 @@ impl<F: Framing> Receiver<F> {
         self.charge = None;
     }
 
+    /// When the last frame was read from the socket, where its timeout starts. It may have waited
+    /// in the buffer since.
+    pub(super) fn arrived_at(&self) -> Instant {
+        self.arrived_at
+    }
+
+    /// Excludes the wait so far from the timeouts of the buffered frames.
+    pub(super) fn restart_timeouts(&mut self) {
+        self.arrived_at = now();
+    }
+
     /// Waits until the last frame, of `bytes`, may be processed; `None` once the connection is
     /// closing. The caller drops the charge once it has consumed the frame.
     pub(super) async fn admit(&mut self, bytes: usize) -> Option<(ReceiveCharge, InFlight)> {
-        let received = corelog_runtime::now();
+        self.admit_by(bytes, None).await
+    }
+
+    /// Like [`Receiver::admit`], but waits for full queues only until `deadline`. The connection
+    /// then still [has backpressure](FlowControl::has_backpressure), and must queue nothing.
+    pub(super) async fn admit_by(
+        &mut self,
+        bytes: usize,
+        deadline: Option<Instant>,
+    ) -> Option<(ReceiveCharge, InFlight)> {
+        let received = now();
         if bytes > HEAD_STEP {
             self.charge
                 .get_or_insert_with(|| self.budget.begin())
@@ -157,6 +181,12 @@ impl<F: Framing> Receiver<F> {
             charge.bytes() >= bytes,
             "an admitted frame is charged in full"
         );
+        if self.flow.has_backpressure() {
+            // Boxed, so that this path does not enlarge every connection's task.
+            self.flow
+                .unless_closing(Box::pin(self.flow.wait_for_queues(deadline)))
+                .await?;
+        }
         let in_flight = self.flow.admit(bytes, received);
         Some((charge, self.flow.unless_closing(in_flight).await?))
     }
@@ -228,6 +258,7 @@ impl<F: Framing> Receiver<F> {
             }),
             Some(Ok(count)) => {
                 self.bytes_since_yield += count;
+                self.arrived_at = now();
                 Ok(Some(count))
             }
             Some(Err(error)) => Err(CloseReason::SocketFailed(error)),

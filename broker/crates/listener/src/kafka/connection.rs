@@ -209,6 +209,7 @@ impl Connection {
     ) -> Result<Option<(RequestContext, InFlight)>, CloseReason> {
         if let Some(throttle) = self.throttle.take() {
             Box::pin(self.mute(throttle)).await;
+            receiver.restart_timeouts();
         }
         let Some(frame) = large_produce::receive(&self.access, receiver).await? else {
             return Ok(None);
@@ -227,6 +228,11 @@ impl Connection {
         {
             Box::pin(self.mute(throttle)).await;
         }
+        // As in Kafka, the wait for a request of another kind, such as a long poll, does not count.
+        if !is_pipelined {
+            receiver.restart_timeouts();
+        }
+        context.arrived_at = receiver.arrived_at();
         let admitted = receiver.admit(bytes).await;
         Ok(admitted.map(|(memory_permit, mut in_flight)| {
             in_flight.start_timer(RequestKind::Kafka(context.api));

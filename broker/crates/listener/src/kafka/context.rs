@@ -9,6 +9,7 @@ use corelog_protocol::kafka::{
     KafkaApi, KafkaMessage, RequestHeader, WriteError, Writer, encode_response_header,
 };
 use corelog_replica::partition::{Batches, FetchedData};
+use corelog_runtime::Instant;
 
 use super::connection::Connection;
 use super::large_produce::Frame;
@@ -33,6 +34,8 @@ pub(super) struct RequestContext {
     pub(super) body: Bytes,
     /// See [`Frame::partition_batches`].
     pub(super) partition_batches: Vec<Batches>,
+    /// Where a produce's timeout starts. Set at admission.
+    pub(super) arrived_at: Instant,
     /// The body's share of the receive budget.
     charge: Option<ReceiveCharge>,
 }
@@ -91,6 +94,7 @@ impl RequestContext {
             correlation_id: header.correlation_id,
             body: request.slice_ref(body),
             partition_batches: frame.partition_batches,
+            arrived_at: connection.accepted_at,
             charge: None,
         })
     }

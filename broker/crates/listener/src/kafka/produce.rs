@@ -65,12 +65,17 @@ fn enqueue(
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
     let router = &context.server().router;
     let txn_producer = txn_producer(context, &request, acks);
+    // At acks=0 nobody waits for a response, and a timeout would lose the records.
+    let start = match acks {
+        Some(Acks::None) => corelog_runtime::now(),
+        _ => context.arrived_at,
+    };
     let produce_context = ProduceContext {
         context,
         image: &router.image(),
         // An invalid `acks` still gets a response.
         acks: acks.unwrap_or(Acks::All),
-        deadlines: Deadlines::new(corelog_runtime::now(), request.timeout_ms),
+        deadlines: Deadlines::new(start, request.timeout_ms),
         is_transactional: txn_producer
             .as_ref()
             .map(Option::is_some)

@@ -7,6 +7,7 @@ use corelog_protocol::native::messages::{
     DeleteRecordsPartitionResponse, DeleteRecordsRequest, DeleteRecordsResponse,
 };
 use corelog_replica::partition::{DeleteRecordsCommand, DeleteRecordsOutcome};
+use corelog_runtime::Instant;
 use corelog_security::Operation;
 use corelog_types::TopicPartition;
 
@@ -18,9 +19,10 @@ pub(super) async fn handle(
     server: Rc<Server>,
     access: Rc<Access>,
     request: DeleteRecordsRequest,
+    arrived_at: Instant,
 ) -> DeleteRecordsResponse {
     let timeout = Duration::from_millis(request.timeout_ms.into()).min(MAX_TIMEOUT);
-    let deadline = corelog_runtime::now() + timeout;
+    let deadline = arrived_at + timeout;
     let ids = request.partitions.iter().map(|partition| TopicPartition {
         topic_id: partition.topic_id,
         partition: partition.partition,

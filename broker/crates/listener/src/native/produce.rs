@@ -7,11 +7,12 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_protocol::Acks;
 use corelog_protocol::native::messages::{
     ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceResponse,
 };
+use corelog_protocol::{Acks, ErrorCode};
 use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome, ProduceProtocol};
+use corelog_runtime::{Instant, now};
 use corelog_security::Operation;
 use corelog_shard::{PendingProduce, ProduceRouting};
 use corelog_types::{ApiError, TopicPartition};
@@ -42,29 +43,40 @@ pub(super) fn start(
         transactions::txn_producer(id, connection.accepted_at)
     });
     let txn_producer = txn_producer.transpose()?;
-    let timeout = Duration::from_millis(produce.timeout_ms.into()).min(MAX_TIMEOUT);
-    let deadline = corelog_runtime::now() + timeout;
+    // At acks=0 nobody waits for a response, and a timeout would lose the records.
+    let start = if acks == Acks::None {
+        now()
+    } else {
+        request.arrived_at
+    };
+    let deadline = deadline(start, produce.timeout_ms);
+    let has_timed_out = connection.flow.has_backpressure();
     let router = &connection.server.router;
     let mut pending = Vec::with_capacity(produce.partition_count());
-    let mut enqueue =
-        |routing: &mut ProduceRouting<'_>, entry: ProducePartition, batches: Batches| {
-            let topic_partition = TopicPartition {
-                topic_id: entry.topic_id,
-                partition: entry.partition,
-            };
-            let command = ProduceCommand {
-                topic_partition,
-                leader_epoch: entry.leader_epoch,
-                acks,
-                batches,
-                deadline,
-            };
-            let produce = match access.check_topic_id(Operation::Write, entry.topic_id) {
-                Ok(()) => routing.enqueue(command),
-                Err(denial) => PendingProduce::rejected(denial),
-            };
-            pending.push((topic_partition, produce));
+    let mut enqueue = |routing: &mut ProduceRouting<'_>,
+                       entry: ProducePartition,
+                       batches: Batches| {
+        let topic_partition = TopicPartition {
+            topic_id: entry.topic_id,
+            partition: entry.partition,
         };
+        let command = ProduceCommand {
+            topic_partition,
+            leader_epoch: entry.leader_epoch,
+            acks,
+            batches,
+            deadline,
+        };
+        let produce = match access.check_topic_id(Operation::Write, entry.topic_id) {
+            Ok(()) if has_timed_out => PendingProduce::rejected(ApiError::new(
+                ErrorCode::RequestTimedOut,
+                "the records have waited behind earlier appends of this connection, and were not appended",
+            )),
+            Ok(()) => routing.enqueue(command),
+            Err(denial) => PendingProduce::rejected(denial),
+        };
+        pending.push((topic_partition, produce));
+    };
     let mute = |backpressure| connection.flow.mute_until(backpressure);
     router.route_produce(ProduceProtocol::Native, txn_producer, mute, |routing| {
         if request.partition_batches.is_empty() {
@@ -95,6 +107,16 @@ pub(super) fn start(
         let reply = Reply::Produce(ProduceResponse { partitions });
         Response::Ordered(Order::Produce, response_sequence, reply)
     }))
+}
+
+/// How long a produce waits for the queues that its connection has filled.
+pub(super) fn admission_deadline(metadata: &[u8], arrived_at: Instant) -> Option<Instant> {
+    let produce = ProduceRequest::decode(metadata).ok()?;
+    (produce.acks != Acks::None).then(|| deadline(arrived_at, produce.timeout_ms))
+}
+
+fn deadline(start: Instant, timeout_ms: u32) -> Instant {
+    start + Duration::from_millis(timeout_ms.into()).min(MAX_TIMEOUT)
 }
 
 /// Delays the response to a produce that exceeded its quota. The request keeps its share of the

@@ -1,13 +1,14 @@
 //! The receiver task: reads frames and admits them as requests.
 
 use bytes::Bytes;
-use corelog_protocol::native::{FrameHeader, FrameKind};
+use corelog_protocol::native::{ApiKey, FrameHeader, FrameKind};
 use corelog_replica::partition::Batches;
+use corelog_runtime::Instant;
 use corelog_telemetry::metrics::RequestKind;
 
 use super::connection::Connection;
 use super::framing::{Frame, NativeFraming};
-use super::large_produce;
+use super::{large_produce, produce};
 use crate::close::CloseReason;
 use crate::flow::InFlight;
 use crate::receive_budget::ReceiveCharge;
@@ -26,6 +27,8 @@ pub(super) struct Request {
     pub(super) charge: Option<ReceiveCharge>,
     /// Dropped when the reply has been sent.
     pub(super) in_flight: InFlight,
+    /// Where its timeout starts.
+    pub(super) arrived_at: Instant,
 }
 
 /// The first frame, which must be a Hello; `None` when the connection ends before.
@@ -49,7 +52,11 @@ pub(super) async fn next_request(
         connection.close_with_error(close, frame.header.api, frame.header.correlation_id);
         return None;
     }
-    let (charge, mut in_flight) = receiver.admit(frame.size()).await?;
+    let arrived_at = receiver.arrived_at();
+    let waits =
+        connection.flow.has_backpressure() && frame.header.api_key() == Some(ApiKey::Produce);
+    let deadline = waits.then(|| produce::admission_deadline(&frame.metadata, arrived_at));
+    let (charge, mut in_flight) = receiver.admit_by(frame.size(), deadline.flatten()).await?;
     if let Some(api) = frame.header.api_key() {
         in_flight.start_timer(RequestKind::Native(api));
     }
@@ -66,6 +73,7 @@ pub(super) async fn next_request(
         partition_batches,
         charge: Some(charge),
         in_flight,
+        arrived_at,
     })
 }
 

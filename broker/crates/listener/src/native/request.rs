@@ -172,6 +172,10 @@ fn begin(
             let throttle = access.charge(Traffic::Produce, || {
                 request.payload.len() + batches.sum::<usize>()
             });
+            if throttle.is_some() {
+                // It may have waited behind throttled requests, which the client does not count.
+                request.arrived_at = corelog_runtime::now();
+            }
             let work = produce::start(connection, request)?;
             match throttle {
                 None => return Ok(Dispatched::InProgress(Either::Left(work))),
@@ -215,7 +219,12 @@ fn begin(
             reply(response, Reply::ListOffsets)
         }
         ApiKey::DeleteRecords => {
-            let response = delete_records::handle(Rc::clone(server), access, decode(request)?);
+            let response = delete_records::handle(
+                Rc::clone(server),
+                access,
+                decode(request)?,
+                request.arrived_at,
+            );
             reply(response, Reply::DeleteRecords)
         }
         ApiKey::InitProducerId => {

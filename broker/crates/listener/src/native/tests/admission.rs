@@ -8,7 +8,7 @@ use corelog_protocol::native::{
     FrameKind, Message, ProducePartition, ProduceRequest, ProduceResponse, encode_frame,
 };
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex};
-use corelog_runtime::{Connection, Listener, Simulator, Storage, sleep};
+use corelog_runtime::{Connection, Listener, Simulator, Storage, now, sleep};
 use futures_util::FutureExt;
 
 use super::client::{Client, batch};
@@ -50,6 +50,42 @@ fn a_connection_with_nothing_in_flight_is_not_muted_by_a_full_mailbox() {
         }
         disk.resume();
         drop((client, other));
+        broker.stop("after the stall").await;
+    });
+}
+
+#[test]
+fn the_timeout_of_a_pipelined_produce_includes_its_wait_for_admission() {
+    let mut simulator = Simulator::new(1);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let broker = Broker::start(Storage::simulated(disk.clone())).await;
+        let payload = batch(&["value".to_owned()]);
+        let partitions = first_partition(&payload);
+        let patient = produce_with_long_timeout(&partitions);
+        disk.stall();
+        let mut filling = Client::connect().await.unwrap();
+        for _ in 0..5 {
+            filling.send(&patient, &payload).await.unwrap();
+        }
+        sleep(MOMENT).await;
+
+        // Behind a produce that times out first, and behind ones that outlast it.
+        let mut other = Client::connect().await.unwrap();
+        for (client, partitions) in [(&mut other, &[0, 0][..]), (&mut filling, &[1][..])] {
+            let start = now();
+            for partition in partitions {
+                client.send_produce(*partition, &payload).await.unwrap();
+            }
+            for _ in partitions {
+                let frame = client.receive().await.unwrap();
+                let response = ProduceResponse::decode(&frame.metadata).unwrap();
+                assert_eq!(response.partitions[0].error, ErrorCode::RequestTimedOut);
+            }
+            assert_eq!(start.elapsed().as_secs(), 3, "{partitions:?}");
+        }
+        disk.resume();
+        drop((filling, other));
         broker.stop("after the stall").await;
     });
 }
