@@ -34,7 +34,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let first_bypassing = group.bypassing.len();
     let bypass_bytes = bypass_bytes(&log.resources.options, group.queued_logs);
     let mut journal_position = state.journaled().clone();
-    let awaits_flush = log.awaits_flush_from(state, journal_position.end_offset());
+    let first_offset = journal_position.end_offset();
     let mut takes_bytes = false;
     while journal_position.cursor() < log_end && (!takes_bytes || !group.is_full()) {
         let group_slice = next_slice(
@@ -53,7 +53,8 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     }
     let takes_all = journal_position.cursor() == log_end;
     state.set_queued(!takes_all);
-    group.has_fsync_waiters |= takes_bytes && awaits_flush;
+    log.apply_flush_deadline(state.log_end(), takes_all);
+    group.has_fsync_waiters |= takes_bytes && log.awaits_flush_from(state, first_offset);
     group.has_written_durability |= takes_bytes && state.config().durability == Durability::Written;
     group.wants_flush |= group.has_fsync_waiters;
     let has_moved = takes_all && push_roll_and_log_start(id, state, &mut journal_position, group);

@@ -370,17 +370,16 @@ impl PartitionLog {
     /// Queues the log for the next journal group after batches were added to its tail.
     fn submit_to_journal(&self, appended: &Appended, bytes: usize) {
         let mut state = self.state_mut();
-        let commit_queue = &self.resources.commit_queue;
         let durability = state.config().durability;
         if durability != Durability::Sync
             && let Some(interval) = state.config().flush_interval
         {
-            commit_queue.flush_by(now() + interval);
+            self.flush_by(now() + interval);
         }
         self.enqueue_commit(&mut state, bytes);
         drop(state);
         if appended.flush_due {
-            commit_queue.request_fsync();
+            self.request_fsync();
         }
         if durability == Durability::Memory {
             self.notify_changed();

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 
 use corelog_protocol::{Durability, Offset};
-use corelog_runtime::{Notify, Semaphore};
+use corelog_runtime::{Instant, Notify, Semaphore, now};
 use corelog_types::TopicPartition;
 
 use super::OpenLogs;
@@ -35,6 +35,8 @@ pub struct PartitionLog {
     has_changed: Cell<bool>,
     /// See [`PartitionLog::request_fsync`].
     fsync_requested_until: Cell<Offset>,
+    /// When `flush.ms` ends for data that is in no journal group yet.
+    flush_deadline: Cell<Option<Instant>>,
     /// Held while this partition's bytes are written out.
     pub(crate) writing: Semaphore,
     /// Wakes a write-out that waits for a bypass write in flight.
@@ -73,6 +75,7 @@ impl PartitionLog {
             changed: Notify::new(),
             has_changed: Cell::new(false),
             fsync_requested_until: Cell::new(Offset::ZERO),
+            flush_deadline: Cell::new(None),
             writing: Semaphore::new(1),
             bypasses: Notify::new(),
             read_aheads: ReadAheads::default(),
@@ -191,6 +194,24 @@ impl PartitionLog {
     pub fn request_fsync(&self) {
         self.fsync_requested_until.set(self.log_end_offset());
         self.resources.commit_queue.request_fsync();
+    }
+
+    /// Requests an fsync of everything appended so far at `deadline` at the latest.
+    pub(super) fn flush_by(&self, deadline: Instant) {
+        self.flush_deadline
+            .update(|it| Some(it.map_or(deadline, |it| it.min(deadline))));
+        self.resources.commit_queue.flush_by(deadline);
+    }
+
+    /// Passes the deadline on to the group that is taking data, since the journal's timer covers
+    /// only the groups up to the next.
+    pub(crate) fn apply_flush_deadline(&self, log_end: Offset, takes_all: bool) {
+        match self.flush_deadline.take() {
+            Some(deadline) if deadline <= now() => self.fsync_requested_until.set(log_end),
+            Some(deadline) if takes_all => self.resources.commit_queue.flush_by(deadline),
+            Some(deadline) => self.flush_by(deadline),
+            None => {}
+        }
     }
 
     /// Whether data at or after `offset` requires an fsync. A requested fsync may span several

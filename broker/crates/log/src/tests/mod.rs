@@ -14,6 +14,7 @@ mod copies;
 mod damaged_journals;
 mod damaged_reads;
 mod departures;
+mod flush_limits;
 mod foreign_segments;
 mod format_page;
 mod full_disk;
