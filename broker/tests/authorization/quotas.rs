@@ -1,5 +1,6 @@
 //! Quotas across real cores. The listener's simulated tests measure the rates.
 
+use corelog_client::{ClientConfig, ProduceError, Producer, ProducerRecord};
 use corelog_protocol::Acks;
 use corelog_protocol::security::{QuotaEntity, QuotaKey, QuotaName};
 
@@ -38,4 +39,36 @@ fn all_cores_share_a_quota_and_removing_it_ends_the_waits() {
     for client in &mut clients {
         assert!(client.receive().is_some());
     }
+}
+
+#[test]
+fn a_throttled_batch_expires_at_the_delivery_timeout() {
+    let fixture = Enforcing::start("");
+    let mut client = fixture.broker.connect();
+    client.create_topic(NewTopicBuilder::new("orders", 1));
+    let config = ClientConfig::new()
+        .set("bootstrap.servers", fixture.broker.native().to_string())
+        .set("linger.ms", 0)
+        .set("compression.type", "none")
+        .set("request.timeout.ms", 1000)
+        .set("delivery.timeout.ms", 1200);
+    fixture.runtime.block_on(async {
+        let everybody = QuotaEntity::default().with_user(QuotaName::Default);
+        let changes = [(QuotaKey::ProducerByteRate, Some(1000.0))];
+        fixture
+            .admin
+            .alter_quotas(&everybody, &changes)
+            .await
+            .unwrap();
+        let producer = Producer::new(&config).await.unwrap();
+        // The quota delays its acknowledgement for half a minute.
+        let value = "x".repeat(30_000);
+        let delivery = producer.send(ProducerRecord::to("orders").value(&value));
+        let error = delivery.await.unwrap().await.unwrap_err();
+        assert!(
+            matches!(error, ProduceError::DeliveryTimeout { .. }),
+            "{error}"
+        );
+        assert_eq!(producer.metrics().buffered_bytes, 0);
+    });
 }

@@ -101,8 +101,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Fails queued batches older than `delivery.timeout.ms`. In-flight batches are checked when their
-/// request completes, within `request.timeout.ms` unless a quota delays it.
+/// Fails queued batches older than `delivery.timeout.ms`. In-flight batches expire in their sender
+/// task.
 fn sweep(shared: &Arc<Shared>, now: Instant) {
     if shared.memory.in_use() == 0 {
         return;

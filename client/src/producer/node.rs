@@ -2,6 +2,7 @@
 //! requests.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -14,11 +15,12 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::accumulator::{Accumulator, DrainResult, Route};
 use super::batch::SealedBatch;
-use super::settle::{deny_queued, fail, handle_oversized, settle, timeout};
+use super::settle::{deny_queued, expire_in_flight, fail, handle_oversized, settle, timeout};
 use super::shared::Shared;
 use crate::cluster::Node;
 use crate::connection::Connection;
@@ -125,8 +127,10 @@ impl NodeQueue {
 /// One partition's batches in an in-flight request.
 pub(super) struct InFlightBatches {
     pub(super) accumulator: Arc<Accumulator>,
-    /// Consecutive, and never empty.
+    /// Consecutive. Empty only if all have expired.
     pub(super) batches: Vec<SealedBatch>,
+    /// The records that precede `batches` in the request, and have expired in flight.
+    pub(super) expired_records: i64,
     pub(super) route: Route,
 }
 
@@ -262,6 +266,7 @@ fn collect(
                 let part = InFlightBatches {
                     accumulator,
                     batches,
+                    expired_records: 0,
                     route,
                 };
                 let size = part.size();
@@ -342,8 +347,8 @@ fn send(
     shared.metrics.requests.add(1);
     if settings.acks == Acks::None {
         let written = connection.send_one_way(&request, payload);
-        return Box::pin(async move {
-            let result = match written {
+        return complete(sent, shared, async move {
+            match written {
                 Ok(written) => match written.wait().await {
                     Ok(()) => Ok(ProduceResponse {
                         partitions: Vec::new(),
@@ -351,14 +356,13 @@ fn send(
                     Err(error) => Err(error.into()),
                 },
                 Err(error) => Err(error.into()),
-            };
-            CompletedRequest { sent, result }
+            }
         });
     }
     let pending = connection.send(&request, payload);
     let connection = connection.clone();
-    Box::pin(async move {
-        let result = match pending {
+    complete(sent, shared, async move {
+        match pending {
             Ok(pending) => match pending.wait().await {
                 Ok(frame) => connection
                     .decode::<ProduceResponse>(ApiKey::Produce, &frame.metadata)
@@ -366,9 +370,34 @@ fn send(
                 Err(error) => Err(error),
             },
             Err(error) => Err(error.into()),
-        };
+        }
+    })
+}
+
+/// Awaits a request's `result`. A quota can delay it for minutes, so batches expire meanwhile.
+fn complete(
+    mut sent: Vec<InFlightBatches>,
+    shared: &Arc<Shared>,
+    result: impl Future<Output = Result<ProduceResponse, RequestError>> + Send + 'static,
+) -> BoxFuture<'static, CompletedRequest> {
+    let shared = Arc::clone(shared);
+    Box::pin(async move {
+        let mut result = pin!(result);
+        while let Some(opened) = oldest_opened(&sent) {
+            let deadline = opened + shared.settings.delivery_timeout;
+            match tokio::time::timeout_at(deadline, result.as_mut()).await {
+                Ok(result) => return CompletedRequest { sent, result },
+                Err(_elapsed) => expire_in_flight(&mut sent, opened, &shared),
+            }
+        }
+        let result = result.await;
         CompletedRequest { sent, result }
     })
+}
+
+fn oldest_opened(sent: &[InFlightBatches]) -> Option<Instant> {
+    let firsts = sent.iter().filter_map(|it| it.batches.first());
+    firsts.map(|it| it.opened).min()
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ impl InFlightBatches {
             accumulator,
             batches,
             route,
+            ..
         } = self;
         batches.into_iter().map(move |batch| Part {
             accumulator: Arc::clone(&accumulator),
@@ -132,7 +133,7 @@ fn acknowledge_all(
     response: &ProducePartitionResponse,
     shared: &Arc<Shared>,
 ) {
-    let mut base_offset = Some(response.base_offset);
+    let mut base_offset = response.base_offset.checked_add(sent.expired_records);
     for part in sent.parts() {
         let records = i64::from(part.batch.records);
         let written = Written {
@@ -169,7 +170,7 @@ fn handle_partition_error(
     queue: &Arc<NodeQueue>,
     shared: &Arc<Shared>,
 ) {
-    let were_together = sent.batches.len() > 1;
+    let were_together = sent.batches.len() > 1 || sent.expired_records > 0;
     let is_final = !code.is_retriable() && !is_sequence_error(code);
     for mut part in sent.parts() {
         part.batch.is_suspect |= were_together;
@@ -382,6 +383,30 @@ fn retry(mut part: Part, failure: String, code: Option<ErrorCode>, shared: &Arc<
     match accumulator.requeue(batch, wait) {
         Ok(()) => list_later(accumulator, wait, shared),
         Err(gone) => fail_batches(gone, shared),
+    }
+}
+
+/// Fails the batches of an unanswered request that were opened at or before `opened`.
+pub(super) fn expire_in_flight(
+    sent: &mut [InFlightBatches],
+    opened: Instant,
+    shared: &Arc<Shared>,
+) {
+    for part in sent {
+        let expired = part
+            .batches
+            .iter()
+            .take_while(|it| it.opened <= opened)
+            .count();
+        for mut batch in part.batches.drain(..expired) {
+            part.expired_records += i64::from(batch.records);
+            batch.may_be_written = true;
+            let reason = batch.last_failure.take().unwrap_or_else(|| {
+                "the broker has not responded, or a quota delays its response".to_owned()
+            });
+            let error = timeout(&part.accumulator, &batch, Some(reason));
+            give_up(Arc::clone(&part.accumulator), batch, error, shared);
+        }
     }
 }
 
