@@ -164,6 +164,19 @@ impl MetadataStore {
         Ok(())
     }
 
+    /// Fsyncs the log, which is already durable, so that the caller can measure the disk.
+    pub(crate) async fn sync(&mut self) -> Result<(), MetadataError> {
+        self.check_not_stopped()?;
+        self.begin_change();
+        let synced = self.log.sync().await;
+        self.end_change(synced)
+    }
+
+    /// The bytes in the current log file.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        self.log.position()
+    }
+
     /// Truncates the entries following `after`. Becomes durable with the next write.
     pub(crate) fn truncate(&mut self, after: Option<EntryId>) -> Result<(), MetadataError> {
         let from = after.map_or(0, |id| id.index + 1);

@@ -44,6 +44,10 @@ pub(super) struct AppendEntries {
     pub(super) after: Option<EntryId>,
     pub(super) entries: Vec<Entry>,
     pub(super) committed: Option<EntryId>,
+    /// Only renews the lease, so the response does not wait for the disk. Older versions take it
+    /// for a heartbeat.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_keep_alive: bool,
 }
 
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]

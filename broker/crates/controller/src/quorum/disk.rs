@@ -1,5 +1,5 @@
 //! Shares the metadata store between openraft's log and state machine, one operation at a time in
-//! FIFO order.
+//! FIFO order. It measures the writes, which the quorum's timeouts follow.
 //!
 //! Invariant: a successful write is fsynced. openraft treats every storage error as fatal, so a
 //! write to a full disk waits for free space. Other members just see a slow node.
@@ -10,21 +10,31 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_metadata::MetadataRecord;
-use corelog_runtime::{Instant, Notify};
+use corelog_runtime::{Instant, Notify, now};
 use openraft::rt::Mutex;
 
 use super::engine::{Lock, LockGuard};
+use crate::disk_waits::{extend, significant};
 use crate::store::{Entry, EntryId, MetadataError, MetadataStore, State, Vote};
 
 const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A leader steps down if one disk operation takes this long.
+/// A leader steps down if one disk operation takes this much longer than usual.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// While any disk is slow, an idle log is fsynced this often, to notice when this one changes.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Disk {
     /// `None` once it is closed.
     store: Lock<Option<MetadataStore>>,
     busy_since: Cell<Option<Instant>>,
+    /// How long the last two fsyncs took, the newest first.
+    fsyncs: Cell<[Duration; 2]>,
+    measured_at: Cell<Option<Instant>>,
+    /// The usual wait of the other voters.
+    peers_wait: Cell<Duration>,
+    is_any_peer_slow: Cell<bool>,
     waits_for_space: Cell<bool>,
     is_closing: Cell<bool>,
     failure: RefCell<Option<String>>,
@@ -45,6 +55,10 @@ impl Disk {
         Self {
             store: Lock::new(Some(store)),
             busy_since: Cell::new(None),
+            fsyncs: Cell::default(),
+            measured_at: Cell::new(None),
+            peers_wait: Cell::default(),
+            is_any_peer_slow: Cell::new(false),
             waits_for_space: Cell::new(false),
             is_closing: Cell::new(false),
             failure: RefCell::new(None),
@@ -61,7 +75,14 @@ impl Disk {
     ) -> io::Result<()> {
         let mut busy = self.take().await;
         loop {
-            match busy.store()?.write(vote, entries, committed).await {
+            let store = busy.store()?;
+            let (began, bytes) = (now(), store.log_bytes());
+            let written = store.write(vote, entries, committed).await;
+            if store.log_bytes() != bytes {
+                self.fsyncs.update(|[last, _]| [began.elapsed(), last]);
+                self.measured_at.set(Some(now()));
+            }
+            match written {
                 Err(error) if error.is_full() => self.wait_for_space(error).await?,
                 written => return self.check(written),
             }
@@ -108,7 +129,69 @@ impl Disk {
     }
 
     pub(super) fn is_stalled(&self) -> bool {
-        (self.busy_since.get()).is_some_and(|since| since.elapsed() >= STALL_TIMEOUT)
+        self.is_overdue(STALL_TIMEOUT)
+    }
+
+    /// Whether the operation in flight has taken `margin` longer than slow disks explain.
+    pub(super) fn is_overdue(&self, margin: Duration) -> bool {
+        (self.busy_since.get()).is_some_and(|since| since.elapsed() >= self.allow_for(margin))
+    }
+
+    /// Extends a timeout that suits fast disks.
+    pub(super) fn allow_for(&self, timeout: Duration) -> Duration {
+        extend(timeout, self.usual_fsync())
+    }
+
+    /// Here or on the other voters, whichever is longer.
+    pub(super) fn usual_fsync(&self) -> Duration {
+        self.fsync_time().max(significant(self.peers_wait.get()))
+    }
+
+    /// Zero on a fast disk.
+    pub(super) fn fsync_time(&self) -> Duration {
+        let [last, before] = self.fsyncs.get();
+        significant(last.max(before))
+    }
+
+    /// Like [`Disk::fsync_time`], but the operation in flight counts too.
+    pub(super) fn wait(&self) -> Duration {
+        let since = self
+            .busy_since
+            .get()
+            .filter(|_| !self.waits_for_space.get());
+        let pending = since.map_or(Duration::ZERO, |it| it.elapsed());
+        pending.max(self.fsync_time())
+    }
+
+    pub(super) fn set_peers(&self, voters_wait: Duration, is_any_slow: bool) {
+        self.peers_wait.set(voters_wait);
+        if !self.is_any_peer_slow.replace(is_any_slow) && is_any_slow && self.fsync_time().is_zero()
+        {
+            self.measured_at.set(None);
+        }
+    }
+
+    pub(super) fn measure_if_due(self: &Rc<Self>) {
+        let is_due = (self.is_any_peer_slow.get() || !self.fsync_time().is_zero())
+            && (self.measured_at.get()).is_none_or(|at| at.elapsed() >= MEASURE_INTERVAL);
+        if is_due && self.busy_since.get().is_none() && !self.is_closing.get() {
+            self.measured_at.set(Some(now()));
+            let disk = Rc::clone(self);
+            // `check` records a failure.
+            corelog_runtime::spawn(async move { drop(disk.measure().await) }).detach();
+        }
+    }
+
+    async fn measure(&self) -> io::Result<()> {
+        let (mut busy, began) = (self.take().await, now());
+        match busy.store()?.sync().await {
+            Err(error) if error.is_full() => return Ok(()),
+            synced => self.check(synced)?,
+        }
+        tracing::debug!(took = ?began.elapsed(), "measured an fsync");
+        self.fsyncs.set([began.elapsed(); 2]);
+        self.measured_at.set(Some(now()));
+        Ok(())
     }
 
     /// Why writes are impossible right now: a failure or a full disk.
@@ -163,7 +246,7 @@ impl Disk {
     async fn take(&self) -> StoreGuard<'_> {
         let store = self.store.lock().await;
         assert!(self.busy_since.get().is_none(), "one operation at a time");
-        self.busy_since.set(Some(corelog_runtime::now()));
+        self.busy_since.set(Some(now()));
         StoreGuard { store, disk: self }
     }
 

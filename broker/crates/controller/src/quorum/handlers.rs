@@ -3,11 +3,13 @@
 //! Invariant: openraft sees only well-formed requests that a member of this cluster addressed to
 //! this node number. It treats anything else as an internal bug, and panics.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::rc::Rc;
 
 use corelog_metadata::BrokerDefaults;
 use corelog_peer::{Call, Reply, Request};
+use corelog_runtime::{now, timeout};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
@@ -18,6 +20,7 @@ use super::calls::{
     TransferLeader, VoteResult,
 };
 use super::engine::Lock;
+use super::liveness::LEASE;
 use super::node::Node;
 use super::{members, types};
 use crate::store::{EntryId, EntryKind, State, Vote};
@@ -41,6 +44,8 @@ pub(super) struct Inbox {
     /// Also serializes the leader's requests. While a snapshot waits behind an earlier request's
     /// writes, openraft would try to apply the entries that it replaces.
     arriving: Lock<Option<PartialSnapshot>>,
+    /// Vote requests that openraft has yet to decide.
+    open_votes: Cell<usize>,
 }
 
 /// The snapshot chunks received so far.
@@ -52,7 +57,11 @@ struct PartialSnapshot {
 impl Inbox {
     pub(super) fn new(defaults: BrokerDefaults) -> Self {
         let arriving = Lock::new(None);
-        Self { defaults, arriving }
+        Self {
+            defaults,
+            arriving,
+            open_votes: Cell::new(0),
+        }
     }
 }
 
@@ -96,6 +105,17 @@ impl Node {
             last = Some(entry.id);
         }
         self.check_may_follow().await?;
+        let is_current =
+            call.vote.term >= self.log.newest_vote().term && self.disk.failure().is_none();
+        if is_current {
+            self.log.timer().record_contact(call.vote, now());
+        }
+        if call.is_keep_alive {
+            let follows = is_current && self.inbox.open_votes.get() == 0 && !self.disk.is_stalled();
+            return follows
+                .then_some(AppendResult::Flushed)
+                .ok_or(RpcError::Stopped);
+        }
         let mut arriving = self.inbox.arriving.lock().await;
         let ids = call.entries.iter().map(|it| it.id);
         self.check_history(call.vote, ids.chain(call.after))?;
@@ -121,35 +141,52 @@ impl Node {
             // Drop any partial snapshot from a previous leader.
             *arriving = None;
         }
-        self.last_leader_contact.set(Some(corelog_runtime::now()));
         Ok(appended)
     }
 
     async fn vote(&self, call: RequestVote) -> Answer<VoteResult> {
         self.check_sender(&call.envelope, call.vote)?;
         require(!call.vote.is_committed, "a leader that asks for votes")?;
-        if !self.restart.may_elect(call.last) {
+        if self.disk.failure().is_some() {
+            return Err(RpcError::Stopped);
+        }
+        let has_leader = self.log.timer().has_lease(now()) || self.has_majority();
+        let may_grant =
+            self.restart.may_elect(call.last) && (call.is_leader_transfer || !has_leader);
+        if call.is_pre_vote || !may_grant {
             return Ok(VoteResult {
                 vote: self.log.vote(),
-                is_granted: false,
+                is_granted: may_grant && self.grant_pre_vote(&call),
                 last: self.last(),
             });
         }
         let request = VoteRequest {
             vote: call.vote.into(),
             last_log_id: call.last.map(Into::into),
-            leadership_transfer: call.is_leader_transfer,
+            // Overrides openraft's lease.
+            leadership_transfer: true,
         };
-        let voted = match call.is_pre_vote {
-            true => self.raft.pre_vote(request).await,
-            false => self.raft.vote(request).await,
-        };
+        self.inbox.open_votes.update(|it| it + 1);
+        let voted = self.raft.vote(request).await;
+        self.inbox.open_votes.update(|it| it - 1);
         let voted = voted.map_err(|_| RpcError::Stopped)?;
         Ok(VoteResult {
             vote: voted.vote.into(),
             is_granted: voted.vote_granted,
             last: voted.last_log_id.map(Into::into),
         })
+    }
+
+    /// Decided without openraft, which would respond only after its writes.
+    fn grant_pre_vote(&self, call: &RequestVote) -> bool {
+        let own = self.log.newest_vote();
+        let is_granted = (call.vote.term > own.term || call.vote == own)
+            && call.last >= self.last()
+            && self.can_vote_now();
+        if is_granted && call.vote.node < self.number {
+            self.log.timer().record_yield(now());
+        }
+        is_granted
     }
 
     async fn receive_chunk(&self, chunk: SnapshotChunk) -> Answer<Option<Vote>> {
@@ -203,7 +240,11 @@ impl Node {
         let last = call.last.map(Into::into);
         let request = TransferLeaderRequest::new(call.vote.into(), call.successor, last);
         // If the transfer fails, the voters elect a leader after the election timeout.
-        let taken = self.raft.handle_transfer_leader(request).await;
+        self.log.timer().end_lease(call.vote);
+        let taken = self.raft.handle_transfer_leader(request);
+        let Ok(taken) = timeout(self.disk.allow_for(LEASE / 2), taken).await else {
+            return Ok(());
+        };
         taken.map(drop).map_err(|_| RpcError::Stopped)
     }
 

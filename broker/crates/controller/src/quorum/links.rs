@@ -1,11 +1,13 @@
 //! Outgoing Raft RPCs: openraft's network traits, implemented on `peer`.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_peer::{Call, Endpoint, Peers};
 use corelog_protocol::BrokerId;
+use corelog_runtime::{now, timeout};
 use futures_util::future::{Either, select};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
@@ -19,13 +21,14 @@ use super::calls::{
     Answer, AppendEntries, AppendResult, CHUNK_BYTES, Envelope, RequestVote, SnapshotChunk,
     TransferLeader,
 };
+use super::disk::Disk;
+use super::liveness::LEASE;
 use super::log::Log;
 use super::restart::RestartGuard;
 use super::types::{RaftSnapshot, RaftVote, Types};
-use crate::store::{EntryId, RaftNodeId, State};
+use crate::store::{EntryId, RaftNodeId, State, Vote};
 
-/// For requests with entries or snapshot chunks, which a slow member must be able to finish.
-/// Heartbeats and votes have openraft's shorter timeouts.
+/// On fast disks. Requests with entries or snapshot chunks must be able to finish on a slow link.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The bounds of the leader's exponential backoff after a failed request.
@@ -34,12 +37,14 @@ const RETRY_LONGEST: Duration = Duration::from_millis(320);
 /// The delay before reporting the same conflict again, because openraft retries immediately.
 const CONFLICT_BACKOFF: Duration = Duration::from_millis(50);
 
+#[derive(Clone)]
 pub(super) struct Links {
     pub(super) peers: Rc<Peers>,
     pub(super) cluster_id: String,
     pub(super) node: RaftNodeId,
     pub(super) restart: Rc<RestartGuard>,
     pub(super) log: Log,
+    pub(super) disk: Rc<Disk>,
 }
 
 /// The RPC client for one member.
@@ -49,6 +54,9 @@ pub(super) struct Link {
     envelope: Envelope,
     restart: Rc<RestartGuard>,
     log: Log,
+    disk: Rc<Disk>,
+    /// The last call was sent, and got no response.
+    is_lost: Cell<bool>,
     /// The entry that the member lacked in the last call.
     conflict: Option<EntryId>,
 }
@@ -57,9 +65,15 @@ impl RaftNetworkFactory<Types> for Links {
     type Network = Link;
 
     async fn new_client(&mut self, to: RaftNodeId, broker: &BrokerId) -> Link {
+        self.to(to, *broker)
+    }
+}
+
+impl Links {
+    pub(super) fn to(&self, to: RaftNodeId, broker: BrokerId) -> Link {
         Link {
             peers: Rc::clone(&self.peers),
-            broker: *broker,
+            broker,
             envelope: Envelope {
                 cluster_id: self.cluster_id.clone(),
                 from: self.node,
@@ -67,6 +81,8 @@ impl RaftNetworkFactory<Types> for Links {
             },
             restart: Rc::clone(&self.restart),
             log: self.log.clone(),
+            disk: Rc::clone(&self.disk),
+            is_lost: Cell::new(false),
             conflict: None,
         }
     }
@@ -77,14 +93,66 @@ impl Link {
     where
         C: Call<Answer = Answer<T>>,
     {
-        let response = (self.peers).call(self.broker, Endpoint::Metadata, &call, CALL_TIMEOUT);
-        let cause = match response.await {
+        let time_limit = self.disk.allow_for(CALL_TIMEOUT);
+        let response = (self.peers).call(self.broker, Endpoint::Metadata, &call, time_limit);
+        let response = response.await;
+        self.is_lost
+            .set(response.as_ref().is_err_and(|it| it.may_have_arrived()));
+        let cause = match response {
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(rejection)) => rejection.to_string(),
             Err(error) => error.to_string(),
         };
         tracing::debug!(broker = %self.broker, %cause, "a call to a member of the quorum failed");
         Err(Unreachable::from_string(cause))
+    }
+
+    /// Renews the lease while openraft, here or on the member, waits for a disk or a response.
+    pub(super) async fn keep_alive(self, vote: Vote) {
+        let call = AppendEntries {
+            envelope: self.envelope.clone(),
+            vote,
+            after: None,
+            entries: Vec::new(),
+            committed: None,
+            is_keep_alive: true,
+        };
+        let _ = timeout(LEASE, self.append(call)).await;
+    }
+
+    async fn append(&self, call: AppendEntries) -> Result<AppendResult, Unreachable<Types>> {
+        let (vote, sent) = (call.vote, now());
+        let appended = self.call(call).await?;
+        if !matches!(appended, AppendResult::HigherVote(_)) {
+            self.log
+                .followers()
+                .record_acknowledgement(vote, self.envelope.to, sent);
+        }
+        Ok(appended)
+    }
+
+    /// Sends each entry in a request of its own, which may pass where large packets are lost.
+    async fn append_singly(&self, call: AppendEntries) -> Result<AppendResult, Unreachable<Types>> {
+        let mut after = call.after;
+        for entry in call.entries {
+            let single = AppendEntries {
+                envelope: self.envelope.clone(),
+                after: after.replace(entry.id),
+                entries: vec![entry],
+                ..call
+            };
+            match self.append(single).await? {
+                AppendResult::Flushed => {}
+                rejection => return Ok(rejection),
+            }
+        }
+        Ok(AppendResult::Flushed)
+    }
+
+    fn record_delivery(&self, leader: RaftVote) {
+        self.log
+            .followers()
+            .record_delivery(leader.into(), self.envelope.to, self.is_lost.get());
     }
 
     async fn ask_vote(
@@ -102,10 +170,13 @@ impl Link {
         if !self.restart.may_elect(call.last) {
             return Err(Unreachable::from_string("this node may lack committed entries").into());
         }
+        let asked = now();
         let voted = self.call(call).await?;
+        let is_void = is_pre_vote
+            && (asked.elapsed() > LEASE || !self.log.timer().may_campaign(asked, now()));
         Ok(VoteResponse {
             vote: voted.vote.into(),
-            vote_granted: voted.is_granted,
+            vote_granted: voted.is_granted && !is_void,
             last_log_id: voted.last.map(Into::into),
         })
     }
@@ -154,6 +225,7 @@ impl RaftNetworkV2<Types> for Link {
             after: request.prev_log_id.map(Into::into),
             entries: request.entries.into_iter().map(Into::into).collect(),
             committed: request.leader_commit.map(Into::into),
+            is_keep_alive: false,
         };
         let after = call.after;
         // When a member's log is rolled back, openraft sends it a snapshot but leaves the old
@@ -162,7 +234,19 @@ impl RaftNetworkV2<Types> for Link {
         if call.entries.is_empty() && self.log.take_missed_read(after) {
             return Err(Unreachable::from_string("the next entries are purged").into());
         }
-        let appended = self.call(call).await?;
+        if self.log.followers().is_silent(now()) {
+            return Err(Unreachable::from_string("no majority follows this leader").into());
+        }
+        let has_entries = !call.entries.is_empty();
+        let loses_entries = has_entries && self.log.followers().loses_entries(self.envelope.to);
+        let appended = match loses_entries {
+            true => self.append_singly(call).await,
+            false => self.append(call).await,
+        };
+        if has_entries {
+            self.record_delivery(request.vote);
+        }
+        let appended = appended?;
         let conflict = after.filter(|_| appended == AppendResult::Conflict);
         if std::mem::replace(&mut self.conflict, conflict) == conflict && conflict.is_some() {
             corelog_runtime::sleep(CONFLICT_BACKOFF).await;
@@ -205,7 +289,10 @@ impl RaftNetworkV2<Types> for Link {
         let sending = Box::pin(self.send_chunks(vote, &snapshot.snapshot));
         match select(Box::pin(cancel), sending).await {
             Either::Left((closed, _)) => Err(closed.into()),
-            Either::Right((vote, _)) => Ok(SnapshotResponse::new(vote?)),
+            Either::Right((response, _)) => {
+                self.record_delivery(vote);
+                Ok(SnapshotResponse::new(response?))
+            }
         }
     }
 

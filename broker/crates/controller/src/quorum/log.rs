@@ -2,24 +2,25 @@
 //!
 //! Invariant: an entry can be read, and so replicated or applied, only after it is fsynced locally.
 //! That adds one fsync to the commit latency, but rules out entries that followers have and their
-//! leader has lost. It also blocks openraft, so a leader with a hung disk stops sending heartbeats.
+//! leader has lost. It also blocks openraft, so the timers of `liveness` learn of votes here.
 //!
 //! The cache is independent of the snapshot on disk. A member that needs older entries is sent the
 //! current state.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::rc::Rc;
 
-use corelog_runtime::BLOCK;
+use corelog_runtime::{BLOCK, now};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, RaftLogReader};
 
 use super::calls::CHUNK_BYTES;
 use super::disk::Disk;
+use super::liveness::{ElectionTimer, Followers};
 use super::types::{RaftEntry, RaftId, RaftVote, Types};
 use crate::store::{Entry, EntryId, EntryKind, Members, MetadataStore, Vote};
 
@@ -32,6 +33,11 @@ pub(super) struct Log {
 
 pub(super) struct Tail {
     vote: Cell<Option<Vote>>,
+    /// The last vote that this process has begun to write.
+    begun_vote: Cell<Option<Vote>>,
+    is_writing: Cell<bool>,
+    timer: RefCell<ElectionTimer>,
+    followers: RefCell<Followers>,
     /// The last purged entry.
     dropped: Cell<Option<EntryId>>,
     entries: RefCell<VecDeque<Entry>>,
@@ -42,8 +48,13 @@ pub(super) struct Tail {
 
 impl Tail {
     pub(super) fn of(store: &MetadataStore) -> Self {
+        let vote = store.vote().unwrap_or(Vote::for_nobody(0));
         Self {
             vote: Cell::new(store.vote()),
+            begun_vote: Cell::new(None),
+            is_writing: Cell::new(false),
+            timer: RefCell::new(ElectionTimer::new(now())),
+            followers: RefCell::new(Followers::new(vote, now())),
             dropped: Cell::new(store.snapshot_id()),
             entries: RefCell::new(store.entries().iter().cloned().collect()),
             bytes: Cell::new(store.entries().iter().map(estimated_bytes).sum()),
@@ -66,6 +77,29 @@ impl Log {
     /// The persisted vote, or an abstention in term 0 if there is none.
     pub(super) fn vote(&self) -> Vote {
         self.tail.vote.get().unwrap_or(Vote::for_nobody(0))
+    }
+
+    /// Like [`Log::vote`], but it may not be durable yet.
+    pub(super) fn newest_vote(&self) -> Vote {
+        self.tail.begun_vote.get().unwrap_or(self.vote())
+    }
+
+    pub(super) fn has_voted_since_start(&self) -> bool {
+        self.tail.begun_vote.get().is_some()
+    }
+
+    /// Whether openraft is waiting for the disk.
+    pub(super) fn is_writing(&self) -> bool {
+        self.tail.is_writing.get()
+    }
+
+    pub(super) fn timer(&self) -> RefMut<'_, ElectionTimer> {
+        self.tail.timer.borrow_mut()
+    }
+
+    /// Meaningful while the newest vote makes this node the leader.
+    pub(super) fn followers(&self) -> RefMut<'_, Followers> {
+        self.tail.followers.borrow_mut()
     }
 
     /// The latest membership in the entries after `id`.
@@ -127,12 +161,19 @@ impl Log {
             .set(entries.iter().map(estimated_bytes).sum());
     }
 
+    async fn writing(&self, write: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+        self.tail.is_writing.set(true);
+        let written = write.await;
+        self.tail.is_writing.set(false);
+        written
+    }
+
     async fn append_flushed(&self, entries: Vec<Entry>) -> io::Result<()> {
         let next = self.last().map_or(0, |id| id.index + 1);
         for (index, entry) in (next..).zip(&entries) {
             assert_eq!(entry.id.index, index, "entries go on where the log ends");
         }
-        self.disk.write(None, &entries, None).await?;
+        self.writing(self.disk.write(None, &entries, None)).await?;
         let bytes: usize = entries.iter().map(estimated_bytes).sum();
         self.tail.bytes.set(self.tail.bytes.get() + bytes);
         self.tail.entries.borrow_mut().extend(entries);
@@ -203,9 +244,14 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &RaftVote) -> io::Result<()> {
-        let vote = Some((*vote).into());
-        self.disk.write(vote, &[], None).await?;
-        self.tail.vote.set(vote);
+        let vote = Vote::from(*vote);
+        self.tail.begun_vote.set(Some(vote));
+        self.tail.followers.replace(Followers::new(vote, now()));
+        self.writing(self.disk.write(Some(vote), &[], None)).await?;
+        self.tail.vote.set(Some(vote));
+        if !vote.is_committed {
+            self.timer().postpone(self.disk.usual_fsync(), now());
+        }
         Ok(())
     }
 
@@ -222,7 +268,8 @@ impl RaftLogStorage<Types> for Log {
 
     /// The store rejects the truncation of committed entries.
     async fn truncate_after(&mut self, last: Option<RaftId>) -> io::Result<()> {
-        self.disk.truncate(last.map(Into::into)).await?;
+        self.writing(self.disk.truncate(last.map(Into::into)))
+            .await?;
         self.retain(|index| last.is_some_and(|last| index <= last.index));
         Ok(())
     }

@@ -1,42 +1,25 @@
-//! The quorum's background tasks. `watch` drives ticks, elections and log purging, and never blocks
-//! on the quorum. `reconcile_members` changes the membership.
+//! The quorum's background tasks. `watch` drives heartbeats, elections, disk measurements and log
+//! purging, and never blocks on the quorum. `reconcile_members` changes the membership.
 //!
-//! Invariant: while this node is the only member, neither task sets a timer and openraft's ticks
-//! are off.
+//! Invariant: while this node is the only member, neither task sets a timer.
 
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_protocol::BrokerId;
-use corelog_runtime::Instant;
+use corelog_runtime::{Instant, now};
 use openraft::ServerState;
-use openraft::raft::TransferLeaderRequest;
 use openraft::rt::WatchReceiver;
 
-use super::node::{HEARTBEAT, LEASE, Node};
+use super::liveness::HEARTBEAT;
+use super::node::Node;
 use super::{Role, members};
-use crate::store::Vote;
-
-/// The maximum random delay between the expiry of the leader's lease and a voter's candidacy.
-/// openraft alone would wait a full election timeout.
-const CAMPAIGN_JITTER: Duration = Duration::from_millis(300);
-
-/// When the leader's process has exited, voters start elections in slots of this length. That is
-/// enough for a vote request, so split votes are rare.
-const CAMPAIGN_SLOT: Duration = Duration::from_millis(15);
-const _: () = assert!(
-    CAMPAIGN_SLOT.as_millis() < HEARTBEAT.as_millis(),
-    "several voters get a slot"
-);
 
 /// The state of the `watch` task.
 struct Watcher {
     node: Rc<Node>,
     kept_bytes: usize,
     role: Role,
-    /// The last contact with a leader, and when to start an election if no other follows.
-    campaign: Option<(Instant, Option<Instant>)>,
+    next_heartbeat: Instant,
     /// The indexes of the last snapshot and purge requested from openraft.
     snapshot_asked: Option<u64>,
     purge_asked: Option<u64>,
@@ -48,11 +31,10 @@ pub(super) async fn watch(node: Rc<Node>, kept_bytes: usize) {
         node: Rc::clone(&node),
         kept_bytes,
         role: Role::Follower(None),
-        campaign: None,
+        next_heartbeat: now(),
         snapshot_asked: None,
         purge_asked: None,
     };
-    let mut is_ticking = false;
     loop {
         node.state_changed.notify_waiters();
         if let Err(fatal) = &node.report().running_state {
@@ -62,18 +44,11 @@ pub(super) async fn watch(node: Rc<Node>, kept_bytes: usize) {
             let report = node.report();
             report.state == ServerState::Leader && report.membership_config.nodes().count() == 1
         };
-        // Without ticks a leader whose disk hangs sends no heartbeats, and none pile up behind the
-        // disk.
-        let ticks = !is_alone && !node.disk.is_stalled();
-        if ticks != std::mem::replace(&mut is_ticking, ticks) {
-            node.raft.runtime_config().tick(ticks);
-        }
         watcher.log_role_change(is_alone);
-        watcher.campaign_if_due();
         watcher.drop_old_entries();
         let reported = match is_alone {
             true => Ok(reports.changed().await),
-            false => corelog_runtime::timeout(HEARTBEAT, reports.changed()).await,
+            false => corelog_runtime::timeout(watcher.run_timers(), reports.changed()).await,
         };
         if let Ok(Err(gone)) = reported {
             return node.disk.fail(&gone);
@@ -99,23 +74,20 @@ impl Watcher {
         }
     }
 
-    fn campaign_if_due(&mut self) {
-        let Some(heard) = self.node.last_leader_contact.get() else {
-            return;
-        };
-        let due = match &mut self.campaign {
-            Some((last, due)) if *last == heard => due,
-            campaign => {
-                let spread = corelog_runtime::random_u64() % CAMPAIGN_JITTER.as_micros() as u64;
-                let due = heard + LEASE + Duration::from_micros(spread);
-                &mut campaign.insert((heard, Some(due))).1
+    /// Returns the time until the next timer.
+    fn run_timers(&mut self) -> Duration {
+        let (node, now) = (&self.node, now());
+        let leading = node.leading_vote();
+        if now >= self.next_heartbeat {
+            self.next_heartbeat = now + HEARTBEAT;
+            node.disk.measure_if_due();
+            if let Some(vote) = leading {
+                node.send_heartbeats(vote);
             }
-        };
-        let is_due = due.take_if(|due| *due < corelog_runtime::now()).is_some();
-        // Skip if this node has voted since, so as not to disrupt that election. openraft ignores
-        // the trigger on a learner.
-        if is_due && self.node.report().vote.committed {
-            self.ask(async |raft| drop(raft.trigger().elect(true).await));
+        }
+        match leading {
+            Some(_) => self.next_heartbeat - now,
+            None => self.next_heartbeat.min(node.campaign_if_due()) - now,
         }
     }
 
@@ -172,68 +144,5 @@ pub(super) async fn reconcile_members(node: Rc<Node>) {
         if !is_done {
             corelog_runtime::sleep(HEARTBEAT).await;
         }
-    }
-}
-
-impl Node {
-    /// If the dead broker was the leader, starts an election without waiting for its lease. Each
-    /// voter detects the death independently and candidates use pre-vote, so only a mistaken
-    /// majority can depose a live leader.
-    pub(super) async fn replace(&self, gone: BrokerId) {
-        let (vote, members) = {
-            let report = self.report();
-            (report.vote, Arc::clone(&report.membership_config))
-        };
-        let leader = Vote::from(vote).node;
-        if !vote.committed || members.membership().get_node(&leader) != Some(&gone) {
-            return;
-        }
-        let others: Vec<_> = members.voter_ids().filter(|it| *it != leader).collect();
-        let Some(place) = others.iter().position(|it| *it == self.number) else {
-            return;
-        };
-        // In openraft, a leader transfer to another node is the way to end a lease early.
-        let ended = TransferLeaderRequest::new(vote, leader, None);
-        if self.raft.handle_transfer_leader(ended).await.is_err() {
-            return;
-        }
-        let began = corelog_runtime::now();
-        let slots = (place as u32..).step_by(others.len());
-        for after in slots
-            .map(|it| CAMPAIGN_SLOT * it)
-            .take_while(|it| *it < HEARTBEAT)
-        {
-            corelog_runtime::sleep_until(began + after).await;
-            if self.report().vote != vote || self.raft.trigger().elect(true).await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Transfers leadership to the most up-to-date voter and steps down. Returns false if no voter
-    /// has caught up.
-    pub(super) async fn transfer_leadership(&self, term: u64) -> bool {
-        let Ok(_change_lock) = self.acquire_permit(term).await else {
-            return false;
-        };
-        let caught_up = self.progress().caught_up;
-        let others = self.describe().members.into_iter();
-        let successor = others
-            .filter(|it| it.is_voter && it.number != self.number && caught_up.contains(&it.number))
-            .max_by_key(|it| (it.member.wants_vote, it.reached, it.last_heard));
-        let Some(successor) = successor else {
-            return false;
-        };
-        tracing::info!(
-            "asking broker {} to lead the metadata quorum",
-            successor.member.broker
-        );
-        self.transferred_term.set(Some(term));
-        self.state_changed.notify_waiters();
-        self.raft
-            .trigger()
-            .transfer_leader(successor.number)
-            .await
-            .is_ok()
     }
 }

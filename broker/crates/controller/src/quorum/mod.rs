@@ -8,6 +8,7 @@
 //! | `log`, `machine` | openraft's log storage and state machine |
 //! | `links`, `handlers` | outgoing and incoming RPCs |
 //! | `changes`, `members` | the leader's proposals, and the membership rules |
+//! | `liveness`, `elections` | the lease, heartbeats and elections |
 //! | `maintenance` | background tasks |
 //! | `restart` | protection against a voter whose disk was rolled back |
 //!
@@ -20,9 +21,11 @@ mod api;
 mod calls;
 mod changes;
 mod disk;
+mod elections;
 mod engine;
 mod handlers;
 mod links;
+mod liveness;
 mod log;
 mod machine;
 mod maintenance;
@@ -45,7 +48,8 @@ use corelog_runtime::Task;
 
 pub(crate) use self::api::{MemberState, MembersError, ProposeError, QuorumStatus, Role};
 use self::calls::{RequestVote, RpcError};
-use self::node::{LEASE, Node};
+use self::liveness::LEASE;
+use self::node::Node;
 use super::store::{EntryId, Member, Members, MetadataError, MetadataStore, RaftNodeId};
 
 #[derive(Clone, Debug)]
@@ -169,6 +173,26 @@ impl Quorum {
         self.node.describe()
     }
 
+    /// Extends a timeout that covers an election or a change on fast disks.
+    pub(crate) fn allow_for_disks(&self, timeout: Duration) -> Duration {
+        self.node.disk.allow_for(timeout)
+    }
+
+    /// How long this node's last fsyncs took; zero on a fast disk.
+    pub(crate) fn fsync_time(&self) -> Duration {
+        self.node.disk.fsync_time()
+    }
+
+    /// Like [`Quorum::fsync_time`], but the operation in flight counts too.
+    pub(crate) fn disk_wait(&self) -> Duration {
+        self.node.disk.wait()
+    }
+
+    /// Reports the other voters' usual wait for their disks, and whether any other node's is slow.
+    pub(crate) fn set_peer_disks(&self, voters_wait: Duration, is_any_slow: bool) {
+        self.node.disk.set_peers(voters_wait, is_any_slow);
+    }
+
     /// Subscribes to future changes of the role, image and membership.
     pub(crate) fn watch(&self) -> Watch {
         Watch {
@@ -286,7 +310,7 @@ impl Quorum {
                 }
             };
             // On a timeout, the voters hold a normal election.
-            let _ = corelog_runtime::timeout(LEASE, transfer).await;
+            let _ = corelog_runtime::timeout(node.disk.allow_for(LEASE), transfer).await;
         }
         node.disk.begin_closing();
         let Ok(()) = node.raft.shutdown().await;

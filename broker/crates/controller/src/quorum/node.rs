@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use corelog_peer::Peers;
 use corelog_protocol::BrokerId;
-use corelog_runtime::{Instant, Notify, Semaphore};
+use corelog_runtime::{Instant, Notify, Semaphore, now};
 use futures_util::future::{Either, select};
 use openraft::rt::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
@@ -18,6 +18,7 @@ use openraft::{Config, RaftMetrics, ServerState, SnapshotPolicy, StepDownPolicy}
 use super::disk::Disk;
 use super::handlers::Inbox;
 use super::links::Links;
+use super::liveness::{HEARTBEAT, LEASE};
 use super::log::{Log, Tail};
 use super::machine::Machine;
 use super::members::{self, MemberProgress};
@@ -28,20 +29,10 @@ use crate::canary::{Canary, is_planted};
 use crate::observer;
 use crate::store::{EntryId, Members, MetadataError, MetadataStore, RaftNodeId, Vote};
 
-/// The Raft heartbeat interval, which is also a heartbeat's timeout.
-pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
-const ELECTION_TIMEOUT_MIN: Duration = Duration::from_millis(500);
-const _: () = assert!(
-    HEARTBEAT.as_millis() < ELECTION_TIMEOUT_MIN.as_millis(),
-    "a heartbeat precedes the election timeout"
-);
-/// The maximum election timeout, and the Raft leader's lease: a voter grants no vote for this long
-/// after a heartbeat.
-pub(super) const LEASE: Duration = Duration::from_secs(1);
-const _: () = assert!(
-    ELECTION_TIMEOUT_MIN.as_millis() < LEASE.as_millis(),
-    "the lease is the longest election timeout"
-);
+/// How long openraft waits for the response to a heartbeat.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
+/// openraft's lease and its timeout for votes, so long that only `liveness` and `links` decide.
+const UNUSED_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A member that lags by at most this many entries has caught up.
 const LAG_MAX: u64 = 16;
@@ -55,16 +46,15 @@ pub(super) struct Node {
     pub(super) log: Log,
     pub(super) machine: Machine,
     pub(super) inbox: Inbox,
+    pub(super) links: Links,
     pub(super) restart: Rc<RestartGuard>,
     /// Allows one proposal in flight. Held from computing an entry until it is applied or
     /// truncated.
     pub(super) change_lock: Semaphore,
     /// Notified whenever something here may have changed.
     pub(super) state_changed: Rc<Notify>,
-    /// When an `AppendEntries` was last accepted.
-    pub(super) last_leader_contact: Cell<Option<Instant>>,
-    /// The term in which this node started a leader transfer.
-    pub(super) transferred_term: Cell<Option<u64>>,
+    /// In which term, and when, this node started a leader transfer.
+    pub(super) transfer: Cell<Option<(u64, Instant)>>,
     /// When it last transferred leadership because its disk was full.
     pub(super) resigned_for_full_disk_at: Cell<Option<Instant>>,
     pub(super) is_closing: Cell<bool>,
@@ -97,6 +87,7 @@ impl Node {
             node: number,
             restart: Rc::clone(&restart),
             log: log.clone(),
+            disk: Rc::clone(&disk),
         };
         let stopped = |fatal: openraft::errors::Fatal<Types>| MetadataError::Stopped {
             cause: fatal.to_string(),
@@ -104,7 +95,7 @@ impl Node {
         let raft = Raft::new(
             number,
             Arc::new(config),
-            links,
+            links.clone(),
             log.clone(),
             machine.clone(),
         );
@@ -122,11 +113,11 @@ impl Node {
             log,
             machine,
             inbox,
+            links,
             restart,
             change_lock: Semaphore::new(1),
             state_changed,
-            last_leader_contact: Cell::new(None),
-            transferred_term: Cell::new(None),
+            transfer: Cell::new(None),
             resigned_for_full_disk_at: Cell::new(None),
             is_closing: Cell::new(false),
         })
@@ -159,37 +150,46 @@ impl Node {
             return Role::Follower(None);
         }
         if vote.node != self.number {
-            let is_heard = self.last_leader_contact.get().is_some_and(is_recent);
+            let is_heard = self.log.timer().leader(now()) == Some(vote);
             return Role::Follower(members.get_node(&vote.node).copied().filter(|_| is_heard));
         }
         observer::emit(|| observer::ObservedEvent::LeadsTerm(vote.term));
         let is_sole_voter = members.voter_ids().eq([self.number]);
-        let is_backed = (report.last_quorum_acked).is_some_and(|at| is_recent(at.into_inner().0));
         let leads = report.state == ServerState::Leader
-            && (is_sole_voter || (is_backed && !self.disk.is_stalled()))
+            && (is_sole_voter || (self.has_majority() && !self.disk.is_stalled()))
             && (self.machine.published().id).is_some_and(|id| id.term == vote.term)
-            && self.transferred_term.get() != Some(vote.term);
+            && self.transfer.get().is_none_or(|it| it.0 != vote.term);
         match leads {
             true => Role::Leader { term: vote.term },
             false => Role::Follower(None),
         }
     }
 
+    /// The vote under which this node leads. openraft reports that only two fsyncs after the
+    /// election.
+    pub(super) fn leading_vote(&self) -> Option<Vote> {
+        let vote = self.log.newest_vote();
+        let is_in_force =
+            self.log.has_voted_since_start() || self.report().state == ServerState::Leader;
+        (vote.is_committed && vote.node == self.number && is_in_force).then_some(vote)
+    }
+
+    /// Whether this node leads, and holds its lease.
+    pub(super) fn has_majority(&self) -> bool {
+        let report = self.report();
+        let voters = report.membership_config.membership().get_joint_config();
+        self.leading_vote().is_some() && self.log.followers().have_majority(voters, now())
+    }
+
     pub(super) fn describe(&self) -> QuorumStatus {
         let (state, report) = (self.machine.published(), self.report());
         let members = state.members.nodes.iter().map(|(&number, &member)| {
             let (reached, last_heard) = if number == self.number {
-                (
-                    self.log.last().map(|id| id.index),
-                    Some(corelog_runtime::now()),
-                )
+                (self.log.last().map(|id| id.index), Some(now()))
             } else {
                 let reached = report.replication.as_ref().and_then(|it| *it.get(&number)?);
-                let heard = report.heartbeat.as_ref().and_then(|it| *it.get(&number)?);
-                (
-                    reached.map(|id| id.index),
-                    heard.map(|at| at.into_inner().0),
-                )
+                let heard = self.log.followers().acknowledged(number);
+                (reached.map(|id| id.index), heard)
             };
             MemberState {
                 number,
@@ -235,7 +235,7 @@ impl Node {
     /// Waits, at most [`LEASE`], until each member has responded to a new request or timed out.
     /// Before that, a member that has just stopped still counts as [caught up](Self::progress).
     pub(super) async fn refresh_liveness(&self) {
-        let began = corelog_runtime::now();
+        let began = now();
         let is_in_doubt =
             |it: &MemberState| it.last_heard.is_some_and(|at| at < began && is_recent(at));
         while self.describe().members.iter().any(is_in_doubt) {
@@ -283,19 +283,17 @@ fn is_recent(at: Instant) -> bool {
 fn config(is_sole_member: bool) -> Config {
     let millis = |duration: Duration| duration.as_millis() as u64;
     let config = Config {
-        heartbeat_interval: millis(HEARTBEAT),
-        election_timeout_min: millis(ELECTION_TIMEOUT_MIN),
-        election_timeout_max: millis(LEASE),
+        heartbeat_interval: millis(HEARTBEAT_TIMEOUT),
+        election_timeout_min: millis(UNUSED_TIMEOUT / 2),
+        election_timeout_max: millis(UNUSED_TIMEOUT),
         enable_pre_vote: Some(true),
-        // A leader that can send but not receive pauses long enough for the others to elect a new
-        // one.
-        quorum_loss_probe_interval: Some(millis(2 * LEASE)),
+        quorum_loss_probe_interval: None,
         // Resuming the old term saves an fsync. With other members it is unsafe: if the disk lost
         // its last entry, a different one would be sent under the same id.
         enable_leader_restore: Some(is_sole_member),
         // Resend acknowledged entries to a member whose disk was rolled back.
         allow_log_reversion: Some(true),
-        // `maintenance` enables ticks, purges entries and transfers leadership.
+        // `maintenance` runs the timers, purges entries and transfers leadership.
         enable_tick: false,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

@@ -23,8 +23,9 @@ use futures_util::future::{Either, join_all, select};
 use openraft::raft::VoteRequest;
 
 use super::calls::{Envelope, RequestVote, RpcError, VoteResult};
+use super::liveness::{HEARTBEAT, LEASE};
 use super::members::{self, Nodes};
-use super::node::{HEARTBEAT, LEASE, Node};
+use super::node::Node;
 use crate::canary::{Canary, is_planted};
 use crate::store::{EntryId, Members, RaftNodeId, Vote};
 
@@ -85,7 +86,7 @@ pub(super) async fn run(node: Rc<Node>, peers: Rc<Peers>) {
     }
     if let Some(responses) = node.ask_voters(&peers).await {
         let caught_up = node.catch_up_with(&peers, responses);
-        if corelog_runtime::timeout(restart.timeout, caught_up)
+        if corelog_runtime::timeout(node.disk.allow_for(restart.timeout), caught_up)
             .await
             .is_err()
         {
@@ -225,7 +226,7 @@ impl Node {
 
     /// Records an abstention in `term`, unless a vote of that term or later is persisted. Returns
     /// false if openraft rejects it.
-    async fn abstain_through(&self, term: u64, furthest: Option<EntryId>) -> bool {
+    pub(super) async fn abstain_through(&self, term: u64, furthest: Option<EntryId>) -> bool {
         if self.log.vote().term >= term {
             return true;
         }

@@ -162,6 +162,7 @@ fn calls_of_non_members_and_calls_that_do_not_fit_change_nothing() {
             index,
         };
         let append = move |envelope: Envelope, entries| AppendEntries {
+            is_keep_alive: false,
             vote: vote(envelope.from, true),
             envelope,
             after: None,

@@ -5,6 +5,7 @@ mod cluster;
 mod leaders;
 mod membership;
 mod model;
+mod partial_faults;
 mod random;
 mod restored;
 

@@ -24,9 +24,7 @@ async fn takes_part(cluster: &Cluster, voter: i32, term: u64) -> bool {
     let began = cluster.world.age();
     while cluster.world.age() - began < A_WHILE {
         let node = cluster.quorum(voter).map(|it| it.node);
-        if node
-            .is_some_and(|it| it.last_leader_contact.get().is_some() || it.log.vote().term > term)
-        {
+        if node.is_some_and(|it| it.log.timer().has_had_contact() || it.log.vote().term > term) {
             return true;
         }
         sleep(Duration::from_micros(200)).await;
