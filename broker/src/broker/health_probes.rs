@@ -61,9 +61,8 @@ impl HealthProbes {
     }
 
     /// Collects responses, sends new probes, and reports the first faulty and the first degraded
-    /// shard.
-    pub(super) fn check(&mut self) -> BrokerHealth {
-        let max_wait = self.config.broker_session_timeout;
+    /// shard. `max_wait` limits what depends on the disk.
+    pub(super) fn check(&mut self, max_wait: Duration) -> BrokerHealth {
         let mut sampled = BrokerHealth::default();
         for (shard_index, probe) in self.shards.iter_mut().enumerate() {
             probe.missed = probe.missed.saturating_add(1);
@@ -80,7 +79,9 @@ impl HealthProbes {
                     (probe.missed, probe.last) = (0, condition);
                 }
             }
-            if self.config.broker_heartbeat_interval * probe.missed > max_wait {
+            if self.config.broker_heartbeat_interval * probe.missed
+                > self.config.broker_session_timeout
+            {
                 probe.last.fault = Some("it does not respond".to_owned());
             }
             if probe.pending.is_none() {

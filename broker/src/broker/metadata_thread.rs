@@ -211,7 +211,10 @@ async fn begin(
     });
     let mut health_probes =
         HealthProbes::new(mesh, Arc::clone(&local_node.config), local_node.shards);
-    controller.send_heartbeats(deletions_finished, move || health_probes.check());
+    let timeouts = controller.clone();
+    controller.send_heartbeats(deletions_finished, move || {
+        health_probes.check(timeouts.disk_timeout())
+    });
     if !is_alone {
         let earlier = record_run(local_node, &controller, last_runs, has_disk_failed).await;
         controller.register(registration, &earlier).await?;

@@ -41,7 +41,10 @@ impl Controller {
             }
             LeaseHeartbeat::KIND => {
                 let confirmation = async |call: LeaseHeartbeat| {
-                    self.confirmation(self.handle_heartbeat(call.heartbeat))
+                    let sender = call.heartbeat.broker;
+                    let mut confirmation = self.confirmation(self.handle_heartbeat(call.heartbeat));
+                    confirmation.disk_waits = self.exchange_disk_waits(sender, call.disk_wait_ms);
+                    confirmation
                 };
                 request.answer::<LeaseHeartbeat>(confirmation).await
             }
@@ -115,7 +118,11 @@ impl Controller {
             let session = self.local_node.config.broker_session_timeout;
             let live: Vec<BrokerId> = self.image().live_brokers().map(|it| it.id).collect();
             let time_limit = PROPAGATION_TIMEOUT.max(session / 6);
-            let _ = timeout(time_limit, self.wait_for_propagation(offset)).await;
+            let _ = timeout(
+                time_limit + self.usual_broker_disk_wait() * 2,
+                self.wait_for_propagation(offset),
+            )
+            .await;
             if creates_partitions {
                 let more = (session * 2).min(CREATION_TIMEOUT_MAX.saturating_sub(time_limit));
                 let _ = timeout(more, self.wait_for_new_partitions(offset, &live)).await;

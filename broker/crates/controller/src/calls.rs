@@ -11,6 +11,7 @@ use corelog_peer::{Call, IDENTIFY};
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
+use super::disk_waits::PeerDiskWaits;
 use super::outliers::Measurements;
 use super::store::{Member, RaftNodeId};
 
@@ -129,6 +130,9 @@ pub(super) struct HeartbeatResponse {
 pub(super) struct LeaseHeartbeat {
     #[serde(rename = "beat")]
     pub heartbeat: Heartbeat,
+    /// How long the sender waits for its disk, unless that is fast.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_wait_ms: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -143,6 +147,9 @@ pub(super) struct Confirmation {
     /// repeats the node numbers, but not this.
     #[serde(default)]
     pub directory: Option<DirectoryId>,
+    /// Absent while the other nodes' disks are fast.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_waits: Option<PeerDiskWaits>,
 }
 
 /// Tests whether large packets reach another broker, and how soon. Sent from feature level 6.

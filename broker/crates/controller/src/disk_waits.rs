@@ -79,8 +79,7 @@ impl DiskWaits {
 
 impl Controller {
     /// Records the shards' longest wait for the disk, once per heartbeat interval.
-    #[doc(hidden)]
-    pub fn record_disk_wait(&self, wait: Duration) {
+    pub(super) fn record_disk_wait(&self, wait: Duration) {
         let (mut waits, wait) = (self.disk_waits.borrow_mut(), significant(wait));
         if wait >= waits.of_shards(now()) {
             // Until the next operation has had the time to become as old.
@@ -92,11 +91,18 @@ impl Controller {
     /// How long this broker's disk may take before it counts as stalled.
     #[doc(hidden)]
     pub fn disk_timeout(&self) -> Duration {
-        let usual = match self.image().brokers.len() {
+        extend(
+            self.local_node.config.broker_session_timeout,
+            self.usual_broker_disk_wait(),
+        )
+    }
+
+    /// That of the other brokers, if there are any.
+    pub(super) fn usual_broker_disk_wait(&self) -> Duration {
+        match self.image().brokers.len() {
             0 | 1 => self.quorum.fsync_time(),
-            _ => self.disk_waits.borrow().of_peers(|it| it.brokers_ms),
-        };
-        extend(self.local_node.config.broker_session_timeout, usual)
+            _ => significant(self.disk_waits.borrow().of_peers(|it| it.brokers_ms)),
+        }
     }
 
     /// How long a metadata change may take to arrive here. A disk that is slow only on this node

@@ -28,6 +28,7 @@ use super::calls::{
 };
 use super::confirmations::Confirmations;
 use super::decide::{ControllerConfig, deletion_disabled, outcome_below_feature_level};
+use super::disk_waits::DiskWaits;
 use super::event_loop::{BATCH_EVENTS_MAX, ControllerEvent, EventLoop, EventResult, QueuedEvent};
 use super::health::SelfCheck;
 use super::node::{IDENTIFY_TIMEOUT, JoinError, LocalNode, StartupWait};
@@ -35,7 +36,7 @@ use super::quorum::{Quorum, Role};
 use super::sessions::Sessions;
 use super::store::MetadataError;
 
-/// How long a command waits for an active controller; enough for several elections.
+/// How long a command waits for an active controller; enough for several elections on fast disks.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a command waits for the controller's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -71,6 +72,7 @@ pub struct Shared {
     pub(super) confirmations: RefCell<Confirmations>,
     /// Notified when a voter responds to a heartbeat.
     pub(super) confirmation_received: Notify,
+    pub(super) disk_waits: RefCell<DiskWaits>,
     pub(super) self_check: SelfCheck,
     /// Notified when a heartbeat is about to report a fault, or the metadata [is
     /// outdated](Controller::is_outdated).
@@ -127,6 +129,7 @@ impl Controller {
             unreachable_voters: RefCell::default(),
             confirmations: RefCell::default(),
             confirmation_received: Notify::new(),
+            disk_waits: RefCell::default(),
             self_check: SelfCheck::default(),
             fault_reported: Notify::new(),
             is_shutting_down: Event::new(),
@@ -258,7 +261,7 @@ impl Controller {
                 // Safe to retry: at worst a block of ids goes unused.
                 Err(ControllerError::Unanswered)
                     if call.command == Command::AllocateProducerIds
-                        && began.elapsed() < CONTROLLER_TIMEOUT
+                        && began.elapsed() < self.controller_timeout()
                         && !self.is_stopping.get() =>
                 {
                     sleep(RETRY_INTERVAL).await;
@@ -267,7 +270,7 @@ impl Controller {
             }
         };
         let arrived = self.until(|image| image.offset >= offset);
-        let arrived = timeout(CONTROLLER_TIMEOUT, arrived).await;
+        let arrived = timeout(self.controller_timeout(), arrived).await;
         arrived.map_err(|_| ControllerError::Unanswered)?;
         match self.applied.by_all(offset).await {
             true => Ok(outcome),
@@ -345,7 +348,7 @@ impl Controller {
                 Ok(()) => {
                     waiting.report_progress("catching up with the cluster".to_owned());
                     // Registering again is a no-op, unless the registration was removed meanwhile.
-                    if timeout(CONTROLLER_TIMEOUT, self.until(serves))
+                    if timeout(self.controller_timeout(), self.until(serves))
                         .await
                         .is_ok()
                     {
@@ -390,6 +393,10 @@ impl Controller {
         })
     }
 
+    fn controller_timeout(&self) -> Duration {
+        self.quorum.allow_for_disks(CONTROLLER_TIMEOUT)
+    }
+
     /// Sends `call` to the active controller, or runs `here` if this node is active.
     async fn ask<T, C, F>(&self, call: &C, here: impl Fn() -> F) -> Result<T, ControllerError>
     where
@@ -410,7 +417,7 @@ impl Controller {
             };
             match response {
                 Err(ControllerError::NoController)
-                    if began.elapsed() < CONTROLLER_TIMEOUT && !self.is_stopping.get() =>
+                    if began.elapsed() < self.controller_timeout() && !self.is_stopping.get() =>
                 {
                     let _ = timeout(RETRY_INTERVAL, watch.changed()).await;
                 }
@@ -427,9 +434,12 @@ impl Controller {
     where
         C: Call<Answer = Result<T, ControllerError>>,
     {
-        let asked = self
-            .peers
-            .call(leader, Endpoint::Metadata, call, RESPONSE_TIMEOUT);
+        let asked = self.peers.call(
+            leader,
+            Endpoint::Metadata,
+            call,
+            self.quorum.allow_for_disks(RESPONSE_TIMEOUT),
+        );
         let deposed = async {
             let mut watch = self.quorum.watch();
             while self.active_controller() == Some(leader) {

@@ -85,6 +85,7 @@ impl Controller {
             true => BrokerHealth::default(),
             false => shards,
         };
+        self.record_disk_wait(shards.disk.write.max(shards.disk.fsync).unwrap_or_default());
         let metadata = self.check_metadata();
         let health = BrokerHealth {
             // A broker with stalled metadata would be assigned partitions that it never opens.
@@ -109,10 +110,7 @@ impl Controller {
 
     fn check_metadata(&self) -> BrokerHealth {
         let (config, image, check) = (&self.local_node.config, self.image(), &self.self_check);
-        let (interval, session) = (
-            config.broker_heartbeat_interval,
-            config.broker_session_timeout,
-        );
+        let interval = config.broker_heartbeat_interval;
         let registered = image.brokers.get(&config.broker_id);
         if registered.is_none_or(|it| it.incarnation != self.local_node.incarnation)
             || is_planted(Canary::StalledMetadataIgnored)
@@ -131,14 +129,14 @@ impl Controller {
         let applied = self.applied.lowest();
         applying.observe((applied < image.offset).then_some(applied), interval);
         BrokerHealth {
-            fault: (receiving.length >= session).then(|| {
+            fault: (receiving.length >= self.metadata_timeout()).then(|| {
                 format!(
                     "it reaches the controller but gets no metadata: check that the controller can connect to {}, \
                      and that this broker's disk responds and has free space",
                     self.local_node.address
                 )
             }),
-            degradation: (applying.length >= session * SESSIONS_TO_APPLY)
+            degradation: (applying.length >= self.disk_timeout() * SESSIONS_TO_APPLY)
                 .then(|| "a shard does not apply new metadata".to_owned()),
             ..BrokerHealth::default()
         }
@@ -149,9 +147,8 @@ impl Controller {
     pub(super) fn is_unconfirmed(&self) -> bool {
         let confirmed_at = self.self_check.confirmed_at.get();
         self.quorum.members().nodes.len() > 1
-            && confirmed_at.is_some_and(|at| {
-                at.elapsed() > self.local_node.config.broker_session_timeout + LEASE_DURATION
-            })
+            && confirmed_at
+                .is_some_and(|at| at.elapsed() > self.metadata_timeout() + LEASE_DURATION)
     }
 
     /// The metadata is unconfirmed, and either a voter has entries that do not arrive here, or

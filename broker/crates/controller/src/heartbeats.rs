@@ -182,6 +182,7 @@ impl Controller {
                     !self.image().brokers.contains_key(&me);
                 let heartbeat = newest.heartbeat.borrow().clone();
                 self.handle_heartbeat(heartbeat);
+                self.record_peer_disk_waits(me, self.exchange_disk_waits(me, self.disk_wait_ms()));
                 let heartbeat_targets = self.heartbeat_targets();
                 senders.retain(|to, _| heartbeat_targets.contains(to));
                 self.unreachable_voters
@@ -301,7 +302,10 @@ impl Controller {
                 .call(to, Endpoint::Metadata, &heartbeat, time_limit)
                 .await;
         }
-        let call = LeaseHeartbeat { heartbeat };
+        let call = LeaseHeartbeat {
+            heartbeat,
+            disk_wait_ms: self.disk_wait_ms(),
+        };
         let confirmation = self
             .peers
             .call(to, Endpoint::Metadata, &call, time_limit)
@@ -311,6 +315,7 @@ impl Controller {
             self.has_foreign_controller.set(is_foreign);
         }
         if !is_foreign {
+            self.record_peer_disk_waits(to, confirmation.disk_waits);
             self.record_confirmation(confirmation, sent_at);
         }
         Ok(confirmation.heartbeat_response)
@@ -339,6 +344,7 @@ impl Controller {
             node: self.quorum.node(),
             last_index: self.quorum.last_index(),
             directory: self.quorum.directory_of(self.quorum.node()),
+            disk_waits: None,
         }
     }
 

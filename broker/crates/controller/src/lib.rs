@@ -15,6 +15,7 @@
 //! | `active`, `event_loop` | the active controller's request handlers and event loop |
 //! | `heartbeats`, `confirmations` | heartbeats, and the responses that renew leader leases |
 //! | `outages` | probes and elections when several brokers fail at once |
+//! | `disk_waits` | how timeouts follow the cluster's disks |
 //! | `shutdown` | controlled shutdown |
 //!
 //! A command completes only after every shard of the receiving broker has applied it, so a client
@@ -31,6 +32,7 @@ mod catch_up;
 mod confirmations;
 mod decide;
 mod demotions;
+mod disk_waits;
 mod election_stats;
 mod event_loop;
 mod handle;

@@ -15,6 +15,7 @@ mod outages;
 mod outliers;
 mod quorum;
 mod repairs;
+mod slow_disks;
 mod topics;
 
 use corelog_replica::partition;
