@@ -86,9 +86,12 @@ impl HealthProbes {
             }
             if probe.pending.is_none() {
                 let (reply, response) = remote::channel();
-                let sent = self
-                    .mesh
-                    .try_send(shard_index, ShardMessage::HealthProbe { max_wait, reply });
+                let message = ShardMessage::HealthProbe {
+                    max_wait,
+                    disk_allowance: max_wait.saturating_sub(self.config.broker_session_timeout),
+                    reply,
+                };
+                let sent = self.mesh.try_send(shard_index, message);
                 probe.pending = sent.is_ok().then_some(response);
             }
         }

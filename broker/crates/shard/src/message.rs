@@ -101,6 +101,8 @@ pub enum ShardMessage {
     /// From the metadata thread: a health probe for its heartbeats. Disk I/O may take up to
     /// `max_wait`.
     HealthProbe {
+        /// The part of `max_wait` that is due to the other brokers' slow disks.
+        disk_allowance: Duration,
         max_wait: Duration,
         reply: remote::ReplySender<super::ShardHealth>,
     },

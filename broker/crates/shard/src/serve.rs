@@ -101,7 +101,12 @@ pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopReques
             | ShardMessage::ClusterSnapshot { .. } => {
                 unreachable!("that is for the metadata thread")
             }
-            ShardMessage::HealthProbe { max_wait, reply } => {
+            ShardMessage::HealthProbe {
+                max_wait,
+                disk_allowance,
+                reply,
+            } => {
+                shard.peers.replication().set_disk_allowance(disk_allowance);
                 drop(reply.send(shard.health(max_wait)))
             }
             ShardMessage::QuorumConfirmed { at, offset } => {

@@ -224,10 +224,8 @@ impl LeaderPartitions {
                 // caught up.
                 && led.latest(broker).is_some_and(|it| it.priority == Priority::InSync)
         };
-        match led
-            .partition
-            .review_in_sync(self.context.parts.lag_max, may_join_isr)
-        {
+        let lag_max = self.context.parts.lag_max + self.context.disk_allowance.get();
+        match led.partition.review_in_sync(lag_max, may_join_isr) {
             Some(change) => {
                 self.proposals.borrow_mut().insert(led.id, change);
                 self.has_proposals.notify_waiters();

@@ -41,7 +41,7 @@ mod receive_budget;
 mod tests;
 mod throttle;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,6 +98,8 @@ pub fn receive_budget_of(config: &BrokerConfig) -> usize {
 /// State shared by the leader and follower sides.
 struct ReplicationContext {
     parts: ReplicationParts,
+    /// Added to `lag_max` while most brokers' disks are slow.
+    disk_allowance: Cell<Duration>,
     image: RefCell<Arc<MetadataImage>>,
     closing: ShutdownSignal,
     lost_leaders: RefCell<LostLeaders>,
@@ -118,6 +120,7 @@ impl Replication {
         assert!(self.0.get().is_none(), "replication is started once");
         let context = Rc::new(ReplicationContext {
             parts,
+            disk_allowance: Cell::default(),
             image: RefCell::new(image),
             closing: ShutdownSignal::new(),
             lost_leaders: RefCell::default(),
@@ -168,6 +171,14 @@ impl Replication {
                 started.following.follow(id, partition, leader, epoch);
             }
             None => self.remove(id),
+        }
+    }
+
+    /// Gives followers this much longer to catch up, because most brokers' disks are slow.
+    #[doc(hidden)]
+    pub fn set_disk_allowance(&self, allowance: Duration) {
+        if let Some(started) = self.running() {
+            started.context.disk_allowance.set(allowance);
         }
     }
 
