@@ -193,6 +193,7 @@ mod tests {
                 nodes: list(LIST),
                 cluster: None,
                 features: corelog_metadata::FeatureLevels::OWN,
+                clock: None,
             }),
         }
     }

@@ -11,6 +11,7 @@ use corelog_peer::{Call, IDENTIFY};
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
+use super::clock::ClockReading;
 use super::disk_waits::PeerDiskWaits;
 use super::outliers::Measurements;
 use super::store::{Member, RaftNodeId};
@@ -32,6 +33,9 @@ pub(super) struct NodeInfo {
     pub cluster: Option<ClusterInfo>,
     #[serde(default)]
     pub features: FeatureLevels,
+    /// `None` from a version that compares no clocks.
+    #[serde(default)]
+    pub clock: Option<ClockReading>,
 }
 
 /// What a node knows of its cluster.
@@ -97,6 +101,9 @@ pub(super) struct Heartbeat {
     /// The node is a broker, and has not yet seen a registration under its id.
     #[serde(default)]
     pub is_new_broker: bool,
+    /// How its system clock differs from the others. It is only shown.
+    #[serde(default)]
+    pub clock_trouble: Option<String>,
     /// `None` from a node that takes no part in outlier detection.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub measurements: Option<Measurements>,

@@ -40,4 +40,6 @@ canaries! {
     OldMetadataTrusted,
     /// A restarted voter participates at once, as if its disk could not have been rolled back.
     RestartedVoterTrusted,
+    /// A node never compares its system clock with others.
+    SystemClockTrusted,
 }

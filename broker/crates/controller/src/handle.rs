@@ -26,6 +26,7 @@ use super::applied::AppliedOffsets;
 use super::calls::{
     ChangeVoters, Execute, ExecuteResponse, HeartbeatResponse, Register, ViewCluster,
 };
+use super::clock::Agreement;
 use super::confirmations::Confirmations;
 use super::decide::{ControllerConfig, deletion_disabled, outcome_below_feature_level};
 use super::disk_waits::DiskWaits;
@@ -74,6 +75,7 @@ pub struct Shared {
     pub(super) confirmation_received: Notify,
     pub(super) disk_waits: RefCell<DiskWaits>,
     pub(super) self_check: SelfCheck,
+    pub(super) clock: RefCell<Agreement>,
     /// Notified when a heartbeat is about to report a fault, or the metadata [is
     /// outdated](Controller::is_outdated).
     pub(super) fault_reported: Notify,
@@ -131,6 +133,7 @@ impl Controller {
             confirmation_received: Notify::new(),
             disk_waits: RefCell::default(),
             self_check: SelfCheck::default(),
+            clock: RefCell::default(),
             fault_reported: Notify::new(),
             is_shutting_down: Event::new(),
             bootstrapped_at: Cell::default(),

@@ -83,6 +83,7 @@ impl Controller {
             degradation: None,
             measurements: None,
             is_new_broker: self.local_node.config.is_broker(),
+            clock_trouble: None,
         }
     }
 
@@ -177,6 +178,7 @@ impl Controller {
                     newest.heartbeat.borrow_mut().fault = Some("it is stopping".to_owned());
                 }
                 newest.heartbeat.borrow_mut().applied = applied;
+                newest.heartbeat.borrow_mut().clock_trouble = self.clock_trouble();
                 let me = self.local_node.config.broker_id;
                 newest.heartbeat.borrow_mut().is_new_broker &=
                     !self.image().brokers.contains_key(&me);

@@ -16,6 +16,7 @@
 //! | `heartbeats`, `confirmations` | heartbeats, and the responses that renew leader leases |
 //! | `outages` | probes and elections when several brokers fail at once |
 //! | `disk_waits` | how timeouts follow the cluster's disks |
+//! | `clock` | the comparison of the nodes' clocks |
 //! | `shutdown` | controlled shutdown |
 //!
 //! A command completes only after every shard of the receiving broker has applied it, so a client
@@ -29,6 +30,7 @@ mod call_fixtures;
 mod calls;
 pub mod canary;
 mod catch_up;
+mod clock;
 mod confirmations;
 mod decide;
 mod demotions;

@@ -22,6 +22,7 @@ use super::bootstrap::{
     BootstrapStep, ProbedNode, next_step, next_step_to_rejoin, voter_count, wants_vote,
 };
 use super::calls::{ClusterInfo, Heartbeat, Identify, Join, LeaseHeartbeat, NodeInfo};
+use super::clock::own_reading;
 use super::decide::brokers::RegistrationError;
 use super::event_loop::random_id;
 use super::handle::Controller;
@@ -225,6 +226,7 @@ impl Node {
             may_vote: self.local_node.config.is_controller(),
             nodes: self.listed.borrow().clone(),
             features: FeatureLevels::OWN,
+            clock: Some(own_reading(controller)),
             cluster: self.cluster_id.borrow().clone().map(|id| ClusterInfo {
                 id,
                 members: controller.map_or(0, |it| it.quorum.members().nodes.len()),

@@ -41,7 +41,10 @@ impl Controller {
                 // The last heartbeat of a dead broker is stale.
                 trouble: session
                     .filter(|_| sessions.is_alive(broker, now()))
-                    .and_then(|it| it.heartbeat.problem().or_else(|| self.why_demoted(broker))),
+                    .and_then(|it| {
+                        let problem = it.heartbeat.problem().or_else(|| self.why_demoted(broker));
+                        problem.or_else(|| it.heartbeat.clock_trouble.clone())
+                    }),
             }
         };
         let mut members: Vec<MemberView> = quorum.members.iter().map(member).collect();
@@ -64,6 +67,7 @@ impl Controller {
         }
         let mut troubles = Vec::from_iter(self.other_cluster.borrow().clone());
         troubles.extend(self.lost_records.borrow().clone());
+        troubles.extend(self.clock_warning());
         match (self.active_controller(), self.describe_unreachable_voters()) {
             (None, _) => troubles.push(self.why_no_controller()),
             (Some(_), Some(missed)) => troubles.push(missed),
@@ -120,6 +124,7 @@ impl Controller {
             demotions: (image.brokers.keys())
                 .map(|id| (id.get(), image.demotions.get(id).map(|it| it.cause.name())))
                 .collect(),
+            clock_offset_ms: self.clock.borrow().offset_ms,
             feature_level: image.feature_level,
             partitions: summary.all,
             decided: self.decided.get(),

@@ -168,8 +168,24 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
     }
 }
 
+/// A node reports its clock only if it has no other trouble, and keeps leading and replicating.
+pub(super) fn has_wrong_clock(member: &Member) -> bool {
+    member
+        .trouble
+        .as_ref()
+        .is_some_and(|it| it.starts_with("its clock "))
+}
+
 fn member_fault(member: &Member) -> Option<Finding> {
     let trouble = member.trouble.as_ref()?;
+    if has_wrong_clock(member) {
+        return Some(Finding {
+            severity: Severity::Problem,
+            what: format!("broker {}: {trouble}", member.id),
+            remedy: "check the time synchronization (NTP) of its machine; no restart is needed. Until then it serves, and expires nothing early"
+                .to_owned(),
+        });
+    }
     Some(Finding {
         severity: Severity::Problem,
         what: format!("broker {} runs, but should not lead: {trouble}", member.id),

@@ -235,6 +235,14 @@ mod tests {
     }
 
     #[test]
+    fn a_wrong_clock_is_unhealthy_and_has_its_own_remedy() {
+        let trouble = "its clock is 30 days ahead of the cluster's";
+        let told = health(|it| it.quorum.members[1].trouble = Some(trouble.to_owned()));
+        assert_eq!(told.problems, [format!("broker 2: {trouble}")]);
+        assert!(told.findings[0].remedy.contains("NTP"));
+    }
+
+    #[test]
     fn advice_leaves_a_cluster_healthy() {
         let two_voters = health(|it| it.quorum.members[2].voter = false);
         assert_eq!((two_voters.healthy, two_voters.findings.len()), (true, 1));

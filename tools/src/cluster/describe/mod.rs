@@ -278,6 +278,7 @@ impl Overview {
     fn brokers_that_do_not_replicate(&self) -> Vec<BrokerId> {
         let away = self.brokers.iter().filter(|it| it.state != State::Live);
         let troubled = self.quorum.members.iter().filter(|it| it.trouble.is_some());
+        let troubled = troubled.filter(|it| !findings::has_wrong_clock(it));
         let ids = away.map(|it| it.id).chain(troubled.map(|it| it.id));
         ids.map(BrokerId::new).collect()
     }

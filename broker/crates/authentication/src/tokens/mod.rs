@@ -12,6 +12,7 @@ mod tests;
 use std::time::Duration;
 
 use corelog_config::BrokerConfig;
+use corelog_runtime::wall_clock::{system_millis, unix_millis};
 use corelog_security::canary::{Canary, is_planted};
 use jsonwebtoken::errors::{Error, ErrorKind};
 use jsonwebtoken::{AlgorithmFamily, Header, Validation};
@@ -68,7 +69,8 @@ impl TokenValidator {
     /// Returns the token's subject, and for how long it stays valid.
     pub(crate) async fn validate(&self, token: &str) -> Result<(String, Duration), LoginError> {
         let claims = self.verified_claims(token).await?;
-        let now = corelog_runtime::unix_millis() as f64 / 1000.0;
+        // Without a majority, the cluster's time may be that of another node whose clock is ahead.
+        let now = unix_millis().min(system_millis()) as f64 / 1000.0;
         let has_begun = |start: &Value| {
             start
                 .as_f64()

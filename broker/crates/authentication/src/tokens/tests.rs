@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use corelog_runtime::wall_clock::{TimeSource, boot_millis, set_time_source};
 use corelog_security::canary::plant;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
@@ -61,7 +62,7 @@ impl Issuer {
 }
 
 fn now() -> i64 {
-    corelog_runtime::unix_millis() / 1000
+    unix_millis() / 1000
 }
 
 #[tokio::test]
@@ -89,6 +90,18 @@ async fn every_claim_is_checked() {
             .unwrap_err();
         assert!(error.to_string().contains(problem), "{problem}: {error}");
     }
+}
+
+#[tokio::test]
+async fn the_clock_of_another_node_expires_no_token() {
+    let issuer = Issuer::new("1");
+    let (validator, _file) = issuer.validator(HOUR);
+    let token = issuer.token(json!({}));
+    let earliest = system_millis() - boot_millis();
+    let latest = earliest + 86_400_000;
+    set_time_source(TimeSource::Cluster { earliest, latest });
+    assert!(validator.validate(&token).await.is_ok());
+    set_time_source(TimeSource::System);
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use crate::store::{EmptyStore, MetadataStore};
 
 impl Node {
     /// Call after [`Node::enter`]. Catches up with the controller's metadata, waiting indefinitely
-    /// for a controller.
+    /// for a controller, and takes the time from the cluster.
     pub fn catch_up<'a>(
         self: &'a Rc<Self>,
         storage: &'a Storage,
@@ -30,6 +30,7 @@ impl Node {
                 let controller = self.controller().expect("the node has entered");
                 self.opened.take();
                 if controller.catch_up().await? == Membership::Current {
+                    controller.start_comparing_clocks().await;
                     return Ok(controller);
                 }
                 self.has_entered.clear();

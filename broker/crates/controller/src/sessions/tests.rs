@@ -42,6 +42,7 @@ fn heartbeat(broker: BrokerId) -> Heartbeat {
         degradation: None,
         measurements: None,
         is_new_broker: false,
+        clock_trouble: None,
     }
 }
 

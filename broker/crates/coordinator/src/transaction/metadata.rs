@@ -53,6 +53,8 @@ pub(super) enum TxnState {
 pub struct RequestContext<'a> {
     pub now: Instant,
     pub unix_millis: i64,
+    /// The time by which stored times expire. Earlier than `unix_millis` if clocks disagree.
+    pub expiry_millis: i64,
     pub image: &'a MetadataImage,
 }
 

@@ -85,14 +85,14 @@ impl TransactionMetadata {
             deadline: context.now,
             newest_connection: None,
         };
-        entry.deadline += entry.time_left(config, context.unix_millis);
+        entry.deadline += entry.time_left(config, context.expiry_millis);
         entry
     }
 
-    fn time_left(&self, config: &TransactionConfig, unix_millis: i64) -> Duration {
+    fn time_left(&self, config: &TransactionConfig, expiry_millis: i64) -> Duration {
         // If the clock went backwards, cap the remaining time at the full duration.
         let left = |all: Duration, since_ms: i64| {
-            let passed = unix_millis.saturating_sub(since_ms).try_into();
+            let passed = expiry_millis.saturating_sub(since_ms).try_into();
             all.saturating_sub(Duration::from_millis(passed.unwrap_or(0)))
         };
         match self.phase {

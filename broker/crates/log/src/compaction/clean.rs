@@ -2,10 +2,11 @@
 
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{Offset, Timestamp};
-use corelog_runtime::{Charge, unix_millis, yield_now};
+use corelog_runtime::{Charge, expiry_millis, unix_millis, yield_now};
 use futures_util::future::LocalBoxFuture;
 
 use super::Compaction;
@@ -53,8 +54,11 @@ impl<'a> Job<'a> {
     async fn run_unboxed(self) -> Result<(), CleanerError> {
         let end = self.closed.last().map_or(self.first_dirty, |last| last.end);
         let (map, _charge) = self.take_map(end).await?;
-        let now = Timestamp::new(unix_millis());
-        let (last_batches, retention) = (self.last_batches(end), self.config.delete_retention);
+        let now = Timestamp::new(expiry_millis());
+        // A delete horizon is stored, so it counts from the latest that the time may be.
+        let uncertainty = Duration::from_millis(unix_millis().abs_diff(now.get()));
+        let retention = self.config.delete_retention.saturating_add(uncertainty);
+        let last_batches = self.last_batches(end);
         let mut round = Round::new(map, last_batches, self.first_dirty, now, retention);
         let mut yield_budget = YieldBudget::default();
         let mut scratch = ScratchMemory::take(&self.compaction.resources.memory).await?;

@@ -37,7 +37,7 @@ use std::rc::Rc;
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
-use corelog_runtime::{BLOCK, Semaphore, now, random_u64, unix_millis};
+use corelog_runtime::{BLOCK, Semaphore, expiry_millis, now, random_u64};
 use corelog_types::TopicPartition;
 use siphasher::sip128::SipHasher24;
 
@@ -276,7 +276,7 @@ impl Compaction {
             });
             logs.collect()
         };
-        let now = unix_millis();
+        let now = expiry_millis();
         let (mut best, mut dirtiest): (Option<Candidate>, f64) = (None, 0.0);
         for (log, checkpointed, readable) in logs {
             let Some(candidate) = self.examine(log, checkpointed, readable, now).await else {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use corelog_runtime::unix_millis;
+use corelog_runtime::expiry_millis;
 
 use super::{OpenLogs, PartitionLog};
 use crate::resources::Resources;
@@ -83,5 +83,5 @@ impl PartitionLog {
 /// Producers last active before the returned time have expired.
 pub(crate) fn active_since(expiration: Duration) -> i64 {
     let expiration = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
-    unix_millis().saturating_sub(expiration)
+    expiry_millis().saturating_sub(expiration)
 }

@@ -59,10 +59,7 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     };
     let checked = match checked {
         Ok(checked) => checked,
-        // The topic's settings may have changed.
-        Err(rejection) => {
-            return inner.reject(produce.reply, inner.unless_lease_expired(rejection));
-        }
+        Err(rejection) => return reject_invalid(inner, produce.reply, rejection),
     };
     let is_transactional = checked.has_transactional;
     let admitted = match is_transactional {
@@ -75,13 +72,13 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
     let duplicates = if checked.has_sequences {
         if !is_transactional && let Err(rejection) = check_unknown_producer(inner, &command.batches)
         {
-            return inner.reject_for_producer_state(reply, rejection);
+            return inner.reject_with_proof(reply, rejection);
         }
         let check_sequences =
             |producers: &mut Producers| check_sequences(producers, &command.batches);
         match inner.log.with_producers(check_sequences) {
             Ok(duplicates) => duplicates,
-            Err(rejection) => return inner.reject_for_producer_state(reply, rejection),
+            Err(rejection) => return inner.reject_with_proof(reply, rejection),
         }
     } else {
         Duplicates::Nothing
@@ -92,7 +89,7 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
         // Boxed, so that this rare path does not enlarge every partition's task.
         let check = Box::pin(check_recent_batches(inner, duplicates, command.deadline));
         if let Err(rejection) = check.await {
-            return inner.reject_for_producer_state(reply, rejection);
+            return inner.reject_with_proof(reply, rejection);
         }
     }
     let (mut batches, duplicate_prefix) = match duplicates {
@@ -122,7 +119,7 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
         // Boxed, so that this future does not enlarge every partition's task.
         (_rewriting, batches) = match Box::pin(preparation.run(&checked, batches)).await {
             Ok(prepared) => prepared,
-            Err(rejection) => return inner.reject(reply, rejection),
+            Err(rejection) => return reject_invalid(inner, reply, rejection),
         };
     }
     let bytes = batches.len() as u64;
@@ -367,4 +364,14 @@ pub(super) fn reject_append(error: &AppendError) -> ApiError {
         _ => ErrorCode::UnknownServerError,
     };
     ApiError::new(code, error.to_string())
+}
+
+/// All clocks of a frozen virtual machine stand still. When it resumes, new timestamps seem to lie
+/// in the future and the lease seems valid, so the leader first proves that it still leads.
+fn reject_invalid(inner: &Rc<PartitionInner>, reply: ProduceReply, rejection: ApiError) {
+    match rejection.code {
+        ErrorCode::InvalidTimestamp => inner.reject_with_proof(reply, rejection),
+        // The topic's settings may have changed.
+        _ => inner.reject(reply, inner.unless_lease_expired(rejection)),
+    }
 }

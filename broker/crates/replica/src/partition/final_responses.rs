@@ -76,13 +76,9 @@ impl Partition {
 }
 
 impl PartitionInner {
-    /// Rejects a produce because of its producer state. A separate task waits for the proof, so
-    /// that later produces are not delayed.
-    pub(super) fn reject_for_producer_state(
-        self: &Rc<Self>,
-        reply: ProduceReply,
-        rejection: ApiError,
-    ) {
+    /// Rejects a produce because of its producer state or timestamps. A separate task waits for the
+    /// proof, so that later produces are not delayed.
+    pub(super) fn reject_with_proof(self: &Rc<Self>, reply: ProduceReply, rejection: ApiError) {
         if rejection.code.is_retriable() || self.has_led_at(now()) {
             return self.reject(reply, rejection);
         }

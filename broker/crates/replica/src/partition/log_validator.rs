@@ -5,6 +5,7 @@
 
 use corelog_protocol::record::{BatchError, BatchView, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Timestamp, TimestampType};
+use corelog_runtime::wall_clock::uncertainty_millis;
 use corelog_types::ApiError;
 
 use super::rewriting::Codec;
@@ -170,13 +171,21 @@ impl LogValidator {
             return Ok(());
         }
         let age = now.get().saturating_sub(timestamp.get());
-        let (side, max) = if age > self.timestamp_before_max_ms {
-            ("before", self.timestamp_before_max_ms)
+        let (side, max, uncertainty) = if age > self.timestamp_before_max_ms {
+            (
+                "before",
+                self.timestamp_before_max_ms,
+                uncertainty_millis().0,
+            )
         } else if age.saturating_neg() > self.timestamp_after_max_ms {
-            ("after", self.timestamp_after_max_ms)
+            ("after", self.timestamp_after_max_ms, uncertainty_millis().1)
         } else {
             return Ok(());
         };
+        // Producers do not retry this error, so it must hold by every clock that may be right.
+        if age.saturating_abs() <= max.saturating_add(uncertainty) {
+            return Ok(());
+        }
         Err(ApiError::new(
             ErrorCode::InvalidTimestamp,
             format!(

@@ -2,7 +2,7 @@
 
 use corelog_log::{LogExtent, Retained};
 use corelog_protocol::Timestamp;
-use corelog_runtime::unix_millis;
+use corelog_runtime::expiry_millis;
 use corelog_types::ApiError;
 use futures_util::future::LocalBoxFuture;
 
@@ -63,7 +63,7 @@ impl Partition {
                 false => offsets.last_stable_offset,
             },
         };
-        let now = Timestamp::new(unix_millis());
+        let now = Timestamp::new(expiry_millis());
         let Retained {
             mut log_start,
             closes_active,

@@ -217,7 +217,7 @@ pub(super) fn verify_or_park(
     match unverified_producer {
         Ok(None) => return Some(produce),
         Ok(Some(producer)) => inner.mailbox.park(producer, produce),
-        Err(rejection) => inner.reject_for_producer_state(produce.reply, rejection),
+        Err(rejection) => inner.reject_with_proof(produce.reply, rejection),
     }
     None
 }

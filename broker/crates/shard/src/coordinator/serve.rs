@@ -13,7 +13,7 @@ use corelog_coordinator::group::coordinator::{
     Command, Coordinator, Decision, RequestContext, Response, group_of,
 };
 use corelog_protocol::kafka::GroupRecord;
-use corelog_runtime::{Alarm, Instant, now, unix_millis};
+use corelog_runtime::{Alarm, Instant, expiry_millis, now, unix_millis};
 use corelog_types::{ApiError, GroupId};
 
 use super::CoordinatorContext;
@@ -384,6 +384,7 @@ fn request_context(topics: &Topics) -> RequestContext<'_> {
     RequestContext {
         now: now(),
         unix_millis: unix_millis(),
+        expiry_millis: expiry_millis(),
         topics,
     }
 }

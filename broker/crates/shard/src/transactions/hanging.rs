@@ -11,7 +11,7 @@ use corelog_coordinator::transaction::TransactionSummary;
 use corelog_metadata::shard_of;
 use corelog_protocol::{ErrorCode, Offset, TransactionOutcome, TransactionState};
 use corelog_replica::partition::{Partition, ReadFrom};
-use corelog_runtime::unix_millis;
+use corelog_runtime::expiry_millis;
 use corelog_types::{ApiError, Marker, ProducerIdAndEpoch, TopicPartition};
 use futures_util::future::LocalBoxFuture;
 
@@ -61,7 +61,7 @@ impl Router {
         partition: &Partition,
     ) -> Result<(), ApiError> {
         let age = self.shard.coordinators.transactions().config.max_timeout + GRACE_PERIOD;
-        let before_ms = unix_millis().saturating_sub_unsigned(age.as_millis() as u64);
+        let before_ms = expiry_millis().saturating_sub_unsigned(age.as_millis() as u64);
         let idle = partition.transactions_idle_since(before_ms);
         if idle.is_empty() {
             return Ok(());

@@ -40,7 +40,7 @@ use corelog_metadata::command::NewTopic;
 use corelog_metadata::{ACL_RANGES_LEVEL, MetadataImage, TRANSACTIONS_TOPIC};
 use corelog_protocol::{ErrorCode, LeaderEpoch, RouteHint, TopicId};
 use corelog_replica::partition::Partition;
-use corelog_runtime::{Instant, Semaphore, now, unix_millis};
+use corelog_runtime::{Instant, Semaphore, expiry_millis, now, unix_millis};
 use corelog_types::{ApiError, TopicPartition, TransactionalId};
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -379,6 +379,7 @@ fn request_context(image: &MetadataImage) -> RequestContext<'_> {
     RequestContext {
         now: now(),
         unix_millis: unix_millis(),
+        expiry_millis: expiry_millis(),
         image,
     }
 }

@@ -238,6 +238,13 @@ impl Plan {
         }
     }
 
+    pub(super) fn prompt_expiry() -> Self {
+        Self {
+            expires_promptly: true,
+            ..Self::combined_nodes()
+        }
+    }
+
     pub(super) fn least_memory() -> Self {
         Self {
             memory: ByteSize::mib(16),

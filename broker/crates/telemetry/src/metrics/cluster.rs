@@ -22,6 +22,8 @@ pub struct ClusterSnapshot {
     pub draining_brokers: u64,
     /// Each registered broker's id, with the cause if it is demoted as an outlier.
     pub demotions: Vec<(i32, Option<&'static str>)>,
+    /// How far the system clock is ahead of the cluster's time.
+    pub clock_offset_ms: i64,
     pub feature_level: u16,
     pub partitions: PartitionStates,
     pub decided: ControllerStats,
@@ -81,6 +83,10 @@ impl Collector for ClusterSnapshot {
             let mut gauge = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             gauge.encode_gauge(&value)?;
         }
+        let help = "How far this node's system clock is ahead of the cluster's time; negative if it is behind. 0 within 5 s of most nodes.";
+        encoder
+            .encode_descriptor("clock_offset_seconds", help, None, MetricType::Gauge)?
+            .encode_gauge(&(self.clock_offset_ms / 1000))?;
         let help = "Registered brokers: those that are live, and those that are fenced.";
         let mut brokers = encoder.encode_descriptor("brokers", help, None, MetricType::Gauge)?;
         for (state, count) in [("live", self.live_brokers), ("fenced", self.fenced_brokers)] {

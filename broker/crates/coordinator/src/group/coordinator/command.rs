@@ -19,6 +19,8 @@ pub struct RequestContext<'a> {
     pub now: Instant,
     /// For records: milliseconds since 1970.
     pub unix_millis: i64,
+    /// The time by which stored times expire. Earlier than `unix_millis` if clocks disagree.
+    pub expiry_millis: i64,
     pub topics: &'a Topics,
 }
 

@@ -32,7 +32,7 @@ impl Group {
             Members::Classic(group) => group.offset_expiry(subscription),
         };
         let retention = i64::try_from(config.offsets_retention.as_millis()).unwrap_or(i64::MAX);
-        let now = context.unix_millis;
+        let now = context.expiry_millis;
         let is_older = |since: i64| now.saturating_sub(since) >= retention;
         let is_complete = self.offsets.delete_expired(
             group_id,

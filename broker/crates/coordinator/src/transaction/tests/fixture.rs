@@ -372,9 +372,11 @@ fn producer_of(response: Response) -> ProducerIdAndEpoch {
 }
 
 fn context(now: Instant, began: Instant, image: &MetadataImage) -> RequestContext<'_> {
+    let unix_millis = 1_700_000_000_000 + (now - began).as_millis() as i64;
     RequestContext {
         now,
-        unix_millis: 1_700_000_000_000 + (now - began).as_millis() as i64,
+        unix_millis,
+        expiry_millis: unix_millis,
         image,
     }
 }

@@ -4,6 +4,7 @@
 //! A scenario only drives the cluster: the [model](super::model) does the checking, and the seed
 //! still decides the timing. Each must pass as is, and fail with each of its canaries planted.
 
+mod clocks;
 mod corrupt_disks;
 mod disks;
 mod epochs;
@@ -73,6 +74,10 @@ scenarios! {
         corelog_controller::UnreachableControllerStays => "stands still";
     outliers::a_slow_disk_is_in_the_isr_only_when_needed, progress:
         corelog_controller::OutliersIgnored => "in vain for the demotion";
+    clocks::a_clock_is_a_month_ahead, prompt_expiry:
+        corelog_controller::SystemClockTrusted => "a commit is lost";
+    clocks::a_clock_is_a_month_behind, prompt_expiry:
+        corelog_controller::SystemClockTrusted => "a produce";
     in_sync::the_last_replica_loses_power, dedicated_controllers:
         corelog_controller::LostTailStaysElectable => "lacks committed records";
     in_sync::the_only_isr_member_crashes, dedicated_controllers:
@@ -141,6 +146,13 @@ scenarios! {
         corelog_log::MediaErrorIgnored => "in vain for all records";
     corrupt_disks::the_metadata_is_rolled_back, dedicated_controllers:
         corelog_controller::OldMetadataTrusted => "lacks committed records";
+}
+
+#[test]
+fn clocks_that_are_corrected_together_fail_no_produce() {
+    assert_passes(1, Plan::prompt_expiry, |cluster| {
+        Box::pin(clocks::all_clocks_are_corrected(cluster))
+    });
 }
 
 #[test]

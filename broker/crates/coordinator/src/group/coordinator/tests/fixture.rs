@@ -134,6 +134,7 @@ impl Fixture {
         let context = RequestContext {
             now: self.now,
             unix_millis: self.unix_millis,
+            expiry_millis: self.unix_millis,
             topics: &self.topics,
         };
         let producer = command.producer();
@@ -198,6 +199,7 @@ impl Fixture {
         let context = RequestContext {
             now: self.now,
             unix_millis: self.unix_millis,
+            expiry_millis: self.unix_millis,
             topics: &self.topics,
         };
         let records = self.coordinator.tick(&context);
