@@ -50,6 +50,11 @@ groups:
         expr: max by (instance) (corelog_quarantined_folders) > 0
         annotations:
           summary: A broker keeps what may be the last copy of acknowledged records. `corelog cluster describe` says what to do.
+      - alert: CorelogWrongClock
+        expr: abs(corelog_clock_offset_seconds) > 60
+        for: 1m
+        annotations:
+          summary: This node's clock differs from the others. Check its time synchronization.
       - alert: CorelogDiskFull
         expr: max by (instance) (corelog_disk_full) > 0
         annotations:
