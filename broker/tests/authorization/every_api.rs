@@ -1,6 +1,7 @@
 //! No API is forgotten. Each is refused without rights, in every version; is refused without any one of
 //! its rights, whatever else the client may do to that resource; and works with exactly its rights.
 
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
 use corelog_protocol::kafka::KafkaApi;
@@ -10,7 +11,7 @@ use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, TopicId};
 
 use super::fixture::{ANONYMOUS, Enforcing, allow};
 use super::{kafka_apis, native_apis};
-use crate::harness::{NewTopicBuilder, until};
+use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, until};
 
 // Rights are granted for these as prefixes.
 pub(super) const TOPIC: &str = "the-topic";
@@ -24,18 +25,52 @@ pub(super) const JOINED_GROUP: &str = "the-group-2";
 pub(super) type Right = (Operation, ResourceType);
 
 /// A broker that has the topic, the group and the transactional id.
-pub(super) struct Scene {
-    pub(super) fixture: Enforcing,
+#[derive(Clone, Copy)]
+pub(crate) struct Scene {
+    native: SocketAddr,
+    pub(super) kafka: SocketAddr,
     pub(super) topic_id: TopicId,
     pub(super) producer_id: ProducerId,
     pub(super) producer_epoch: ProducerEpoch,
 }
 
-pub(super) struct Case<'a> {
+impl Scene {
+    /// Creates the topic.
+    pub(crate) fn new(broker: &BrokerProcess) -> Self {
+        Self {
+            native: broker.native(),
+            kafka: broker.kafka(),
+            topic_id: broker
+                .connect()
+                .create_topic(NewTopicBuilder::new(TOPIC, 1)),
+            producer_id: ProducerId::ZERO,
+            producer_epoch: ProducerEpoch::ZERO,
+        }
+    }
+
+    /// Initializes the producer, and commits an offset of the group.
+    pub(crate) fn prepare(&mut self) {
+        let mut client = self.connect();
+        until(|| {
+            let producer: InitTransactionsResponse = client.ask(&native_apis::init_transactions());
+            (self.producer_id, self.producer_epoch) =
+                (producer.producer_id, producer.producer_epoch);
+            let committed: OffsetCommitResponse =
+                client.ask(&native_apis::commit(&[self.topic_id]));
+            [producer.error, committed.error] == [ErrorCode::None; 2]
+        });
+    }
+
+    pub(super) fn connect(&self) -> Connection {
+        Connection::open(self.native, None)
+    }
+}
+
+pub(crate) struct Case<'a> {
     rights: &'static [Right],
     alternative: Option<Right>,
     /// Sends the request in a version. Returns the response's `Debug` text.
-    send: Box<dyn Fn(i16) -> String + 'a>,
+    pub(crate) send: Box<dyn Fn(i16) -> String + 'a>,
     listed: Option<&'static str>,
     outcome: ErrorCode,
 }
@@ -142,26 +177,13 @@ fn walk<A: Copy + std::fmt::Debug>(
     case: fn(A, &Scene) -> Option<Case<'_>>,
 ) {
     let fixture = Enforcing::start("");
-    let mut client = fixture.broker.connect();
-    let topic_id = client.create_topic(NewTopicBuilder::new(TOPIC, 1));
-    let mut scene = Scene {
-        fixture,
-        topic_id,
-        producer_id: ProducerId::ZERO,
-        producer_epoch: ProducerEpoch::ZERO,
-    };
+    let mut scene = Scene::new(&fixture.broker);
     let mut failures = Vec::new();
     for &api in apis {
-        scene.fixture.set_acls(&Acl::administrator(ANONYMOUS));
-        until(|| {
-            let producer: InitTransactionsResponse = client.ask(&native_apis::init_transactions());
-            (scene.producer_id, scene.producer_epoch) =
-                (producer.producer_id, producer.producer_epoch);
-            let committed: OffsetCommitResponse = client.ask(&native_apis::commit(&[topic_id]));
-            [producer.error, committed.error] == [ErrorCode::None; 2]
-        });
+        fixture.set_acls(&Acl::administrator(ANONYMOUS));
+        scene.prepare();
         if let Some(case) = case(api, &scene)
-            && let Err(failure) = case.run(&scene.fixture, versions(api))
+            && let Err(failure) = case.run(&fixture, versions(api))
         {
             failures.push(format!("{api:?}, {failure}"));
         }
@@ -190,7 +212,7 @@ fn name_and_error(resource_type: ResourceType) -> (&'static str, ErrorCode) {
 }
 
 /// Finds the first error, at any depth, in the `Debug` text of either protocol's response.
-pub(super) fn first_error(response: &str) -> ErrorCode {
+pub(crate) fn first_error(response: &str) -> ErrorCode {
     let words: Vec<_> = response.split([' ', ',']).collect();
     let mut codes = words.windows(2).filter_map(|pair| match pair[0] {
         "error_code:" | "partition_error_code:" => ErrorCode::from_code(pair[1].parse().unwrap()),

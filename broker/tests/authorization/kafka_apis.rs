@@ -20,11 +20,11 @@ const ANY: i8 = 1;
 static BATCH: LazyLock<Bytes> = LazyLock::new(|| batch_of(["value"]));
 
 /// `None` for an API that needs no rights.
-pub(super) fn case(api: KafkaApi, scene: &Scene) -> Option<Case<'_>> {
+pub(crate) fn case(api: KafkaApi, scene: &Scene) -> Option<Case<'_>> {
     macro_rules! needs {
         ($rights:expr, $response:ident, $request:expr) => {
             Case::new($rights, move |version| {
-                let mut client = KafkaClient::connect(scene.fixture.broker.kafka());
+                let mut client = KafkaClient::connect(scene.kafka);
                 let body = client.ask(api, version, &$request);
                 format!("{:?}", $response::decode(&body, version).unwrap())
             })
@@ -468,7 +468,16 @@ pub(super) fn case(api: KafkaApi, scene: &Scene) -> Option<Case<'_>> {
         KafkaApi::AlterPartitionReassignments => needs!(
             &[(Alter, Cluster)],
             AlterPartitionReassignmentsResponse,
-            AlterPartitionReassignmentsRequest::default()
+            AlterPartitionReassignmentsRequest {
+                topics: vec![alter_partition_reassignments::ReassignableTopic {
+                    name: TOPIC,
+                    partitions: vec![alter_partition_reassignments::ReassignablePartition {
+                        partition_index: 0,
+                        replicas: Some(vec![1])
+                    }]
+                }],
+                ..Default::default()
+            }
         ),
         KafkaApi::ElectLeaders => needs!(
             &[(Alter, Cluster)],

@@ -2,11 +2,11 @@
 //! their rights.
 
 mod audit_log;
-mod every_api;
+pub(crate) mod every_api;
 mod fixture;
-mod kafka_apis;
+pub(crate) mod kafka_apis;
 mod modes;
-mod native_apis;
+pub(crate) mod native_apis;
 mod open_ports;
 mod quotas;
 mod visibility;

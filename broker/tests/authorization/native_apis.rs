@@ -6,6 +6,7 @@ use corelog_metadata::FeatureLevels;
 use corelog_protocol::native::*;
 use corelog_protocol::security::Operation::*;
 use corelog_protocol::security::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use corelog_protocol::security::{Acl, QuotaEntity, QuotaKey, QuotaName};
 use corelog_protocol::{
     Acks, BrokerId, ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicId, TransactionOutcome,
 };
@@ -16,7 +17,7 @@ use super::every_api::{
 use crate::harness::{Connection, NewTopicBuilder, batch_of};
 
 /// `None` for an API that needs no rights.
-pub(super) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
+pub(crate) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
     let Scene {
         topic_id,
         producer_id,
@@ -44,7 +45,7 @@ pub(super) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
         | ApiKey::SubscribeCredit
         | ApiKey::Unsubscribe => return None,
         ApiKey::Produce => Case::new(&[(Write, TransactionalId), (Write, Topic)], move |_| {
-            let (mut client, batch) = (scene.fixture.broker.connect(), batch_of(["value"]));
+            let (mut client, batch) = (scene.connect(), batch_of(["value"]));
             let partitions = &[ProducePartition {
                 topic_id,
                 partition,
@@ -61,7 +62,7 @@ pub(super) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
             receive::<ProduceResponse>(&mut client)
         }),
         ApiKey::Subscribe => Case::new(&[(Read, Topic)], move |_| {
-            let mut client = scene.fixture.broker.connect();
+            let mut client = scene.connect();
             let _: SubscribeResponse = client.ask(&SubscribeRequest {
                 credit_bytes: 1 << 20,
                 max_push_bytes: 1 << 20,
@@ -311,21 +312,33 @@ pub(super) fn case(api: ApiKey, scene: &Scene) -> Option<Case<'_>> {
             DescribeUsersRequest::default(),
         ),
         ApiKey::AlterUsers => {
-            scene.needs::<AlterUsersResponse>(&[(Alter, Cluster)], AlterUsersRequest::default())
+            let mut request = AlterUsersRequest::default();
+            request.users = vec![UserAlteration::new("alice", UserAction::Delete, Vec::new())];
+            scene
+                .needs::<AlterUsersResponse>(&[(Alter, Cluster)], request)
+                .ending_in(ErrorCode::ResourceNotFound)
         }
         ApiKey::DescribeAcls => scene
             .needs::<DescribeAclsResponse>(&[(Describe, Cluster)], DescribeAclsRequest::default()),
         ApiKey::AlterAcls => {
-            scene.needs::<AlterAclsResponse>(&[(Alter, Cluster)], AlterAclsRequest::default())
+            let mut request = AlterAclsRequest::default();
+            request.creations = vec![Acl::deny("User:alice", Read, Topic, TOPIC)];
+            scene.needs::<AlterAclsResponse>(&[(Alter, Cluster)], request)
         }
         ApiKey::DescribeQuotas => scene.needs::<DescribeQuotasResponse>(
             &[(DescribeConfigs, Cluster)],
             DescribeQuotasRequest::default(),
         ),
-        ApiKey::AlterQuotas => scene.needs::<AlterQuotasResponse>(
-            &[(AlterConfigs, Cluster)],
-            AlterQuotasRequest::default(),
-        ),
+        ApiKey::AlterQuotas => {
+            let everybody = QuotaEntity::default().with_user(QuotaName::Default);
+            let mut request = AlterQuotasRequest::default();
+            request.quotas = vec![QuotaAlteration::new(
+                everybody,
+                QuotaKey::ProducerByteRate,
+                None,
+            )];
+            scene.needs::<AlterQuotasResponse>(&[(AlterConfigs, Cluster)], request)
+        }
         ApiKey::DescribeShard => scene.needs::<DescribeShardResponse>(
             &[(Describe, Cluster)],
             DescribeShardRequest::default(),
@@ -341,7 +354,7 @@ impl Scene {
         request: impl EncodeMessage + 'static,
     ) -> Case<'_> {
         Case::new(rights, move |_| {
-            let mut client = self.fixture.broker.connect();
+            let mut client = self.connect();
             client.send(&request, &[]);
             receive::<R>(&mut client)
         })
@@ -375,7 +388,7 @@ pub(super) fn join() -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-pub(super) fn commit(topics: &[TopicId]) -> OffsetCommitRequest {
+pub(crate) fn commit(topics: &[TopicId]) -> OffsetCommitRequest {
     let topics = topics.iter().map(|&topic_id| OffsetCommitTopic {
         topic_id,
         partitions: vec![OffsetCommitPartition {

@@ -7,6 +7,7 @@ mod forming;
 mod kafkas_quorum;
 mod lost_quorum;
 mod members;
+mod outdated_broker;
 mod processes;
 mod recovery;
 mod replicas;

@@ -59,6 +59,9 @@ async fn change(
     let directory =
         (directory != TopicId::ZERO).then(|| DirectoryId::from_bytes(*directory.as_bytes()));
     let rejection = |error: ControllerError| ApiError::new(error.code(), error.to_string());
+    if router.is_outdated() {
+        return Err(rejection(ControllerError::NoController));
+    }
     // Kafka's tools expect an error for a no-op.
     let view = router.quorum().await.map_err(rejection)?;
     let voter = view

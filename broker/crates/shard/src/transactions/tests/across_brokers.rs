@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use corelog_metadata::{BrokerRegistration, PartitionImage};
-use corelog_protocol::ProducerEpoch;
+use corelog_protocol::{LeaderEpoch, ProducerEpoch, TopicId};
 use corelog_runtime::sim::{Machine, World};
 use corelog_runtime::{Listener, spawn};
 
@@ -298,5 +298,34 @@ fn a_producer_id_of_a_block_that_is_not_known_here_yet_is_not_rejected() {
         let theirs = (ProducerId::new(5000), ProducerEpoch::new(3));
         let next = far.run(async move |it| it.router.init_producer_id(Some(theirs)).await);
         assert_eq!(next.await, Ok((ProducerId::ZERO, ProducerEpoch::ZERO)));
+    });
+}
+
+/// The broker was made the first leader of a new topic and never learned of it. Its successor has
+/// the transaction's records.
+#[test]
+fn a_broker_confirms_no_marker_for_a_replicated_partition_that_it_does_not_know() {
+    with_two_brokers(1, async |_, near, _far| {
+        let producer = near.init().await;
+        let epoch = LeaderEpoch::ZERO;
+        let marker = corelog_types::Marker {
+            producer,
+            epoch_after: producer.epoch,
+            outcome: Commit,
+            coordinator_epoch: None,
+            leader_epoch: Some(epoch),
+        };
+        let write = async move |broker: &Broker| {
+            let (router, topic_id) = (&broker.router, TopicId::ZERO);
+            let to = router.shard.leader_of(&router.image(), FAR).unwrap();
+            let markers = vec![(TopicPartition { topic_id, ..FAR }, marker)];
+            let id: TransactionalId = "a".try_into().unwrap();
+            let log = router.transaction_coordinator(&id).await.unwrap().partition;
+            router
+                .write_txn_markers_remote(to, (log, epoch), markers)
+                .await
+        };
+        let rejection = near.run(write).await.unwrap().remove(0).unwrap_err();
+        assert_eq!(rejection.code, ErrorCode::NotLeaderOrFollower);
     });
 }

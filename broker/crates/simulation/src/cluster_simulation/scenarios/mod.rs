@@ -13,6 +13,7 @@ mod in_sync;
 mod leaders;
 mod liveness;
 mod outages;
+mod outdated;
 mod outliers;
 mod quorum;
 mod repairs;
@@ -180,6 +181,15 @@ fn a_broker_that_is_behind_does_not_deny_a_new_topic() {
 fn a_distant_broker_is_no_outlier() {
     assert_passes(1, Plan::progress, |cluster| {
         Box::pin(outliers::a_broker_is_distant(cluster))
+    });
+}
+
+#[test]
+fn without_voters_a_leader_names_itself_only_while_its_whole_isr_responds() {
+    assert_passes(2, Plan::dedicated_controllers, |cluster| {
+        Box::pin(outdated::the_voters_and_then_a_follower_fall_silent(
+            cluster,
+        ))
     });
 }
 

@@ -159,3 +159,38 @@ fn a_consumer_beyond_the_log_end_is_reset_only_by_a_confirmed_leader() {
         assert_eq!(read().await.error_code(), NOT_LEADER);
     });
 }
+
+#[test]
+fn a_coordinators_final_error_needs_a_confirmation_and_a_retriable_one_the_lease() {
+    lead(LeadershipOrigin::Uncontested, |fixture| async move {
+        let respond = async |code: ErrorCode, delay: Duration| {
+            let request = std::pin::pin!(async move {
+                sleep(delay).await;
+                Err::<(), _>(corelog_types::ApiError::new(code, "judged by this log"))
+            });
+            let response = fixture.partition().as_leader(|it| it, request).await;
+            response.unwrap_err().code
+        };
+        let (fatal, retriable) = (
+            ErrorCode::InvalidTxnState,
+            ErrorCode::CoordinatorLoadInProgress,
+        );
+        fixture.voters_confirm();
+        let mut confirmed = Box::pin(respond(fatal, MOMENT));
+        assert!(timeout(2 * MOMENT, &mut confirmed).await.is_err());
+        fixture.followers_confirm();
+        assert_eq!(confirmed.await, fatal);
+        assert_eq!(respond(retriable, MOMENT).await, retriable);
+        assert_eq!(respond(fatal, MOMENT).await, NOT_LEADER);
+
+        fixture.voters_confirm();
+        assert_eq!(respond(retriable, 2 * LEASE_DURATION).await, NOT_LEADER);
+
+        // The request hangs on a disk.
+        fixture.voters_confirm();
+        let (began, long) = (now(), 100 * LEASE_DURATION);
+        fixture.quorum_confirmations.borrow_mut().outdated_until = Some(began + long);
+        assert_eq!(respond(retriable, long).await, NOT_LEADER);
+        assert!(began.elapsed() < 3 * LEASE_DURATION);
+    });
+}
