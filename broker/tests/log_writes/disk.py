@@ -2,7 +2,8 @@
 
 What was written since the last flush is lost in a power cut, but for any part that the disk happened to have
 written. Commands come on standard input, one a line, and each is answered with a line: `cut FILE` writes to
-FILE what a power cut at this moment would leave.
+FILE what a power cut at this moment would leave, `restore FILE` continues from that, and `delay SECONDS` slows
+every flush.
 
     disk.py FOLDER BYTES SEED        the file is FOLDER/disk; ends when FOLDER is unmounted
 
@@ -17,6 +18,7 @@ import select
 import struct
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 FOLDER_NODE, FILE_NODE = 1, 2
@@ -40,7 +42,7 @@ class Disk:
         self.written, self.flushed = tempfile.TemporaryFile(), tempfile.TemporaryFile()
         for image in (self.written, self.flushed):
             image.truncate(size)
-        self.unflushed = []
+        self.unflushed, self.flush_seconds = [], 0
 
     def read(self, position, length):
         return os.pread(self.written.fileno(), length, position)
@@ -50,9 +52,20 @@ class Disk:
         self.unflushed.append((position, bytes(data)))
 
     def flush(self):
+        time.sleep(self.flush_seconds)
         for position, data in self.unflushed:
             os.pwrite(self.flushed.fileno(), data, position)
         self.unflushed.clear()
+
+    def delay(self, seconds):
+        self.flush_seconds = float(seconds)
+
+    def restore(self, path):
+        self.unflushed.clear()
+        with open(path, "rb") as left:
+            for image in (self.written, self.flushed):
+                image.truncate(0)
+                copy_without_holes(left.fileno(), image.fileno(), self.size)
 
     def cut(self, path):
         with open(path, "wb") as left:
@@ -140,7 +153,8 @@ def main():
                 if not line:
                     sources.remove(sys.stdin)
                     continue
-                disk.cut(line.removeprefix("cut ").rstrip("\n"))
+                command, argument = line.rstrip("\n").split(" ", 1)
+                {"cut": disk.cut, "restore": disk.restore, "delay": disk.delay}[command](argument)
                 print("done", flush=True)
                 continue
             try:
