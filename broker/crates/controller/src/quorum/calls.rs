@@ -48,6 +48,10 @@ pub(super) struct AppendEntries {
     /// for a heartbeat.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_keep_alive: bool,
+    /// Sent by a voter in place of the leader in `vote`, so it renews no lease. Older versions
+    /// reject it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_relayed: bool,
 }
 
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]

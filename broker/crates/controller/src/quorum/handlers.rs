@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use corelog_metadata::BrokerDefaults;
 use corelog_peer::{Call, Reply, Request};
-use corelog_runtime::{now, timeout};
+use corelog_runtime::{now, spawn, timeout};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
@@ -92,7 +92,11 @@ impl Node {
     }
 
     async fn append(&self, call: AppendEntries) -> Answer<AppendResult> {
-        self.check_leader(&call.envelope, call.vote)?;
+        let mut sender = call.vote;
+        if call.is_relayed && sender.node != self.number {
+            sender.node = call.envelope.from;
+        }
+        self.check_leader(&call.envelope, sender)?;
         let mut last = call.after;
         check_id(last, call.vote)?;
         for entry in &call.entries {
@@ -107,7 +111,7 @@ impl Node {
         self.check_may_follow().await?;
         let is_current =
             call.vote.term >= self.log.newest_vote().term && self.disk.failure().is_none();
-        if is_current {
+        if is_current && !call.is_relayed {
             self.log.timer().record_contact(call.vote, now());
         }
         if call.is_keep_alive {
@@ -180,9 +184,20 @@ impl Node {
     /// Decided without openraft, which would respond only after its writes.
     fn grant_pre_vote(&self, call: &RequestVote) -> bool {
         let own = self.log.newest_vote();
-        let is_granted = (call.vote.term > own.term || call.vote == own)
-            && call.last >= self.last()
-            && self.can_vote_now();
+        let is_possible = (call.vote.term > own.term || call.vote == own) && self.can_vote_now();
+        let is_granted = is_possible && call.last >= self.last();
+        if is_possible
+            && !is_granted
+            && self.log.timer().record_short_log(own.term, now())
+            && let Some(candidate) = self.newest_members().nodes.get(&call.vote.node)
+        {
+            spawn(
+                self.links
+                    .to(call.vote.node, candidate.broker)
+                    .relay(call.last),
+            )
+            .detach();
+        }
         if is_granted && call.vote.node < self.number {
             self.log.timer().record_yield(now());
         }

@@ -116,8 +116,37 @@ impl Link {
             entries: Vec::new(),
             committed: None,
             is_keep_alive: true,
+            is_relayed: false,
         };
         let _ = timeout(LEASE, self.append(call)).await;
+    }
+
+    /// Sends a candidate the entries after its `last`. Under a partial cut, it may be the only
+    /// voter that reaches a majority.
+    ///
+    /// A log is a prefix of the log of its last entry's leader. So this request is one that that
+    /// leader could have sent, and is as safe as a delayed one.
+    pub(super) async fn relay(self, last: Option<EntryId>) {
+        let (Some(own), Some((after, entries))) = (self.log.last(), self.log.entries_above(last))
+        else {
+            return;
+        };
+        tracing::debug!(broker = %self.broker, "sending a candidate the entries that it lacks");
+        let call = AppendEntries {
+            envelope: self.envelope.clone(),
+            vote: Vote {
+                term: own.term,
+                node: own.leader,
+                is_committed: true,
+            },
+            after,
+            entries,
+            committed: None,
+            is_keep_alive: false,
+            is_relayed: true,
+        };
+        // The candidate's next pre-vote repeats it.
+        let _ = self.call(call).await;
     }
 
     async fn append(&self, call: AppendEntries) -> Result<AppendResult, Unreachable<Types>> {
@@ -226,6 +255,7 @@ impl RaftNetworkV2<Types> for Link {
             entries: request.entries.into_iter().map(Into::into).collect(),
             committed: request.leader_commit.map(Into::into),
             is_keep_alive: false,
+            is_relayed: false,
         };
         let after = call.after;
         // When a member's log is rolled back, openraft sends it a snapshot but leaves the old

@@ -19,6 +19,8 @@ use crate::store::{RaftNodeId, Vote};
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
 /// The Raft leader's lease.
 pub(super) const LEASE: Duration = Duration::from_secs(1);
+/// The part of the lease that the leader relies on, for clock rates within 5 %.
+const LEADERS_LEASE: Duration = Duration::from_millis(900);
 /// The maximum random delay between the expiry of the lease and a voter's candidacy.
 const CAMPAIGN_JITTER: Duration = Duration::from_millis(300);
 /// An election is retried after once to twice this time.
@@ -38,6 +40,8 @@ pub(super) struct ElectionTimer {
     due: Instant,
     /// When a pre-vote was last granted to a candidate that wins a tie with this node.
     yielded_at: Option<Instant>,
+    /// In which term, and since when, candidates have been rejected for their logs.
+    rejects_since: Option<(u64, Instant)>,
 }
 
 impl ElectionTimer {
@@ -47,6 +51,7 @@ impl ElectionTimer {
             ended: None,
             due: now + ELECTION_RETRY + up_to(ELECTION_RETRY),
             yielded_at: None,
+            rejects_since: None,
         }
     }
 
@@ -84,6 +89,13 @@ impl ElectionTimer {
     /// Gives a running election its time, in which the voters write for `fsync`.
     pub(super) fn postpone(&mut self, fsync: Duration, now: Instant) {
         self.due = (self.due).max(now + fsync + ELECTION_RETRY + up_to(ELECTION_RETRY));
+    }
+
+    /// Records that a candidate's log is too short. Returns whether the voters with longer logs
+    /// have had their time to end this node's `term`.
+    pub(super) fn record_short_log(&mut self, term: u64, now: Instant) -> bool {
+        self.rejects_since.take_if(|it| it.0 != term);
+        now >= self.rejects_since.get_or_insert((term, now)).1 + LEASE
     }
 
     pub(super) fn record_yield(&mut self, now: Instant) {
@@ -157,7 +169,7 @@ impl Followers {
     pub(super) fn have_majority(&self, voters: &[Nodes], now: Instant) -> bool {
         let follows = |it: &&RaftNodeId| {
             **it == self.leader.node
-                || self.has_acknowledged(**it, LEASE, now) && !self.loses_entries(**it)
+                || self.has_acknowledged(**it, LEADERS_LEASE, now) && !self.loses_entries(**it)
         };
         !self.is_silent(now)
             && (voters.iter()).all(|set| set.iter().filter(follows).count() * 2 > set.len())

@@ -134,6 +134,19 @@ impl Log {
         is_missed
     }
 
+    /// One request's worth of the entries above `id`, and their predecessor. `None` if some are
+    /// purged.
+    pub(super) fn entries_above(
+        &self,
+        id: Option<EntryId>,
+    ) -> Option<(Option<EntryId>, Vec<Entry>)> {
+        let entries = self.tail.entries.borrow();
+        let ids = entries.iter().rev().map(|it| Some(it.id));
+        let after = ids.chain([self.tail.dropped.get()]).find(|it| *it <= id)?;
+        let above = self.read(after.map_or(0, |it| it.index + 1), u64::MAX, CHUNK_BYTES);
+        Some((after, above.into_iter().map(Into::into).collect()))
+    }
+
     fn first_index(&self) -> u64 {
         self.tail.dropped.get().map_or(0, |id| id.index + 1)
     }

@@ -163,6 +163,7 @@ fn calls_of_non_members_and_calls_that_do_not_fit_change_nothing() {
         };
         let append = move |envelope: Envelope, entries| AppendEntries {
             is_keep_alive: false,
+            is_relayed: false,
             vote: vote(envelope.from, true),
             envelope,
             after: None,

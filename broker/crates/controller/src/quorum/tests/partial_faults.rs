@@ -167,3 +167,24 @@ fn a_leader_whose_large_packets_are_lost_is_replaced() {
         });
     }
 }
+
+#[test]
+fn the_only_voter_that_reaches_a_majority_leads_although_it_was_behind() {
+    World::run(1, async |world| {
+        let cluster = Cluster::of_voters(&world, 5).await;
+        let (old, _) = cluster.leader().await;
+        let behind = old % 5 + 1;
+        world.cut(cluster.machine(old), cluster.machine(behind));
+        cluster.create(old, 1).await.unwrap().unwrap();
+        for (from, to) in cluster
+            .pairs()
+            .filter(|it| it.0 != behind && it.1 != behind)
+        {
+            world.cut_one_way(cluster.machine(from), cluster.machine(to));
+        }
+        assert_eq!(cluster.working_leader(1).await, behind);
+        world.heal_all();
+        cluster.settle().await;
+        cluster.check_topics();
+    });
+}
