@@ -115,6 +115,8 @@ pub(super) enum CloseReason {
     /// Clients prefer a connected broker for lookups, and would never find the new leaders.
     #[error("this broker's metadata is outdated, so the client is to ask another")]
     OutdatedMetadata,
+    #[error("the producer may be waiting for a group coordinator on a fenced broker")]
+    StalledOffsets,
     #[error("the response to a Kafka request {} cannot be encoded: {error}", .api.name())]
     UnencodableResponse {
         api: KafkaApi,
@@ -141,7 +143,9 @@ impl CloseReason {
         match self {
             // The peer may have closed only its sending half and still be reading.
             Self::PeerClosed => CloseMode::Drain,
-            Self::Stopping | Self::SessionExpired | Self::UserDeleted(_) => CloseMode::DrainWrites,
+            Self::Stopping | Self::SessionExpired | Self::UserDeleted(_) | Self::StalledOffsets => {
+                CloseMode::DrainWrites
+            }
             Self::SocketFailed(_)
             | Self::Negotiation(_)
             | Self::SendTimedOut(_)
@@ -202,7 +206,8 @@ impl CloseReason {
             | Self::InvalidRequest { .. }
             | Self::StaleConnection { .. }
             | Self::OutdatedMetadata
-| Self::UnencodableResponse { .. } => return None,
+            | Self::StalledOffsets
+            | Self::UnencodableResponse { .. } => return None,
             Self::HelloRejected(rejection) | Self::AcksZeroFailure(rejection) => {
                 return Some(rejection.clone());
             }

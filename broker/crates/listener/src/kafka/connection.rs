@@ -24,6 +24,7 @@ use super::sasl;
 use super::sender::{Requests, send_replies};
 use super::server::Server;
 use super::shard_affinity::ShardAffinity;
+use super::stalled_offsets::StalledOffsets;
 use crate::access::{Access, Throttle};
 use crate::authentication::{Authenticator, Transport};
 use crate::close::{CloseMode, CloseReason};
@@ -50,6 +51,7 @@ pub(super) struct Connection {
     pub(super) accepted_at: Instant,
     pub(super) local_address: LocalAddress,
     pub(super) outdated_lookups: OutdatedLookups,
+    pub(super) stalled_offsets: StalledOffsets,
     pub(super) sessions: RefCell<FetchSessions>,
     pub(super) affinity: RefCell<ShardAffinity>,
     /// Tells the sender to return the socket.
@@ -79,6 +81,7 @@ impl ProtocolConnection for Connection {
             accepted_at,
             local_address: LocalAddress::default(),
             outdated_lookups: OutdatedLookups::default(),
+            stalled_offsets: StalledOffsets::default(),
             sessions: RefCell::default(),
         })
     }
@@ -129,6 +132,20 @@ impl ProtocolConnection for Connection {
     fn close_if_timed_out(&self, memory_pressure: bool) {
         if let Err(close) = self.authenticator.check_user_exists() {
             self.close(close);
+        }
+        let has_fenced_broker = || {
+            self.server
+                .router
+                .image()
+                .brokers
+                .values()
+                .any(|it| it.fenced)
+        };
+        if self
+            .stalled_offsets
+            .needs_reconnect(corelog_runtime::now, has_fenced_broker)
+        {
+            self.close(CloseReason::StalledOffsets);
         }
         let timeouts = &self.server.timeouts;
         if let Some(close) = self.flow.expired_timeout(false, memory_pressure, timeouts) {

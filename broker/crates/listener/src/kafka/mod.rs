@@ -35,6 +35,7 @@ mod sasl;
 mod sender;
 mod server;
 mod shard_affinity;
+mod stalled_offsets;
 mod transactions;
 
 pub use nodes::Nodes;

@@ -16,6 +16,10 @@ use crate::kafka::context::{RequestContext, Response};
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: AddOffsetsToTxnRequest<'_> = context.decode()?;
     let error = error_of(&add(context, &request).await);
+    if !error.is_error() {
+        let stalled_offsets = &context.connection.stalled_offsets;
+        stalled_offsets.offsets_added(context.version, corelog_runtime::now());
+    }
     let response = AddOffsetsToTxnResponse {
         error_code: error_code_for_version(context, error),
         ..Default::default()

@@ -16,6 +16,7 @@ use crate::transactions::{call_coordinator, producer_of};
 
 pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: EndTxnRequest<'_> = context.decode()?;
+    context.connection.stalled_offsets.transaction_ends();
     let ended = end(context, &request).await;
     let error = error_of(&ended);
     let mut response = EndTxnResponse {
