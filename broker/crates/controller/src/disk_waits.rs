@@ -24,6 +24,11 @@ const MEASURE_FROM_MS: u32 = 500;
 /// applied it.
 const FSYNCS_PER_TIMEOUT: u32 = 6;
 
+/// A controller resigns if its disk is this many times slower than the other voters'.
+const SLOWER_FACTOR: u32 = 8;
+/// For this long, in which all have measured again.
+const SLOWER_FOR: Duration = Duration::from_secs(10);
+
 /// The part of a measured wait that timeouts follow.
 pub(super) fn significant(wait: Duration) -> Duration {
     match wait < WAIT_MIN {
@@ -52,6 +57,8 @@ pub(super) struct PeerDiskWaits {
 pub(super) struct DiskWaits {
     /// The shards' longest recent wait, and until when it counts.
     shards: Option<(Duration, Instant)>,
+    /// Since when this node's disk is much slower than the other voters'.
+    slower_since: Option<Instant>,
     /// On a voter: the milliseconds in each node's last heartbeat.
     reported: BTreeMap<BrokerId, u32>,
     /// Each voter's last response, and until when it counts.
@@ -155,7 +162,18 @@ impl Controller {
         };
         waits.responses.retain(|_, it| now < it.1);
         let is_any_slow = (waits.responses.values()).any(|it| it.0.longest_ms >= MEASURE_FROM_MS);
-        self.quorum
-            .set_peer_disks(waits.of_peers(|it| it.voters_ms), is_any_slow);
+        let (own, voters) = (self.quorum.fsync_time(), waits.of_peers(|it| it.voters_ms));
+        self.quorum.set_peer_disks(voters, is_any_slow);
+        // Below that feature level, heartbeats carry no waits.
+        let is_slower = own.as_millis() >= u128::from(MEASURE_FROM_MS)
+            && own > voters * SLOWER_FACTOR
+            && self.image().supports_replication();
+        waits.slower_since = is_slower.then_some(waits.slower_since.unwrap_or(now));
+    }
+
+    /// Every change waits for the controller's disk, so another voter would do better.
+    pub(super) fn is_slowest_voter(&self) -> bool {
+        let since = self.disk_waits.borrow().slower_since;
+        since.is_some_and(|it| it.elapsed() >= SLOWER_FOR)
     }
 }

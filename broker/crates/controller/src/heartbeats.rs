@@ -484,6 +484,9 @@ impl Controller {
         let voters: Vec<BrokerId> = voters
             .filter_map(|it| Some(members.nodes.get(it)?.broker))
             .collect();
+        if voters.len() > 1 && self.is_slowest_voter() {
+            return Some("its disk is much slower than the other voters'");
+        }
         let reason = self.sessions.borrow().reason_to_resign(me, &voters, now());
         reason.filter(|_| !is_planted(Canary::UnreachableControllerStays))
     }

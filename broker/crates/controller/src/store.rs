@@ -29,19 +29,21 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use corelog_config::ByteSize;
 use corelog_metadata::{BrokerDefaults, MetadataImage, MetadataRecord};
-use corelog_runtime::Storage;
+use corelog_runtime::{AppendBuffer, BLOCK, OpenMode, Storage, now};
 use futures_util::future::join;
 
 pub(crate) use self::empty::EmptyStore;
 pub(crate) use self::entry::{ENTRY_BYTES_MAX, Entry, EntryId, EntryKind, Vote};
 pub use self::error::MetadataError;
 pub(crate) use self::error::SnapshotError;
+use self::files::{PROBE_FILE, create_log, log_path, replace_snapshot};
 pub use self::files::{SNAPSHOT, SNAPSHOT_MAX_BYTES};
-use self::files::{create_log, log_path, replace_snapshot};
 use self::item::Item;
 use self::log_file::{LogFile, RESERVED_BYTES};
 use self::log_state::RaftLogState;
@@ -164,12 +166,19 @@ impl MetadataStore {
         Ok(())
     }
 
-    /// Fsyncs the log, which is already durable, so that the caller can measure the disk.
-    pub(crate) async fn sync(&mut self) -> Result<(), MetadataError> {
-        self.check_not_stopped()?;
-        self.begin_change();
-        let synced = self.log.sync().await;
-        self.end_change(synced)
+    /// Times the write and fsync of a block in a scratch file. An fsync alone may not reach the
+    /// disk.
+    pub(crate) async fn time_a_write(&self) -> std::io::Result<Duration> {
+        let path = Path::new(PROBE_FILE);
+        let file = self.storage.open(path, OpenMode::CreateOrOpen).await?;
+        let (mut block, began) = (AppendBuffer::unpooled(BLOCK), now());
+        block.pad_to(BLOCK);
+        file.write_append_buffer_at(&block, 0).await?;
+        file.sync_data().await?;
+        let took = began.elapsed();
+        file.close().await?;
+        self.storage.remove_file(path).await?;
+        Ok(took)
     }
 
     /// The bytes in the current log file.

@@ -22,7 +22,7 @@ const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// A leader steps down if one disk operation takes this much longer than usual.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// While any disk is slow, an idle log is fsynced this often, to notice when this one changes.
+/// While any disk is slow, an idle one is measured this often, to notice when it changes.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Disk {
@@ -177,19 +177,17 @@ impl Disk {
         if is_due && self.busy_since.get().is_none() && !self.is_closing.get() {
             self.measured_at.set(Some(now()));
             let disk = Rc::clone(self);
-            // `check` records a failure.
+            // This fails only once the store is closed.
             corelog_runtime::spawn(async move { drop(disk.measure().await) }).detach();
         }
     }
 
     async fn measure(&self) -> io::Result<()> {
-        let (mut busy, began) = (self.take().await, now());
-        match busy.store()?.sync().await {
-            Err(error) if error.is_full() => return Ok(()),
-            synced => self.check(synced)?,
-        }
-        tracing::debug!(took = ?began.elapsed(), "measured an fsync");
-        self.fsyncs.set([began.elapsed(); 2]);
+        let mut busy = self.take().await;
+        let took = busy.store()?.time_a_write().await;
+        tracing::debug!(?took, "measured the disk");
+        // A disk that is full or has failed gets no allowance.
+        self.fsyncs.set([took.unwrap_or_default(); 2]);
         self.measured_at.set(Some(now()));
         Ok(())
     }

@@ -5,7 +5,8 @@
 //! slow disk would look like a dead node. Here a request counts when it arrives.
 //!
 //! Invariant: a voter that acknowledges a request grants no vote for a [`LEASE`], unless that
-//! leader resigns or exits. The leader counts the lease from when it sent the request.
+//! leader resigns or exits, or the voter restarts. The leader counts the lease from when it sent
+//! the request. No commit relies on it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

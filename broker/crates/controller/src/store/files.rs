@@ -10,6 +10,7 @@ use super::MetadataError;
 
 pub(super) const METADATA_DIR: &str = "metadata";
 pub const SNAPSHOT: &str = "metadata/snapshot";
+pub(super) const PROBE_FILE: &str = "quorum_probe.tmp";
 
 /// The largest snapshot that is read.
 pub const SNAPSHOT_MAX_BYTES: u64 = 1 << 30;

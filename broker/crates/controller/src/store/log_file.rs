@@ -85,10 +85,6 @@ impl LogFile {
         Ok(())
     }
 
-    pub(super) async fn sync(&self) -> io::Result<()> {
-        self.file.sync_data().await
-    }
-
     /// Applies every complete write from the current position to `log_state`, and advances past the
     /// last one. Read-only.
     pub(super) async fn replay(

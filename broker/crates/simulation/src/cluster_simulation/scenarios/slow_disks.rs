@@ -92,6 +92,25 @@ async fn form(cluster: &Rc<Cluster>) {
     until(cluster, fsync * 150, "start", || cluster.have_all_started()).await;
 }
 
+/// Too fast to lose its lease, and no broker that could be demoted.
+async fn only_the_controller_is_slow(cluster: &Rc<Cluster>) {
+    let controller = || cluster.model().metadata.controller().unwrap();
+    let old = controller();
+    cluster.slow_disk(old, Duration::from_millis(600));
+    Fixture::set(cluster, "sync").await;
+    until(cluster, Duration::from_secs(15), "other controller", || {
+        controller() != old
+    })
+    .await;
+}
+
+#[test]
+fn a_dedicated_controller_with_the_only_slow_disk_resigns() {
+    assert_passes(1, Plan::dedicated_controllers, |cluster| {
+        Box::pin(only_the_controller_is_slow(cluster))
+    });
+}
+
 #[test]
 fn slow_disks_fence_nobody_and_a_hung_one_is_found_after_them() {
     assert_passes(1, plan, |cluster| Box::pin(all_stay_in_service(cluster)));
