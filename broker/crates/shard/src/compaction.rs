@@ -9,7 +9,7 @@ use corelog_types::TopicPartition;
 
 use super::replicas::PartitionSlot;
 use super::state::ShardState;
-use super::tombstone_retention::TombstoneRetention;
+use super::tombstone_retention::{TombstoneRetention, excluded_brokers};
 
 /// A changed backoff setting takes effect within this time.
 const LONGEST_SLEEP: Duration = Duration::from_secs(15);
@@ -21,14 +21,7 @@ pub(super) async fn compact_logs(shard: Rc<ShardState>, backoff: Duration) {
     loop {
         // Wait for current metadata: the cleanup policy or tombstone retention may have changed.
         shard.registered().await;
-        let fenced = shard
-            .image()
-            .brokers
-            .values()
-            .filter(|it| it.fenced)
-            .map(|it| it.id)
-            .collect();
-        tombstones.set_fenced(fenced, now());
+        tombstones.set_excluded(excluded_brokers(&shard.image()), now());
         let readable = |id: TopicPartition| match shard.replicas.get(id) {
             Some(PartitionSlot::Open(partition)) => {
                 let image = shard.image();

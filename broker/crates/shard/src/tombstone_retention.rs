@@ -2,27 +2,28 @@
 //!
 //! A replica that misses one must be copied again, so a copy that outlasts the time between two
 //! compactions would never end. They therefore stay while a replica is outside the ISR, also on
-//! followers, which may lead next. A broker that is down holds them for `delete.retention.ms`.
+//! followers, which may lead next. A fenced or demoted broker may stay out for good, and holds
+//! them only for `delete.retention.ms`.
 //!
 //! This only saves work. The divergence check is what keeps a replica from missing a deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use corelog_metadata::PartitionImage;
+use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
 
 #[derive(Default)]
 pub(super) struct TombstoneRetention {
-    fenced_since: BTreeMap<BrokerId, Instant>,
+    excluded_since: BTreeMap<BrokerId, Instant>,
 }
 
 impl TombstoneRetention {
-    pub(super) fn set_fenced(&mut self, fenced: BTreeSet<BrokerId>, now: Instant) {
-        self.fenced_since.retain(|it, _| fenced.contains(it));
-        for broker in fenced {
-            self.fenced_since.entry(broker).or_insert(now);
+    pub(super) fn set_excluded(&mut self, excluded: BTreeSet<BrokerId>, now: Instant) {
+        self.excluded_since.retain(|it, _| excluded.contains(it));
+        for broker in excluded {
+            self.excluded_since.entry(broker).or_insert(now);
         }
     }
 
@@ -33,11 +34,21 @@ impl TombstoneRetention {
         now: Instant,
     ) -> bool {
         state.replicas.iter().any(|broker| {
-            let fenced_since = self.fenced_since.get(broker);
+            let excluded_since = self.excluded_since.get(broker);
             !state.in_sync_replicas.contains(broker)
-                && fenced_since.is_none_or(|since| now.duration_since(*since) < delete_retention)
+                && excluded_since.is_none_or(|since| now.duration_since(*since) < delete_retention)
         })
     }
+}
+
+/// The brokers that are kept out of ISRs.
+pub(super) fn excluded_brokers(image: &MetadataImage) -> BTreeSet<BrokerId> {
+    let fenced = image
+        .brokers
+        .values()
+        .filter(|it| it.fenced)
+        .map(|it| it.id);
+    fenced.chain(image.demotions.keys().copied()).collect()
 }
 
 #[cfg(test)]
@@ -57,7 +68,7 @@ mod tests {
         let mut tombstones = TombstoneRetention::default();
         assert!(!tombstones.are_needed(&state, day, start));
         state.in_sync_replicas.pop();
-        for (days, is_fenced, expected) in [
+        for (days, is_excluded, expected) in [
             (0, false, true),
             (9, false, true),
             (10, true, true),
@@ -65,7 +76,7 @@ mod tests {
             (12, false, true),
         ] {
             let now = start + day * days;
-            tombstones.set_fenced(is_fenced.then_some(follower).into_iter().collect(), now);
+            tombstones.set_excluded(is_excluded.then_some(follower).into_iter().collect(), now);
             assert_eq!(tombstones.are_needed(&state, day, now), expected, "{days}");
         }
     }

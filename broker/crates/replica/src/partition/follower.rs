@@ -22,6 +22,9 @@ use super::canary::{Canary, is_planted};
 use super::leader_epochs::LeaderEpochs;
 use super::replication::{Divergence, DivergenceCheck, FollowerPosition, ReplicaBatch};
 
+/// The end of dropped tombstones of a copy that cannot continue: it matches no leader's.
+pub(super) const UNKNOWN_SOURCE: Offset = Offset::new(i64::MAX);
+
 /// A follower's state for one leader epoch.
 #[derive(Debug)]
 pub(super) struct Follower {
@@ -62,9 +65,15 @@ pub(super) fn compare(
         None => (None, leader.epochless_end()),
     };
     // A copy started after those tombstones were dropped cannot hold the records that they deleted.
+    // That stays true only while all its sources have dropped equally far.
+    let copied_end = match follower.dropped_tombstones_end {
+        // An incomplete copy that was elected uncleanly drops nothing, and its ISR ends as early.
+        UNKNOWN_SOURCE if dropped_tombstones_end > leader.log_end => dropped_tombstones_end,
+        known => known,
+    };
     let lacks_tombstones = !is_empty
-        && end < dropped_tombstones_end
-        && follower.dropped_tombstones_end < dropped_tombstones_end;
+        && copied_end != dropped_tombstones_end
+        && end < copied_end.max(dropped_tombstones_end);
     // Records below the leader's log start offset cannot be compared.
     let has_nothing_in_common = match is_empty {
         true => end < leader.log_start,

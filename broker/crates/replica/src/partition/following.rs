@@ -10,7 +10,7 @@ use super::appending::reject_append;
 use super::batches::Batches;
 use super::canary::{Canary, is_planted};
 use super::delete_records::reject_rearrangement;
-use super::follower::{Follower, RepairAction};
+use super::follower::{Follower, RepairAction, UNKNOWN_SOURCE};
 use super::leader_epochs::LeaderEpochs;
 use super::mailbox::QueuedFollowerCommand;
 use super::replica::RoleGeneration;
@@ -215,8 +215,14 @@ impl PartitionInner {
             self.repair(RepairAction::ResetTo(start)).await?;
         }
         let dropped_end = replica_batch.dropped_tombstones_end;
-        self.copied_from
-            .set(self.followed_broker().map(|it| (it, dropped_end)));
+        // An empty log passes the divergence check, but may have noted an earlier leader's offset.
+        let end = self.log.log_end_offset();
+        if self.log.dropped_tombstones_end() > dropped_end.max(end)
+            && self.log.log_start_offset() == end
+        {
+            self.repair(RepairAction::ResetTo(end)).await?;
+        }
+        self.copied_from.set(self.followed_broker());
         // A log that reaches further has received those tombstones, and drops them by itself.
         if replica_batch.from < dropped_end {
             self.log.note_dropped_tombstones(dropped_end);
@@ -291,12 +297,13 @@ impl PartitionInner {
     /// Replicas drop different markers below the same offset. So the marker of an open transaction
     /// is certain only to be on the broker that sent its records.
     fn unneeded_tombstones_end(&self) -> Offset {
-        if self.log.first_unstable_offset().is_none() {
-            return self.log.dropped_tombstones_end();
-        }
-        match self.copied_from.get() {
-            Some((broker, end)) if Some(broker) == self.followed_broker() => end,
-            _ => Offset::ZERO,
+        let dropped_end = self.log.dropped_tombstones_end();
+        let may_miss_marker = self.log.log_end_offset() < dropped_end
+            && self.log.first_unstable_offset().is_some()
+            && self.copied_from.get() != self.followed_broker();
+        match may_miss_marker {
+            true => UNKNOWN_SOURCE,
+            false => dropped_end,
         }
     }
 

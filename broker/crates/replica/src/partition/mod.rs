@@ -103,8 +103,7 @@ use corelog_log::{
 };
 use corelog_protocol::record::EndMarker;
 use corelog_protocol::{
-    Acks, BrokerId, Durability, ErrorCode, LeaderEpoch, Offset, PartitionIndex, RouteHint,
-    Timestamp,
+    Acks, BrokerId, Durability, ErrorCode, LeaderEpoch, PartitionIndex, RouteHint, Timestamp,
 };
 use corelog_runtime::{Event, Instant, Task, now, oneshot, spawn, unix_millis};
 use corelog_telemetry::metrics::{Counter, PartitionStats, Sent, ShardMetrics};
@@ -164,8 +163,8 @@ struct PartitionInner {
     has_rejected_truncation: Cell<bool>,
     /// See [`Partition::set_unproven_before`].
     unproven_before: Cell<Option<LeaderEpoch>>,
-    /// The sender of the last replica batch, and its end of dropped tombstones.
-    copied_from: Cell<Option<(BrokerId, Offset)>>,
+    /// The sender of the last replica batch.
+    copied_from: Cell<Option<BrokerId>>,
     /// When a failed read was last logged.
     read_error_logged: Cell<Option<Instant>>,
     has_read_corruption: Cell<bool>,

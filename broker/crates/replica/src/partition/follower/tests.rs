@@ -203,9 +203,16 @@ fn a_log_that_has_missed_tombstones_is_recopied_but_once() {
     assert_eq!(log(30, 69).repair(&leader, false), [reset_to(0)]);
     assert_eq!(
         log(30, 75).repair(&leader, false),
-        [],
+        [reset_to(0)],
         "its last leader had dropped more"
     );
+    let uncompacted = Log::new(&[(1, 0)], 80);
+    assert_eq!(
+        log(30, 70).repair(&uncompacted, false),
+        [reset_to(0)],
+        "it would get deleted records, and could return to a leader without their tombstones"
+    );
+    assert_eq!(log(70, 70).repair(&uncompacted, false), []);
 }
 
 #[test]

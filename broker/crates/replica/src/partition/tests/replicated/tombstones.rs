@@ -37,7 +37,7 @@ fn a_follower_does_not_claim_to_have_dropped_what_it_has_received() {
 
 #[test]
 fn a_copy_continues_under_another_leader_unless_it_waits_for_a_marker() {
-    for (transactional, expected) in [(false, 10), (true, 0)] {
+    for (transactional, expected) in [(false, 10), (true, i64::MAX)] {
         simulate("sync", move |rig| async move {
             follow_at(&rig, "sync").await;
             let mut builder = BatchBuilder::new(Compression::None, 128);
@@ -56,4 +56,13 @@ fn a_copy_continues_under_another_leader_unless_it_waits_for_a_marker() {
             assert_eq!(change_leader(&rig).await, expected);
         });
     }
+}
+
+#[test]
+fn an_empty_copy_forgets_what_an_earlier_leader_had_dropped() {
+    simulate("sync", |rig| async move {
+        follow_at(&rig, "sync").await;
+        append(&rig, batch_of_three(0, 0).map(|_| Bytes::new()), 10).await;
+        assert_eq!(append(&rig, batch_of_three(0, 0), 5).await, 5);
+    });
 }
