@@ -102,7 +102,7 @@ fn by_state(state: &PartitionImage, broker: BrokerId, space: DiskSpace) -> Corru
         (DiskSpace::Ample, _) | (_, 0) => false,
         // With two replicas, no second copy can appear while this one takes the space.
         (_, 1) => space == DiskSpace::Full && state.replicas.len() == 2,
-        _ => true,
+        _ => space == DiskSpace::Full || state.unproven_since().is_none(),
     };
     // Unless it was released, a replica that was moved away may have missed an unclean election.
     let is_moved = !state.replicas.contains(&broker);
