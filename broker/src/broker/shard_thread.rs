@@ -367,7 +367,7 @@ async fn start_first_shard(
     let topics = known_topics(&image, config.broker_id);
     let began = now();
     let absence = |id| absence_in(&known, config.broker_id, id);
-    let rules = recovery_rules(&image, config);
+    let rules = recovery_rules(&image, known.is_confirmed, config);
     let recovered = recover_with_rules(storage, &topics, &absence, progress, rules).await?;
     tracing::info!("recovered: {}", recovered.report);
     let took = now() - began;
@@ -489,17 +489,29 @@ fn absence_in(
     })
 }
 
-fn recovery_rules(image: &MetadataImage, config: &BrokerConfig) -> RecoveryRules {
+fn recovery_rules(
+    image: &MetadataImage,
+    is_confirmed: bool,
+    config: &BrokerConfig,
+) -> RecoveryRules {
     let partitions = image.topics().flat_map(|it| it.partitions.iter());
-    let mut held = partitions
+    let held: Vec<_> = partitions
         .filter(|it| it.replicas.contains(&config.broker_id))
-        .peekable();
+        .collect();
     // A cluster member without replicas has nothing to lose.
     let has_others = image.brokers.len() > 1 || config.lists_other_nodes();
-    let is_spare = has_others && held.peek().is_none();
+    let is_spare = has_others && held.is_empty();
+    let is_redundant = held.iter().all(|state| {
+        let others = state
+            .in_sync_replicas
+            .iter()
+            .filter(|it| **it != config.broker_id);
+        others.count() >= 2 && state.unproven_since().is_none()
+    });
     RecoveryRules {
+        is_redundant: is_confirmed && is_redundant,
         keeps_manifests: image.compares_logs(),
-        has_replicas: is_spare || held.any(|it| it.replicas.len() > 1),
+        has_replicas: is_spare || held.iter().any(|it| it.replicas.len() > 1),
     }
 }
 

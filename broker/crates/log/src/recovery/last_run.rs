@@ -66,6 +66,25 @@ impl LastShard {
     }
 }
 
+/// Frees the space of a past generation's preserved journals. Their directory stays, because it
+/// keeps the generation's number from being used again.
+pub(super) async fn discard_journals(
+    storage: &Storage,
+    generation: Generation,
+) -> Result<(), RecoveryError> {
+    let dir = journal_quarantine_dir(generation);
+    let entries = storage.list(&dir).await;
+    for entry in entries.map_err(RecoveryError::io("list", &dir))? {
+        let path = dir.join(entry.name);
+        if matches!(ShardFile::of(&path), Some((_, ShardFile::Journal(_)))) {
+            let removed = storage.remove_if_there(&path).await;
+            removed.map_err(RecoveryError::io("remove", &path))?;
+        }
+    }
+    let synced = storage.sync_dir(&dir).await;
+    synced.map_err(RecoveryError::io("sync", &dir))
+}
+
 /// The directory that protects a generation's journals from reuse.
 pub(super) fn journal_quarantine_dir(generation: Generation) -> PathBuf {
     Path::new(JOURNAL_FOLDER).join(format!("{QUARANTINE_PREFIX}{}", generation.number))

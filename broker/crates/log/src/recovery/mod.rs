@@ -40,7 +40,7 @@ pub use checkpoint_digest::CheckpointDigest;
 pub use departed::AbsenceReason;
 use departed::finish_departures;
 use journal_holes::possible_partitions;
-use last_run::{LastRun, LastShard, journal_quarantine_dir};
+use last_run::{LastRun, LastShard, discard_journals, journal_quarantine_dir};
 pub use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
@@ -186,9 +186,16 @@ async fn replay_journals(
     // Preserve journals before the new generation invalidates them.
     let is_new = |id: &TopicPartition| !old_suspects.contains_key(id);
     let new_suspects: BTreeSet<_> = outcome.suspects.keys().copied().filter(is_new).collect();
+    let discards_journals = rules.is_redundant
+        && !new_suspects.is_empty()
+        && unknown.is_empty()
+        && dropped.is_empty()
+        && storage
+            .free_space()
+            .is_ok_and(|it| it.bytes < it.total_bytes / 4);
     if !new_suspects.is_empty() || !unknown.is_empty() || !dropped.is_empty() {
         let dir = journal_quarantine_dir(last_run.generation);
-        for id in &new_suspects {
+        for id in new_suspects.iter().filter(|_| !discards_journals) {
             let reason = outcome.suspects.entry(*id).or_default();
             *reason = format!("{reason}; its journals are kept in {}", dir.display());
         }
@@ -221,6 +228,9 @@ async fn replay_journals(
     let generation = last_run.generation.next(storage.boot());
     begin_generation(storage, generation, &outcome, rules).await?;
     record_generation(storage, generation.number, rules).await;
+    if discards_journals {
+        discard_journals(storage, last_run.generation).await?;
+    }
     if disk_failed {
         let removed = failure_marker::remove(storage).await;
         removed.map_err(RecoveryError::io("remove a mark in", mark))?;

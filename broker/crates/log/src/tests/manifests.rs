@@ -248,6 +248,7 @@ fn recover_in_cluster(simulator: &mut Simulator) -> Recovered {
     let rules = RecoveryRules {
         keeps_manifests: true,
         has_replicas: true,
+        is_redundant: false,
     };
     let (topics, progress) = (known(1), Progress::default());
     let recovered = recover_with_rules(&disk, &topics, &|_| None, &progress, rules);

@@ -225,15 +225,10 @@ pub(super) async fn corrupt_full_disk(
     })
     .await;
     let disk = BadDisk::new(cluster, node, CorruptionScope::Everything);
+    cluster.fill_disk_to(node, draw(85..92));
     if once_in(2) {
-        // Startup sets the journals aside for good, and needs space for new ones.
-        let files = server.machine.disk().files().into_iter();
-        let journals = files.filter(|(path, _)| path.starts_with("journal"));
-        let room = journals.map(|(_, len)| len).sum::<u64>() + draw(500_000..900_000);
-        server.machine.disk().leave_room(Some(room));
         disk.flip(Path::new("journal/start.checkpoint"), 20);
     } else {
-        cluster.fill_disk_to(node, draw(85..92));
         let first_segment = Some(OsStr::new("00000000000000000000.log"));
         let files = server.machine.disk().files();
         for (path, _) in files.iter().filter(|it| it.0.file_name() == first_segment) {
