@@ -41,6 +41,9 @@ struct Fitness {
     /// From its last heartbeat.
     degradation: Option<String>,
     suspected: Option<Suspected>,
+    /// For how long it had been suspected when it fell silent. Over a bad link, its heartbeats may
+    /// never arrive for a whole confirmation time.
+    suspected_before_silence: Duration,
     /// The image of the last comparison had its demotion.
     is_stored: bool,
     unfit_at: Option<Instant>,
@@ -106,13 +109,19 @@ impl Demotions {
                 .get(id)
                 .filter(|_| registered == fitness.incarnation);
             let last = fitness.suspected.take();
+            let is_silent = alive.iter().all(|it| it.id != *id);
+            let earlier = std::mem::take(&mut fitness.suspected_before_silence);
+            if is_silent && stored.is_none() {
+                fitness.suspected_before_silence =
+                    last.as_ref().map_or(earlier, |it| now - it.since);
+            }
             fitness.suspected = suspects.remove(id).map(|latest| {
                 // A stored cause is replaced only by one that lasts.
                 let last = last.filter(|it| stored.is_none() || it.latest.cause == latest.cause);
                 if last.is_none() {
                     tracing::debug!("broker {id} may be an outlier: {}", latest.reason);
                 }
-                let since = last.map_or(now, |it| it.since);
+                let since = last.map_or(now - earlier, |it| it.since);
                 let is_confirmed = now - since >= confirmation_time(latest.cause, period);
                 Suspected {
                     latest,
@@ -122,7 +131,6 @@ impl Demotions {
             });
             if let Some(stored) = stored {
                 fitness.probation = Duration::from_millis(stored.probation_ms.into());
-                let is_silent = alive.iter().all(|it| it.id != *id);
                 if !fitness.is_stored || fitness.suspected.is_some() || is_silent {
                     fitness.unfit_at = Some(now);
                 }
@@ -276,7 +284,7 @@ impl Fitness {
     }
 }
 
-/// How long a suspicion must last without a break.
+/// How long a suspicion must last. Only the broker's silence may interrupt it.
 fn confirmation_time(cause: DemotionCause, period: Duration) -> Duration {
     match cause {
         // They have repeated already. This waits for the peers to report a pause that all shared.
