@@ -22,7 +22,7 @@ pub(super) use self::meters::Meters;
 
 /// An outlier's disk latency, or its time in pauses, is this many times that of most peers.
 const OUTLIER_FACTOR: u64 = 8;
-/// Bytes per second that explain no delay, on any disk or network.
+/// Bytes per second that explain no delay, on any disk.
 const LIGHT_LOAD: u64 = 1 << 20;
 /// A broker's own traffic may queue for this many times `broker.outlier.latency.min.ms`.
 const QUEUEING_FACTOR: u64 = 5;
@@ -105,7 +105,7 @@ fn slow_disk(
 ) -> Option<Suspicion> {
     let (margin, same_load_percent) = match broker.is_demoted() {
         true => (2, 50),
-        false => (1, 90),
+        false => (1, 80),
     };
     // Only a broker that is demoted for its disk probes it while idle.
     let is_probed = broker.demoted_for == Some(DemotionCause::SlowDisk);
@@ -122,9 +122,10 @@ fn slow_disk(
     if !broker.is_outnumbered(quick.clone().count(), disks.count()) {
         return None;
     }
-    let peer = quick.max_by_key(|it| it.bytes_per_second)?;
+    let carried = |it: &DiskReport| it.bytes_per_second.max(it.quick_rate);
+    let peer = quick.max_by_key(carried)?;
     let is_comparable = own.bytes_per_second <= LIGHT_LOAD
-        || peer.bytes_per_second >= own.bytes_per_second / 100 * same_load_percent;
+        || carried(&peer) >= own.bytes_per_second / 100 * same_load_percent;
     is_comparable.then(|| Suspicion {
         cause: DemotionCause::SlowDisk,
         reason: format!(

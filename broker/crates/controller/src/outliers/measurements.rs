@@ -31,6 +31,8 @@ pub(crate) struct DiskReport {
     /// The median time of a write and an fsync.
     pub latency_us: u64,
     pub bytes_per_second: u64,
+    /// The most bytes per second that it has lately moved without being slow.
+    pub quick_rate: u64,
     /// Nothing was written lately, so the latency is an old one.
     pub is_idle: bool,
 }

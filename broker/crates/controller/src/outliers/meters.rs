@@ -19,6 +19,10 @@ const FAILED_PROBES: usize = 2;
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 /// Pauses are remembered for this many observation periods.
 const PAUSE_PERIODS: u32 = 10;
+/// Likewise the rates of the disk. Replicas write the same bytes out in bursts, at different times.
+const RATE_PERIODS: u32 = 4;
+/// Bytes per second that do not fill even a link of 100 Mbit/s.
+const LIGHT_TRAFFIC: u64 = 10 << 20;
 
 pub(crate) struct Meters {
     period: Duration,
@@ -27,6 +31,8 @@ pub(crate) struct Meters {
     /// Those of the last period.
     disk_samples: VecDeque<(Instant, DiskActivity)>,
     disk_latency: Option<Duration>,
+    /// The bytes per second at each report, and whether the disk was quick.
+    disk_rates: VecDeque<(Instant, u64, bool)>,
     /// The highest bytes per second of the disk.
     peak_disk_rate: u64,
     sound_rate: SoundRate,
@@ -61,6 +67,7 @@ impl Meters {
             latency_min,
             disk_samples: VecDeque::new(),
             disk_latency: None,
+            disk_rates: VecDeque::new(),
             peak_disk_rate: 0,
             sound_rate: SoundRate::default(),
             links: BTreeMap::new(),
@@ -105,7 +112,7 @@ impl Meters {
     /// Also drops old samples.
     pub(super) fn report(&mut self, now: Instant) -> Measurements {
         self.disk_samples.retain(|(at, _)| now - *at < self.period);
-        let disk = self.disk_report();
+        let disk = self.disk_report(now);
         let rate = self.rate(|it| it.bytes + it.cached_bytes);
         let links = self.links.iter();
         let bad_links = links.filter_map(|(to, it)| it.fault(*to, self.latency_min));
@@ -115,7 +122,7 @@ impl Meters {
         let paused: Duration = self.pauses.iter().map(|(_, length)| *length).sum();
         Measurements {
             disk,
-            is_busy: rate > LIGHT_LOAD.max(self.sound_rate.proven / 10 * 11),
+            is_busy: rate > LIGHT_TRAFFIC.max(self.sound_rate.proven / 10 * 11),
             bad_links,
             pauses: match self.is_still_pausing(now) {
                 true => self.pauses.len() as u64,
@@ -128,7 +135,7 @@ impl Meters {
         }
     }
 
-    fn disk_report(&mut self) -> Option<DiskReport> {
+    fn disk_report(&mut self, now: Instant) -> Option<DiskReport> {
         let bytes_per_second = self.rate(|it| it.bytes);
         self.peak_disk_rate = self.peak_disk_rate.max(bytes_per_second);
         let samples = || self.disk_samples.iter().map(|(_, it)| it);
@@ -139,9 +146,19 @@ impl Meters {
         // Without an fsync, a disk would look quicker than those of peers that have to fsync.
         let latency = fsync.map(|fsync| fsync + write.unwrap_or_default());
         self.disk_latency = latency.or(self.disk_latency);
+        let is_quick = latency.is_some_and(|it| it < self.latency_min);
+        self.disk_rates
+            .retain(|(at, ..)| now - *at < self.period * RATE_PERIODS);
+        self.disk_rates.push_back((now, bytes_per_second, is_quick));
+        let recent = self
+            .disk_rates
+            .iter()
+            .filter(|(at, ..)| now - *at < self.period);
+        let quick = self.disk_rates.iter().filter(|(.., is_quick)| *is_quick);
         Some(DiskReport {
             latency_us: self.disk_latency?.as_micros() as u64,
-            bytes_per_second,
+            bytes_per_second: median(recent.map(|(_, rate, _)| *rate))?.min(bytes_per_second),
+            quick_rate: quick.map(|(_, rate, _)| *rate).max().unwrap_or(0),
             is_idle: latency.is_none(),
         })
     }
@@ -196,8 +213,8 @@ fn is_near_peak(rate: u64, peak: u64) -> bool {
     rate > LIGHT_LOAD.max(peak / 2)
 }
 
-fn median(times: impl Iterator<Item = Duration>) -> Option<Duration> {
-    let mut times = Vec::from_iter(times);
-    times.sort_unstable();
-    times.get(times.len() / 2).copied()
+fn median<T: Copy + Ord>(values: impl Iterator<Item = T>) -> Option<T> {
+    let mut values = Vec::from_iter(values);
+    values.sort_unstable();
+    values.get(values.len() / 2).copied()
 }

@@ -30,6 +30,7 @@ fn disk(millis: u64, mib_per_second: u64) -> Measurements {
         disk: Some(DiskReport {
             latency_us: millis * 1_000,
             bytes_per_second: mib_per_second << 20,
+            quick_rate: 0,
             is_idle: false,
         }),
         ..Measurements::default()
@@ -185,8 +186,8 @@ fn only_a_load_that_has_risen_explains_a_slow_link() {
         Vec::from_iter(reports)[19]
     };
     assert!(!is_busy_after(900, 1));
-    assert!(!is_busy_after(5, 1));
-    assert!(!is_busy_after(5, 100));
-    assert!(!is_busy_after(5, 1));
+    assert!(!is_busy_after(50, 1));
+    assert!(!is_busy_after(50, 100));
+    assert!(!is_busy_after(50, 1));
     assert!(is_busy_after(100, 100), "an earlier burst proves nothing");
 }
