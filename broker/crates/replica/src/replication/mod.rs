@@ -182,6 +182,13 @@ impl Replication {
         }
     }
 
+    /// What to add to a timeout that covers another broker's fsyncs.
+    #[doc(hidden)]
+    pub fn disk_allowance(&self) -> Duration {
+        self.running()
+            .map_or(Duration::ZERO, |it| it.context.disk_allowance.get())
+    }
+
     /// Stops replicating a partition.
     pub fn remove(&self, id: TopicPartition) {
         if let Some(started) = self.running() {

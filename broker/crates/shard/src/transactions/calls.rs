@@ -190,12 +190,16 @@ impl Router {
             let mut states = partitions.iter().map(|id| partition_image(*id, image));
             states.all(|state| state.is_some_and(|it| it.leader != Some(to.broker)))
         };
-        let response = pin!(self.shard.call(to, call, CALL_TIMEOUT));
+        let response = pin!(self.shard.call(to, call, self.call_timeout()));
         let replaced = pin!(self.wait_for_image(is_replaced));
         match select(response, replaced).await {
             Either::Left((response, _)) => response,
             Either::Right(_) => Err(LinkError::Closed("it is no longer the leader".to_owned())),
         }
+    }
+
+    fn call_timeout(&self) -> Duration {
+        CALL_TIMEOUT + self.shard.peers.replication().disk_allowance()
     }
 
     /// Calls another broker, mapping transport failures to a retriable error.
@@ -204,7 +208,7 @@ impl Router {
         to: RouteHint,
         call: &C,
     ) -> Result<C::Answer, ApiError> {
-        let response = self.shard.call(to, call, CALL_TIMEOUT).await;
+        let response = self.shard.call(to, call, self.call_timeout()).await;
         response.map_err(|error| unreachable_broker(to, &error))
     }
 }
