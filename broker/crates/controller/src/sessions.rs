@@ -240,6 +240,22 @@ impl Sessions {
                 "most voters follow it, but their heartbeats do not arrive: check that they can connect to it",
             );
         }
+        // A voter that gets no metadata asks to be fenced. With a silent one, too few are left to
+        // show that the controller is the outlier.
+        let own = self
+            .last(controller_id)
+            .and_then(|it| it.heartbeat.measurements.as_ref());
+        let is_unreached = |voter: BrokerId| {
+            own.is_some_and(|it| it.cannot_reach(voter))
+                && self
+                    .last(voter)
+                    .is_some_and(|it| it.heartbeat.fault.is_some())
+        };
+        let lost = others().filter(|it| is_silent(it) || is_unreached(**it));
+        if lost.count() * 2 > voters.len() && now.duration_since(self.active_since) >= self.timeout
+        {
+            return Some("its links to most voters work in one direction only: check the firewall");
+        }
         let avoided = self.demotions.avoided(now);
         (self.demotions.is_unfit(controller_id)
             && voters.len() > 1

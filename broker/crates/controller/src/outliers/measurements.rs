@@ -44,6 +44,14 @@ pub(crate) struct BadLink {
     pub added_ms: Option<u64>,
 }
 
+impl Measurements {
+    pub(crate) fn cannot_reach(&self, broker: BrokerId) -> bool {
+        self.bad_links
+            .iter()
+            .any(|it| it.to == broker && it.added_ms.is_none())
+    }
+}
+
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -299,3 +299,17 @@ fn an_outliers_probation_doubles_under_any_controller_unless_detection_is_off() 
         None
     );
 }
+
+#[test]
+fn a_controller_resigns_if_it_does_not_hear_one_voter_and_cannot_reach_the_other() {
+    for (measured, resigns) in [("{}", false), (r#"{"bad_links":[{"to":2}]}"#, true)] {
+        let (mut sessions, start) = begun();
+        let (mut own, mut other, now) = (heartbeat(ONE), heartbeat(TWO), start + SESSION);
+        own.measurements = serde_json::from_str(measured).unwrap();
+        other.fault = Some("it gets no metadata".to_owned());
+        sessions.handle_heartbeat(own, &image(&[]), now);
+        sessions.handle_heartbeat(other, &image(&[]), now);
+        let reason = sessions.reason_to_resign(ONE, &[ONE, TWO, BrokerId::new(3)], now);
+        assert_eq!(reason.is_some(), resigns);
+    }
+}
