@@ -28,6 +28,8 @@ const LIGHT_LOAD: u64 = 1 << 20;
 const QUEUEING_FACTOR: u64 = 5;
 const PAUSES_MIN: u64 = 3;
 const PAUSED_MS_MIN: u64 = 1_000;
+/// Two pauses of this length in all suffice: a third would keep producers waiting for too long.
+const LONG_PAUSES_MS: u64 = 4_000;
 
 /// The unit of all observation times. A session timeout below the default does not shorten it:
 /// a comparison needs enough samples.
@@ -84,7 +86,7 @@ fn pauses(broker: &Observed<'_>, all: &[Observed<'_>]) -> Option<Suspicion> {
     let steady = all
         .iter()
         .filter(|it| it.measured.paused_ms <= millis / OUTLIER_FACTOR);
-    let is_outlier = count >= PAUSES_MIN
+    let is_outlier = (count >= PAUSES_MIN || count > 1 && millis >= LONG_PAUSES_MS)
         && millis >= PAUSED_MS_MIN
         && broker.is_outnumbered(steady.count(), all.len());
     is_outlier.then(|| Suspicion {

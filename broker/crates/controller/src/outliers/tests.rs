@@ -134,6 +134,19 @@ fn a_link_is_judged_by_its_own_past_and_not_by_single_probes() {
 }
 
 #[test]
+fn two_long_pauses_count_but_one_does_not() {
+    let (mut meters, mut now) = (Meters::new(PERIOD, LATENCY_MIN), Simulator::new(0).now());
+    for expected in [vec![], vec![(1, Pauses)]] {
+        now += ms(6_000);
+        meters.record_wakeup(ms(5_000), now);
+        assert_eq!(
+            blamed(&[meters.report(now), disk(1, 0), disk(1, 0)], &[]),
+            expected
+        );
+    }
+}
+
+#[test]
 fn pauses_count_while_they_repeat_and_the_peers_have_none() {
     let (mut meters, mut now) = (Meters::new(PERIOD, LATENCY_MIN), Simulator::new(0).now());
     let alone = |it| blamed(&[it, disk(1, 0), disk(1, 0)], &[]);
