@@ -61,3 +61,13 @@ fn a_limit_on_the_time_of_a_start_that_the_disk_cannot_keep_is_reported_with_the
     assert!(figure.split_once(" ms").unwrap().0.parse::<u64>().unwrap() > 1);
     assert!(!log_with(3_600_000).contains("cannot be kept"));
 }
+
+/// A second node joins, and the first loses power at once. Without a record of that run, its next
+/// start would take the data directory for an old copy, and elect its partitions uncleanly.
+#[test]
+fn a_standalone_broker_records_its_run_before_it_serves() {
+    let dir = TempDir::new().unwrap();
+    let _broker = BrokerProcess::start(dir.path(), 1);
+    let runs = std::fs::read_to_string(dir.path().join("last_runs")).unwrap();
+    assert!(runs.ends_with(" running\n"), "{runs}");
+}

@@ -4,8 +4,7 @@
 //!
 //! A run is recorded before it registers, and the controller only trusts a report about the
 //! registered incarnation. If the file lacks that incarnation, the data directory is treated as
-//! rolled back. So a lost or corrupt file never makes a shutdown look cleaner than it was. A
-//! standalone broker does not keep the file.
+//! rolled back. So a lost or corrupt file never makes a shutdown look cleaner than it was.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -100,7 +99,7 @@ impl LastRuns {
         self.write(text_of(&runs)).await;
     }
 
-    pub(super) fn has_begun(&self) -> bool {
+    fn has_begun(&self) -> bool {
         !self.runs.borrow().is_empty()
     }
 

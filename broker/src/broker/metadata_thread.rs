@@ -98,7 +98,7 @@ async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
     let storage = storage.map(|it| (Rc::new(LastRuns::new(it.clone())), it));
     let last_runs = storage.as_ref().ok().map(|(runs, _)| Rc::clone(runs));
     let starting = spawn({
-        let (node, mesh, last_runs) = (Rc::clone(&node), mesh.sender(), last_runs.clone());
+        let (node, mesh) = (Rc::clone(&node), mesh.sender());
         async move {
             let kept = storage.as_ref().ok().map(|(_, it)| it.clone());
             let begun = async {
@@ -109,12 +109,8 @@ async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
             if let Either::Left((result, _)) = select(pin!(begun), proceed).await {
                 let serves = result.is_ok();
                 let _ = started.send(result);
-                match last_runs.zip(kept).filter(|_| serves) {
-                    Some((_, storage)) if node.local_node().shards == 0 => {
-                        run_dedicated(&node, &storage).await;
-                    }
-                    Some((runs, _)) => record_run_once_joined(&node, &runs).await,
-                    None => {}
+                if let Some(storage) = kept.filter(|_| serves && node.local_node().shards == 0) {
+                    run_dedicated(&node, &storage).await;
                 }
                 if let Some(controller) = node.controller().filter(|_| serves)
                     && let Some(reason) = controller.lost_files().await
@@ -160,6 +156,8 @@ async fn begin(
     // That saves its shards a role change.
     let is_alone = controller.is_alone();
     if is_alone {
+        // A second node may join at any moment, and the next start must then know of this run.
+        last_runs.begin(local_node.incarnation, None, true).await;
         controller.register_standalone(registration.clone()).await?;
         let initial_users = start.initial_users.as_ref();
         let created = import
@@ -247,7 +245,7 @@ async fn record_run(
     let mut earlier = noted.await;
     let is_known = earlier.iter().any(|it| Some(it.incarnation) == incarnation);
     match registered.filter(|_| !is_known) {
-        // A standalone broker kept no `last_runs` file.
+        // Older versions kept no `last_runs` file while they were standalone.
         Some(it) if image.brokers.len() == 1 || it.incarnation == Incarnation::UNKNOWN => {
             earlier.push(PreviousShutdown {
                 incarnation: it.incarnation,
@@ -272,16 +270,6 @@ async fn run_dedicated(node: &Rc<Node>, storage: &Storage) {
         }
         (None, Err(error)) => tracing::error!("this node cannot join its cluster again: {error}"),
         (None, Ok(_)) => unreachable!("a node that has caught up has a controller"),
-    }
-}
-
-/// A standalone broker starts keeping `last_runs` when a second node joins.
-async fn record_run_once_joined(node: &Node, last_runs: &LastRuns) {
-    let local_node = node.local_node();
-    if let Some(controller) = node.controller().filter(|_| !last_runs.has_begun()) {
-        let is_joined = |image: &MetadataImage| image.brokers.len() > 1 || !controller.is_alone();
-        controller.until(is_joined).await;
-        last_runs.begin(local_node.incarnation, None, false).await;
     }
 }
 
