@@ -6,13 +6,14 @@ use std::pin::pin;
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::command::{Command, Drain, Outcome};
 use corelog_metadata::{MetadataImage, PartitionImage};
+use corelog_protocol::BrokerId;
 use corelog_runtime::{now, sleep, timeout};
 use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::handle::Controller;
 
 impl Controller {
-    /// Returns when all possible leader transfers are done, the quorum is lost, or
+    /// Returns when all possible leader transfers and ISR changes are done, the quorum is lost, or
     /// `controlled.shutdown.timeout.ms` expires.
     pub fn controlled_shutdown(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
@@ -69,6 +70,12 @@ impl Controller {
         }
         let is_to_go = |it: &PartitionImage| it.leader == Some(broker) && it.successor.is_some();
         self.until(|image| !any_partition(image, is_to_go)).await;
+        // Bounded, since a demoted replica may never catch up.
+        let time_limit = self.local_node.config.broker_session_timeout * 2;
+        let replaced = self.until(|image| !awaits_demoted_replica(image, broker));
+        if timeout(time_limit, replaced).await.is_err() {
+            tracing::warn!("no demoted replica has caught up to replace this broker in some ISRs");
+        }
         // Let the shards send the new leader to waiting clients before their connections close.
         self.applied.by_all(self.image().offset).await;
         Ok(())
@@ -93,6 +100,26 @@ impl Controller {
     async fn next_heartbeat(&self) {
         sleep(self.local_node.config.broker_heartbeat_interval).await;
     }
+}
+
+/// Whether an ISR needs the `stopping` broker until a live demoted replica has joined it.
+fn awaits_demoted_replica(image: &MetadataImage, stopping: BrokerId) -> bool {
+    let stays = |id: &&BrokerId| {
+        image
+            .brokers
+            .get(*id)
+            .is_some_and(|it| !it.fenced && !it.stopping)
+    };
+    image.demotions.keys().filter(stays).any(|demoted| {
+        image.topics_by_id().any(|topic| {
+            topic.partitions.iter().any(|it| {
+                it.in_sync_replicas.contains(&stopping)
+                    && it.replicas.contains(demoted)
+                    && !it.in_sync_replicas.contains(demoted)
+                    && !image.is_kept_out_of_isr(*demoted, topic, it)
+            })
+        })
+    })
 }
 
 fn any_partition(image: &MetadataImage, is_so: impl Fn(&PartitionImage) -> bool) -> bool {

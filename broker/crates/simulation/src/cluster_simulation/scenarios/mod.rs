@@ -178,6 +178,13 @@ fn a_broker_that_is_behind_does_not_deny_a_new_topic() {
 }
 
 #[test]
+fn a_stopping_broker_waits_for_a_demoted_one_to_replace_it() {
+    assert_passes(2, Plan::progress, |cluster| {
+        Box::pin(outliers::a_sound_follower_stops(cluster))
+    });
+}
+
+#[test]
 fn a_distant_broker_is_no_outlier() {
     assert_passes(1, Plan::progress, |cluster| {
         Box::pin(outliers::a_broker_is_distant(cluster))

@@ -22,10 +22,7 @@ async fn assert_demoted_for_a_while(cluster: &Cluster, nodes: &[Node]) {
     }
 }
 
-/// The demotion outlasts the load and the controller. The broker stands in while another is down.
-pub(super) async fn a_slow_disk_is_in_the_isr_only_when_needed(cluster: &Rc<Cluster>) {
-    let mut fixture = Fixture::set(cluster, "sync").await;
-    let [slow, second, third] = fixture.replicas_leader_first();
+async fn demote(cluster: &Cluster, fixture: &mut Fixture, slow: Node) {
     cluster.slow_disk(slow, Duration::from_millis(200));
     within(cluster, "the demotion", async {
         while fixture.state().in_sync_replicas.contains(&id_of(slow)) {
@@ -34,6 +31,13 @@ pub(super) async fn a_slow_disk_is_in_the_isr_only_when_needed(cluster: &Rc<Clus
         }
     })
     .await;
+}
+
+/// The demotion outlasts the load and the controller. The broker stands in while another is down.
+pub(super) async fn a_slow_disk_is_in_the_isr_only_when_needed(cluster: &Rc<Cluster>) {
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let [slow, second, third] = fixture.replicas_leader_first();
+    demote(cluster, &mut fixture, slow).await;
     assert_demoted_for_a_while(cluster, &[slow]).await;
 
     let controller = cluster.model().metadata.controller().unwrap();
@@ -58,4 +62,22 @@ pub(super) async fn a_broker_is_distant(cluster: &Rc<Cluster>) {
     fixture.write(2).await;
     assert_demoted_for_a_while(cluster, &[]).await;
     fixture.until_in_sync(&[first, second, distant]).await;
+}
+
+pub(super) async fn a_sound_follower_stops(cluster: &Rc<Cluster>) {
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let [_, follower, slow] = fixture.replicas_leader_first();
+    demote(cluster, &mut fixture, slow).await;
+    fixture.write(2).await;
+    cluster.ask_to_stop(follower);
+    fixture
+        .until("the ISR change", |it| {
+            !it.in_sync_replicas.contains(&id_of(follower))
+        })
+        .await;
+    if fixture.state().in_sync_replicas.len() < 2 {
+        cluster.fail("a controlled shutdown leaves one replica in sync".to_owned());
+    }
+    cluster.slow_disk(slow, Duration::ZERO);
+    fixture.stop(follower).await;
 }
