@@ -10,7 +10,7 @@ use corelog_protocol::BrokerId;
 use corelog_runtime::{Instant, now, sleep_until, spawn};
 use openraft::raft::TransferLeaderRequest;
 
-use super::liveness::{HEARTBEAT, LEASE};
+use super::liveness::{CAMPAIGN_JITTER, HEARTBEAT, LEASE};
 use super::members;
 use super::node::Node;
 use crate::store::{RaftNodeId, Vote};
@@ -64,12 +64,29 @@ impl Node {
 
     /// Returns when the next election is due.
     pub(super) fn campaign_if_due(self: &Rc<Self>) -> Instant {
-        if self.log.timer().due() <= now() {
+        let delay = self.campaign_delay();
+        if self.log.timer().due() + delay <= now() {
             self.log.timer().postpone(Duration::ZERO, now());
             let node = Rc::clone(self);
             spawn(async move { node.campaign().await }).detach();
         }
-        self.log.timer().due()
+        self.log.timer().due() + delay
+    }
+
+    /// A demoted voter would resign at once, so the others go first. It still campaigns, since its
+    /// log may be the only one that can win.
+    fn campaign_delay(&self) -> Duration {
+        let image = Arc::clone(&self.machine.published().image);
+        let is_own = |broker: &BrokerId| {
+            self.newest_members()
+                .nodes
+                .get(&self.number)
+                .is_some_and(|it| it.broker == *broker)
+        };
+        match image.demotions.keys().any(is_own) {
+            true => CAMPAIGN_JITTER,
+            false => Duration::ZERO,
+        }
     }
 
     /// Asks for pre-votes. openraft ignores that on a learner. If it has stopped, its metrics
@@ -105,7 +122,7 @@ impl Node {
             return;
         };
         self.log.timer().end_lease(vote);
-        let began = now();
+        let began = now() + self.campaign_delay();
         let slots = (place as u32..).step_by(others.len());
         for after in slots
             .map(|it| CAMPAIGN_SLOT * it)

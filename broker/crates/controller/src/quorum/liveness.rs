@@ -23,7 +23,7 @@ pub(super) const LEASE: Duration = Duration::from_secs(1);
 /// The part of the lease that the leader relies on, for clock rates within 5 %.
 const LEADERS_LEASE: Duration = Duration::from_millis(900);
 /// The maximum random delay between the expiry of the lease and a voter's candidacy.
-const CAMPAIGN_JITTER: Duration = Duration::from_millis(300);
+pub(super) const CAMPAIGN_JITTER: Duration = Duration::from_millis(300);
 /// An election is retried after once to twice this time.
 const ELECTION_RETRY: Duration = Duration::from_millis(500);
 /// How long a leader without a majority sends nothing, so that the voters that still hear it can

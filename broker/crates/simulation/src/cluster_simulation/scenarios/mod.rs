@@ -185,6 +185,15 @@ fn a_stopping_broker_waits_for_a_demoted_one_to_replace_it() {
 }
 
 #[test]
+fn a_demoted_voter_lets_a_sound_one_campaign_first() {
+    assert_passes(2, Plan::progress, |cluster| {
+        Box::pin(outliers::the_controller_dies_beside_a_demoted_voter(
+            cluster,
+        ))
+    });
+}
+
+#[test]
 fn a_distant_broker_is_no_outlier() {
     assert_passes(1, Plan::progress, |cluster| {
         Box::pin(outliers::a_broker_is_distant(cluster))

@@ -81,3 +81,27 @@ pub(super) async fn a_sound_follower_stops(cluster: &Rc<Cluster>) {
     cluster.slow_disk(slow, Duration::ZERO);
     fixture.stop(follower).await;
 }
+
+/// The demoted voter is on probation, so it is as quick as the other.
+pub(super) async fn the_controller_dies_beside_a_demoted_voter(cluster: &Rc<Cluster>) {
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let controller = || cluster.model().metadata.controller();
+    let slow = cluster
+        .nodes()
+        .find(|it| Some(*it) != controller())
+        .unwrap();
+    demote(cluster, &mut fixture, slow).await;
+    cluster.slow_disk(slow, Duration::ZERO);
+    pause(2_000..2_500).await;
+    let killed = controller().unwrap();
+    fixture.kill(killed);
+    fixture
+        .until("the next controller", |_| {
+            controller().is_some_and(|it| it != killed)
+        })
+        .await;
+    if controller() == Some(slow) {
+        cluster.fail("the demoted voter is elected".to_owned());
+    }
+    fixture.start(killed).await;
+}
