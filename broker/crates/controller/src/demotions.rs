@@ -40,6 +40,8 @@ struct Fitness {
     incarnation: Option<Incarnation>,
     /// From its last heartbeat.
     degradation: Option<String>,
+    /// It has started and measures nothing, as with detection off. Its probation must still end.
+    is_unmeasured: bool,
     suspected: Option<Suspected>,
     /// For how long it had been suspected when it fell silent. Over a bad link, its heartbeats may
     /// never arrive for a whole confirmation time.
@@ -86,6 +88,7 @@ impl Demotions {
             }
             fitness.unfit_at = Some(now);
         }
+        fitness.is_unmeasured = heartbeat.applied >= 0 && heartbeat.measurements.is_none();
         fitness.degradation.clone_from(&heartbeat.degradation);
     }
 
@@ -131,7 +134,10 @@ impl Demotions {
             });
             if let Some(stored) = stored {
                 fitness.probation = Duration::from_millis(stored.probation_ms.into());
-                if !fitness.is_stored || fitness.suspected.is_some() || is_silent {
+                if !fitness.is_stored
+                    || fitness.suspected.is_some()
+                    || is_silent && !fitness.is_unmeasured
+                {
                     fitness.unfit_at = Some(now);
                 }
             }

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelog_config::{ListenAddress, Settings};
 use corelog_metadata::{
-    BrokerRegistration, DirectoryId, FeatureLevels, Incarnation, MetadataImage, MetadataRecord,
-    PartitionImage, PreviousShutdown, ShutdownKind,
+    BrokerRegistration, DemotionCause, DirectoryId, FeatureLevels, Incarnation, MetadataImage,
+    MetadataRecord, PartitionImage, PreviousShutdown, ShutdownKind,
 };
 use corelog_protocol::{BrokerId, Durability};
 use serde::{Deserialize, Serialize};
@@ -100,8 +100,17 @@ pub(crate) fn register(
         losses.require_verification(builder);
         builder.reconcile(&brokers);
     });
+    // A registration ends a demotion, but a restart makes no disk faster.
+    let has_same_disk = before.is_some_and(|it| it.directory == broker.directory);
+    let renewed_demotion = (image.demotions.get(&broker.id))
+        .filter(|it| has_same_disk && it.cause == DemotionCause::SlowDisk)
+        .map(|it| MetadataRecord::BrokerDemoted {
+            id: broker.id,
+            demotion: Some(it.clone()),
+        });
     let changes = records.len();
     let mut records = with_registration(image, records, broker, true);
+    records.extend(renewed_demotion);
     // New defaults may lower min ISR.
     if matches!(
         records[changes],

@@ -1,6 +1,6 @@
 //! What the demotion of an outlier does to its partitions.
 
-use corelog_metadata::{BrokerDemotion, DemotionCause};
+use corelog_metadata::{BrokerDemotion, DemotionCause, ShutdownKind};
 
 use super::fixture::{Fixture, id};
 use super::*;
@@ -85,4 +85,17 @@ fn an_outlier_joins_the_isr_before_a_stopping_broker_leaves_it() {
     fixture.join(3);
     fixture.transfer_leader();
     assert_eq!(fixture.state(), "2 leads [1,2,3] sync [2,3]");
+}
+
+#[test]
+fn only_the_demotion_of_a_slow_disk_outlasts_a_restart() {
+    for (cause, is_kept) in [
+        (DemotionCause::SlowDisk, true),
+        (DemotionCause::SlowLink, false),
+    ] {
+        let mut fixture = Fixture::on(&[1, 2, 3], &[]);
+        store(&mut fixture, 3, Some(cause));
+        fixture.restart(3, ShutdownKind::Stopped);
+        assert_eq!(fixture.image.demotions.contains_key(&id(3)), is_kept);
+    }
 }

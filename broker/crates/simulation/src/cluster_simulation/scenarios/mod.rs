@@ -194,6 +194,13 @@ fn a_demoted_voter_lets_a_sound_one_campaign_first() {
 }
 
 #[test]
+fn a_restarted_broker_is_demoted_until_its_disk_recovers() {
+    assert_passes(1, Plan::progress, |cluster| {
+        Box::pin(outliers::a_broker_restarts_on_its_slow_disk(cluster))
+    });
+}
+
+#[test]
 fn a_distant_broker_is_no_outlier() {
     assert_passes(1, Plan::progress, |cluster| {
         Box::pin(outliers::a_broker_is_distant(cluster))

@@ -105,3 +105,16 @@ pub(super) async fn the_controller_dies_beside_a_demoted_voter(cluster: &Rc<Clus
     }
     fixture.start(killed).await;
 }
+
+pub(super) async fn a_broker_restarts_on_its_slow_disk(cluster: &Rc<Cluster>) {
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let [first, second, slow] = fixture.replicas_leader_first();
+    demote(cluster, &mut fixture, slow).await;
+    fixture.kill(slow);
+    cluster.start(slow);
+    for _ in 0..2 {
+        assert_demoted_for_a_while(cluster, &[slow]).await;
+    }
+    cluster.slow_disk(slow, Duration::ZERO);
+    fixture.until_in_sync(&[first, second, slow]).await;
+}
