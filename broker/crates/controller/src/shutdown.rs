@@ -83,18 +83,19 @@ impl Controller {
 
     /// Resolves when no majority of voters is reachable, as when all brokers stop together.
     async fn quorum_lost(&self) {
-        loop {
-            let members = self.quorum.members();
-            let is_missed = |node: &&_| {
-                let member = members.nodes.get(*node);
-                member.is_some_and(|it| self.unreachable_voters.borrow().contains_key(&it.broker))
-            };
-            let mut sets = members.voters.iter();
-            if sets.any(|voters| voters.iter().filter(is_missed).count() * 2 >= voters.len()) {
-                return;
-            }
+        while self.do_most_voters_respond() {
             self.next_heartbeat().await;
         }
+    }
+
+    pub(super) fn do_most_voters_respond(&self) -> bool {
+        let members = self.quorum.members();
+        let is_missed = |node: &&_| {
+            let member = members.nodes.get(*node);
+            member.is_some_and(|it| self.unreachable_voters.borrow().contains_key(&it.broker))
+        };
+        let mut sets = members.voters.iter();
+        sets.all(|voters| voters.iter().filter(is_missed).count() * 2 < voters.len())
     }
 
     async fn next_heartbeat(&self) {

@@ -42,7 +42,8 @@ impl Controller {
                 trouble: session
                     .filter(|_| sessions.is_alive(broker, now()))
                     .and_then(|it| {
-                        let problem = it.heartbeat.problem().or_else(|| self.why_demoted(broker));
+                        let problem =
+                            join_reasons(it.heartbeat.problem(), self.why_demoted(broker));
                         problem.or_else(|| it.heartbeat.clock_trouble.clone())
                     }),
             }
@@ -87,7 +88,7 @@ impl Controller {
             _ => {}
         }
         let health = self.self_check.health.borrow().clone();
-        let cannot_lead = health.into_problem().or_else(|| self.why_demoted(me));
+        let cannot_lead = join_reasons(health.into_problem(), self.why_demoted(me));
         let cannot_lead = cannot_lead.filter(|_| image.brokers.len() > 1);
         let cannot_lead =
             cannot_lead.map(|why| format!("this broker gives up its leaderships: {why}"));
@@ -171,15 +172,8 @@ impl Controller {
             }
             false => "",
         };
-        let missed = self.describe_unreachable_voters().map(|it| {
-            format!(
-                "; {it}{remedy}. If most are gone for good, see `corelog cluster recover --help`"
-            )
-        });
-        format!(
-            "the cluster has no controller, for which most of its voters must run and reach each other{}",
-            missed.unwrap_or_default()
-        )
+        let missed = self.describe_unreachable_voters().map(|it| it + remedy);
+        describe_missing_controller(missed, self.do_most_voters_respond())
     }
 
     /// There may be a controller, which this node does not follow because of its own address or
@@ -237,5 +231,48 @@ impl Controller {
         });
         let named: Vec<String> = named.collect();
         (!named.is_empty()).then(|| named.join(", "))
+    }
+}
+
+fn join_reasons(problem: Option<String>, demotion: Option<String>) -> Option<String> {
+    match (problem, demotion) {
+        (Some(problem), Some(demotion)) => Some(format!("{problem}; {demotion}")),
+        (problem, demotion) => problem.or(demotion),
+    }
+}
+
+/// `missed` describes the voters that do not respond. If they are few, one may be the controller.
+fn describe_missing_controller(missed: Option<String>, do_most_respond: bool) -> String {
+    let none =
+        "the cluster has no controller, for which most of its voters must run and reach each other";
+    match missed {
+        None => none.to_owned(),
+        Some(missed) if do_most_respond => format!(
+            "this node does not reach the controller, or none is elected yet, although most voters \
+             respond; {missed}"
+        ),
+        Some(missed) => format!(
+            "{none}; {missed}. If most are gone for good, see `corelog cluster recover --help`"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_degradation_does_not_hide_a_demotion() {
+        let both = join_reasons(Some("degraded".to_owned()), Some("demoted".to_owned()));
+        assert_eq!(both.as_deref(), Some("degraded; demoted"));
+    }
+
+    #[test]
+    fn recovery_is_not_advised_while_most_voters_respond() {
+        for do_most_respond in [true, false] {
+            let text = describe_missing_controller(Some("voter 1".to_owned()), do_most_respond);
+            assert_eq!(text.contains("does not reach"), do_most_respond);
+            assert_eq!(text.contains("cluster recover"), !do_most_respond);
+        }
     }
 }
