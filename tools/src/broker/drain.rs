@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use corelog_client::{Admin, BrokerId, Drain, Replicas};
+use corelog_client::{Admin, BrokerId, Drain, PartitionReplicas, Replicas};
 use serde::Serialize;
 
 use crate::args::Format;
@@ -52,7 +52,12 @@ pub(super) async fn drain(
     };
     let before = admin.describe_replicas(None).await?;
     replicas::check_level(&before)?;
-    let warning = admin.validate_drain_broker(id, drain).await?;
+    let mut warning = admin.validate_drain_broker(id, drain).await?;
+    if let Some(warning) = &mut warning
+        && let Some(relief) = relief(admin, &before, id).await
+    {
+        *warning += &relief;
+    }
     let warning = warning.or_else(|| held_up(&before, id, drain));
     if let Some(warning) = &warning {
         output::print_stderr(format_args!("corelog: warning: {warning}"));
@@ -103,6 +108,42 @@ pub(super) async fn drain(
     output::finish(printed, ExitCode::from(u8::from(has_failed)))
 }
 
+/// The controller's warning counts the current ISRs, which a demoted broker joins when needed.
+async fn relief(admin: &Admin, replicas: &Replicas, id: BrokerId) -> Option<String> {
+    let status = admin.cluster_status().await.ok()?;
+    let demoted = status.members.iter().filter(|member| {
+        let trouble = member.trouble.as_deref().unwrap_or_default();
+        trouble.starts_with("it is demoted ")
+            && status
+                .brokers
+                .iter()
+                .any(|it| it.id == member.id && !it.fenced)
+    });
+    let demoted = Vec::from_iter(demoted.map(|it| it.id));
+    let relieved =
+        replicas::partitions(replicas).filter(|it| regains_minimum(it.state, id, &demoted));
+    let relieved = replicas::named(relieved);
+    (!relieved.is_empty()).then(|| {
+        format!(
+            "; but these only until a demoted broker has caught up and joined their ISR: {relieved}"
+        )
+    })
+}
+
+/// Whether the ISR falls below its minimum without `stopped`, and `demoted` can make up for that.
+fn regains_minimum(state: &PartitionReplicas, stopped: BrokerId, demoted: &[BrokerId]) -> bool {
+    let staying = state.in_sync.iter().filter(|it| **it != stopped).count();
+    let outside = state
+        .replicas
+        .iter()
+        .filter(|it| !state.in_sync.contains(it));
+    let joining = outside.filter(|it| demoted.contains(it)).count();
+    let minimum = usize::from(state.min_in_sync);
+    state.in_sync.contains(&stopped)
+        && (1..minimum).contains(&staying)
+        && staying + joining >= minimum
+}
+
 /// Replicas are copied from their leader, so a drain waits for as long as there is none.
 fn held_up(replicas: &Replicas, id: BrokerId, drain: Drain) -> Option<String> {
     let offline = left(replicas, id, drain).filter(|it| it.state.leader.is_none());
@@ -151,4 +192,40 @@ pub(super) async fn undrain(admin: &Admin, id: i32, format: Format) -> anyhow::R
         },
     )?;
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_client::{LeaderEpoch, PartitionIndex};
+
+    use super::*;
+
+    #[test]
+    fn a_demoted_replica_counts_only_where_it_restores_the_minimum() {
+        let brokers = |ids: &[i32]| Vec::from_iter(ids.iter().copied().map(BrokerId::new));
+        let regains = |min_in_sync, in_sync: &[i32], demoted: &[i32]| {
+            let state = PartitionReplicas {
+                index: PartitionIndex::new(0),
+                leader: Some(BrokerId::new(2)),
+                leader_epoch: LeaderEpoch::ZERO,
+                min_in_sync,
+                replicas: brokers(&[1, 2, 3]),
+                in_sync: brokers(in_sync),
+                eligible: Vec::new(),
+                adding: Vec::new(),
+                removing: Vec::new(),
+                last_known_leader: None,
+                successor: None,
+                recovering_since: None,
+                logs: Vec::new(),
+            };
+            regains_minimum(&state, BrokerId::new(2), &brokers(demoted))
+        };
+        assert!(regains(2, &[1, 2], &[3]));
+        assert!(!regains(2, &[1, 2], &[4]), "holds no replica");
+        assert!(!regains(2, &[2, 3], &[3]), "is counted already");
+        assert!(!regains(3, &[1, 2], &[3]), "is not enough");
+        assert!(!regains(1, &[1, 2], &[3]), "is not needed");
+        assert!(!regains(1, &[2], &[3]), "has no leader to follow");
+    }
 }
