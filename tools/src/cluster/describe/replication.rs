@@ -214,7 +214,7 @@ fn catch_up(found: &[Partition<'_>], absent: &[BrokerId]) -> String {
     });
     let stuck = distinct(behind().filter(|it| absent.contains(it))).map(|brokers| {
         format!(
-            "brokers whose replicas stay behind until they have rejoined the cluster: {brokers}"
+            "brokers whose replicas may stay out of sync while they are away or have a fault: {brokers}"
         )
     });
     Vec::from_iter(stuck.into_iter().chain(copying)).join("; ")
@@ -338,11 +338,11 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_has_not_rejoined_is_not_said_to_catch_up() {
+    fn a_broker_that_is_away_or_demoted_is_not_said_to_catch_up() {
         let mut state = leaderless(&[]);
         state.in_sync = brokers(&[1]);
         let one = catch_up(&[partition(&state)], &brokers(&[3]));
-        assert!(one.contains("rejoined the cluster: 3;"), "{one}");
+        assert!(one.contains("away or have a fault: 3;"), "{one}");
         assert!(one.contains("are behind: 2. They catch up"), "{one}");
         let both = catch_up(&[partition(&state)], &brokers(&[2, 3]));
         assert!(!both.contains("catch up"), "{both}");
