@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stderr};
 use std::pin::pin;
 use std::time::Duration;
 
-use corelog_client::{Admin, ConnectError};
+use corelog_client::{Admin, ClientConfig, ConnectError};
 
 use crate::args::Global;
 use crate::output;
@@ -26,7 +26,17 @@ const DONE_WITHIN: Duration = Duration::from_secs(600);
 /// Connects an admin client. Timeouts set on the command line take precedence.
 pub(crate) async fn connect(global: &Global) -> Result<Admin, ConnectError> {
     let config = global.config(&[(API_TIMEOUT, FOUND_WITHIN_MS.to_string())]);
-    let admin = Admin::new(&config).await?;
+    connect_with(global, &config).await
+}
+
+/// Like [`connect`], with `address` as the only bootstrap server.
+pub(crate) async fn connect_to(global: &Global, address: &str) -> Result<Admin, ConnectError> {
+    let config = global.config(&[(API_TIMEOUT, FOUND_WITHIN_MS.to_string())]);
+    connect_with(global, &config.set("bootstrap.servers", address)).await
+}
+
+async fn connect_with(global: &Global, config: &ClientConfig) -> Result<Admin, ConnectError> {
+    let admin = Admin::new(config).await?;
     Ok(match global.sets(API_TIMEOUT) {
         true => admin,
         false => admin.with_timeouts(RESPONSE_TIMEOUT, DONE_WITHIN),

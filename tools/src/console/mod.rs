@@ -79,19 +79,23 @@ struct Console {
     commands: Commands,
 }
 
+fn with_call_timeout(admin: &Admin, global: &Global) -> Admin {
+    match global.sets(API_TIMEOUT) {
+        true => admin.clone(),
+        false => admin.with_timeouts(CALL_TIMEOUT, CALL_TIMEOUT),
+    }
+}
+
 pub(crate) async fn run(arguments: &ConsoleArguments, global: &Global) -> anyhow::Result<ExitCode> {
     let listener = server::bind(arguments.listen).await?;
-    let admin = connect(global).await?;
+    let mut admin = connect(global).await?;
     let cluster = admin.describe_cluster().await?;
     // The first sample also opens the connections, so it gets the timeout of other commands.
-    let first = Sample::take(&admin, None, arguments.interval).await?;
+    let first = Sample::take(&mut admin, global, None, arguments.interval).await?;
     let console = Arc::new(Console {
         cluster_id: cluster.cluster_id,
         started_at: first.at,
-        admin: match global.sets(API_TIMEOUT) {
-            true => admin,
-            false => admin.with_timeouts(CALL_TIMEOUT, CALL_TIMEOUT),
-        },
+        admin: with_call_timeout(&admin, global),
         sampler: Sampler::new(first, arguments.interval),
         records: Records::start(global.config(&[]), arguments.search_rate)?,
         timestamps: TimestampCache::default(),
@@ -117,7 +121,7 @@ pub(crate) async fn run(arguments: &ConsoleArguments, global: &Global) -> anyhow
     })?;
     tokio::select! {
         () = server::serve(listener, router) => {}
-        () = console.sampler.run(&console.admin) => {}
+        () = console.sampler.run(&console.admin, global) => {}
         () = interrupt.came() => {}
     }
     Ok(ExitCode::SUCCESS)

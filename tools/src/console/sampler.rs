@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::history::History;
 use super::sample::{Sample, now};
+use crate::args::Global;
 
 /// The interval is at least this many times the duration of a round.
 const INTERVAL_PER_ROUND: u32 = 10;
@@ -52,16 +53,23 @@ impl Sampler {
         Arc::clone(&self.latest().sample)
     }
 
-    pub(super) async fn run(&self, admin: &Admin) {
+    pub(super) async fn run(&self, admin: &Admin, global: &Global) {
+        let mut admin = admin.clone();
         let mut durations = [Duration::ZERO; ROUNDS_COMPARED];
         let mut next = Instant::now() + self.configured_interval;
         loop {
             sleep_until(next).await;
             let (start, previous) = (Instant::now(), self.sample());
-            let taken = Sample::take(admin, Some(&previous), self.configured_interval).await;
+            let taken = Sample::take(
+                &mut admin,
+                global,
+                Some(&previous),
+                self.configured_interval,
+            )
+            .await;
             durations.rotate_right(1);
             durations[0] = match &taken {
-                Ok(sample) if sample.has_all_coordinators() => start.elapsed(),
+                Ok(sample) if sample.has_all_coordinators() => sample.duration,
                 // Timeouts are no load on the cluster, and the end of an outage must show soon.
                 _ => Duration::ZERO,
             };

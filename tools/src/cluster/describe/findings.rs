@@ -150,6 +150,19 @@ fn away_broker(overview: &Overview, broker: &Broker) -> Finding {
                 .to_owned(),
         };
     }
+    if let Some(controller) = overview.controller
+        && overview.disconnected.contains(&id)
+    {
+        return Finding {
+            severity: Severity::Problem,
+            what: format!(
+                "broker {id} at {address} runs, but does not reach the controller, and is fenced; {partitions}"
+            ),
+            remedy: format!(
+                "check the network between it and node {controller}, the controller, in both directions; its log and its `/health` say more"
+            ),
+        };
+    }
     let remove = match offline.is_empty() {
         true => format!(
             "on an empty one; if it is gone for good, `corelog broker remove {id}` forgets it"

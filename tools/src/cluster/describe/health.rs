@@ -98,8 +98,8 @@ async fn check_until_healthy(global: &Global, last: &mut anyhow::Result<Health>)
 
 /// Uses a new client, so that no cached state carries over from an earlier check.
 async fn check(global: &Global) -> anyhow::Result<Health> {
-    let admin = connect(global).await?;
-    let overview = survey(&admin).await?;
+    let mut admin = connect(global).await?;
+    let overview = survey(&mut admin, global).await?;
     let not_served = ask_leaders(&admin, &overview.with_leader).await;
     Ok(Health::new(overview, not_served))
 }
@@ -174,6 +174,10 @@ fn problems(overview: &Overview, not_served: usize) -> Vec<String> {
     for broker in &overview.brokers {
         match broker.state {
             State::Live => {}
+            State::Fenced if overview.disconnected.contains(&broker.id) => problems.push(format!(
+                "broker {} runs, but does not reach the controller",
+                broker.id
+            )),
             State::Fenced => problems.push(format!("broker {} is fenced", broker.id)),
             State::Unreachable => problems.push(format!("broker {} does not respond", broker.id)),
         }
@@ -240,6 +244,24 @@ mod tests {
         let told = health(|it| it.quorum.members[1].trouble = Some(trouble.to_owned()));
         assert_eq!(told.problems, [format!("broker 2: {trouble}")]);
         assert!(told.findings[0].remedy.contains("NTP"));
+    }
+
+    #[test]
+    fn a_fenced_broker_that_runs_is_not_to_be_started() {
+        let told = health(|it| {
+            it.brokers[1].state = State::Fenced;
+            it.disconnected = vec![2];
+        });
+        assert_eq!(
+            told.problems,
+            ["broker 2 runs, but does not reach the controller"]
+        );
+        let remedy = &told.findings[0].remedy;
+        assert!(
+            remedy.starts_with("check the network between it and node 1"),
+            "{remedy}"
+        );
+        assert!(!remedy.contains("start it"), "{remedy}");
     }
 
     #[test]

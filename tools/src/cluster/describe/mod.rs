@@ -5,6 +5,7 @@ pub(super) mod health;
 mod quarantine;
 mod replication;
 mod text;
+pub(crate) mod views;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -16,7 +17,7 @@ use corelog_client::{
 use serde::Serialize;
 
 use crate::admin::{connect, watched};
-use crate::args::{Format, Global};
+use crate::args::Global;
 use crate::{output, replicas};
 use findings::Finding;
 pub(crate) use findings::Severity;
@@ -44,6 +45,9 @@ pub(crate) struct Overview {
     /// The partitions that some broker says it leads.
     #[serde(skip)]
     with_leader: Vec<TopicPartition>,
+    /// The fenced brokers that run, but do not reach the controller.
+    #[serde(skip)]
+    disconnected: Vec<i32>,
 }
 
 #[derive(Serialize)]
@@ -145,29 +149,37 @@ fn placements(topic: &TopicDescription) -> impl Iterator<Item = Placement<'_>> {
 }
 
 pub(super) async fn run(global: &Global) -> anyhow::Result<ExitCode> {
-    let admin = connect(global).await?;
-    watched(describe(&admin, global.format)).await
-}
-
-async fn describe(admin: &Admin, format: Format) -> anyhow::Result<ExitCode> {
-    let overview = survey(admin).await?;
-    output::print(format, &overview, |out| text::write(&overview, out))?;
+    let mut admin = connect(global).await?;
+    let overview = watched(survey(&mut admin, global)).await?;
+    output::print(global.format, &overview, |out| text::write(&overview, out))?;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn survey(admin: &Admin) -> anyhow::Result<Overview> {
-    let status = admin.cluster_status().await?;
+/// Replaces `admin` if its broker has no controller and another broker has one.
+async fn survey(admin: &mut Admin, global: &Global) -> anyhow::Result<Overview> {
+    let mut status = admin.cluster_status().await?;
+    if let Some(informed) = views::connect_to_informed(global, &status).await {
+        *admin = informed;
+        status = admin.cluster_status().await?;
+    }
     let listed = admin.list_topics().await?;
     let names: Vec<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
-    let (described, answering, replicas) = tokio::join!(
+    let (described, answering, replicas, disconnected) = tokio::join!(
         admin.describe_topics(&names),
         admin.answering_brokers(),
-        admin.describe_replica_logs(None)
+        admin.describe_replica_logs(None),
+        views::disconnected(global, &status)
     );
     // Skip topics that were deleted in the meantime.
     let described: Vec<_> = described?.into_iter().flatten().collect();
     let partitions = described.iter().flat_map(placements);
-    let mut overview = Overview::new(status, &answering?, described.len(), partitions);
+    let mut overview = Overview::new(
+        status,
+        &answering?,
+        disconnected,
+        described.len(),
+        partitions,
+    );
     match replicas {
         Ok(replicas) => overview.add(&replicas),
         Err(AdminError::Request(RequestError::Broker {
@@ -185,6 +197,7 @@ impl Overview {
     pub(crate) fn of_replicas(
         status: ClusterStatus,
         answering: &[BrokerId],
+        disconnected: Vec<i32>,
         replicas: &Replicas,
     ) -> Self {
         let partitions = replicas::partitions(replicas).map(|it| {
@@ -198,7 +211,13 @@ impl Overview {
                 size_bytes: it.size_bytes(),
             }
         });
-        let mut overview = Self::new(status, answering, replicas.topics.len(), partitions);
+        let mut overview = Self::new(
+            status,
+            answering,
+            disconnected,
+            replicas.topics.len(),
+            partitions,
+        );
         overview.add(replicas);
         overview
     }
@@ -206,11 +225,13 @@ impl Overview {
     fn new<'a>(
         status: ClusterStatus,
         answering: &[BrokerId],
+        disconnected: Vec<i32>,
         topics: usize,
         partitions: impl Iterator<Item = Placement<'a>>,
     ) -> Self {
         let mut overview = Self {
             topics,
+            disconnected,
             cluster_id: status.cluster_id,
             controller: status.controller.map(|broker| broker.get()),
             quorum: Quorum {
@@ -274,7 +295,7 @@ impl Overview {
         }
     }
 
-    /// Brokers that are down, or running but unable to rejoin.
+    /// Brokers that are down, or running with a fault that keeps them out of the ISRs.
     fn brokers_that_do_not_replicate(&self) -> Vec<BrokerId> {
         let away = self.brokers.iter().filter(|it| it.state != State::Live);
         let troubled = self.quorum.members.iter().filter(|it| it.trouble.is_some());

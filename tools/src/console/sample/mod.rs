@@ -17,7 +17,8 @@ use corelog_client::{Admin, AdminError, BrokerId, Replicas};
 
 use super::error::ApiError;
 use super::history::{Figure, Point, Subject};
-use crate::cluster::describe::{Broker, Overview, State};
+use crate::args::Global;
+use crate::cluster::describe::{Broker, Overview, State, views};
 use groups::Groups;
 use reassignments::Reassignments;
 use shards::Shards;
@@ -28,6 +29,8 @@ pub(super) struct Sample {
     /// Milliseconds since 1970.
     pub(super) at: i64,
     instant: Instant,
+    /// How long the live brokers took to respond.
+    pub(super) duration: Duration,
     pub(super) replicas: Replicas,
     pub(super) topics: Topics,
     pub(super) reassignments: Reassignments,
@@ -42,8 +45,30 @@ pub(super) fn now() -> i64 {
 }
 
 impl Sample {
+    /// Replaces `admin` if its broker has no controller and another broker has one.
     pub(super) async fn take(
+        admin: &mut Admin,
+        global: &Global,
+        previous: Option<&Self>,
+        interval: Duration,
+    ) -> Result<Self, AdminError> {
+        let sample = Self::take_through(admin, global, previous, interval).await?;
+        if sample
+            .cluster
+            .as_ref()
+            .is_ok_and(|it| it.controller.is_none())
+            && let Ok(status) = admin.cluster_status().await
+            && let Some(informed) = views::connect_to_informed(global, &status).await
+        {
+            *admin = super::with_call_timeout(&informed, global);
+            return Self::take_through(admin, global, previous, interval).await;
+        }
+        Ok(sample)
+    }
+
+    async fn take_through(
         admin: &Admin,
+        global: &Global,
         previous: Option<&Self>,
         interval: Duration,
     ) -> Result<Self, AdminError> {
@@ -58,13 +83,20 @@ impl Sample {
             transactions::fetch(admin, previous.map(|it| &it.transactions)),
         );
         let replicas = replicas?;
+        let duration = instant.elapsed();
+        let disconnected = match &cluster {
+            Ok((status, _)) => views::disconnected(global, status).await,
+            Err(_) => Vec::new(),
+        };
         let topics = topics::of(&replicas, previous.map(|it| &it.topics), seconds);
-        let cluster =
-            cluster.map(|(status, answering)| Overview::of_replicas(status, &answering, &replicas));
+        let cluster = cluster.map(|(status, answering)| {
+            Overview::of_replicas(status, &answering, disconnected, &replicas)
+        });
         let previous_shards = previous.and_then(|it| it.shards.as_ref().ok());
         Ok(Self {
             at,
             instant,
+            duration,
             reassignments: reassignments::of(&replicas, previous.map(|it| &it.reassignments), at),
             groups: groups.with_lag(&topics, at),
             cluster: cluster.map_err(ApiError::from),
