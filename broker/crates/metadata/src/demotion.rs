@@ -5,7 +5,7 @@ use corelog_protocol::BrokerId;
 
 use super::{DEMOTION_LEVEL, MetadataImage, PartitionImage, TopicImage};
 
-/// Why a broker is demoted. It ends with the broker's next registration at the latest.
+/// Why a broker is demoted. Its next registration ends that, unless the controller renews it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BrokerDemotion {
     pub cause: DemotionCause,
