@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use corelog_log::PartitionLog;
 use corelog_metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage};
-use corelog_protocol::record::split_batches;
-use corelog_protocol::{BrokerId, IsolationLevel, Offset};
+use corelog_protocol::record::{EndMarker, split_batches};
+use corelog_protocol::{BrokerId, IsolationLevel, Offset, TransactionOutcome};
 
 use super::super::cluster::Cluster;
 use super::super::model::{FetchedRecord, PartitionId};
@@ -183,7 +183,7 @@ pub(in super::super) async fn read(
     log.records
 }
 
-/// Batches by offset; for a compacted topic, the latest offset and value by key.
+/// Batches by offset; for a compacted topic, the latest committed offset and value by key.
 type Content = BTreeMap<Vec<u8>, (Offset, Vec<u8>)>;
 
 /// Waits until every replica's high watermark has caught up, and checks that they are equal, apart
@@ -201,8 +201,9 @@ pub(in super::super) async fn compare_replicas(
         };
         let mut first: Option<(Node, Content)> = None;
         let nodes = state.replicas.iter().copied().map(node_of);
+        let is_compacted = (nodes.clone()).any(|it| may_be_compacted(cluster, partition_id, it));
         for node in nodes.filter(|it| !cluster.servers[*it].is_abandoned.get()) {
-            let content = match content_at(cluster, partition_id, node, end).await {
+            let content = match content_at(cluster, partition_id, node, end, is_compacted).await {
                 Ok(content) => content,
                 Err(why) => {
                     waits_for.replace(format!(
@@ -227,11 +228,24 @@ pub(in super::super) async fn compare_replicas(
     }
 }
 
+/// Internal topics never fill a segment here, but a truncation closes one, which is then compacted.
+fn may_be_compacted(cluster: &Cluster, partition_id: PartitionId, node: Node) -> bool {
+    let model = cluster.model();
+    let image = model.metadata.newest().unwrap();
+    let is_internal = image
+        .topics()
+        .any(|it| it.id == partition_id.0 && it.internal);
+    let log = model.replicas.log(partition_id, node);
+    model.partitions.is_compacted(partition_id)
+        || is_internal && log.is_some_and(|it| it.segments().len() > 1)
+}
+
 async fn content_at(
     cluster: &Cluster,
     partition_id: PartitionId,
     node: Node,
     end: Offset,
+    is_compacted: bool,
 ) -> Result<Content, String> {
     let reading = {
         let model = cluster.model();
@@ -239,10 +253,7 @@ async fn content_at(
             .replicas
             .log(partition_id, node)
             .ok_or("is not open")?;
-        let (start, is_compacted) = (
-            model.partitions.deletable_below(partition_id),
-            model.partitions.is_compacted(partition_id),
-        );
+        let start = model.partitions.deletable_below(partition_id);
         async move { content(&log, start, end, is_compacted).await }
     };
     cluster
@@ -265,6 +276,7 @@ async fn content(
         ));
     }
     let (mut content, mut from, mut scratch) = (Content::new(), start, Vec::new());
+    let mut transactions = BTreeMap::<_, Content>::new();
     while from < end {
         let read = log.read(from, end, 1 << 20).await;
         let read = read.map_err(|error| format!("cannot be read at {from}: {error}"))?;
@@ -282,14 +294,28 @@ async fn content(
                 );
                 continue;
             }
+            if let Some(marker) = EndMarker::of(&batch) {
+                let records = transactions.remove(&marker.producer_id).unwrap_or_default();
+                for (key, record) in records {
+                    let is_latest = content.get(&key).is_none_or(|it| it.0 < record.0);
+                    if is_latest && marker.outcome == TransactionOutcome::Commit {
+                        content.insert(key, record);
+                    }
+                }
+                continue;
+            }
+            let latest = match batch.producer_id().filter(|_| batch.is_transactional()) {
+                Some(producer) => transactions.entry(producer).or_default(),
+                None => &mut content,
+            };
             for record in batch
                 .records(&mut scratch, 1 << 20)
                 .unwrap()
                 .map(Result::unwrap)
             {
-                content.insert(
+                latest.insert(
                     record.key.unwrap().to_vec(),
-                    (record.offset, record.value.unwrap().to_vec()),
+                    (record.offset, record.value.unwrap_or_default().to_vec()),
                 );
             }
         }
