@@ -16,8 +16,8 @@ use std::time::Duration;
 use corelog_metadata::DemotionCause;
 use corelog_protocol::BrokerId;
 
-pub(super) use self::measurements::Measurements;
-use self::measurements::{BadLink, DiskReport};
+use self::measurements::DiskReport;
+pub(super) use self::measurements::{BadLink, Measurements};
 pub(super) use self::meters::Meters;
 
 /// An outlier's disk latency, or its time in pauses, is this many times that of most peers.

@@ -240,21 +240,25 @@ impl Sessions {
                 "most voters follow it, but their heartbeats do not arrive: check that they can connect to it",
             );
         }
-        // A voter that gets no metadata asks to be fenced. With a silent one, too few are left to
-        // show that the controller is the outlier.
+        // A voter that gets no metadata asks to be fenced sooner than a suspicion of the controller
+        // is confirmed. With a silent voter, too few are left to suspect the controller at all.
         let own = self
             .last(controller_id)
             .and_then(|it| it.heartbeat.measurements.as_ref());
+        let is_suspect = self.demotions.suspect_leaders().contains(&controller_id);
         let is_unreached = |voter: BrokerId| {
-            own.is_some_and(|it| it.cannot_reach(voter))
-                && self
-                    .last(voter)
-                    .is_some_and(|it| it.heartbeat.fault.is_some())
+            let has_fault = self
+                .last(voter)
+                .is_some_and(|it| it.heartbeat.fault.is_some());
+            own.is_some_and(|it| it.cannot_reach(voter)) && (is_suspect || has_fault)
         };
         let lost = others().filter(|it| is_silent(it) || is_unreached(**it));
         if lost.count() * 2 > voters.len() && now.duration_since(self.active_since) >= self.timeout
         {
-            return Some("its links to most voters work in one direction only: check the firewall");
+            return Some(
+                "its links to most voters work in one direction only, or lose large packets: \
+                 check the firewall and the MTU",
+            );
         }
         let avoided = self.demotions.avoided(now);
         (self.demotions.is_unfit(controller_id)

@@ -6,7 +6,7 @@ use corelog_protocol::TopicId;
 use corelog_runtime::Simulator;
 
 use super::*;
-use crate::outliers::Measurements;
+use crate::outliers::{BadLink, Measurements};
 use crate::store::RaftNodeId;
 
 const SESSION: Duration = Duration::from_secs(3);
@@ -312,4 +312,29 @@ fn a_controller_resigns_if_it_does_not_hear_one_voter_and_cannot_reach_the_other
         let reason = sessions.reason_to_resign(ONE, &[ONE, TWO, BrokerId::new(3)], now);
         assert_eq!(reason.is_some(), resigns);
     }
+}
+
+#[test]
+fn a_controller_resigns_as_soon_as_it_alone_reaches_no_other_voter() {
+    let voters = [ONE, TWO, BrokerId::new(3)];
+    let image = image(&[MetadataRecord::FeatureLevelRaised { level: 6 }]);
+    let image = image
+        .apply(&voters.map(|it| registered(it, false)))
+        .unwrap();
+    let resigns = |unreached: [&[BrokerId]; 3]| {
+        let (sessions, start) = begun();
+        let mut sessions = sessions.with_outlier_detection(&BrokerConfig::default());
+        let mut now = start + SESSION;
+        for (broker, unreached) in voters.into_iter().zip(unreached) {
+            let broken = unreached.iter().map(|&to| BadLink { to, added_ms: None });
+            let mut heartbeat = heartbeat(broker);
+            heartbeat.measurements.get_or_insert_default().bad_links = broken.collect();
+            now += COMPARISON_INTERVAL;
+            sessions.handle_heartbeat(heartbeat, &image, now);
+        }
+        sessions.reason_to_resign(ONE, &voters, now).is_some()
+    };
+    assert!(resigns([&voters[1..], &[], &[]]));
+    assert!(!resigns([&voters[2..], &[], &[]]), "one link is broken");
+    assert!(!resigns([&voters[1..], &voters[2..], &[]]), "all are");
 }
