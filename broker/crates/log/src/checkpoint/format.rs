@@ -63,13 +63,15 @@ pub(crate) fn header(bytes: &[u8]) -> Option<(u16, Generation)> {
     is_checkpoint.then_some((format, generation))
 }
 
-/// Whether the bytes are a valid version 5 or 6 checkpoint apart from the version field, which the
-/// CRC does not cover.
+/// Whether a checkpoint that names an unsupported version is corrupt instead: it fails its CRC, or
+/// is a valid version 5 or 6 checkpoint apart from the version field, which the CRC does not cover.
 pub(crate) fn has_wrong_format_number(bytes: &[u8]) -> bool {
-    [WITH_HIGH_WATERMARKS, WITH_MANIFESTS].iter().any(|format| {
-        let rest = bytes.get(6..).unwrap_or_default();
-        Checkpoint::decode(&[&MAGIC[..], &format.to_le_bytes(), rest].concat()).is_ok()
-    })
+    let mut fields = FieldReader::new(bytes.get(8..).unwrap_or_default());
+    fields.u32() != Some(crc32c(fields.rest()))
+        || [WITH_HIGH_WATERMARKS, WITH_MANIFESTS].iter().any(|format| {
+            let rest = bytes.get(6..).unwrap_or_default();
+            Checkpoint::decode(&[&MAGIC[..], &format.to_le_bytes(), rest].concat()).is_ok()
+        })
 }
 
 fn is_read(format: u16) -> bool {

@@ -259,9 +259,16 @@ fn recover_in_cluster(simulator: &mut Simulator) -> Recovered {
 fn a_broker_with_replicas_starts_without_its_checkpoint_and_suspects_its_partitions() {
     let start = start_checkpoint_path();
     type Damage<'a> = &'a dyn Fn(&mut Simulator);
-    let harms: [(Damage<'_>, &str); 5] = [
+    let harms: [(Damage<'_>, &str); 6] = [
         (
             &|it| it.disk().flip_bit(&start, 4, 0).unwrap(),
+            "it names format 7",
+        ),
+        (
+            &|it| {
+                it.disk().flip_bit(&start, 4, 0).unwrap();
+                it.disk().flip_bit(&start, 21, 7).unwrap();
+            },
             "it names format 7",
         ),
         (&|it| remove(it, &start), "start.checkpoint is missing"),
