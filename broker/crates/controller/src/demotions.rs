@@ -151,6 +151,13 @@ impl Demotions {
             .is_some_and(|it| it.degradation.is_some() || it.is_outlier())
     }
 
+    /// Whether the broker is demoted, and its links are still broken.
+    pub(super) fn is_cut_off(&self, broker: BrokerId) -> bool {
+        self.by_broker.get(&broker).is_some_and(|it| {
+            it.is_stored && it.confirmed().map(|it| it.cause) == Some(DemotionCause::BrokenLink)
+        })
+    }
+
     /// The brokers that are unfit or on probation.
     pub(super) fn avoided(&self, now: Instant) -> Vec<BrokerId> {
         let all = self.by_broker.iter();

@@ -140,7 +140,7 @@ fn slow_disk(
 }
 
 /// Few brokers without which all links are sound. A single bad link does not tell which end is at
-/// fault, but producers wait for it until one is demoted.
+/// fault, but producers wait for it until one is demoted. A fenced end serves nothing anyway.
 fn ends_of_bad_links(
     brokers: &[&Observed<'_>],
     latency_min: Duration,
@@ -150,7 +150,7 @@ fn ends_of_bad_links(
         let of = |id: BrokerId| links.iter().filter(move |(ends, _)| ends.contains(&id));
         let worst = brokers
             .iter()
-            .max_by_key(|it| (of(it.id).count(), it.is_demoted(), it.is_fenced, it.id));
+            .max_by_key(|it| (of(it.id).count(), it.is_fenced, it.is_demoted(), it.id));
         let id = worst.expect("a link has ends").id;
         let peers = of(id).flat_map(|(ends, _)| *ends).filter(|it| *it != id);
         let peers = Vec::from_iter(peers.map(|it| format!("node {it}"))).join(", ");

@@ -261,6 +261,11 @@ impl Sessions {
             );
         }
         let avoided = self.demotions.avoided(now);
+        // The brokers that it cannot reach stay fenced while it leads, so one sound voter suffices.
+        let is_sound = |it| !avoided.contains(it) && !is_silent(&it) && !is_unreached(*it);
+        if self.demotions.is_cut_off(controller_id) && others().any(is_sound) {
+            return Some("it cannot reach some brokers: check the firewall and the MTU");
+        }
         (self.demotions.is_unfit(controller_id)
             && voters.len() > 1
             && others().all(|it| !avoided.contains(it)))

@@ -109,6 +109,19 @@ fn one_bad_link_costs_one_broker_and_always_the_same() {
 }
 
 #[test]
+fn bad_links_cost_no_more_brokers_than_are_fenced_for_them() {
+    let all = links(5, &[(2, 1), (3, 1), (3, 4)], None);
+    let observed = (1..).zip(&all).map(|(id, measured)| Observed {
+        id: BrokerId::new(id),
+        demoted_for: [2, 3].contains(&id).then_some(BrokenLink),
+        is_fenced: [1, 4].contains(&id),
+        measured,
+    });
+    let found = suspects(&Vec::from_iter(observed), LATENCY_MIN);
+    assert_eq!(Vec::from_iter(found.keys().map(|it| it.get())), [1, 4]);
+}
+
+#[test]
 fn a_busy_brokers_traffic_explains_some_delay_on_its_links() {
     for (added_ms, outliers) in [(200, 0), (300, 1)] {
         let mut all = links(3, &[(2, 1), (3, 1)], Some(added_ms));

@@ -338,3 +338,43 @@ fn a_controller_resigns_as_soon_as_it_alone_reaches_no_other_voter() {
     assert!(!resigns([&voters[2..], &[], &[]]), "one link is broken");
     assert!(!resigns([&voters[1..], &voters[2..], &[]]), "all are");
 }
+
+#[test]
+fn a_controller_that_is_demoted_for_its_links_resigns_to_one_sound_voter() {
+    let brokers = [1, 2, 3, 4, 5].map(BrokerId::new);
+    let resigns = |unreached: [&[i32]; 5]| {
+        let image = image(&[MetadataRecord::FeatureLevelRaised { level: 6 }]);
+        let mut image = image
+            .apply(&brokers.map(|it| registered(it, false)))
+            .unwrap();
+        let (sessions, mut now) = begun();
+        let mut sessions = sessions.with_outlier_detection(&BrokerConfig::default());
+        for _ in 0..10 {
+            for (broker, unreached) in brokers.into_iter().zip(unreached) {
+                let broken = unreached.iter().map(|&to| BadLink {
+                    to: BrokerId::new(to),
+                    added_ms: None,
+                });
+                let mut heartbeat = heartbeat(broker);
+                heartbeat.measurements.get_or_insert_default().bad_links = broken.collect();
+                now += COMPARISON_INTERVAL;
+                sessions.handle_heartbeat(heartbeat, &image, now);
+            }
+            for action in sessions.actions(&image, now) {
+                if let SessionAction::StoreDemotion { broker, demotion } = action {
+                    let id = broker;
+                    let record = MetadataRecord::BrokerDemoted { id, demotion };
+                    image = image.apply(&[record]).unwrap();
+                }
+            }
+        }
+        assert_eq!(image.demotions.len(), 2);
+        assert!(image.demotions.contains_key(&ONE));
+        sessions.reason_to_resign(ONE, &brokers[..3], now).is_some()
+    };
+    assert!(resigns([&[4, 5], &[3], &[], &[], &[]]));
+    assert!(
+        !resigns([&[2, 4, 5], &[], &[4, 5], &[], &[]]),
+        "it does not reach the voter that is not demoted"
+    );
+}
