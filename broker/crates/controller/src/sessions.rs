@@ -160,6 +160,14 @@ impl Sessions {
         self.last(broker).is_some_and(|it| self.is_fresh(it, now))
     }
 
+    /// Whether the broker's last reported trouble is still shown. That of a dead broker is stale,
+    /// but a silent one must not look sound between the end of its session and its fencing.
+    pub(super) fn is_trouble_current(&self, broker: BrokerId, now: Instant) -> bool {
+        self.last(broker).is_some_and(|it| {
+            !it.has_exited && now.duration_since(it.received_at) < self.timeout * 2
+        })
+    }
+
     /// Whether every unfenced broker has reported that it applied `offset`.
     pub(super) fn all_have_applied(&self, image: &MetadataImage, offset: i64) -> bool {
         let has_applied = |broker| {

@@ -38,9 +38,8 @@ impl Controller {
                     false => heard.map(|at| at.elapsed()),
                 },
                 version: session.map(|it| it.heartbeat.version.clone()),
-                // The last heartbeat of a dead broker is stale.
                 trouble: session
-                    .filter(|_| sessions.is_alive(broker, now()))
+                    .filter(|_| sessions.is_trouble_current(broker, now()))
                     .and_then(|it| {
                         let problem =
                             join_reasons(it.heartbeat.problem(), self.why_demoted(broker));

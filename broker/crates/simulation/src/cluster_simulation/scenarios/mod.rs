@@ -201,6 +201,13 @@ fn a_restarted_broker_is_demoted_until_its_disk_recovers() {
 }
 
 #[test]
+fn health_blames_a_demoted_broker_until_it_is_fenced() {
+    assert_passes(1, Plan::progress, |cluster| {
+        Box::pin(outliers::a_demoted_broker_falls_silent(cluster))
+    });
+}
+
+#[test]
 fn a_distant_broker_is_no_outlier() {
     assert_passes(1, Plan::progress, |cluster| {
         Box::pin(outliers::a_broker_is_distant(cluster))

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::super::clients::operator;
 use super::super::cluster::Cluster;
 use super::super::plan::{Node, id_of, node_of};
 use super::super::random::pause;
@@ -117,4 +118,32 @@ pub(super) async fn a_broker_restarts_on_its_slow_disk(cluster: &Rc<Cluster>) {
     }
     cluster.slow_disk(slow, Duration::ZERO);
     fixture.until_in_sync(&[first, second, slow]).await;
+}
+
+/// Its session expires some time before the other brokers learn that it is fenced.
+pub(super) async fn a_demoted_broker_falls_silent(cluster: &Rc<Cluster>) {
+    let mut fixture = Fixture::set(cluster, "sync").await;
+    let controller = cluster.model().metadata.controller();
+    let followers = Vec::from_iter(cluster.nodes().filter(|it| Some(*it) != controller));
+    let (slow, asked) = (followers[0], followers[1]);
+    demote(cluster, &mut fixture, slow).await;
+    fixture.pause(slow);
+    within(cluster, "the fencing", async {
+        loop {
+            pause(1..3).await;
+            let Some(status) = operator::cluster_status(&mut fixture.client, asked).await else {
+                continue;
+            };
+            let id = id_of(slow);
+            if status.brokers.iter().any(|it| it.id == id && it.fenced) {
+                return;
+            }
+            if (status.members.iter()).any(|it| it.id == id && it.trouble.is_none()) {
+                return cluster.fail("health shows a demoted broker as sound".to_owned());
+            }
+        }
+    })
+    .await;
+    fixture.resume(slow);
+    cluster.slow_disk(slow, Duration::ZERO);
 }
