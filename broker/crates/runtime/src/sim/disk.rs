@@ -15,8 +15,9 @@
 //! flight are kept, dropped or torn.
 //!
 //! Latencies are drawn from the seed, with occasional outliers, so concurrent operations complete
-//! in any order. A write that fails by an injected fault may be partly applied. A failed fsync
-//! makes nothing durable. Reads have no side effects and are never torn.
+//! in any order. Bandwidth and IOPS are unlimited unless a test [sets them](SimulatedDisk::set_limits).
+//! A write that fails by an injected fault may be partly applied. A failed fsync makes nothing
+//! durable. Reads have no side effects and are never torn.
 //!
 //! Durable data is **corrupted** only when a test asks for it, with [`SimulatedDisk::flip_bit`],
 //! [`overwrite`](SimulatedDisk::overwrite), [`shorten`](SimulatedDisk::shorten),
@@ -45,9 +46,11 @@ use super::image::{Change, Image};
 use super::namespace::Namespace;
 
 mod corruption;
+mod limits;
 mod operations;
 
 pub use corruption::DirectorySnapshot;
+use limits::Limits;
 pub(crate) use operations::{SimulatedCachedFile, SimulatedFile};
 
 /// Bytes needed to create a directory.
@@ -68,6 +71,16 @@ pub enum Operation {
     Rename,
     Remove,
     List,
+}
+
+impl Operation {
+    /// The others change only the file system's cached metadata.
+    fn uses_device(self) -> bool {
+        matches!(
+            self,
+            Self::Read | Self::Write | Self::SyncData | Self::SyncDirectory | Self::SyncTogether
+        )
+    }
 }
 
 /// How an operation fails.
@@ -148,6 +161,7 @@ struct State {
     sync_delay: Duration,
     io_delay: Duration,
     has_outliers: bool,
+    limits: Option<Limits>,
 }
 
 /// An in-memory disk. Clones share it.
@@ -179,6 +193,7 @@ impl SimulatedDisk {
             sync_delay: Duration::ZERO,
             io_delay: Duration::ZERO,
             has_outliers: true,
+            limits: None,
         })))
     }
 
@@ -445,18 +460,30 @@ impl SimulatedDisk {
         path: &Path,
         action: impl FnOnce(&mut State) -> io::Result<T> + 'static,
     ) -> io::Result<T> {
+        self.transfer(operation, path, 0, action).await
+    }
+
+    /// Like [`SimulatedDisk::operate`], for an operation that moves `bytes`.
+    async fn transfer<T: 'static>(
+        &self,
+        operation: Operation,
+        path: &Path,
+        bytes: usize,
+        action: impl FnOnce(&mut State) -> io::Result<T> + 'static,
+    ) -> io::Result<T> {
         trace(operation as u64, path.as_os_str().as_encoded_bytes());
         if let Some(fault) = self.fault(operation, path) {
             return self
-                .complete_later(operation, move |_| Err(fault.into()))
+                .complete_later(operation, bytes, move |_| Err(fault.into()))
                 .await;
         }
-        self.complete_later(operation, action).await
+        self.complete_later(operation, bytes, action).await
     }
 
     async fn complete_later<T: 'static>(
         &self,
         operation: Operation,
+        bytes: usize,
         action: impl FnOnce(&mut State) -> io::Result<T> + 'static,
     ) -> io::Result<T> {
         let Backend::Simulated(core) = backend::expect_current() else {
@@ -465,7 +492,10 @@ impl SimulatedDisk {
         let (sender, completed) = oneshot::channel();
         let (delay, generation) = {
             let mut state = self.0.borrow_mut();
-            (state.delay(operation), state.generation)
+            let limits = state.limits.as_mut().filter(|_| operation.uses_device());
+            let now = Duration::from_nanos(core.now().as_nanos());
+            let queued = limits.map_or(Duration::ZERO, |it| it.submit(bytes, now));
+            (queued + state.delay(operation), state.generation)
         };
         let complete = move |disk: &Self| {
             let mut state = disk.0.borrow_mut();

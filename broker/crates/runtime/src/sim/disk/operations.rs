@@ -273,7 +273,7 @@ impl SimulatedFile {
         let inode = self.inode;
         let reader = heap::current();
         self.disk
-            .operate(Operation::Read, &self.path, move |state| {
+            .transfer(Operation::Read, &self.path, len, move |state| {
                 state.counters.reads += 1;
                 state.bytes_read += len as u64;
                 let file = &state.inode(inode).current;
@@ -318,6 +318,10 @@ impl SimulatedFile {
         self.check_generation()?;
         let inode = self.inode;
         let fault = self.disk.fault(operation, &self.path);
+        let bytes = match &change {
+            Change::Write { bytes, .. } => bytes.len(),
+            _ => 0,
+        };
         let id = {
             let mut state = self.disk.0.borrow_mut();
             state.inode(inode).times.modified_ms = system_millis();
@@ -326,7 +330,7 @@ impl SimulatedFile {
             id
         };
         self.disk
-            .complete_later(operation, move |state| {
+            .complete_later(operation, bytes, move |state| {
                 let (_, change) = state
                     .in_flight
                     .remove(&id)
