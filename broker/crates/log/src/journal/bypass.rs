@@ -1,7 +1,10 @@
 //! Selects the batches of a log that go into a journal group, and which of their bytes bypass the
 //! journal and are written directly to the segment. An *extent* entry records their location.
 //!
-//! Only full chunks bypass. A chunk's first block may start with bytes that earlier groups
+//! Only full chunks bypass: those of large appends and, once a log has a backlog, the small ones
+//! that many appends share. Consecutive chunks take one write and one extent.
+//!
+//! A chunk's first block may start with bytes that earlier groups
 //! journaled, provided that the block has never been written to the segment. If the segment already
 //! holds part of it, or a write-out may be padding it, the chunk goes through the journal.
 
@@ -9,12 +12,12 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use corelog_protocol::{Durability, LeaderEpoch, Offset};
-use corelog_runtime::BLOCK;
+use corelog_runtime::{BLOCK, MAX_IO};
 use corelog_types::TopicPartition;
 
 use super::extent_checksum::extent_checksum;
 use super::format::{EntryHeader, EntryKind};
-use super::forming::{BypassingChunk, FormingGroup, GROUP_BYTES, PartitionEntry};
+use super::forming::{BypassWrite, FormingGroup, GROUP_BYTES, PartitionEntry};
 use crate::LogOptions;
 use crate::canary::{Canary, is_planted};
 use crate::partition::{
@@ -24,6 +27,9 @@ use crate::segments::Segment;
 
 /// The bypass threshold grows with the number of queued logs, up to this.
 const CONTENDED_BYPASS_BYTES: u64 = 256 << 10;
+/// Small chunks bypass if a log has this many bytes in no group. The journal still carries the first
+/// and the last chunk, which a shorter backlog would not repay.
+const BACKLOG_BYTES: u64 = 256 << 10;
 
 /// Adds as much of a log's pending data to `group` as fits. Returns `false` if some remains.
 pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> bool {
@@ -67,7 +73,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
         let bypassing = &group.bypassing[first_bypassing..];
         state.take_into_group(
             journal_position.clone(),
-            bypassing.iter().map(|chunk| chunk.start),
+            bypassing.iter().map(|write| write.cursors.clone()),
         );
         group.partitions.push(PartitionEntry {
             log: Rc::clone(log),
@@ -170,8 +176,9 @@ fn may_bypass(state: &LogState, chunk: &Chunk, at: u64) -> bool {
     let has_only_new = chunk.start >= at;
     let has_one_partial_block = chunk.start + BLOCK as u64 > at;
     let first_block_is_unwritten = chunk.written_out == 0 && !state.is_padding();
+    let has_backlog = state.tail().end() - at >= BACKLOG_BYTES;
     chunk.has_nominal_size()
-        && chunk.len() >= LARGE_APPEND
+        && (chunk.len() >= LARGE_APPEND || has_backlog)
         && (has_only_new || has_one_partial_block && first_block_is_unwritten)
 }
 
@@ -288,21 +295,34 @@ fn push_entries(
     if group_slice.bypasses {
         let whole = tail.chunks.range(first..);
         let whole = whole.take_while(|chunk| chunk.end() <= range.end);
-        for chunk in whole.filter(|chunk| may_bypass(state, chunk, range.start)) {
-            let extent = bypass_start(chunk, range.start)..chunk.end();
+        let mut chunks = whole
+            .filter(|chunk| may_bypass(state, chunk, range.start))
+            .peekable();
+        while let Some(chunk) = chunks.next() {
+            let mut write = BypassWrite {
+                log: Rc::clone(log),
+                segment: Rc::clone(&group_slice.segment),
+                chunks: vec![chunk.slice(0, chunk.len())],
+                position: chunk.position,
+                cursors: chunk.start..chunk.end(),
+            };
+            while let Some(next) = chunks.next_if(|next| {
+                next.start == write.cursors.end && next.end() - chunk.start <= MAX_IO as u64
+            }) {
+                write.chunks.push(next.slice(0, next.len()));
+                write.cursors.end = next.end();
+            }
+            let extent = bypass_start(chunk, range.start)..write.cursors.end;
+            // The journal carries all of a lone one-block chunk that began in an earlier group.
+            if extent.is_empty() {
+                continue;
+            }
             push_inline(carried_to..extent.start, group);
             carried_to = extent.end;
-            let bytes = chunk.slice(0, chunk.len());
             let data_crc = extent_checksum(tail, &extent);
             let header = entry(EntryKind::Extent, &extent, data_crc);
             group.builder.push(header, None);
-            group.bypassing.push(BypassingChunk {
-                log: Rc::clone(log),
-                segment: Rc::clone(&group_slice.segment),
-                bytes,
-                position: chunk.position,
-                start: chunk.start,
-            });
+            group.bypassing.push(write);
         }
     }
     push_inline(carried_to..range.end, group);

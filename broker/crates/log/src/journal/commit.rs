@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use super::disk_times::DiskTimes;
 use super::files::{JournalFiles, JournalSlot};
 use super::format::ENTRY_HEADER_BYTES;
-use super::forming::{BypassingChunk, FormingGroup, PartitionEntry};
+use super::forming::{BypassWrite, FormingGroup, PartitionEntry};
 use super::group::{GroupBuilder, GroupMetadata};
 use super::page_cache_copies::PageCacheCopies;
 use super::progress_file::ProgressFile;
@@ -176,8 +176,7 @@ impl GroupCommitter {
             {
                 resources.checkpoints.request();
             }
-            let bypassed = group.bypassing.iter().map(|chunk| chunk.bytes.len());
-            let bypassed = bypassed.sum::<usize>() as u64;
+            let bypassed = group.bypassing.iter().map(BypassWrite::bytes).sum();
             resources.count(|stats| {
                 stats.journal_groups += 1;
                 stats.journal_bytes += length as u64;
@@ -244,7 +243,7 @@ impl GroupCommitter {
         slot: JournalSlot,
         buffer: AlignedBuffer,
     ) -> GroupBuilder<BufferSlice> {
-        let segments = group.bypassing.iter().map(|chunk| &chunk.segment);
+        let segments = group.bypassing.iter().map(|write| &write.segment);
         let files = UnsyncedFiles::new(&slot.journal, segments);
         if slot.position == 0 {
             self.progress.record_through(group.sequence);
@@ -284,9 +283,9 @@ impl GroupCommitter {
         sequence: u64,
         slot: JournalSlot,
         buffer: AlignedBuffer,
-        bypassing: Vec<BypassingChunk>,
+        bypassing: Vec<BypassWrite>,
     ) {
-        let bytes = buffer.len() + bypassing.iter().map(|it| it.bytes.len()).sum::<usize>();
+        let bytes = buffer.len() as u64 + bypassing.iter().map(BypassWrite::bytes).sum::<u64>();
         // Report a failure immediately, but wait for all writes, because their buffers are in use.
         let journal_write = async {
             if let (Err(error), _) = slot.journal.file.write_at(buffer, slot.position).await {
@@ -294,19 +293,19 @@ impl GroupCommitter {
                 self.resources.fail(failure);
             }
         };
-        let chunk_writes = join_all(bypassing.iter().map(|chunk| async {
-            let written = self.write_chunk(chunk).await;
-            chunk.log.bypass_ended(chunk.start, written.is_ok());
+        let segment_writes = join_all(bypassing.iter().map(|write| async {
+            let written = self.write_to_segment(write).await;
+            write.log.bypass_ended(&write.cursors, written.is_ok());
             if let Err(failure) = written {
                 self.resources.fail(failure);
             }
         }));
-        futures_util::join!(journal_write, chunk_writes);
+        futures_util::join!(journal_write, segment_writes);
         if self.resources.check_running().is_err() {
             return;
         }
         self.writing.set(self.writing.get() - 1);
-        self.resources.options.pace.wrote(bytes as u64);
+        self.resources.options.pace.wrote(bytes);
         if self.writing.get() == 0 {
             self.page_cache_copies.reset();
         }
@@ -314,16 +313,19 @@ impl GroupCommitter {
         self.resources.commit_queue.group_written();
     }
 
-    async fn write_chunk(&self, chunk: &BypassingChunk) -> Result<(), LogFailure> {
-        let failed = |error| LogFailure::new("write", chunk.segment.path(), &error);
-        let file = chunk.segment.file(&self.resources.storage).await;
+    async fn write_to_segment(&self, write: &BypassWrite) -> Result<(), LogFailure> {
+        let failed = |error| LogFailure::new("write", write.segment.path(), &error);
+        let file = write.segment.file(&self.resources.storage).await;
         let file = file.map_err(failed)?;
-        let written = file.write_slice_at(chunk.bytes.clone(), chunk.position);
-        written.await.map_err(failed)?;
-        chunk.segment.mark_written();
+        let written = match &write.chunks[..] {
+            [only] => file.write_slice_at(only.clone(), write.position).await,
+            chunks => file.write_slices_at(chunks, write.position).await,
+        };
+        written.map_err(failed)?;
+        write.segment.mark_written();
         if is_planted(Canary::FlushedTooEarly) {
             drop(file);
-            let synced = chunk.segment.sync(&self.resources.storage).await;
+            let synced = write.segment.sync(&self.resources.storage).await;
             synced.map_err(failed)?;
         }
         Ok(())

@@ -38,12 +38,10 @@ pub(super) fn extent_checksum(tail: &Tail, extent: &Range<u64>) -> u32 {
             let up_to = first_piece(whole, after, length(to..covered.end));
             let part = second_piece(up_to, read(0, covered.start, from), length(from..to));
             crc = join(read(crc, at, from), part, length(from..to));
-        } else {
-            crc = read(crc, at, to);
+            at = to;
         }
-        at = to;
     }
-    crc
+    read(crc, at, extent.end)
 }
 
 fn length(range: Range<u64>) -> usize {

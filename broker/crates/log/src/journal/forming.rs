@@ -1,5 +1,6 @@
 //! Forms a journal group from the commit queue.
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use corelog_runtime::BufferSlice;
@@ -22,20 +23,25 @@ pub(super) struct PartitionEntry {
     pub(super) journal_position: JournalPosition,
 }
 
-/// A whole chunk that goes directly to its segment.
-pub(super) struct BypassingChunk {
+/// Consecutive whole chunks that go directly to their segment, in one write.
+pub(super) struct BypassWrite {
     pub(super) log: Rc<PartitionLog>,
     pub(super) segment: Rc<Segment>,
-    pub(super) bytes: BufferSlice,
+    pub(super) chunks: Vec<BufferSlice>,
     pub(super) position: u64,
-    /// Its first cursor.
-    pub(super) start: u64,
+    pub(super) cursors: Range<u64>,
+}
+
+impl BypassWrite {
+    pub(super) fn bytes(&self) -> u64 {
+        self.cursors.end - self.cursors.start
+    }
 }
 
 pub(super) struct FormingGroup {
     pub(super) sequence: u64,
     pub(super) builder: GroupBuilder<BufferSlice>,
-    pub(super) bypassing: Vec<BypassingChunk>,
+    pub(super) bypassing: Vec<BypassWrite>,
     pub(super) partitions: Vec<PartitionEntry>,
     pub(super) wants_flush: bool,
     /// The group has transactional records, or records of a topic with `sync` durability.

@@ -1,6 +1,7 @@
 //! `PartitionLog`: the interface to one partition's log.
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 
@@ -263,9 +264,9 @@ impl PartitionLog {
         self.notify_changed();
     }
 
-    /// Called when the bypass write of the chunk at cursor `start` has completed or failed.
-    pub(crate) fn bypass_ended(&self, start: u64, is_written: bool) {
-        self.state_mut().bypass_ended(start, is_written);
+    /// Called when the bypass write of these chunks has completed or failed.
+    pub(crate) fn bypass_ended(&self, cursors: &Range<u64>, is_written: bool) {
+        self.state_mut().bypass_ended(cursors, is_written);
         self.bypasses.notify_waiters();
     }
 

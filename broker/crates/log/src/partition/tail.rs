@@ -21,6 +21,7 @@ mod cached;
 mod lookup;
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
@@ -453,16 +454,20 @@ impl Tail {
         }
     }
 
-    /// Marks the chunk at cursor `start` as having a bypass write in flight.
-    pub(crate) fn set_write_in_flight(&mut self, start: u64) {
-        let index = self.chunk_at(start).expect("a chunk of the tail");
-        self.chunks[index].write_in_flight = true;
+    /// Marks the chunks between these cursors as having a bypass write in flight.
+    pub(crate) fn set_write_in_flight(&mut self, cursors: &Range<u64>) {
+        let first = self.chunk_at(cursors.start).expect("a chunk of the tail");
+        let chunks = self.chunks.range_mut(first..);
+        for chunk in chunks.take_while(|chunk| chunk.start < cursors.end) {
+            chunk.write_in_flight = true;
+        }
     }
 
-    /// Records the result of a bypass write. A truncation may have removed the chunk.
-    pub(crate) fn finish_bypass_write(&mut self, start: u64, is_written: bool) {
-        let mut uncached = self.chunks.range_mut(self.cached_chunks..);
-        if let Some(chunk) = uncached.find(|chunk| chunk.start == start) {
+    /// Records the result of a bypass write. A truncation may have removed its chunks.
+    pub(crate) fn finish_bypass_write(&mut self, cursors: &Range<u64>, is_written: bool) {
+        let uncached = self.chunks.range_mut(self.cached_chunks..);
+        let chunks = uncached.skip_while(|chunk| chunk.start < cursors.start);
+        for chunk in chunks.take_while(|chunk| chunk.start < cursors.end) {
             chunk.write_in_flight = false;
             if is_written {
                 chunk.written_out = chunk.len();

@@ -4,6 +4,7 @@
 
 mod adoption;
 mod appends_and_reads;
+mod backlogs;
 mod backpressure;
 mod cache;
 mod closing;

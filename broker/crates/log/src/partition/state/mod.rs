@@ -18,6 +18,7 @@ mod truncations;
 mod writes;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 use corelog_protocol::{Durability, LeaderEpoch, Offset};
@@ -261,15 +262,15 @@ impl LogState {
         self.positions.requested_log_start()
     }
 
-    /// Records that a group took the data up to `to`. `bypassing` yields the start cursors of the
+    /// Records that a group took the data up to `to`. `bypassing` yields the cursors of the
     /// chunks that it writes directly to the segment.
     pub(crate) fn take_into_group(
         &mut self,
         to: JournalPosition,
-        bypassing: impl Iterator<Item = u64>,
+        bypassing: impl Iterator<Item = Range<u64>>,
     ) {
-        for start in bypassing {
-            self.tail.set_write_in_flight(start);
+        for cursors in bypassing {
+            self.tail.set_write_in_flight(&cursors);
         }
         self.positions.take_into_group(to);
     }
@@ -280,8 +281,8 @@ impl LogState {
     }
 
     /// Records that a bypass write completed or failed.
-    pub(super) fn bypass_ended(&mut self, start: u64, is_written: bool) {
-        self.tail.finish_bypass_write(start, is_written);
+    pub(super) fn bypass_ended(&mut self, cursors: &Range<u64>, is_written: bool) {
+        self.tail.finish_bypass_write(cursors, is_written);
     }
 
     /// Records that the journal is written up to `to`.

@@ -1,0 +1,67 @@
+//! Small batches arrive faster than the disk takes them, so their chunks bypass the journal. The
+//! machine stops while some of those writes are torn, and their first and last blocks are journaled.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use corelog_protocol::Durability;
+use corelog_runtime::testing::seeds;
+use corelog_runtime::{Simulator, sleep, spawn};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use crate::LogConfig;
+use crate::testing::model::Model;
+use crate::testing::rig::{small_options, start, storage};
+use crate::testing::workload::{acknowledge, check_all, try_append_one};
+
+const ROUNDS: usize = 3;
+
+/// Returns the bytes that bypassed the journal.
+fn run(seed: u64) -> u64 {
+    let (mut simulator, mut random) = (Simulator::new(seed), StdRng::seed_from_u64(seed));
+    let (disk, bypassed) = (storage(&simulator), Cell::new(0));
+    simulator.disk().set_flushes_as_one(random.random());
+    simulator.disk().set_limits(100_000_000, 5_000);
+    let durability = [Durability::Sync, Durability::Written][random.random_range(0..2)];
+    let configs = [LogConfig {
+        durability,
+        segment_bytes: random.random_range(600_000..3_000_000),
+        ..LogConfig::default()
+    }];
+    let models = [Rc::new(RefCell::new(Model::default()))];
+    for round in 0..=ROUNDS {
+        simulator.run(async {
+            let rig = start(disk.clone(), small_options(), &configs).await;
+            let context = format!("seed {seed}, round {round}");
+            check_all(&rig, &models, &context).await.unwrap();
+            if round == ROUNDS {
+                return;
+            }
+            let log = &rig.logs[&0];
+            let _acknowledger = spawn(acknowledge(log.clone(), models[0].clone(), durability));
+            for _ in 0..random.random_range(1..4) {
+                for _ in 0..random.random_range(1..120) {
+                    let appended = try_append_one(log, &models[0], &mut random, 0);
+                    appended.await.unwrap();
+                }
+                sleep(Duration::from_micros(random.random_range(1..20_000))).await;
+            }
+            bypassed.update(|sum| sum + rig.shard.stats().bypass_bytes);
+        });
+        match durability == Durability::Sync && random.random_ratio(3, 4) {
+            true => simulator.crash(),
+            false => simulator.kill(),
+        }
+    }
+    bypassed.get()
+}
+
+#[test]
+fn no_crash_in_a_backlog_takes_an_acknowledged_record() {
+    let seeds = seeds(20);
+    let count = seeds.len() as u64;
+    let bypassed: u64 = seeds.map(run).sum();
+    assert!(count < 20 || bypassed > count * 500_000, "{bypassed}");
+}
