@@ -25,6 +25,8 @@ canaries! {
     AgeForgotten,
     /// Recovery ignores the early copies of the newest groups.
     EarlyCopyNotRead,
+    /// Recovery skips the journal of any shard that has a checkpoint.
+    CleanShutdownAssumed,
     /// Recovery trusts unsynced writes even after a power loss.
     RebootIgnored,
     /// Recovery does not verify the extents of unsynced groups.

@@ -38,6 +38,7 @@ struct Parts {
     checkpointer: Rc<Checkpointer>,
     commit: Rc<GroupCommitter>,
     journal: Rc<JournalFiles>,
+    progress: Rc<ProgressFile>,
     logs: Rc<OpenLogs>,
     segments: Rc<Segments>,
     resources: Rc<Resources>,
@@ -82,12 +83,13 @@ impl ShardLog {
         let progress = Rc::new(ProgressFile::open(&resources.storage, shard, generation).await);
         let checkpointer = Checkpointer::new(&resources, &segments, &logs, &journal, &progress);
         let compaction = Compaction::new(&resources, &segments, &logs);
-        let commit = GroupCommitter::new(&resources, &journal, progress).await;
+        let commit = GroupCommitter::new(&resources, &journal, Rc::clone(&progress)).await;
         let parts = Rc::new(Parts {
             compaction,
             checkpointer,
             commit,
             journal,
+            progress,
             logs,
             segments,
             resources,
@@ -507,6 +509,9 @@ impl ShardLog {
             resources.lifecycle.close();
             if !is_planted(Canary::CheckpointAfterFinal) {
                 resources.tasks.ended().await;
+            }
+            if closed.is_ok() {
+                self.parts.progress.close(resources.commit_queue.formed());
             }
             for log in self.logs().take() {
                 log.close_files().await;

@@ -3,7 +3,8 @@
 //! A file that was lost, emptied or zeroed looks like one that the journal never reached. So the
 //! first group of each file, and the first after each checkpoint, is recorded here before it is
 //! acknowledged. The record is never fsynced: it states only what has already happened, so an old or
-//! torn one raises no false alarm. See "The progress file" in `broker/docs/journal.md`.
+//! torn one raises no false alarm. A clean shutdown also records here where the journal ends, so that
+//! the next startup need not read it. See "The progress file" in `broker/docs/journal.md`.
 
 use std::cell::Cell;
 use std::io;
@@ -14,6 +15,10 @@ use corelog_runtime::{BLOCK, CachedFile, Storage};
 
 use super::format::{GROUP_HEADER_BYTES, GroupHeader};
 use crate::{Generation, ShardFile};
+
+/// What the record has in place of a body's CRC, while the shard runs and after a clean shutdown.
+const RUNNING: u32 = 0;
+const STOPPED: u32 = u32::from_le_bytes(*b"STOP");
 
 pub(crate) struct ProgressFile {
     /// `None` if the file could not be created, for example on a full disk.
@@ -62,18 +67,31 @@ impl ProgressFile {
 
     pub(super) fn written(&self, sequence: u64) {
         if self.written.replace(sequence) < sequence.min(self.wanted.get()) {
-            self.write();
+            self.write(RUNNING);
         }
     }
 
     pub(super) fn flushed(&self, sequence: u64) {
         if self.flushed.replace(sequence) < self.wanted.get() {
-            self.write();
+            self.write(RUNNING);
         }
     }
 
+    /// Records that the journal ends with the group `last`, if that is fsynced. No task may form
+    /// another.
+    pub(crate) fn close(&self, last: u64) {
+        if self.flushed.get() == last {
+            self.write(STOPPED);
+        }
+    }
+
+    /// The journal's last group, if `record` is that of a clean shutdown.
+    pub(crate) fn last_group(record: &GroupHeader) -> Option<u64> {
+        (record.body_crc == STOPPED).then_some(record.flushed_sequence)
+    }
+
     #[cold]
-    fn write(&self) {
+    fn write(&self, state: u32) {
         let header = GroupHeader {
             shard: self.shard.get(),
             generation: self.generation.number,
@@ -83,7 +101,7 @@ impl ProgressFile {
             written_sequence: self.written.get(),
             body_length: 0,
             entry_count: 0,
-            body_crc: 0,
+            body_crc: state,
         };
         // A whole block, which the kernel need not read first.
         let mut block = [0; BLOCK];

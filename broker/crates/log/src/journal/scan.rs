@@ -52,9 +52,16 @@ pub(crate) enum ScannedBody {
     },
 }
 
+struct ScannedFile {
+    path: PathBuf,
+    file: File,
+    length: u64,
+}
+
 /// The groups of one generation in one shard's journal files.
+#[derive(Default)]
 pub(crate) struct ScannedJournal {
-    files: Vec<(PathBuf, File)>,
+    files: Vec<ScannedFile>,
     /// Ascending by sequence; gaps where a header was lost, or a file.
     pub(crate) groups: Vec<ScannedGroup>,
     /// The highest fsynced sequence in any header.
@@ -70,30 +77,19 @@ pub(crate) struct ScannedJournal {
 }
 
 impl ScannedJournal {
-    /// Reads a group's body and verifies it again, since a second read may return different bytes.
-    pub(crate) async fn read_body(&self, group: &ScannedGroup) -> io::Result<Vec<u8>> {
-        let (path, file) = &self.files[group.file];
-        let position = group.position + GROUP_HEADER_BYTES as u64;
-        let length = group.header.body_length as usize;
-        let mut body = Vec::with_capacity(length);
-        while body.len() < length {
-            let step = (length - body.len()).min(WINDOW_BYTES);
-            let read = file.read_at(position + body.len() as u64, step).await?;
-            if read.is_empty() {
-                break;
-            }
-            body.extend_from_slice(&read);
+    /// Stands for a journal that need not be read, because a checkpoint covers all its groups.
+    pub(crate) fn covered(touched: BTreeSet<TopicPartition>) -> ScannedJournal {
+        ScannedJournal {
+            touched,
+            ..ScannedJournal::default()
         }
-        if body.len() != length || crc32c(&body) != group.header.body_crc {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!(
-                    "{} changed between two reads at byte {position}",
-                    path.display()
-                ),
-            ));
+    }
+
+    pub(crate) fn bodies(&self) -> BodyReader<'_> {
+        BodyReader {
+            journal: self,
+            current: None,
         }
-        Ok(body)
     }
 
     pub(crate) fn entries<'a>(group: &ScannedGroup, body: &'a [u8]) -> Entries<'a> {
@@ -102,7 +98,7 @@ impl ScannedJournal {
 
     /// Describes a group's location for messages.
     pub(crate) fn place(&self, group: &ScannedGroup) -> String {
-        let path = self.files[group.file].0.display();
+        let path = self.files[group.file].path.display();
         format!(
             "group {} at byte {} of {path}",
             group.header.sequence, group.position
@@ -110,7 +106,7 @@ impl ScannedJournal {
     }
 
     pub(crate) async fn close(self) -> io::Result<()> {
-        for (_, file) in self.files {
+        for ScannedFile { file, .. } in self.files {
             file.close().await?;
         }
         Ok(())
@@ -124,20 +120,13 @@ pub(crate) async fn scan_shard_journals(
     shard: ShardId,
     generation: Generation,
 ) -> io::Result<ScannedJournal> {
-    let mut journal = ScannedJournal {
-        files: Vec::new(),
-        groups: Vec::new(),
-        flushed_sequence: 0,
-        written_sequence: 0,
-        touched: BTreeSet::new(),
-        first_groups: BTreeMap::new(),
-        blocks: BTreeMap::new(),
-    };
+    let mut journal = ScannedJournal::default();
     for path in paths {
         let file = storage.open(path, OpenMode::Read).await?;
         let length = file.len().await?;
         scan_file(&file, length, shard, generation, &mut journal).await?;
-        journal.files.push((path.clone(), file));
+        let path = path.clone();
+        journal.files.push(ScannedFile { path, file, length });
     }
     journal.touched = journal.first_groups.keys().copied().collect();
     journal.groups.sort_by_key(|group| group.header.sequence);
@@ -168,12 +157,7 @@ async fn scan_file(
     generation: Generation,
     journal: &mut ScannedJournal,
 ) -> io::Result<()> {
-    let mut window = Window {
-        file,
-        length,
-        start: 0,
-        bytes: Vec::new(),
-    };
+    let mut window = Window::new(file, length);
     let file_index = journal.files.len();
     let mut last_sequence = None;
     let mut position = 0;
@@ -246,6 +230,34 @@ impl ScannedJournal {
     }
 }
 
+/// Reads the bodies of scanned groups in large pieces, if they are asked for in order.
+pub(crate) struct BodyReader<'a> {
+    journal: &'a ScannedJournal,
+    /// The index of the file last read, and the window on it.
+    current: Option<(usize, Window<'a>)>,
+}
+
+impl BodyReader<'_> {
+    /// Reads a group's body and verifies it again, since a second read may return different bytes.
+    pub(crate) async fn read(&mut self, group: &ScannedGroup) -> io::Result<&[u8]> {
+        let ScannedFile { path, file, length } = &self.journal.files[group.file];
+        self.current.take_if(|(index, _)| *index != group.file);
+        let (_, window) = self
+            .current
+            .get_or_insert_with(|| (group.file, Window::new(file, *length)));
+        let body_length = group.header.body_length as usize;
+        // From the header on, so that the reads are aligned.
+        let read = window.get(group.position, GROUP_HEADER_BYTES + body_length);
+        let body = read.await?.get(GROUP_HEADER_BYTES..).unwrap_or_default();
+        if body.len() != body_length || crc32c(body) != group.header.body_crc {
+            let (path, position) = (path.display(), group.position);
+            let problem = format!("{path} changed between two reads at byte {position}");
+            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+        }
+        Ok(body)
+    }
+}
+
 /// A sliding read buffer over a file.
 struct Window<'a> {
     file: &'a File,
@@ -254,7 +266,16 @@ struct Window<'a> {
     bytes: Vec<u8>,
 }
 
-impl Window<'_> {
+impl<'a> Window<'a> {
+    fn new(file: &'a File, length: u64) -> Self {
+        Window {
+            file,
+            length,
+            start: 0,
+            bytes: Vec::new(),
+        }
+    }
+
     /// The bytes at `position`, fewer when the file ends before.
     async fn get(&mut self, position: u64, length: usize) -> io::Result<&[u8]> {
         let wanted = (position + length as u64).min(self.length);

@@ -64,6 +64,14 @@ impl LastShard {
     pub(super) fn has_checkpoint(&self) -> bool {
         self.checkpoint.is_some()
     }
+
+    /// It shut down cleanly, and its checkpoint covers its whole journal.
+    pub(super) fn is_all_covered(&self) -> bool {
+        let last_group = self.progress.as_ref().and_then(ProgressFile::last_group);
+        let is_covered =
+            last_group == Some(self.covered_sequence) || is_planted(Canary::CleanShutdownAssumed);
+        is_covered && self.has_checkpoint() && self.lost_checkpoint.is_none()
+    }
 }
 
 /// Frees the space of a past generation's preserved journals. Their directory stays, because it
@@ -132,6 +140,15 @@ impl LastRun {
                 .await?;
         }
         Ok(run)
+    }
+
+    /// The partitions that had journal entries, according to the shard's checkpoint.
+    pub(super) fn journaled_by(&self, shard: &LastShard) -> BTreeSet<TopicPartition> {
+        let has_entries = |id: &TopicPartition| {
+            let start = self.partitions.get(id);
+            start.is_some_and(|start| start.applied_sequence > 0)
+        };
+        shard.overlay.iter().copied().filter(has_entries).collect()
     }
 
     fn empty(generation: Generation) -> LastRun {

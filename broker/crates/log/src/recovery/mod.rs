@@ -32,7 +32,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::canary::{Canary, is_planted};
 use super::checkpoint::format::{Checkpoint, start_checkpoint_path};
-use super::journal::scan_shard_journals;
+use super::journal::{ScannedJournal, scan_shard_journals};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::failure_marker;
 use super::{Generation, PartitionStart, RecoveryError};
@@ -268,9 +268,12 @@ async fn scan(
     let trusts_writes = generation.is_since(storage.boot()) && !disk_failed;
     let mut scans = stream::iter(&last_run.shards)
         .map(|shard| async move {
-            let journal = scan_shard_journals(storage, &shard.journals, shard.id, generation)
-                .await
-                .map_err(RecoveryError::io("read", Path::new(JOURNAL_FOLDER)))?;
+            let journal = match shard.is_all_covered() {
+                true => ScannedJournal::covered(last_run.journaled_by(shard)),
+                false => scan_shard_journals(storage, &shard.journals, shard.id, generation)
+                    .await
+                    .map_err(RecoveryError::io("read", Path::new(JOURNAL_FOLDER)))?,
+            };
             let mut kept = journal.flushed_sequence.max(shard.flushed_sequence);
             if trusts_writes {
                 kept = kept.max(journal.written_sequence);

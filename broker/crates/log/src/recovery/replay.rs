@@ -197,6 +197,7 @@ impl<'a> Replay<'a> {
         let mut unverified = UnverifiedPartitions::new(possible_partitions);
         // Missing groups up to here are covered or reported as holes. A later one ends the journal.
         let mut unbroken = covered.max(kept);
+        let (dir, mut bodies) = (Path::new(JOURNAL_FOLDER), journal.bodies());
         for group in &journal.groups {
             let sequence = group.header.sequence;
             while let Some(hole) = holes.next_if(|hole| hole.first <= sequence) {
@@ -210,14 +211,16 @@ impl<'a> Replay<'a> {
                 "a lost group"
             } else if !group.is_intact() {
                 "a torn group"
-            } else if !self
-                .apply_group(&journal, group, sequence <= kept, &mut unverified)
-                .await?
-            {
-                "a torn extent"
             } else {
-                unbroken = unbroken.max(sequence);
-                continue;
+                let body = bodies.read(group).await;
+                let body = body.map_err(RecoveryError::io("read", dir))?;
+                let is_kept = sequence <= kept;
+                let applied = self.apply_group(&journal, group, body, is_kept, &mut unverified);
+                if applied.await? {
+                    unbroken = unbroken.max(sequence);
+                    continue;
+                }
+                "a torn extent"
             };
             let shard = shard.id.get();
             tracing::info!(shard, sequence, "the journal ends with {problem}");
@@ -230,7 +233,6 @@ impl<'a> Replay<'a> {
             self.suspect_all(unverified.on_hole(&hole)).await?;
         }
         self.suspect_all(unverified.into_suspects()).await?;
-        let dir = Path::new(JOURNAL_FOLDER);
         let closed = journal.close().await;
         closed.map_err(RecoveryError::io("close", dir))
     }
@@ -256,16 +258,12 @@ impl<'a> Replay<'a> {
         &mut self,
         journal: &ScannedJournal,
         group: &ScannedGroup,
+        body: &[u8],
         is_kept: bool,
         unverified: &mut UnverifiedPartitions,
     ) -> Result<bool, RecoveryError> {
-        let dir = Path::new(JOURNAL_FOLDER);
-        let body = journal
-            .read_body(group)
-            .await
-            .map_err(RecoveryError::io("read", dir))?;
         if !is_kept && !is_planted(Canary::ExtentsNotRead) {
-            for (entry, _) in ScannedJournal::entries(group, &body).flatten() {
+            for (entry, _) in ScannedJournal::entries(group, body).flatten() {
                 // Skip checkpointed extents: they were complete, and may have been deleted since.
                 if entry.kind == EntryKind::Extent
                     && self.needs_replay(group.header.sequence, &entry)
@@ -277,7 +275,7 @@ impl<'a> Replay<'a> {
         }
         let mut applied_any = false;
         // The scan found that all entries parse.
-        for (header, data) in ScannedJournal::entries(group, &body).flatten() {
+        for (header, data) in ScannedJournal::entries(group, body).flatten() {
             let sequence = group.header.sequence;
             let is_applied = self
                 .apply_entry(sequence, &header, data, unverified)

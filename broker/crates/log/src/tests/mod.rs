@@ -15,6 +15,7 @@ mod copies;
 mod damaged_journals;
 mod damaged_reads;
 mod departures;
+mod disk_counts;
 mod flush_limits;
 mod foreign_segments;
 mod format_page;
