@@ -17,7 +17,8 @@ use corelog_listener::{
 };
 use corelog_log::{
     AbsenceReason, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
-    Recovered, RecoveryError, RecoveryRules, ShardLog, recover_with_rules, remove_deleted_topics,
+    RateLimit, Recovered, RecoveryError, RecoveryRules, ShardLog, recover_with_rules,
+    remove_deleted_topics,
 };
 use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use corelog_peer::{IncomingConnections, PeerAcceptor};
@@ -106,6 +107,7 @@ pub(super) struct RecoveryOutput {
     image: Arc<MetadataImage>,
     recovered: Recovered,
     flush_pace: Arc<FlushPace>,
+    compaction_limit: Option<Arc<RateLimit>>,
     throttles: Arc<Throttles>,
 }
 
@@ -216,6 +218,9 @@ async fn run_unboxed(
             found.recovered.generation,
         )
         .await?;
+        if let Some(limit) = &found.compaction_limit {
+            log.limit_compaction(Arc::clone(limit));
+        }
         if cache_extension > 0 {
             extend_cache(&log, cache_extension, shards);
         }
@@ -403,6 +408,9 @@ async fn start_first_shard(
         image: Arc::clone(&image),
         recovered,
         flush_pace: Arc::new(flush_pace(storage, config, shards).await),
+        compaction_limit: config
+            .log_cleaner_io_max_bytes_per_second
+            .map(|rate| Arc::new(RateLimit::new(rate.get(), now()))),
         throttles: Arc::default(),
     });
     for other in first.others {
@@ -515,17 +523,16 @@ fn recovery_rules(
     }
 }
 
-/// The log cleaner's memory and I/O rate are broker-wide settings, divided evenly among the shards.
+/// The log cleaner's memory is divided evenly among the shards. Its I/O limit is shared.
 fn log_options(config: &BrokerConfig, shards: u16, open_files: usize) -> LogOptions {
     let shards = u64::from(shards.max(1));
-    let rate = config.log_cleaner_io_max_bytes_per_second;
     let others = LogOptions::default();
     LogOptions {
         compaction: CompactionOptions {
             map_bytes: config.log_cleaner_dedupe_buffer_size.as_usize() / shards as usize,
             map_load_factor: config.log_cleaner_io_buffer_load_factor,
             io_bytes: config.log_cleaner_io_buffer_size.as_usize(),
-            bytes_per_second: rate.map(|rate| (rate.get() / shards).max(1)),
+            bytes_per_second: None,
         },
         journal: JournalOptions {
             file_bytes: config.journal_file_bytes.get(),

@@ -72,7 +72,7 @@ pub use recovery::{
 };
 pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 pub use resources::{
-    FetchMemory, FetchPermit, FlushPace, LogStats, MIN_RESERVED_BYTES, failure_marker,
+    FetchMemory, FetchPermit, FlushPace, LogStats, MIN_RESERVED_BYTES, RateLimit, failure_marker,
 };
 pub use shard_log::ShardLog;
 

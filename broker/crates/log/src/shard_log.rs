@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_protocol::record::BatchView;
@@ -19,7 +20,7 @@ use super::compaction::Compaction;
 use super::journal::{GroupCommitter, JournalFiles, ProgressFile};
 use super::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use super::resources::{FetchMemory, LogStats, Resources, TaskTracker, failure_marker};
+use super::resources::{FetchMemory, LogStats, RateLimit, Resources, TaskTracker, failure_marker};
 use super::segments::Segments;
 use super::{Generation, LogError, LogFailure, LogOptions};
 
@@ -245,6 +246,13 @@ impl ShardLog {
         readable: impl Fn(TopicPartition) -> Option<Offset>,
     ) -> Result<bool, LogError> {
         self.parts.compaction.compact_next(readable).await
+    }
+
+    /// Replaces [`CompactionOptions::bytes_per_second`](crate::CompactionOptions) by a limit that
+    /// other shards share.
+    #[doc(hidden)]
+    pub fn limit_compaction(&self, limit: Arc<RateLimit>) {
+        self.parts.compaction.set_limit(limit);
     }
 
     /// Why this shard's log directory stopped, if it did.

@@ -34,6 +34,7 @@ mod write_ahead;
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
@@ -44,7 +45,7 @@ use siphasher::sip128::SipHasher24;
 use super::LogError;
 use super::options::CompactionConfig;
 use super::partition::{OpenLogs, PartitionLog};
-use super::resources::Resources;
+use super::resources::{RateLimit, Resources};
 use super::segments::{Segment, Segments};
 use clean::Job;
 use error::CleanerError;
@@ -85,6 +86,10 @@ impl Compaction {
             map_fill_percent: Cell::new(0),
             dirtiest_percent: Cell::new(0),
         }
+    }
+
+    pub(crate) fn set_limit(&self, limit: Arc<RateLimit>) {
+        self.throttler.set_limit(limit);
     }
 
     /// Aborts the running compaction and waits for it.

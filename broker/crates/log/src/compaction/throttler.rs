@@ -1,12 +1,13 @@
 //! Throttles background I/O: a limit in bytes per second, plus small steps with pauses while the
 //! shard is appending.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_runtime::{Instant, now, sleep, sleep_until};
 
-use crate::resources::AppendRate;
+use crate::resources::{AppendRate, RateLimit};
 
 /// Shorter delays accumulate, because timers are coarser than this.
 const SHORTEST_SLEEP: Duration = Duration::from_millis(2);
@@ -30,9 +31,7 @@ const APPEND_GAP: Duration = Duration::from_millis(50);
 
 /// A rate limiter for background I/O.
 pub struct Throttler {
-    bytes_per_second: Option<u64>,
-    /// When the bytes so far will be within the rate limit.
-    paid_at: Cell<Option<Instant>>,
+    limit: RefCell<Option<Arc<RateLimit>>>,
     appends: Cell<Appends>,
     rate: AppendRate,
     last_spent_at: Cell<Option<Instant>>,
@@ -48,13 +47,17 @@ struct Appends {
 
 impl Throttler {
     pub fn new(bytes_per_second: Option<u64>) -> Throttler {
+        let limit = bytes_per_second.map(|rate| Arc::new(RateLimit::new(rate, now())));
         Throttler {
-            bytes_per_second,
-            paid_at: Cell::new(None),
+            limit: RefCell::new(limit),
             appends: Cell::default(),
             rate: AppendRate::default(),
             last_spent_at: Cell::new(None),
         }
+    }
+
+    pub(super) fn set_limit(&self, limit: Arc<RateLimit>) {
+        self.limit.replace(Some(limit));
     }
 
     /// The size of the next read or write, at most `largest`. `appended` is the shard's total of
@@ -85,12 +88,14 @@ impl Throttler {
             sleep(self.pause_after(bytes, appended)).await;
         }
         self.last_spent_at.set(Some(now()));
-        let Some(rate) = self.bytes_per_second else {
+        let paid_at = self
+            .limit
+            .borrow()
+            .as_ref()
+            .map(|it| it.spend(bytes, now()));
+        let Some(paid_at) = paid_at else {
             return;
         };
-        let cost = Duration::from_secs_f64(bytes as f64 / rate as f64);
-        let paid_at = self.paid_at.get().map_or(now(), |at| at.max(now())) + cost;
-        self.paid_at.set(Some(paid_at));
         if paid_at - now() < SHORTEST_SLEEP {
             return;
         }
@@ -132,6 +137,25 @@ mod tests {
             assert!(took >= expected - SHORTEST_SLEEP, "{took:?}");
             assert!(took <= expected + expected / 10, "{took:?}");
         });
+    }
+
+    #[test]
+    fn a_shared_limit_goes_to_those_who_use_it() {
+        for busy in [1, 2, 32] {
+            let took = Simulator::new(1).run(async move {
+                let (limit, start) = (Arc::new(RateLimit::new(1 << 20, now())), now());
+                let shards = (0..busy).map(async |_| {
+                    let throttler = Throttler::new(None);
+                    throttler.set_limit(Arc::clone(&limit));
+                    for _ in 0..64 / busy {
+                        throttler.spend(64 << 10, 0, || false).await;
+                    }
+                });
+                futures_util::future::join_all(shards).await;
+                start.elapsed().as_secs_f64()
+            });
+            assert!((3.9..4.4).contains(&took), "{busy} shards: {took} s");
+        }
     }
 
     #[test]
