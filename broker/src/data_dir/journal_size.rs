@@ -16,13 +16,15 @@ const JOURNAL_DIR: &str = "journal";
 const STAT_BLOCK_BYTES: u64 = 512;
 /// The smallest file that a journal works with.
 const FILE_BYTES_MIN: ByteSize = ByteSize::mib(1);
+/// The smallest share of `journal.bytes`, as for `journal.file.bytes`.
+const SHARE_BYTES_MIN: ByteSize = ByteSize::mib(4);
 /// A journal file is at least this many times the largest append that does not bypass it.
 const BYPASS_SHARE: u64 = 4;
 
 impl DataDir {
-    /// Returns the journal file size: `journal.file.bytes`, or less if the journals would grow by
-    /// more than half of the free space. Existing journal files count as allocated, so a restart on
-    /// a full disk keeps their size.
+    /// Returns the journal file size: `journal.file.bytes` or a share of `journal.bytes`, or less if
+    /// the journals would grow by more than half of the free space. Existing journal files count as
+    /// allocated, so a restart on a full disk keeps their size.
     ///
     /// # Errors
     /// If even the smallest journals do not fit.
@@ -31,8 +33,8 @@ impl DataDir {
         config: &BrokerConfig,
         shards: u16,
     ) -> Result<ByteSize, DataDirError> {
-        let wanted = config.journal_file_bytes;
         let files = u64::from(shards) * config.journal_files as u64;
+        let wanted = wanted_file_bytes(config, files);
         let mut found = 0;
         for entry in list(&self.path().join(JOURNAL_DIR))? {
             let is_journal = |(shard, file): (ShardId, ShardFile)| {
@@ -115,6 +117,15 @@ impl DataDir {
     }
 }
 
+/// The size of each of the broker's `files` on a disk with enough space.
+fn wanted_file_bytes(config: &BrokerConfig, files: u64) -> ByteSize {
+    if config.is_chosen("journal.file.bytes") {
+        return config.journal_file_bytes;
+    }
+    let share = ByteSize::mib((config.journal_bytes.get() / files.max(1)) >> 20);
+    share.clamp(SHARE_BYTES_MIN, config.journal_file_bytes)
+}
+
 /// Halves `wanted` until it fits, rounding down to whole blocks. `None` below `smallest`.
 fn largest_fitting(wanted: u64, smallest: u64, fits: impl Fn(u64) -> bool) -> Option<u64> {
     const BLOCK: u64 = corelog_runtime::BLOCK as u64;
@@ -173,6 +184,18 @@ mod tests {
         let is_there = |name: &&&str| data_dir.path().join(name).exists();
         assert_eq!(used.iter().filter(is_there).count(), used.len());
         assert_eq!(unused.iter().filter(is_there).count(), 0);
+    }
+
+    #[test]
+    fn many_shards_divide_the_journal_unless_the_file_size_is_set() {
+        let mut config = BrokerConfig::default();
+        let mib = |config: &BrokerConfig, shards: u64| {
+            wanted_file_bytes(config, 4 * shards).get() as f64 / f64::from(1 << 20)
+        };
+        let sizes = [1, 8, 24, 64, 256].map(|shards| mib(&config, shards));
+        assert_eq!(sizes, [64.0, 64.0, 21.0, 8.0, 4.0]);
+        config.journal_file_bytes = ByteSize::mib(32);
+        assert_eq!(mib(&config, 64), 32.0);
     }
 
     #[test]

@@ -548,10 +548,17 @@ config_table! {
             Allowed::millis(1, i32::MAX as u64);
 
         /// The size of each preallocated journal file; smaller if the disk is short of space.
-        /// Larger files speed up appends to many partitions.
+        /// Larger files speed up appends to many partitions. Unless set explicitly, it is lowered to
+        /// fit `journal.bytes`.
         "journal.file.bytes" =>
             journal_file_bytes: ByteSize = ByteSize::mib(64),
             Allowed::blocks(ByteSize::mib(4), ByteSize::gib(16));
+
+        /// The size of all shards' journals together, unless `journal.file.bytes` is set. Files stay
+        /// at 4 MiB or more.
+        "journal.bytes" =>
+            journal_bytes: ByteSize = ByteSize::gib(2),
+            Allowed::bytes(ByteSize::mib(8), ByteSize::gib(1024));
 
         /// Journal files per shard.
         "journal.files" =>
@@ -606,7 +613,7 @@ config_table! {
             log_cleaner_io_buffer_size: ByteSize = ByteSize::kib(512),
             Allowed::blocks(ByteSize::kib(64), ByteSize::mib(1));
 
-        /// The limit on compaction's reads plus writes, split evenly over the shards.
+        /// The limit on compaction's reads plus writes, which all shards share.
         "log.cleaner.io.max.bytes.per.second" =>
             log_cleaner_io_max_bytes_per_second: Option<ByteSize> = Some(ByteSize::mib(64)),
             Allowed::bytes(ByteSize::mib(1), ByteSize::gib(1024)).or_unlimited(-1);
