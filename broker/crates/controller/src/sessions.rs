@@ -261,8 +261,9 @@ impl Sessions {
             own.is_some_and(|it| it.cannot_reach(voter)) && (is_suspect || has_fault)
         };
         let lost = others().filter(|it| is_silent(it) || is_unreached(**it));
-        if lost.count() * 2 > voters.len() && now.duration_since(self.active_since) >= self.timeout
-        {
+        // Otherwise two voters could resign to each other without ever fencing a broker.
+        let has_led_a_session = now.duration_since(self.active_since) >= self.timeout;
+        if lost.count() * 2 > voters.len() && has_led_a_session {
             return Some(
                 "its links to most voters work in one direction only, or lose large packets: \
                  check the firewall and the MTU",
@@ -270,8 +271,12 @@ impl Sessions {
         }
         let avoided = self.demotions.avoided(now);
         // The brokers that it cannot reach stay fenced while it leads, so one sound voter suffices.
-        let is_sound = |it| !avoided.contains(it) && !is_silent(&it) && !is_unreached(*it);
-        if self.demotions.is_cut_off(controller_id) && others().any(is_sound) {
+        let is_sound = |voter: &BrokerId| {
+            let last = self.last(*voter).map(|it| &it.heartbeat);
+            last.is_some_and(|it| it.applied >= 0 && it.fault.is_none())
+                && !(avoided.contains(voter) || is_silent(&voter) || is_unreached(*voter))
+        };
+        if self.demotions.is_cut_off(controller_id) && others().any(is_sound) && has_led_a_session {
             return Some("it cannot reach some brokers: check the firewall and the MTU");
         }
         (self.demotions.is_unfit(controller_id)

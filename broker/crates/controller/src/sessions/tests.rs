@@ -370,7 +370,11 @@ fn a_controller_that_is_demoted_for_its_links_resigns_to_one_sound_voter() {
         }
         assert_eq!(image.demotions.len(), 2);
         assert!(image.demotions.contains_key(&ONE));
-        sessions.reason_to_resign(ONE, &brokers[..3], now).is_some()
+        let resigns = sessions.reason_to_resign(ONE, &brokers[..3], now).is_some();
+        // As a new controller it stays, or it might hand straight back to its predecessor.
+        sessions.reset_timeouts(now);
+        assert_eq!(sessions.reason_to_resign(ONE, &brokers[..3], now), None);
+        resigns
     };
     assert!(resigns([&[4, 5], &[3], &[], &[], &[]]));
     assert!(
