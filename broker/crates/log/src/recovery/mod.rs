@@ -45,7 +45,7 @@ pub use log_start_checkpoint::{
     LOG_START_CHECKPOINT, LogStarts, encode_log_start, read_log_starts,
 };
 use lost_checkpoints::{record_generation, without_checkpoint};
-use omitted::find_omitted;
+use omitted::{find_omitted, may_omit_any};
 use replay::{Replay, ShardJournal};
 pub use rules::RecoveryRules;
 use segment_rewrite::Disk;
@@ -266,9 +266,10 @@ async fn scan(
 ) -> Result<Vec<ShardJournal>, RecoveryError> {
     let generation = last_run.generation;
     let trusts_writes = generation.is_since(storage.boot()) && !disk_failed;
+    let may_skip = !may_omit_any(storage, topics, last_run).await?;
     let mut scans = stream::iter(&last_run.shards)
         .map(|shard| async move {
-            let journal = match shard.is_all_covered() {
+            let journal = match may_skip && shard.is_all_covered() {
                 true => ScannedJournal::covered(last_run.journaled_by(shard)),
                 false => scan_shard_journals(storage, &shard.journals, shard.id, generation)
                     .await

@@ -25,7 +25,7 @@ use corelog_runtime::{BLOCK, Storage};
 use corelog_types::TopicPartition;
 
 use super::KnownTopics;
-use super::last_run::LastRun;
+use super::last_run::{LastRun, LastShard};
 use super::replay::ShardJournal;
 use crate::ShardFile;
 use crate::canary::{Canary, is_planted};
@@ -38,6 +38,30 @@ use crate::{PartitionStart, RecoveryError};
 const LARGEST_TEXT: u64 = 1 << 20;
 /// Lines of `leader-epoch-checkpoint` before the first epoch: version and count.
 const LINES_BEFORE_EPOCHS: usize = 2;
+
+/// Whether a shard has shut down cleanly although a partition with a directory is in no shard's
+/// checkpoint. The journals must then be read, since only they may show that it was omitted.
+pub(super) async fn may_omit_any(
+    storage: &Storage,
+    topics: &KnownTopics,
+    last_run: &LastRun,
+) -> Result<bool, RecoveryError> {
+    if !last_run.shards.iter().any(LastShard::is_all_covered) {
+        return Ok(false);
+    }
+    for (id, dir) in &topics.partitions {
+        let is_named = last_run.shards.iter().any(|it| it.overlay.contains(id));
+        if is_named || last_run.suspects.contains_key(id) {
+            continue;
+        }
+        let dir = Path::new(DATA_FOLDER).join(dir);
+        let exists = storage.exists(&dir).await;
+        if exists.map_err(RecoveryError::io("stat", &dir))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
 
 /// Finds the omitted partitions, each with the reason why it is suspect.
 pub(super) async fn find_omitted(
