@@ -554,8 +554,8 @@ config_table! {
             journal_file_bytes: ByteSize = ByteSize::mib(64),
             Allowed::blocks(ByteSize::mib(4), ByteSize::gib(16));
 
-        /// The size of all shards' journals together, unless `journal.file.bytes` is set. Files stay
-        /// at 4 MiB or more.
+        /// The most that all shards' journals take together, unless `journal.file.bytes` is set. Files
+        /// stay at 4 MiB or more.
         "journal.bytes" =>
             journal_bytes: ByteSize = ByteSize::gib(2),
             Allowed::bytes(ByteSize::mib(8), ByteSize::gib(1024));
@@ -566,7 +566,8 @@ config_table! {
             Allowed::integer(2, 64);
 
         /// A partition's appends of at least this size go straight to the segment. The threshold is
-        /// multiplied by the number of waiting partitions, up to 256 KiB.
+        /// multiplied by the number of waiting partitions, up to 256 KiB. A backlog of smaller appends
+        /// bypasses from 256 KiB on.
         "journal.bypass.bytes" =>
             journal_bypass_bytes: ByteSize = ByteSize::kib(48),
             Allowed::bytes(ByteSize::kib(4), ByteSize::mib(1));

@@ -2,7 +2,7 @@
 //! journal and are written directly to the segment. An *extent* entry records their location.
 //!
 //! Only full chunks bypass: those of large appends and, once a log has a backlog, the small ones
-//! that many appends share. Consecutive chunks take one write and one extent.
+//! that many appends share. Consecutive small chunks take one write and one extent.
 //!
 //! A chunk's first block may start with bytes that earlier groups
 //! journaled, provided that the block has never been written to the segment. If the segment already
@@ -307,7 +307,9 @@ fn push_entries(
                 cursors: chunk.start..chunk.end(),
             };
             while let Some(next) = chunks.next_if(|next| {
-                next.start == write.cursors.end && next.end() - chunk.start <= MAX_IO as u64
+                chunk.len().max(next.len()) < LARGE_APPEND
+                    && next.start == write.cursors.end
+                    && next.end() - chunk.start <= MAX_IO as u64
             }) {
                 write.chunks.push(next.slice(0, next.len()));
                 write.cursors.end = next.end();

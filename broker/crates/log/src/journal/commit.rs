@@ -176,7 +176,7 @@ impl GroupCommitter {
             {
                 resources.checkpoints.request();
             }
-            let bypassed = group.bypassing.iter().map(BypassWrite::bytes).sum();
+            let bypassed: u64 = group.bypassing.iter().map(BypassWrite::bytes).sum();
             resources.count(|stats| {
                 stats.journal_groups += 1;
                 stats.journal_bytes += length as u64;
@@ -186,7 +186,10 @@ impl GroupCommitter {
                 .read_ahead_throttle
                 .note_append(resources.appended_bytes());
             let limit = journal_options.checkpoint_bytes;
-            resources.checkpoints.count_bypassed(bypassed, limit);
+            let weights = group.bypassing.iter();
+            let weights = weights.map(|it| it.checkpoint_weight(journal_options));
+            let weight = weights.fold(0, u64::saturating_add);
+            resources.checkpoints.count_bypassed(weight, limit);
             if !group.wants_flush && !is_planted(Canary::AgeForgotten) {
                 commit_queue.flush_by(now() + journal_options.flush_age);
             }

@@ -8,7 +8,8 @@ use corelog_runtime::BufferSlice;
 use super::bypass::take_from;
 use super::format::{EntryHeader, EntryKind};
 use super::group::GroupBuilder;
-use crate::partition::{JournalPosition, PartitionLog};
+use crate::JournalOptions;
+use crate::partition::{JournalPosition, LARGE_APPEND, PartitionLog};
 use crate::resources::{CommitQueue, ControlEntry};
 use crate::segments::Segment;
 
@@ -23,7 +24,7 @@ pub(super) struct PartitionEntry {
     pub(super) journal_position: JournalPosition,
 }
 
-/// Consecutive whole chunks that go directly to their segment, in one write.
+/// A large chunk, or consecutive small ones, that go directly to their segment, in one write.
 pub(super) struct BypassWrite {
     pub(super) log: Rc<PartitionLog>,
     pub(super) segment: Rc<Segment>,
@@ -35,6 +36,17 @@ pub(super) struct BypassWrite {
 impl BypassWrite {
     pub(super) fn bytes(&self) -> u64 {
         self.cursors.end - self.cursors.start
+    }
+
+    /// What this counts towards `journal.checkpoint.bytes`. Recovery reads small batches in full, so
+    /// a checkpoint must follow them as soon as if the journal had carried them.
+    pub(super) fn checkpoint_weight(&self, journal: &JournalOptions) -> u64 {
+        if self.chunks[0].len() >= LARGE_APPEND {
+            return self.bytes();
+        }
+        let capacity = journal.file_bytes * journal.files as u64;
+        self.bytes()
+            .saturating_mul((journal.checkpoint_bytes / capacity).max(1))
     }
 }
 

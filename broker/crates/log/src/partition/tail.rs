@@ -37,7 +37,8 @@ pub(crate) use lookup::TailHint;
 /// The chunk size for small appends, which share chunks.
 const SMALL_CHUNK: usize = 16 << 10;
 const _: () = assert!(SMALL_CHUNK.is_multiple_of(BLOCK));
-/// Appends of at least this size get exactly sized chunks, which may bypass the journal.
+/// Appends of at least this size get exactly sized chunks, which may bypass the journal even without
+/// a backlog.
 pub(crate) const LARGE_APPEND: usize = 32 << 10;
 pub(crate) const MAX_CHUNK_BYTES: usize = 1 << 20;
 const _: () = assert!(MAX_CHUNK_BYTES.is_multiple_of(BLOCK));

@@ -96,7 +96,7 @@ impl CheckpointRequests {
     /// Counts bypassed bytes, and requests a checkpoint at `limit` to bound what recovery must
     /// read.
     pub(crate) fn count_bypassed(&self, bytes: u64, limit: u64) {
-        let bypassed = self.bypassed.get() + bytes;
+        let bypassed = self.bypassed.get().saturating_add(bytes);
         self.bypassed.set(bypassed);
         if bypassed >= limit {
             self.bypassed.set(0);

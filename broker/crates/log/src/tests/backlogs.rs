@@ -11,10 +11,10 @@ use corelog_runtime::{Simulator, sleep, spawn};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::LogConfig;
 use crate::testing::model::Model;
-use crate::testing::rig::{small_options, start, storage};
+use crate::testing::rig::{EPOCH, batch, small_options, start, storage, synced};
 use crate::testing::workload::{acknowledge, check_all, try_append_one};
+use crate::{LogConfig, LogOptions};
 
 const ROUNDS: usize = 3;
 
@@ -56,6 +56,31 @@ fn run(seed: u64) -> u64 {
         }
     }
     bypassed.get()
+}
+
+/// Recovery reads all small batches after the last checkpoint, and their extents hardly fill the
+/// journal.
+#[test]
+fn a_backlog_larger_than_the_journal_starts_a_checkpoint() {
+    let mut simulator = Simulator::new(1);
+    let (disk, storage) = (simulator.disk(), storage(&simulator));
+    let mut options = LogOptions::default();
+    options.journal.file_bytes = 4 << 20;
+    let (configs, batch) = ([LogConfig::default()], batch(&[vec![7; 16_000]], 1));
+    simulator.run(async {
+        let rig = start(storage, options, &configs).await;
+        let log = &rig.logs[&0];
+        disk.set_limits(100_000_000, 5_000);
+        for _ in 0..5_000 {
+            let appended = log.append(&batch, log.log_end_offset(), EPOCH, None);
+            appended.await.unwrap();
+        }
+        synced(log).await;
+        let stats = rig.shard.stats();
+        assert!(stats.bypass_bytes > 70_000_000, "{stats:?}");
+        assert!(stats.journal_bytes < 4 << 20, "{stats:?}");
+        assert!(stats.checkpoints > 0, "{stats:?}");
+    });
 }
 
 #[test]
