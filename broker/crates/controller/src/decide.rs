@@ -140,6 +140,14 @@ impl Decision {
         }
         self
     }
+
+    /// Completes a decision that creates partitions. Only a fenced broker leaves their ISRs short.
+    fn with_initial_elrs(self, image: &MetadataImage) -> Self {
+        match image.brokers.values().any(|it| it.fenced) {
+            true => self.and_then(image, |next| in_sync::initial_elrs(image, next)),
+            false => self,
+        }
+    }
 }
 
 /// The outcome of a command that needs a higher feature level than the cluster has. Computed on the
@@ -187,7 +195,8 @@ pub(crate) fn decide(
         Command::CreateTopics {
             topics,
             validate_only,
-        } => create_topics::create_topics(rules, image, topics, *validate_only, new_id),
+        } => create_topics::create_topics(rules, image, topics, *validate_only, new_id)
+            .with_initial_elrs(image),
         Command::DeleteTopics { topics } if !rules.deletes_topics => Decision {
             records: Vec::new(),
             outcome: deletion_disabled(image, topics),
@@ -201,7 +210,8 @@ pub(crate) fn decide(
         Command::CreatePartitions {
             topics,
             validate_only,
-        } => add_partitions::add_partitions(rules, image, topics, *validate_only),
+        } => add_partitions::add_partitions(rules, image, topics, *validate_only)
+            .with_initial_elrs(image),
         Command::ForgetDeletedTopics { through_offset } => Decision {
             records: match image.earliest_deletion() {
                 Some(offset) if offset <= *through_offset => {

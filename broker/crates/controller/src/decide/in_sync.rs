@@ -7,12 +7,12 @@
 //! members.
 
 use corelog_metadata::command::{IsrProposal, Outcome, PartitionEpochs};
-use corelog_metadata::{Incarnation, MetadataImage, Replicas};
+use corelog_metadata::{Incarnation, MetadataImage, MetadataRecord, PartitionImage, Replicas};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 
 use super::Decision;
 use super::availability::{Availability, BrokerAvailability};
-use super::builder::{PartitionBuilder, PartitionChanges};
+use super::builder::{PartitionBuilder, PartitionChanges, update_partitions_of};
 
 /// A proposal that `must_wait` changes nothing, so its leader repeats it.
 pub(crate) fn change_in_sync(
@@ -49,6 +49,20 @@ pub(crate) fn change_in_sync(
         outcome: Outcome::ChangeInSync(outcomes.collect()),
         records: builders.into_records(),
     }
+}
+
+/// A partition created since `before` whose ISR is below min ISR commits nothing, so its fenced
+/// replicas lack no committed record. They form its ELR, or it would depend on a single disk.
+pub(super) fn initial_elrs(before: &MetadataImage, image: &MetadataImage) -> Vec<MetadataRecord> {
+    let topics = image.topics_differing_from(before);
+    let is_short = |it: &PartitionImage| it.in_sync_replicas.len() < it.replicas.len();
+    update_partitions_of(image, topics, is_short, |builder| {
+        let is_new = before.partition(builder.topic.id, builder.index).is_none();
+        if is_new && builder.in_sync_replicas.len() < builder.minimum() {
+            let replicas = builder.replicas.iter().copied();
+            builder.eligible = replicas.filter(|it| !image.is_live(*it)).collect();
+        }
+    })
 }
 
 /// Starts a change to the partition, if it has a leader and both epochs match `seen`.

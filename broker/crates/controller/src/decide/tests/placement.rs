@@ -210,6 +210,24 @@ fn a_broker_that_is_away_or_drained_gets_replicas_only_where_the_others_are_too_
 }
 
 #[test]
+fn a_partition_that_is_created_below_min_isr_has_its_fenced_replicas_in_the_elr() {
+    let mut fixture = Fixture::of(3);
+    fixture.fence_together(&[2, 3]);
+    let created = fixture.create(NewTopic {
+        assignment: assigned(&[&[1, 2, 3]]),
+        ..topic("t")
+    });
+    created.unwrap();
+    assert_eq!(fixture.state(), "1 leads [1,2,3] sync [1] eligible [2,3]");
+    fixture.image = more(&fixture.image, &[("t", 2)]).0;
+    let added = &fixture.image.topic("t").unwrap().partitions[1];
+    assert_eq!(added.eligible.len(), 2);
+    fixture.fence(1);
+    fixture.unfence(2);
+    assert_eq!(fixture.state(), "2 leads [1,2,3] sync [2] eligible [3,1]");
+}
+
+#[test]
 fn all_partitions_of_a_topic_get_the_same_number_of_replicas() {
     let mut fixture = Fixture::on(&[1, 2], &[]);
     fixture.image = more(&fixture.image, &[("t", 3)]).0;
