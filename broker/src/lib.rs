@@ -32,14 +32,17 @@ pub mod config {
 pub mod log {
     pub use corelog_log::{
         AppendError, AppendInfo, CompactionConfig, CompactionOptions, CreatedLogs, DirSnapshot,
-        DirSnapshot as View, FetchMemory, FetchMemory as Lending, FetchPermit, FetchPermit as Loan,
-        FlushPace, Generation, JournalOptions, KnownTopics, LogConfig, LogError, LogExtent,
-        LogFailure, LogOptions, LogSlice, LogStats, MemoryWait, MemoryWait as Room, NewPartition,
-        PartitionLog, PartitionStart, ReadBatches, ReadError, ReadLimits, ReadLimits as Portion,
-        RearrangeError, Recovered, RecoveryError, Retained, RetentionRules, SegmentOverview,
-        ShardFile, ShardLog, Suspect, recover, recover_telling,
+        DirSnapshot as View, DiskScheduler, FetchMemory, FetchMemory as Lending, FetchPermit,
+        FetchPermit as Loan, Generation, JournalOptions, KnownTopics, LogConfig, LogError,
+        LogExtent, LogFailure, LogOptions, LogSlice, LogStats, MemoryWait, MemoryWait as Room,
+        NewPartition, PartitionLog, PartitionStart, ReadBatches, ReadError, ReadLimits,
+        ReadLimits as Portion, RearrangeError, Recovered, RecoveryError, Retained, RetentionRules,
+        SegmentOverview, ShardFile, ShardLog, Suspect, recover, recover_telling,
     };
     pub use corelog_types::TopicPartition;
+
+    /// Deprecated: the earlier name of [`DiskScheduler`].
+    pub use corelog_log::DiskScheduler as FlushPace;
 
     /// Offline access to a log's files, for the operator's tools.
     pub mod inspect {

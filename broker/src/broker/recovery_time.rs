@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use corelog_config::{BrokerConfig, ByteSize};
-use corelog_log::FlushPace;
 use corelog_runtime::{BufferPool, MAX_IO, OpenMode, Storage, now, random_u64};
 
 /// Unlinked right after it is opened.
@@ -18,12 +17,14 @@ const _: () = assert!(
     "the sample consists of whole writes"
 );
 
-/// Returns the fsync pacing that meets the limit. If the disk is too slow, warns and gets as close
-/// as possible.
-pub(super) async fn flush_pace(storage: &Storage, config: &BrokerConfig, shards: u16) -> FlushPace {
-    let Some(limit) = config.journal_recovery else {
-        return FlushPace::default();
-    };
+/// Returns the unsynced bytes that meet the limit, if there is one. If the disk is too slow, warns
+/// and gets as close as possible.
+pub(super) async fn max_unsynced_bytes(
+    storage: &Storage,
+    config: &BrokerConfig,
+    shards: u16,
+) -> Option<u64> {
+    let limit = config.journal_recovery?;
     let millis = limit.as_millis();
     let sample = match write_sample(storage).await {
         Ok(took) => took.max(Duration::from_micros(1)),
@@ -31,7 +32,7 @@ pub(super) async fn flush_pace(storage: &Storage, config: &BrokerConfig, shards:
             tracing::warn!(
                 "journal.recovery.ms={millis} has no effect: the disk could not be measured: {error}"
             );
-            return FlushPace::default();
+            return None;
         }
     };
     let rate = SAMPLE_BYTES as f64 / sample.as_secs_f64();
@@ -50,7 +51,7 @@ pub(super) async fn flush_pace(storage: &Storage, config: &BrokerConfig, shards:
         );
     }
     // Halved, because recovery reads the unsynced bytes and then fsyncs them.
-    FlushPace::within(limit.saturating_sub(replay) / 2, rate)
+    Some((rate * limit.saturating_sub(replay).as_secs_f64() / 2.0) as u64)
 }
 
 /// Measures how long it takes to write and fsync [`SAMPLE_BYTES`].

@@ -16,9 +16,9 @@ use corelog_listener::{
     Acceptor, AuditFile, ListenerNames, ListenerOptions, QuotaBuckets, ReceiveBudget,
 };
 use corelog_log::{
-    AbsenceReason, CompactionOptions, FlushPace, JournalOptions, KnownTopics, LogError, LogOptions,
-    RateLimit, Recovered, RecoveryError, RecoveryRules, ShardLog, recover_with_rules,
-    remove_deleted_topics,
+    AbsenceReason, CompactionOptions, DiskOptions, DiskScheduler, JournalOptions, KnownTopics,
+    LogError, LogOptions, RateLimit, Recovered, RecoveryError, RecoveryRules, ShardLog,
+    recover_with_rules, remove_deleted_topics,
 };
 use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use corelog_peer::{IncomingConnections, PeerAcceptor};
@@ -40,7 +40,7 @@ use super::acl_mode::establish_acl_mode;
 use super::exposure::Exposure;
 use super::initial_users::create_initial_users;
 use super::metadata_thread::StartupMetadata;
-use super::recovery_time::flush_pace;
+use super::recovery_time::max_unsynced_bytes;
 use super::resources::{Files, extend_cache};
 
 /// The fraction of a shard's memory that fetches may hold.
@@ -106,7 +106,7 @@ pub(super) struct FirstShard {
 pub(super) struct RecoveryOutput {
     image: Arc<MetadataImage>,
     recovered: Recovered,
-    flush_pace: Arc<FlushPace>,
+    disk_scheduler: Arc<DiskScheduler>,
     compaction_limit: Option<Arc<RateLimit>>,
     throttles: Arc<Throttles>,
 }
@@ -204,7 +204,7 @@ async fn run_unboxed(
         }
         let mut pool = BufferPool::new(memory.saturating_sub(options.receive_budget));
         let mut limits = LogOptions {
-            pace: Arc::clone(&found.flush_pace),
+            pace: Arc::clone(&found.disk_scheduler),
             ..log_options(&config, shards, files.segments)
         };
         if let Some(hooks) = &hooks {
@@ -407,7 +407,12 @@ async fn start_first_shard(
     let found = Arc::new(RecoveryOutput {
         image: Arc::clone(&image),
         recovered,
-        flush_pace: Arc::new(flush_pace(storage, config, shards).await),
+        disk_scheduler: Arc::new(DiskScheduler::new(DiskOptions {
+            bytes_per_second: config.disk_bytes_per_second.map(|rate| rate.get()),
+            iops: config.disk_iops,
+            has_volatile_cache: storage.has_volatile_cache(),
+            max_unsynced_bytes: max_unsynced_bytes(storage, config, shards).await,
+        })),
         compaction_limit: config
             .log_cleaner_io_max_bytes_per_second
             .map(|rate| Arc::new(RateLimit::new(rate.get(), now()))),

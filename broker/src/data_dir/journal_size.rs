@@ -94,7 +94,7 @@ impl DataDir {
     pub fn remove_unused(&self, shards: usize, files: usize) -> Result<(), DataDirError> {
         let is_unused = |(shard, file): (ShardId, ShardFile)| {
             usize::from(shard.get()) >= shards
-                || (file != ShardFile::EARLY_COPIES
+                || (file != ShardFile::CACHE_RING
                     && matches!(file, ShardFile::Journal(index) if index >= files))
         };
         let is_unused_reserve = |entry: &fs::DirEntry| {

@@ -555,7 +555,7 @@ config_table! {
             Allowed::blocks(ByteSize::mib(4), ByteSize::gib(16));
 
         /// The most that all shards' journals take together, unless `journal.file.bytes` is set. Files
-        /// stay at 4 MiB or more.
+        /// stay at 4 MiB or more. Each shard's page cache ring takes one more file.
         "journal.bytes" =>
             journal_bytes: ByteSize = ByteSize::gib(2),
             Allowed::bytes(ByteSize::mib(8), ByteSize::gib(1024));
@@ -566,8 +566,8 @@ config_table! {
             Allowed::integer(2, 64);
 
         /// A partition's appends of at least this size go straight to the segment. The threshold is
-        /// multiplied by the number of waiting partitions, up to 256 KiB. A backlog of smaller appends
-        /// bypasses from 256 KiB on.
+        /// multiplied by the number of waiting partitions, up to 256 KiB, or more on a disk with few
+        /// IOPS. Smaller appends bypass once enough of them wait.
         "journal.bypass.bytes" =>
             journal_bypass_bytes: ByteSize = ByteSize::kib(48),
             Allowed::bytes(ByteSize::kib(4), ByteSize::mib(1));
@@ -587,6 +587,17 @@ config_table! {
         "journal.recovery.ms" =>
             journal_recovery: Option<Duration> = None,
             Allowed::Millis { min: 1, max: 3_600_000, unlimited: Some(-1) };
+
+        /// The bandwidth of the data directory's disk, for reads and writes together. -1: the broker
+        /// measures it under load.
+        "disk.bytes.per.second" =>
+            disk_bytes_per_second: Option<ByteSize> = None,
+            Allowed::bytes(ByteSize::mib(1), ByteSize::gib(1024)).or_unlimited(-1);
+
+        /// The IOPS of the data directory's disk. -1: the broker measures them under load.
+        "disk.iops" =>
+            disk_iops: Option<u64> = None,
+            Allowed::integer(50, 100_000_000).or_unlimited(-1);
 
         /// Whether topics with `cleanup.policy=compact` are compacted.
         "log.cleaner.enable" =>
@@ -711,7 +722,8 @@ config_table! {
             Allowed::blocks(ByteSize::mib(1), ByteSize::gib(2));
 
         /// The limit on each shard's read-ahead while it appends, so that consumers of old records
-        /// do not delay producers. It is exceeded as needed to read at twice the append rate.
+        /// do not delay producers. A consumer exceeds it as needed to read twice as fast as its
+        /// partition grows.
         "shard.read.ahead.max.bytes.per.second" =>
             shard_read_ahead_max_bytes_per_second: Option<ByteSize> = Some(ByteSize::mib(256)),
             Allowed::bytes(ByteSize::mib(32), ByteSize::gib(1024)).or_unlimited(-1);

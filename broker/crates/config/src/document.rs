@@ -85,6 +85,7 @@ const AREAS: [(&str, &[&str]); 14] = [
     ("Producers", &["shard.producers.max", "producer.id."]),
     ("Shards", &["shard.", "partition.", "io."]),
     ("Journal", &["journal.", "metadata.log."]),
+    ("Disk", &["disk."]),
     ("Retention and compaction", &["log."]),
     (
         "Connections and requests",

@@ -23,8 +23,14 @@ canaries! {
     ClaimNotSynced,
     /// Data older than `flush_age` is not fsynced.
     AgeForgotten,
-    /// Recovery ignores the early copies of the newest groups.
-    EarlyCopyNotRead,
+    /// Recovery ignores the page cache ring.
+    RingNotRead,
+    /// Recovery replays a copy from before a truncation.
+    StaleCopyReplayed,
+    /// The ring reuses the space of copies whose group is not written yet.
+    RingFreedEarly,
+    /// A copy is acknowledged although earlier bytes are only in a group in flight.
+    CopyAcknowledgedEarly,
     /// Recovery skips the journal of any shard that has a checkpoint.
     CleanShutdownAssumed,
     /// Recovery trusts unsynced writes even after a power loss.

@@ -12,7 +12,7 @@ use corelog_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence}
 use corelog_types::TopicPartition;
 
 use super::checkpoint::format as checkpoint;
-use super::journal::{format, partial_blocks};
+use super::journal::{format, partial_blocks, ring_scan};
 use super::paths;
 use super::producers::{Producers, RebuiltProducers};
 use super::segments::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
@@ -290,6 +290,25 @@ impl JournalGroup {
         format::GroupHeader::decode(bytes).map(JournalGroup)
     }
 
+    /// The intact copies in a page cache ring, of any generation, with their positions and bodies.
+    #[doc(hidden)]
+    pub fn copies_in(ring: &[u8]) -> impl Iterator<Item = (usize, JournalGroup, &[u8])> {
+        ring_scan::copies_in(ring).map(|(at, header, body)| (at, JournalGroup(header), body))
+    }
+
+    /// Like [`JournalGroup::entries`] for a copy, each with the first group that can take its bytes.
+    #[doc(hidden)]
+    pub fn copied_entries<'a>(
+        &self,
+        body: &'a [u8],
+    ) -> impl Iterator<Item = (JournalEntry, u64)> + use<'a> {
+        let entries = format::Entries::new(&self.0, body).flatten();
+        entries.map(|(header, _)| {
+            let (header, first_group) = header.out_of_copy();
+            (JournalEntry::from(header), first_group)
+        })
+    }
+
     /// The shard that wrote it.
     pub fn shard(&self) -> u16 {
         self.0.shard
@@ -313,6 +332,12 @@ impl JournalGroup {
     /// Every group up to this one was fsynced when this one was written.
     pub fn flushed_sequence(&self) -> u64 {
         self.0.flushed_sequence
+    }
+
+    /// Every group up to this one was written when this one was formed.
+    #[doc(hidden)]
+    pub fn written_sequence(&self) -> u64 {
+        self.0.written_sequence
     }
 
     /// Bytes of the body after the header.

@@ -4,7 +4,8 @@
 //! of the commit journal (`journal`), and is later written out to its segment in large aligned
 //! writes. One fsync makes a group durable, however many partitions it spans. Large appends bypass
 //! the journal: their whole blocks go directly to the segment, and the journal records only the
-//! extent. A checkpoint fsyncs the segments and recycles the journal (`checkpoint`). Startup
+//! extent. Below `sync`, appends wait up to a second so that small ones can bypass too; at `written`
+//! they are acknowledged from a ring in the page cache meanwhile. A checkpoint fsyncs the segments and recycles the journal (`checkpoint`). Startup
 //! replays what no checkpoint covers (`recovery`).
 //!
 //! The modules are layers. Each uses only those to its right:
@@ -49,7 +50,6 @@ mod tests;
 mod transactions;
 mod truncation;
 
-pub use compaction::Throttler;
 pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
 pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
 pub use options::{CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions};
@@ -72,7 +72,8 @@ pub use recovery::{
 };
 pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 pub use resources::{
-    FetchMemory, FetchPermit, FlushPace, LogStats, MIN_RESERVED_BYTES, RateLimit, failure_marker,
+    DiskOptions, DiskScheduler, FetchMemory, FetchPermit, LogStats, MIN_RESERVED_BYTES, RateLimit,
+    failure_marker,
 };
 pub use shard_log::ShardLog;
 

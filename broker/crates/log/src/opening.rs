@@ -183,13 +183,13 @@ impl ShardLog {
         log.record_new_producers(log.known_producers());
         if is_new && log.log_end_offset() > Offset::ZERO {
             // Recovery can replay appends to an adopted log only if a checkpoint covers that log.
-            self.checkpoint_now().await?;
+            resources.checkpoints.force().await?;
             directory::claim_if_free(&resources.storage, id, log.dir()).await?;
         } else if let Some(txn_recovery) = txn_recovery {
             txn_recovery.finish(self, &log).await?;
         } else if txn_indexes::differ_from_checkpoint(&log) {
             // Recovery would append to the index files at their outdated checkpointed lengths.
-            self.checkpoint_now().await?;
+            resources.checkpoints.force().await?;
         }
         Ok(log)
     }

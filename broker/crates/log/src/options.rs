@@ -6,11 +6,15 @@ use std::time::Duration;
 use corelog_config::TopicConfig;
 use corelog_protocol::Durability;
 
-use super::{FlushPace, LogError};
+use super::{DiskScheduler, LogError};
 
 /// The smallest journal file: four groups, each with space for the largest append that does not
 /// bypass the journal.
 const SMALLEST_JOURNAL_FILE: u64 = 1 << 20;
+
+/// A group is full at this many inline bytes, or at a quarter of a journal file.
+const GROUP_INLINE_BYTES: usize = 768 << 10;
+pub(super) const MAX_RING_BYTES: usize = 64 << 20;
 
 /// Up to `open_files` divided by this many unlinked files may be held open for gradual truncation.
 pub(super) const EMPTIED_SHARE: usize = 4;
@@ -18,8 +22,7 @@ pub(super) const EMPTIED_SHARE: usize = 4;
 pub(super) const OPENED_AT_ONCE: usize = 8;
 /// Descriptors held briefly: small files, directories being fsynced, and compaction output.
 const TRANSIENT_FILES: usize = 8;
-/// The descriptor of the journal's early copy file.
-const EARLY_COPIES: usize = 1;
+const CACHE_RING: usize = 1;
 const PROGRESS_FILE: usize = 1;
 
 /// The commit journal of one shard.
@@ -29,7 +32,7 @@ pub struct JournalOptions {
     /// sets 64 MiB.
     pub file_bytes: u64,
     /// Number of journal files, at least 2. Default 4. A checkpoint starts when half of them are
-    /// full. Appends are throttled to its progress, and wait when all files are full.
+    /// full. Appends are slowed to its progress, and wait when all files are full.
     pub files: usize,
     /// Bytes that may bypass the journal before a checkpoint starts. Default 4 GiB.
     pub checkpoint_bytes: u64,
@@ -45,6 +48,29 @@ impl Default for JournalOptions {
             checkpoint_bytes: 4 << 30,
             flush_age: Duration::from_secs(30),
         }
+    }
+}
+
+impl JournalOptions {
+    /// A group's inline bytes never have a higher limit than this.
+    pub(crate) fn quarter_file(&self) -> usize {
+        usize::try_from(self.file_bytes / 4).unwrap_or(usize::MAX)
+    }
+
+    /// A group is full at this many inline bytes.
+    pub(crate) fn group_inline_bytes(&self) -> usize {
+        GROUP_INLINE_BYTES.min(self.quarter_file())
+    }
+
+    /// The most bytes of a log that are in the page cache ring and in no group. One group must take
+    /// them all.
+    pub(crate) fn max_copied_bytes(&self) -> usize {
+        self.group_inline_bytes()
+    }
+
+    /// The size of the page cache ring.
+    pub(crate) fn ring_bytes(&self) -> usize {
+        MAX_RING_BYTES.min(self.quarter_file().saturating_mul(4))
     }
 }
 
@@ -103,8 +129,8 @@ pub struct LogOptions {
     pub removal_step_bytes: u64,
     /// Resource limits of compaction.
     pub compaction: CompactionOptions,
-    /// The background fsync policy, shared by all shards on the disk.
-    pub pace: Arc<FlushPace>,
+    /// The disk scheduler, shared by all shards on the disk.
+    pub pace: Arc<DiskScheduler>,
     /// The most producer state entries on the shard, one per producer and partition. At the limit,
     /// the longest idle are evicted. Default 100,000, about 15 MB.
     pub producers: usize,
@@ -137,7 +163,7 @@ impl LogOptions {
     /// The most file descriptors that a shard's logs use with these limits.
     pub fn descriptors(open_files: usize, journal_files: usize) -> usize {
         let segments = open_files + open_files / EMPTIED_SHARE + OPENED_AT_ONCE;
-        segments + journal_files + EARLY_COPIES + PROGRESS_FILE + TRANSIENT_FILES
+        segments + journal_files + CACHE_RING + PROGRESS_FILE + TRANSIENT_FILES
     }
 
     pub(crate) fn check(&self) -> Result<(), LogError> {

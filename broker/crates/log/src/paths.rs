@@ -44,9 +44,10 @@ pub enum ShardFile {
 }
 
 impl ShardFile {
-    /// Copies of its newest groups in the page cache. Its index is above that of any other.
+    /// Its page cache ring. Index 64 is that of older builds' copies of groups, which are read like
+    /// any journal file.
     #[doc(hidden)]
-    pub const EARLY_COPIES: Self = Self::Journal(64);
+    pub const CACHE_RING: Self = Self::Journal(65);
 
     /// The name of this file of `shard`.
     pub fn name(self, shard: ShardId) -> String {

@@ -74,8 +74,9 @@ impl ShardLog {
             let created = storage.create_dir_all(parent).await;
             created.map_err(LogError::io("create", parent))?;
         }
-        if self.logs().get(id).is_some() {
+        if let Some(log) = self.logs().get(id) {
             // Write out the tail, so that the quarantined copy is complete unless the disk is full.
+            self.unless_disk_full(log.flush_appended()).await?;
             self.checkpoint_unless_disk_full().await?;
         }
         if let Some(log) = self.logs().detach(id) {

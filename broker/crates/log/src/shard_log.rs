@@ -17,10 +17,12 @@ use futures_util::future::{LocalBoxFuture, select};
 use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
 use super::compaction::Compaction;
-use super::journal::{GroupCommitter, JournalFiles, ProgressFile};
+use super::journal::{CacheRing, GroupCommitter, JournalFiles, ProgressFile};
 use super::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use super::resources::{FetchMemory, LogStats, RateLimit, Resources, TaskTracker, failure_marker};
+use super::resources::{
+    FetchMemory, IoClass, LogStats, RateLimit, Resources, TaskTracker, failure_marker,
+};
 use super::segments::Segments;
 use super::{Generation, LogError, LogFailure, LogOptions};
 
@@ -84,7 +86,8 @@ impl ShardLog {
         let progress = Rc::new(ProgressFile::open(&resources.storage, shard, generation).await);
         let checkpointer = Checkpointer::new(&resources, &segments, &logs, &journal, &progress);
         let compaction = Compaction::new(&resources, &segments, &logs);
-        let commit = GroupCommitter::new(&resources, &journal, Rc::clone(&progress)).await;
+        let commit = GroupCommitter::new(&resources, &journal, Rc::clone(&progress));
+        let ring = CacheRing::open(&resources, &progress).await;
         let parts = Rc::new(Parts {
             compaction,
             checkpointer,
@@ -97,11 +100,11 @@ impl ShardLog {
             deletions: TaskTracker::default(),
         });
         let shard_log = ShardLog { parts };
-        shard_log.start_tasks();
+        shard_log.start_tasks(ring);
         Ok(shard_log)
     }
 
-    fn start_tasks(&self) {
+    fn start_tasks(&self, ring: CacheRing) {
         let Parts {
             checkpointer,
             commit,
@@ -113,6 +116,8 @@ impl ShardLog {
         } = &*self.parts;
         let tasks = &resources.tasks;
         tasks.spawn(prepare_journal(Rc::clone(resources), Rc::clone(journal)));
+        tasks.spawn(ring.copy_appends());
+        tasks.spawn(Rc::clone(&resources.commit_queue).release_when_due());
         tasks.spawn(Rc::clone(commit).form_groups());
         tasks.spawn(Rc::clone(commit).flush_groups());
         tasks.spawn(write_out_large_tails(Rc::clone(resources), Rc::clone(logs)));
@@ -208,7 +213,16 @@ impl ShardLog {
     ) -> Result<Option<Rc<PartitionLog>>, LogError> {
         let resources = self.resources();
         let last_group = resources.commit_queue.formed();
-        let log = self.logs().give_up(id, last_group);
+        // Copies in the ring name the group after their log's last, and the checkpoint must apply it.
+        // A quarantined log is no longer open, but may have left some.
+        let open = self.logs().get(id);
+        if resources.copies.is_enabled.get() && open.is_none_or(|it| it.state().copied_bytes() > 0)
+        {
+            resources.commit_queue.skip_group();
+        }
+        let log = self
+            .logs()
+            .give_up(id, resources.commit_queue.formed_or_skipped());
         if let Some(log) = &log {
             log.mark_deleted();
         }
@@ -225,12 +239,20 @@ impl ShardLog {
     /// Waits for a checkpoint, unless the disk is too full for one: the caller may be blocking the
     /// deletion that frees space.
     pub(super) async fn checkpoint_unless_disk_full(&self) -> Result<(), LogFailure> {
-        let resources = self.resources();
-        let mut checkpoint = pin!(resources.checkpoints.force());
+        self.unless_disk_full(self.resources().checkpoints.force())
+            .await
+    }
+
+    /// Waits for something that may need a checkpoint, unless the disk is too full for one.
+    pub(super) async fn unless_disk_full(
+        &self,
+        wait: impl Future<Output = Result<(), LogFailure>>,
+    ) -> Result<(), LogFailure> {
+        let (disk_space, mut wait) = (&self.resources().disk_space, pin!(wait));
         loop {
-            match timeout(DISK_FULL_POLL_INTERVAL, checkpoint.as_mut()).await {
-                Ok(written) => return written,
-                Err(_) if resources.disk_space.blocked_checkpoint_path().is_some() => return Ok(()),
+            match timeout(DISK_FULL_POLL_INTERVAL, wait.as_mut()).await {
+                Ok(ended) => return ended,
+                Err(_) if disk_space.blocked_checkpoint_path().is_some() => return Ok(()),
                 Err(_) => {}
             }
         }
@@ -252,7 +274,14 @@ impl ShardLog {
     /// other shards share.
     #[doc(hidden)]
     pub fn limit_compaction(&self, limit: Arc<RateLimit>) {
-        self.parts.compaction.set_limit(limit);
+        self.resources().disk.set_limit(IoClass::Compaction, limit);
+    }
+
+    /// Lets appends at `written` be acknowledged from the page cache ring. Brokers below feature
+    /// level 6 do not replay it.
+    #[doc(hidden)]
+    pub fn use_cache_ring(&self) {
+        self.resources().copies.is_enabled.set(true);
     }
 
     /// Why this shard's log directory stopped, if it did.
@@ -399,7 +428,15 @@ impl ShardLog {
 
     /// Waits for a checkpoint that begins now: from then on nothing written before is replayed.
     pub fn checkpoint_now(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
-        Box::pin(async move { Ok(self.resources().checkpoints.force().await?) })
+        Box::pin(async move {
+            let mut deferred = self.logs().all();
+            deferred.retain(|log| log.state().ticket().is_some());
+            self.resources().commit_queue.release_all();
+            for log in deferred {
+                log.flush_appended().await?;
+            }
+            Ok(self.resources().checkpoints.force().await?)
+        })
     }
 
     pub(super) fn resources(&self) -> &Rc<Resources> {
@@ -440,12 +477,6 @@ impl ShardLog {
             uncleanable_partitions: compaction.uncleanable_partitions(),
             ..resources.stats()
         }
-    }
-
-    /// Bytes appended to the logs of the shard since its start.
-    #[doc(hidden)]
-    pub fn appended_bytes(&self) -> u64 {
-        self.resources().appended_bytes()
     }
 
     /// How long flushes of the journal took.
@@ -490,6 +521,7 @@ impl ShardLog {
     /// both in [`ShardLog::close`] and in operations that must finish before it.
     pub fn begin_close(&self) {
         self.resources().lifecycle.begin_close();
+        self.resources().commit_queue.release_all();
     }
 
     /// A clean shutdown has begun.

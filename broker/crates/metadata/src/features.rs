@@ -24,6 +24,9 @@ pub const ACL_RANGES_LEVEL: u16 = 6;
 pub const RELEASE_LEVEL: u16 = 6;
 /// Brokers probe their links, and the controller stores which outliers it has demoted.
 pub const DEMOTION_LEVEL: u16 = 6;
+/// Records at `written` are acknowledged from the page cache ring, which an older build would not
+/// replay.
+pub const CACHE_RING_LEVEL: u16 = 6;
 
 /// The inclusive range of feature levels that a node supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -109,6 +109,12 @@ impl MetadataImage {
         self.feature_level >= COMPARISON_LEVEL
     }
 
+    /// Whether the feature level allows acknowledgements from the page cache ring.
+    #[doc(hidden)]
+    pub fn uses_cache_ring(&self) -> bool {
+        self.feature_level >= super::CACHE_RING_LEVEL
+    }
+
     /// Whether the feature level allows users, ACLs and quotas.
     pub fn supports_security(&self) -> bool {
         self.feature_level >= SECURITY_LEVEL

@@ -37,8 +37,8 @@ pub use corelog_config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use defaults::{BrokerDefaults, topic_defaults_of};
 pub use demotion::{BrokerDemotion, DemotionCause};
 pub use features::{
-    ACL_RANGES_LEVEL, COMPARISON_LEVEL, DEMOTION_LEVEL, FIRST_LEVEL, FeatureLevels,
-    LISTENERS_LEVEL, RELEASE_LEVEL, REPLICATION_LEVEL, SECURITY_LEVEL,
+    ACL_RANGES_LEVEL, CACHE_RING_LEVEL, COMPARISON_LEVEL, DEMOTION_LEVEL, FIRST_LEVEL,
+    FeatureLevels, LISTENERS_LEVEL, RELEASE_LEVEL, REPLICATION_LEVEL, SECURITY_LEVEL,
 };
 pub use identity::{DirectoryId, Incarnation, PreviousShutdown, ShutdownKind};
 pub use image::MetadataImage;

@@ -308,6 +308,15 @@ impl Storage {
         }
     }
 
+    /// Whether an fsync may have a device cache to flush: `true` unless the kernel denies it.
+    #[doc(hidden)]
+    pub fn has_volatile_cache(&self) -> bool {
+        match &self.root {
+            Root::Real(root) => root.has_volatile_cache(),
+            Root::Simulated(_) => true,
+        }
+    }
+
     /// The used space of a real file system. Reserved blocks are neither used nor free.
     #[doc(hidden)]
     pub fn disk_used_bytes(&self) -> Option<u64> {

@@ -58,6 +58,9 @@ impl ShardState {
         if new.compares_logs() {
             self.storage.log().keep_manifests();
         }
+        if new.uses_cache_ring() {
+            self.storage.log().use_cache_ring();
+        }
         let mut changes = self.ownership().changes(&self.image(), &new);
         self.update_replication(&new, &changes.deleted);
         self.replicas.set_latest_image(&new);

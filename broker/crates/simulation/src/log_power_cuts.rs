@@ -327,7 +327,17 @@ fn is_lost(fault: &Fault) -> bool {
 
 #[test]
 fn a_copy_in_the_page_cache_that_is_not_read_is_caught() {
-    assert_is_caught_after(Stop::Kill, Canary::EarlyCopyNotRead, is_lost);
+    assert_is_caught_after(Stop::Kill, Canary::RingNotRead, is_lost);
+}
+
+#[test]
+fn a_ring_that_is_reused_too_early_is_caught() {
+    assert_is_caught_after(Stop::Kill, Canary::RingFreedEarly, is_lost);
+}
+
+#[test]
+fn a_copy_that_is_acknowledged_before_earlier_bytes_is_caught() {
+    assert_is_caught_after(Stop::Kill, Canary::CopyAcknowledgedEarly, is_lost);
 }
 
 fn assert_is_caught(canary: Canary, is_caught: impl Fn(&Fault) -> bool) {

@@ -1,16 +1,18 @@
-//! Groups and entries of a journal file, of every generation that is still in it, and the journal's
-//! progress file.
+//! Groups and entries of a journal file, or copies in a page cache ring, of every generation that is
+//! still in it; and the journal's progress file.
 
 use std::fmt::{self, Display};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use corelog_broker::log::ShardFile;
 use corelog_broker::log::inspect::{BLOCK, GROUP_HEADER_BYTES, JournalEntry, JournalGroup};
 use serde::Serialize;
 
 use super::lines::Lines;
 use super::small;
+use crate::log::small_file::LARGEST_RING;
 
 /// A body beyond this is not shown.
 const LARGEST_BODY: u64 = 256 << 20;
@@ -143,6 +145,56 @@ pub(super) fn progress(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
         flushed_sequence: next_group.flushed_sequence(),
     };
     lines.item("progress", &line)?;
+    Ok(())
+}
+
+#[derive(Serialize)]
+struct CopyLine {
+    position: usize,
+    shard: u16,
+    generation: u64,
+    sequence: u64,
+    redundant_sequence: u64,
+    entries: u32,
+}
+
+impl Display for CopyLine {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "copy: {} shard: {} generation: {} redundantSequence: {} entries: {} position: {}",
+            self.sequence,
+            self.shard,
+            self.generation,
+            self.redundant_sequence,
+            self.entries,
+            self.position
+        )
+    }
+}
+
+pub(super) fn is_ring(path: &Path) -> bool {
+    matches!(ShardFile::of(path), Some((_, ShardFile::CACHE_RING)))
+}
+
+pub(super) fn ring(path: &Path, lines: &mut Lines) -> anyhow::Result<()> {
+    let Some(bytes) = small::read(path, LARGEST_RING, lines)? else {
+        return Ok(());
+    };
+    for (position, copy, body) in JournalGroup::copies_in(&bytes) {
+        let line = CopyLine {
+            position,
+            shard: copy.shard(),
+            generation: copy.generation(),
+            sequence: copy.sequence(),
+            redundant_sequence: copy.flushed_sequence(),
+            entries: copy.entry_count(),
+        };
+        lines.item("copy", &line)?;
+        for ((entry, _), has_gaps) in copy.copied_entries(body).zip(copy.gaps(body)) {
+            lines.item("entry", &EntryLine::of(&entry, has_gaps))?;
+        }
+    }
     Ok(())
 }
 

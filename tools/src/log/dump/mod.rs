@@ -67,6 +67,7 @@ fn dump(path: &Path, arguments: &DumpArguments, lines: &mut Lines) -> anyhow::Re
         "txnindex" => transactions::list(path, lines)?,
         "checkpoint" => small::checkpoint(path, lines)?,
         "blocks" => small::blocks(path, lines)?,
+        "journal" if journal::is_ring(path) => journal::ring(path, lines)?,
         "journal" => journal::dump(path, lines)?,
         "progress" => journal::progress(path, lines)?,
         "metadata" | "properties" => small::text(path, lines)?,

@@ -17,7 +17,7 @@ use crc32c::crc32c_append;
 use super::finding::{Finding, Findings};
 use super::progress::Progress;
 use crate::log::partial_block;
-use crate::log::small_file::{LARGEST_CHECKPOINT, read_bounded};
+use crate::log::small_file::{LARGEST_CHECKPOINT, LARGEST_RING, read_bounded};
 
 const WINDOW_BYTES: usize = 4 << 20;
 /// For a larger journal group, only the first entries are read.
@@ -42,6 +42,8 @@ pub(crate) struct JournalState {
     saved_blocks: BTreeSet<TopicPartition>,
     /// An fsynced group is corrupt or missing, which could affect any partition.
     is_in_doubt: bool,
+    /// A page cache ring has appends that no checkpoint covers.
+    has_uncovered_copies: bool,
     shards: BTreeMap<u16, Shard>,
 }
 
@@ -53,6 +55,14 @@ pub(crate) struct JournalUpdates {
     /// The log end with the newest append.
     next_offset: Offset,
     is_deleted: bool,
+}
+
+impl JournalUpdates {
+    const NONE: Self = Self {
+        log_start: Offset::ZERO,
+        next_offset: Offset::ZERO,
+        is_deleted: false,
+    };
 }
 
 /// A partition's state according to checkpoints and journals. Empty by default, as for Kafka's
@@ -143,6 +153,7 @@ pub(super) fn check(
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let checked = match ShardFile::of(path) {
             Some((shard, ShardFile::Checkpoint)) => found.overlay(shard.get(), path),
+            Some((_, ShardFile::CACHE_RING)) => found.ring(path, progress),
             Some((shard, ShardFile::Journal(_))) => found.journal(shard.get(), path, progress),
             Some((_, ShardFile::SavedBlocks)) => found.blocks(path),
             None if name == START_CHECKPOINT || name == "disk.failed" => Ok(()),
@@ -191,10 +202,11 @@ fn read_checkpoint(
 impl JournalState {
     /// Whether startup would find something in the journals that is not in the segments.
     pub(crate) fn has_uncovered_groups(&self) -> bool {
-        self.shards.values().any(|shard| {
-            let mut groups = shard.groups.iter();
-            shard.flushed > shard.covered || groups.any(|group| group.sequence > shard.covered)
-        })
+        self.has_uncovered_copies
+            || self.shards.values().any(|shard| {
+                let mut groups = shard.groups.iter();
+                shard.flushed > shard.covered || groups.any(|group| group.sequence > shard.covered)
+            })
     }
 
     pub(crate) fn known(&self, id: TopicPartition) -> DurableState<'_> {
@@ -296,6 +308,37 @@ impl JournalState {
         Ok(())
     }
 
+    /// Applies the appends in a page cache ring. It is never fsynced, so an invalid copy is no damage.
+    fn ring(&mut self, path: &Path, progress: &Progress) -> Result<(), String> {
+        let bytes = read_bounded(path, LARGEST_RING).map_err(|error| error.to_string())?;
+        progress.add(bytes.len());
+        let copies = JournalGroup::copies_in(&bytes);
+        let copies: Vec<_> = copies
+            .filter(|(_, copy, _)| self.is_current(copy.generation(), copy.salt()))
+            .collect();
+        let redundant = copies.iter().map(|it| it.1.flushed_sequence()).max();
+        let needed = copies.iter().filter(|it| Some(it.1.sequence()) > redundant);
+        for (_, copy, body) in needed {
+            let covered = self.shards.get(&copy.shard()).map_or(0, |it| it.covered);
+            for (entry, first_group) in copy.copied_entries(body) {
+                let id = entry.topic_partition;
+                let is_covered = match self.places.get(&id).filter(|_| self.overlaid.contains(&id))
+                {
+                    Some(place) => first_group <= place.applied_sequence,
+                    // A later checkpoint would name the partition unless it was deleted.
+                    None => copy.written_sequence() < covered,
+                };
+                if !is_covered {
+                    self.touched.insert(id);
+                    self.has_uncovered_copies = true;
+                    let update = self.updates.entry(id).or_insert(JournalUpdates::NONE);
+                    update.next_offset = update.next_offset.max(entry.next_offset);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Collects the groups of this generation.
     fn journal(&mut self, shard: u16, path: &Path, progress: &Progress) -> Result<(), String> {
         let unreadable = |error: io::Error| format!("it cannot be read: {error}");
@@ -364,11 +407,7 @@ impl JournalState {
             if is_covered {
                 continue;
             }
-            let update = self.updates.entry(id).or_insert(JournalUpdates {
-                log_start: Offset::ZERO,
-                next_offset: Offset::ZERO,
-                is_deleted: false,
-            });
+            let update = self.updates.entry(id).or_insert(JournalUpdates::NONE);
             update.log_start = update.log_start.max(entry.log_start);
             // A partition's checkpoint may be ahead of its shard's after it was truncated or left
             // the shard.

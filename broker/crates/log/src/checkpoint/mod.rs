@@ -30,7 +30,9 @@ use format::Checkpoint;
 
 /// Partitions written out and synced at a time.
 const CONCURRENCY: usize = 8;
-/// Progress steps, for the append throttle, of writing out a log and of finalizing it.
+/// Fewer segments are synced one by one.
+const MIN_BATCHED_SYNC_SEGMENTS: usize = 32;
+/// Progress steps of writing out a log and of finalizing it.
 const STEPS_TO_WRITE: usize = 3;
 const STEPS_TO_FINALIZE: usize = 1;
 
@@ -138,13 +140,13 @@ impl Checkpointer {
             .partition(|log| scope.includes(log));
         self.save_partial_blocks(&included).await?;
         // The last `CONCURRENCY` logs complete together at the end, so they do not count.
-        let paced = included.len().saturating_sub(CONCURRENCY);
-        let steps = paced * (STEPS_TO_WRITE + STEPS_TO_FINALIZE);
-        let pacing = self.journal.pace(steps);
+        let counted = included.len().saturating_sub(CONCURRENCY);
+        let steps = counted * (STEPS_TO_WRITE + STEPS_TO_FINALIZE);
+        let progress = self.journal.begin_checkpoint(steps);
         let written: Vec<WrittenLog> = stream::iter(included)
             .map(|log| write_out(log, scope))
             .buffer_unordered(CONCURRENCY)
-            .inspect_ok(|_| pacing.step(STEPS_TO_WRITE))
+            .inspect_ok(|_| progress.step(STEPS_TO_WRITE))
             .try_collect()
             .await?;
         // Fsync the journal first: recovery takes a trimmed segment as proof that the journal or a
@@ -169,7 +171,7 @@ impl Checkpointer {
         let finalized: Vec<(Rc<PartitionLog>, LogSnapshot)> = stream::iter(written)
             .map(|written| self.finalize(written))
             .buffer_unordered(CONCURRENCY)
-            .inspect(|_| pacing.step(STEPS_TO_FINALIZE))
+            .inspect(|_| progress.step(STEPS_TO_FINALIZE))
             .collect()
             .await;
         let bytes = self.describe(covered, &finalized).encode();
@@ -270,7 +272,7 @@ impl Checkpointer {
     /// Fsyncs these segments and their directory entries.
     async fn sync(&self, segments: Vec<Rc<Segment>>) -> Result<(), LogFailure> {
         let storage = &self.resources.storage;
-        let together = Segment::sync_together(&segments, storage).await;
+        let together = Segment::sync_together(&segments, MIN_BATCHED_SYNC_SEGMENTS, storage).await;
         together.map_err(|error| LogFailure::new("sync", Path::new(DATA_FOLDER), &error))?;
         stream::iter(segments)
             .map(|segment| async move {

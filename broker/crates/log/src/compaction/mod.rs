@@ -18,6 +18,7 @@
 //!
 //! This module does not know about leadership. The shard decides when to look for work.
 
+mod backlog;
 mod clean;
 mod cleaned;
 mod error;
@@ -28,13 +29,11 @@ mod rewrite;
 mod scratch;
 mod source;
 mod swap;
-mod throttler;
 mod transactions;
 mod write_ahead;
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
@@ -45,13 +44,12 @@ use siphasher::sip128::SipHasher24;
 use super::LogError;
 use super::options::CompactionConfig;
 use super::partition::{OpenLogs, PartitionLog};
-use super::resources::{RateLimit, Resources};
+use super::resources::{IoClass, Resources};
 use super::segments::{Segment, Segments};
 use clean::Job;
 use error::CleanerError;
 use plan::{ClosedSegment, Dirtiness, is_too_young};
 pub(crate) use swap::finish_interrupted;
-pub use throttler::Throttler;
 
 /// A shard's log cleaner.
 pub(crate) struct Compaction {
@@ -64,7 +62,7 @@ pub(crate) struct Compaction {
     stopped: Cell<bool>,
     /// Hashes record keys for the offset maps. Keyed randomly at every startup.
     hasher: SipHasher24,
-    throttler: Throttler,
+    backlog: backlog::Backlog,
     map_fill_percent: Cell<u64>,
     dirtiest_percent: Cell<u64>,
 }
@@ -82,14 +80,10 @@ impl Compaction {
             only_one: Semaphore::new(1),
             stopped: Cell::new(false),
             hasher: SipHasher24::new_with_keys(random_u64(), random_u64()),
-            throttler: Throttler::new(resources.options.compaction.bytes_per_second),
+            backlog: backlog::Backlog::default(),
             map_fill_percent: Cell::new(0),
             dirtiest_percent: Cell::new(0),
         }
-    }
-
-    pub(crate) fn set_limit(&self, limit: Arc<RateLimit>) {
-        self.throttler.set_limit(limit);
     }
 
     /// Aborts the running compaction and waits for it.
@@ -121,14 +115,16 @@ impl Compaction {
 
     /// Bytes of the next read or write.
     fn step_bytes(&self) -> usize {
-        self.throttler
-            .step(self.io_bytes(), self.resources.appended_bytes())
+        self.resources.disk.step(self.io_bytes())
     }
 
-    /// Throttles after `bytes` of I/O. Returns early once `is_over` is true.
+    /// Counts `bytes` of I/O, and waits for the next turn or until `is_over`.
     async fn spend(&self, bytes: u64, is_over: impl Fn() -> bool) {
-        self.throttler
-            .spend(bytes, self.resources.appended_bytes(), is_over)
+        let disk = &self.resources.disk;
+        disk.count(1, bytes);
+        let appended = self.resources.compactable_bytes.get();
+        let backlog = self.backlog.after(bytes, appended, now());
+        disk.admit(IoClass::Compaction, bytes, backlog, is_over)
             .await;
     }
 

@@ -11,25 +11,93 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use corelog_protocol::{Durability, LeaderEpoch, Offset};
+use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_runtime::{BLOCK, MAX_IO};
 use corelog_types::TopicPartition;
 
 use super::extent_checksum::extent_checksum;
 use super::format::{EntryHeader, EntryKind};
 use super::forming::{BypassWrite, FormingGroup, GROUP_BYTES, PartitionEntry};
-use crate::LogOptions;
 use crate::canary::{Canary, is_planted};
 use crate::partition::{
-    Chunk, JournalPosition, LARGE_APPEND, LogState, MAX_CHUNK_BYTES, PartitionLog, TailHint,
+    Chunk, JournalPosition, LARGE_APPEND, LogState, MAX_CHUNK_BYTES, MIN_DEFERRED_EXTENT,
+    PartitionLog, TailHint,
 };
+use crate::resources::Resources;
 use crate::segments::Segment;
 
-/// The bypass threshold grows with the number of queued logs, up to this.
+/// The bypass threshold of a log that was not deferred grows with the number of waiting logs, up to
+/// this.
 const CONTENDED_BYPASS_BYTES: u64 = 256 << 10;
-/// Small chunks bypass if a log has this many bytes in no group. The journal still carries the first
-/// and the last chunk, which a shorter backlog would not repay.
-const BACKLOG_BYTES: u64 = 256 << 10;
+/// An extent takes a write and a part of an fsync.
+const OPERATIONS_PER_EXTENT: u64 = 2;
+/// A batch below the threshold goes into a group whatever its limit, and a group's memory is bounded.
+pub(super) const MAX_THRESHOLD: usize = 2 << 20;
+
+/// Chooses between the journal and an extent by what each costs the disk.
+#[derive(Clone, Copy)]
+pub(super) struct BypassRule {
+    base: u64,
+    waiting_logs: u64,
+    bytes_per_operation: u64,
+    is_gathered: bool,
+    /// What does not bypass must fit the journal.
+    max: u64,
+}
+
+/// When the bytes of one log bypass the journal.
+#[derive(Clone, Copy)]
+struct Threshold {
+    /// The fewest bytes that bypass.
+    bytes: u64,
+    includes_small_chunks: bool,
+}
+
+impl BypassRule {
+    pub(super) fn new(resources: &Resources, is_gathered: bool) -> Self {
+        Self {
+            base: resources.options.bypass_bytes,
+            waiting_logs: resources.commit_queue.waiting_logs() as u64,
+            bytes_per_operation: resources.disk.scheduler().bytes_per_operation(),
+            is_gathered,
+            max: resources.options.journal.quarter_file().min(MAX_THRESHOLD) as u64,
+        }
+    }
+
+    /// The threshold for a log with `pending` bytes in no group. It grows with the number of waiting
+    /// logs, because a separate write and fsync must pay off against sharing the journal's.
+    fn threshold(self, log: TopicPartition, pending: u64, was_deferred: bool) -> Threshold {
+        let (bytes, backlog) = if self.is_gathered && self.bypasses_gathered(log, pending) {
+            // The first chunk may be unable to bypass, and the others then still should.
+            (self.base / 3, 0)
+        } else {
+            let backlog = match was_deferred {
+                true => MIN_DEFERRED_EXTENT,
+                false => CONTENDED_BYPASS_BYTES,
+            };
+            let break_even = OPERATIONS_PER_EXTENT * self.bytes_per_operation;
+            let most = backlog.max(self.base).max(break_even);
+            let bytes = self.base.saturating_mul(self.waiting_logs).min(most);
+            (bytes, bytes.max(backlog))
+        };
+        Threshold {
+            bytes: bytes.min(self.max),
+            includes_small_chunks: pending >= backlog,
+        }
+    }
+
+    /// Whether a log's small chunks bypass in a gathered group. An extent takes operations and the
+    /// journal takes bandwidth, so as many logs bypass as make both run out together. They are
+    /// always the same ones, so that the others' write-outs stay large.
+    fn bypasses_gathered(self, log: TopicPartition, pending: u64) -> bool {
+        let extent_cost = OPERATIONS_PER_EXTENT * self.bytes_per_operation;
+        let bypassing_part = 2.0 * pending as f64 / (extent_cost + pending) as f64;
+        let number = u32::from(log.topic_id.as_bytes()[0]) + log.partition.get().cast_unsigned();
+        // Multiples of the golden ratio spread evenly.
+        let rank = f64::from(number.wrapping_mul(0x9E37_79B9)) / f64::from(u32::MAX);
+        pending >= self.base / 4 * 3 && rank < bypassing_part
+    }
+}
 
 /// Adds as much of a log's pending data to `group` as fits. Returns `false` if some remains.
 pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> bool {
@@ -38,17 +106,19 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let id = log.id();
     let log_end = state.tail().end();
     let first_bypassing = group.bypassing.len();
-    let bypass_bytes = bypass_bytes(&log.resources.options, group.queued_logs);
     let mut journal_position = state.journaled().clone();
+    let (pending, was_deferred) = (
+        log_end - journal_position.cursor(),
+        state.ticket().is_some(),
+    );
+    let threshold = group.bypass_rule.threshold(id, pending, was_deferred);
+    if threshold.includes_small_chunks {
+        state.split_partial_block();
+    }
     let first_offset = journal_position.end_offset();
     let mut takes_bytes = false;
     while journal_position.cursor() < log_end && (!takes_bytes || !group.is_full()) {
-        let group_slice = next_slice(
-            state,
-            &journal_position,
-            group.inline_capacity(),
-            bypass_bytes,
-        );
+        let group_slice = next_slice(state, &journal_position, group.inline_capacity(), threshold);
         push_roll(id, &mut journal_position, &group_slice.segment, group);
         push_entries(log, state, &journal_position, &group_slice, group);
         group.bytes += usize::try_from(group_slice.end - journal_position.cursor())
@@ -60,8 +130,15 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let takes_all = journal_position.cursor() == log_end;
     state.set_queued(!takes_all);
     log.apply_flush_deadline(state.log_end(), takes_all);
-    group.has_fsync_waiters |= takes_bytes && log.awaits_flush_from(state, first_offset);
-    group.has_written_durability |= takes_bytes && state.config().durability == Durability::Written;
+    if takes_bytes && log.awaits_flush_from(state, first_offset) {
+        group.has_fsync_waiters = true;
+        if pending < MIN_DEFERRED_EXTENT {
+            let bypassing = group.bypassing[first_bypassing..].iter();
+            group.small_appends.bypassed += bypassing.map(BypassWrite::bytes).sum::<u64>();
+            group.small_appends.bytes += pending;
+        }
+    }
+    group.has_deferred |= was_deferred;
     group.wants_flush |= group.has_fsync_waiters;
     let has_moved = takes_all && push_roll_and_log_start(id, state, &mut journal_position, group);
     // Under overload no group takes all of a log, and retention must not wait for one that does.
@@ -71,10 +148,13 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     if takes_bytes || has_moved {
         journal_position.end_with(group.sequence);
         let bypassing = &group.bypassing[first_bypassing..];
-        state.take_into_group(
+        let pin = state.take_into_group(
             journal_position.clone(),
             bypassing.iter().map(|write| write.cursors.clone()),
         );
+        if !is_planted(Canary::RingFreedEarly) {
+            group.pins.extend(pin);
+        }
         group.partitions.push(PartitionEntry {
             log: Rc::clone(log),
             journal_position,
@@ -137,21 +217,11 @@ fn push_log_start(
     starts_later
 }
 
-fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> LeaderEpoch {
+pub(super) fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> LeaderEpoch {
     let after = epochs.partition_point(|(_, start)| *start <= offset);
     after
         .checked_sub(1)
         .map_or(LeaderEpoch::ZERO, |last| epochs[last].0)
-}
-
-/// The bypass threshold. It scales with the queue length, because a separate write and fsync must
-/// pay off against sharing the journal's.
-fn bypass_bytes(options: &LogOptions, queued_logs: usize) -> u64 {
-    let base_threshold = options.bypass_bytes;
-    base_threshold
-        .saturating_mul(queued_logs as u64)
-        .min(CONTENDED_BYPASS_BYTES.max(base_threshold))
-        .min(options.journal.file_bytes / 4)
 }
 
 /// Consecutive batches of one segment that go into a group.
@@ -166,19 +236,18 @@ struct GroupSlice {
     /// The index of the chunk in which the batches begin, and where the next slice begins.
     first_chunk: usize,
     next_hint: TailHint,
-    /// Whole chunks go directly to the segment.
-    bypasses: bool,
+    /// Set if whole chunks go directly to the segment.
+    bypasses: Option<Threshold>,
 }
 
 /// Whether a group that starts at cursor `at` may write `chunk` directly to its segment: the chunk
 /// is full, and at most a part of its first block was journaled before.
-fn may_bypass(state: &LogState, chunk: &Chunk, at: u64) -> bool {
+fn may_bypass(state: &LogState, chunk: &Chunk, at: u64, threshold: Threshold) -> bool {
     let has_only_new = chunk.start >= at;
     let has_one_partial_block = chunk.start + BLOCK as u64 > at;
     let first_block_is_unwritten = chunk.written_out == 0 && !state.is_padding();
-    let has_backlog = state.tail().end() - at >= BACKLOG_BYTES;
     chunk.has_nominal_size()
-        && (chunk.len() >= LARGE_APPEND || has_backlog)
+        && (chunk.len() >= LARGE_APPEND || threshold.includes_small_chunks)
         && (has_only_new || has_one_partial_block && first_block_is_unwritten)
 }
 
@@ -196,7 +265,7 @@ fn next_slice(
     state: &LogState,
     after: &JournalPosition,
     capacity: usize,
-    bypass_bytes: u64,
+    threshold: Threshold,
 ) -> GroupSlice {
     let (tail, at) = (state.tail(), after.cursor());
     let first = tail
@@ -216,7 +285,7 @@ fn next_slice(
         for (index, batch) in (from..).zip(tail.batches.range(from..)) {
             while let Some(chunk) = chunks.next_if(|chunk| chunk.end() <= batch.end()) {
                 segment_end = chunk.end();
-                if bypassing && may_bypass(state, chunk, at) {
+                if bypassing && may_bypass(state, chunk, at, threshold) {
                     bypassed += chunk.end() - bypass_start(chunk, at);
                 }
             }
@@ -235,7 +304,7 @@ fn next_slice(
         (chosen, bypassed_by_chosen)
     };
     let (mut end_index, bypassed) = choose(true);
-    let bypasses = bypassed >= bypass_bytes;
+    let bypasses = bypassed >= threshold.bytes;
     if !bypasses {
         end_index = choose(false).0;
     }
@@ -248,7 +317,7 @@ fn next_slice(
         end: last.end(),
         first_chunk: first,
         next_hint: tail.hint(first, end_index, last.end()),
-        bypasses,
+        bypasses: bypasses.then_some(threshold),
     }
 }
 
@@ -292,11 +361,11 @@ fn push_entries(
         }
     };
     let mut carried_to = range.start;
-    if group_slice.bypasses {
+    if let Some(threshold) = group_slice.bypasses {
         let whole = tail.chunks.range(first..);
         let whole = whole.take_while(|chunk| chunk.end() <= range.end);
         let mut chunks = whole
-            .filter(|chunk| may_bypass(state, chunk, range.start))
+            .filter(|chunk| may_bypass(state, chunk, range.start, threshold))
             .peekable();
         while let Some(chunk) = chunks.next() {
             let mut write = BypassWrite {

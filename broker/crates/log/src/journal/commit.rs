@@ -8,50 +8,50 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{AlignedBuffer, BLOCK, BufferSlice, Instant, now, timeout};
+use corelog_runtime::{AlignedBuffer, BufferSlice, Instant, now, timeout};
 use corelog_types::DiskActivity;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select};
 
 use super::disk_times::DiskTimes;
 use super::files::{JournalFiles, JournalSlot};
-use super::format::ENTRY_HEADER_BYTES;
-use super::forming::{BypassWrite, FormingGroup, PartitionEntry};
+use super::forming::{BypassWrite, FormingGroup, GATHERED_GROUP_BYTES, PartitionEntry};
+use super::gathering::{Gathering, wait_for_other_shards};
 use super::group::{GroupBuilder, GroupMetadata};
-use super::page_cache_copies::PageCacheCopies;
 use super::progress_file::ProgressFile;
 use super::unflushed::UnsyncedFiles;
 use crate::LogFailure;
 use crate::canary::{Canary, is_planted};
-use crate::resources::Resources;
+use crate::resources::{IoKind, Resources, RingPin, ShardDisk};
 
-/// The most concurrent group writes. Groups with a page cache copy may exceed it.
+/// The most concurrent group writes.
 const GROUPS_IN_FLIGHT: usize = 4;
-/// While a write is in flight, the next group starts only with this many bytes queued or if it can
-/// be copied to the page cache. Otherwise it waits, to batch more.
+/// While a write is in flight, the next group starts only with this many bytes queued. Otherwise it
+/// waits, to batch more.
 const EAGER_BYTES: usize = 256 << 10;
-/// How often a blocked shard checks whether other shards' fsyncs have completed.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The minimum interval between page cache copies once `GROUPS_IN_FLIGHT` is reached.
-const PAGE_CACHE_COPY_INTERVAL: Duration = Duration::from_micros(500);
 
 /// A group that was formed and is not yet fsynced.
 struct Group {
     sequence: u64,
     /// When its write began.
     began: Instant,
-    /// The group survives a process crash: it was written, or has a copy in the page cache.
-    survives_process_crash: bool,
+    bytes: u64,
+    is_gathered: bool,
     is_written: bool,
+    /// Released once this and all earlier groups are written.
+    pins: Vec<RingPin>,
     partitions: Vec<PartitionEntry>,
     files: UnsyncedFiles,
 }
 
 /// When the next group begins.
 enum NextGroup {
-    Now,
+    Now {
+        is_gathered: bool,
+    },
     In(Duration),
     /// After the next notification.
     Later,
@@ -66,35 +66,36 @@ pub(crate) struct GroupCommitter {
     groups: RefCell<VecDeque<Group>>,
     /// The sequences of the groups that require an fsync.
     wanting_flush: RefCell<VecDeque<u64>>,
-    page_cache_copies: PageCacheCopies,
     /// The number of group writes in flight.
     writing: Cell<usize>,
-    last_began: Cell<Option<Instant>>,
+    /// When the last group began, and its size in the journal.
+    last_group: Cell<Option<(Instant, u64)>>,
+    /// When the scheduler lets the next group begin.
+    turn: Cell<Option<Instant>>,
+    gathering: Gathering,
     /// When the running fsync started.
     flush_began: Cell<Option<Instant>>,
-    /// The last sequence up to which all groups survive a process crash.
-    process_crash_safe: Cell<u64>,
     /// The last sequence up to which all groups are written.
     written: Cell<u64>,
     disk_times: DiskTimes,
 }
 
 impl GroupCommitter {
-    pub(crate) async fn new(
+    pub(crate) fn new(
         resources: &Rc<Resources>,
         files: &Rc<JournalFiles>,
         progress: Rc<ProgressFile>,
     ) -> Rc<GroupCommitter> {
         Rc::new(GroupCommitter {
-            page_cache_copies: PageCacheCopies::open(&resources.storage, resources.shard).await,
             wanting_flush: RefCell::default(),
-            process_crash_safe: Cell::new(0),
             resources: Rc::clone(resources),
             files: Rc::clone(files),
             progress,
             groups: RefCell::default(),
             writing: Cell::new(0),
-            last_began: Cell::new(None),
+            last_group: Cell::new(None),
+            turn: Cell::new(None),
+            gathering: Gathering::default(),
             flush_began: Cell::new(None),
             written: Cell::new(0),
             disk_times: DiskTimes::default(),
@@ -124,17 +125,21 @@ impl GroupCommitter {
         let journal_options = &resources.options.journal;
         let mut spare = Some(GroupBuilder::new());
         while !lifecycle.is_stopped() {
-            match self.next_group() {
-                NextGroup::Now => {}
+            let is_gathered = match self.next_group() {
+                NextGroup::Now { is_gathered } => is_gathered,
                 NextGroup::In(time) => {
-                    let _timed_out = timeout(time, commit_queue.work()).await;
+                    let (work, progress) = (
+                        pin!(commit_queue.work()),
+                        pin!(self.files.wait_for_capacity()),
+                    );
+                    let _timed_out = timeout(time, select(work, progress)).await;
                     continue;
                 }
                 NextGroup::Later => {
                     commit_queue.work().await;
                     continue;
                 }
-            }
+            };
             // Wait for journal space before forming the group. Only a checkpoint frees space, and
             // it would wait for the group's bypassing chunks.
             if !self.files.has_capacity(resources.memory.journal.budget()) {
@@ -142,16 +147,18 @@ impl GroupCommitter {
                 self.wait_for_checkpoint().await;
                 continue;
             }
-            if self.files.is_throttled() {
+            if self.files.checkpoint_backlog() >= 1.0 {
                 self.wait_for_checkpoint().await;
                 continue;
             }
             let builder = spare.take().unwrap_or_else(GroupBuilder::new);
-            let file_bytes = journal_options.file_bytes;
-            let mut group = FormingGroup::form(commit_queue, file_bytes, builder);
-            if group.builder.is_empty() {
+            self.turn.set(None);
+            self.gathering.end();
+            let mut group = FormingGroup::form(resources, is_gathered, builder);
+            if !group.is_needed() {
                 spare = Some(group.builder);
                 commit_queue.drained_without_group();
+                resources.copies.wake();
                 continue;
             }
             commit_queue.begin_slot_allocation();
@@ -182,67 +189,79 @@ impl GroupCommitter {
                 stats.journal_bytes += length as u64;
                 stats.bypass_bytes += bypassed;
             });
-            resources
-                .read_ahead_throttle
-                .note_append(resources.appended_bytes());
             let limit = journal_options.checkpoint_bytes;
             let weights = group.bypassing.iter();
             let weights = weights.map(|it| it.checkpoint_weight(journal_options));
             let weight = weights.fold(0, u64::saturating_add);
             resources.checkpoints.count_bypassed(weight, limit);
             if !group.wants_flush && !is_planted(Canary::AgeForgotten) {
-                commit_queue.flush_by(now() + journal_options.flush_age);
+                let waited = commit_queue.max_deferral() * u32::from(group.has_deferred);
+                commit_queue.flush_by(now() + (journal_options.flush_age - waited));
             }
-            spare = Some(self.begin_write(group, slot, buffer));
+            spare = Some(self.begin_write(group, is_gathered, slot, buffer));
         }
     }
 
-    /// Waits for journal space. Write-outs run unthrottled meanwhile.
+    /// Waits for journal space. Write-outs do not yield meanwhile.
     async fn wait_for_checkpoint(&self) {
-        let blocks_appends = &self.resources.checkpoints.blocks_appends;
-        blocks_appends.set(true);
+        let backlog = &self.resources.checkpoints.backlog;
+        backlog.set(1.0);
         self.files.wait_for_capacity().await;
-        blocks_appends.set(false);
+        backlog.set(self.files.checkpoint_backlog());
     }
 
     fn next_group(&self) -> NextGroup {
-        let commit_queue = &self.resources.commit_queue;
-        if !commit_queue.has_work() {
+        let Resources {
+            commit_queue, disk, ..
+        } = &*self.resources;
+        let (writing, bytes) = (self.writing.get(), commit_queue.queued_bytes());
+        let fsync = self.flush_began.get();
+        let may_write = writing == 0 || writing < GROUPS_IN_FLIGHT && bytes >= EAGER_BYTES;
+        if !commit_queue.has_work()
+            || !may_write
+            || fsync.is_some_and(|it| disk.waits_for_fsync(it))
+        {
             return NextGroup::Later;
         }
-        let (writing, bytes) = (self.writing.get(), commit_queue.queued_bytes());
-        let is_paused_for_fsync = self.is_paused_for_fsync();
-        if writing == 0 && !is_paused_for_fsync {
-            return NextGroup::Now;
-        }
-        let headers = BLOCK + commit_queue.queue_len() * 2 * ENTRY_HEADER_BYTES;
-        if commit_queue.has_written_durability()
-            && self.page_cache_copies.has_capacity_for(bytes + headers)
-        {
-            // Writes may queue behind a background fsync, which is usually short.
-            if self.flush_began.get().is_some() && self.page_cache_copies.is_half_free() {
-                return NextGroup::Now;
+        let now = now();
+        let is_gathered = disk.scheduler().gathers_commits();
+        let mut start = self.after_backpressure().unwrap_or(now);
+        if is_gathered && bytes < GATHERED_GROUP_BYTES {
+            if !self.wanting_flush.borrow().is_empty() {
+                return NextGroup::Later;
             }
-            let since = self.last_began.get().map(|began| now() - began);
-            return match since.and_then(|since| PAGE_CACHE_COPY_INTERVAL.checked_sub(since)) {
-                Some(left) if writing >= GROUPS_IN_FLIGHT => NextGroup::In(left),
-                _ => NextGroup::Now,
-            };
+            start = start.max(self.gathering.deadline(disk, bytes, now));
         }
-        if is_paused_for_fsync {
-            // Poll: another shard's fsync completes without notifying this one.
-            return NextGroup::In(POLL_INTERVAL);
+        // Waiting would not make a large group cheaper.
+        if start <= now && bytes < EAGER_BYTES {
+            let reserve = || disk.scheduler().reserve_commit(now);
+            start = self.turn.get().unwrap_or_else(reserve);
+            self.turn.set(Some(start));
         }
-        match writing < GROUPS_IN_FLIGHT && bytes >= EAGER_BYTES {
-            true => NextGroup::Now,
-            false => NextGroup::Later,
+        match start <= now {
+            true => NextGroup::Now { is_gathered },
+            false => NextGroup::In(start - now),
         }
+    }
+
+    /// When the next group may begin, if a checkpoint lags behind.
+    fn after_backpressure(&self) -> Option<Instant> {
+        let backlog = self.files.checkpoint_backlog();
+        self.resources.checkpoints.backlog.set(backlog);
+        // At 1, the group waits for the checkpoint's progress instead.
+        let (began, bytes) = self
+            .last_group
+            .get()
+            .filter(|_| backlog > 0.0 && backlog < 1.0)?;
+        let cost = self.resources.disk.transfer_time(bytes);
+        Some(began + ShardDisk::backpressure(backlog, cost))
     }
 
     /// Starts the group's write, and returns its builder for reuse.
     fn begin_write(
         self: &Rc<Self>,
         group: FormingGroup,
+        is_gathered: bool,
         slot: JournalSlot,
         buffer: AlignedBuffer,
     ) -> GroupBuilder<BufferSlice> {
@@ -251,12 +270,6 @@ impl GroupCommitter {
         if slot.position == 0 {
             self.progress.record_through(group.sequence);
         }
-        let is_copied = group.has_written_durability
-            && group.bypassing.is_empty()
-            // The start of a recycled file may hold an older group whose length would make recovery
-            // skip the next ones.
-            && slot.position > 0
-            && self.page_cache_copies.try_write(&buffer, self.resources.shard);
         if group.wants_flush {
             self.wanting_flush.borrow_mut().push_back(group.sequence);
         }
@@ -264,20 +277,24 @@ impl GroupCommitter {
         self.groups.borrow_mut().push_back(Group {
             sequence: group.sequence,
             began,
-            survives_process_crash: is_copied,
+            bytes: buffer.len() as u64
+                + group.bypassing.iter().map(BypassWrite::bytes).sum::<u64>(),
+            is_gathered,
             is_written: false,
+            pins: group.pins,
             partitions: group.partitions,
             files,
         });
         self.writing.set(self.writing.get() + 1);
-        self.last_began.set(Some(began));
+        self.last_group.set(Some((began, buffer.len() as u64)));
+        let scheduler = self.resources.disk.scheduler();
+        scheduler.commit_began(group.small_appends, began);
         let (commit, sequence, bypassing) = (Rc::clone(self), group.sequence, group.bypassing);
         self.resources.tasks.spawn(async move {
+            let scheduler = commit.resources.disk.scheduler();
+            let _in_flight = is_gathered.then(|| scheduler.begin_gathered_write());
             commit.write(sequence, slot, buffer, bypassing).await;
         });
-        if is_copied {
-            self.notify_written();
-        }
         group.builder
     }
 
@@ -288,10 +305,11 @@ impl GroupCommitter {
         buffer: AlignedBuffer,
         bypassing: Vec<BypassWrite>,
     ) {
-        let bytes = buffer.len() as u64 + bypassing.iter().map(BypassWrite::bytes).sum::<u64>();
         // Report a failure immediately, but wait for all writes, because their buffers are in use.
         let journal_write = async {
-            if let (Err(error), _) = slot.journal.file.write_at(buffer, slot.position).await {
+            let bytes = buffer.len() as u64;
+            let io = slot.journal.file.write_at(buffer, slot.position);
+            if let (Err(error), _) = self.resources.disk.run(IoKind::Commit, bytes, io).await {
                 let failure = LogFailure::new("write", &slot.journal.path, &error);
                 self.resources.fail(failure);
             }
@@ -308,10 +326,6 @@ impl GroupCommitter {
             return;
         }
         self.writing.set(self.writing.get() - 1);
-        self.resources.options.pace.wrote(bytes);
-        if self.writing.get() == 0 {
-            self.page_cache_copies.reset();
-        }
         self.written(sequence);
         self.resources.commit_queue.group_written();
     }
@@ -320,10 +334,17 @@ impl GroupCommitter {
         let failed = |error| LogFailure::new("write", write.segment.path(), &error);
         let file = write.segment.file(&self.resources.storage).await;
         let file = file.map_err(failed)?;
-        let written = match &write.chunks[..] {
-            [only] => file.write_slice_at(only.clone(), write.position).await,
-            chunks => file.write_slices_at(chunks, write.position).await,
+        let io = async {
+            match &write.chunks[..] {
+                [only] => file.write_slice_at(only.clone(), write.position).await,
+                chunks => file.write_slices_at(chunks, write.position).await,
+            }
         };
+        let written = self
+            .resources
+            .disk
+            .run(IoKind::Commit, write.bytes(), io)
+            .await;
         written.map_err(failed)?;
         write.segment.mark_written();
         if is_planted(Canary::FlushedTooEarly) {
@@ -337,30 +358,29 @@ impl GroupCommitter {
     /// Marks a group as written. Writes complete in any order; positions advance only over the
     /// contiguous prefix.
     fn written(&self, sequence: u64) {
+        let before = self.written.get();
         {
             let mut groups = self.groups.borrow_mut();
             let group = index_of(&groups, sequence).and_then(|index| groups.get_mut(index));
             if let Some(group) = group {
-                (group.survives_process_crash, group.is_written) = (true, true);
+                group.is_written = true;
                 self.disk_times.writes.add(group.began.elapsed());
             }
-            for group in groups_after(&groups, self.written.get()).take_while(|it| it.is_written) {
+            let next = index_of(&groups, before + 1).map_or(0, |it| it.min(groups.len()));
+            for group in groups.range_mut(next..).take_while(|it| it.is_written) {
                 self.written.set(group.sequence);
+                group.pins = Vec::new();
             }
         }
         self.progress.written(self.written.get());
-        self.notify_written();
-    }
-
-    fn notify_written(&self) {
         let groups = self.groups.borrow();
-        for group in groups_after(&groups, self.process_crash_safe.get())
-            .take_while(|it| it.survives_process_crash)
-        {
-            self.process_crash_safe.set(group.sequence);
+        for group in groups_after(&groups, before).take_while(|it| it.is_written) {
             for entry in &group.partitions {
                 entry.log.group_written(&entry.journal_position);
             }
+        }
+        if !self.resources.copies.is_empty() {
+            self.resources.copies.wake();
         }
     }
 
@@ -377,7 +397,7 @@ impl GroupCommitter {
             }
             let started = now();
             self.flush_began.set(Some(started));
-            let flush = resources.options.pace.begin_flush(started);
+            resources.disk.scheduler().fsync_began();
             if !is_planted(Canary::FlushRemoved)
                 && let Err(failure) = self.sync_through(written).await
             {
@@ -390,7 +410,6 @@ impl GroupCommitter {
             self.progress.flushed(written);
             self.flush_began.set(None);
             let took = now() - started;
-            drop(flush);
             self.disk_times.fsyncs.add(took);
             self.resources.flush_times.observe(took);
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
@@ -425,29 +444,36 @@ impl GroupCommitter {
             || first.is_some_and(|group| group <= written)
             || self
                 .resources
-                .options
-                .pace
-                .is_due(self.max_unflushed_bytes())
+                .disk
+                .scheduler()
+                .is_fsync_due(self.max_unflushed_bytes())
     }
 
     fn max_unflushed_bytes(&self) -> u64 {
         self.resources.options.journal.checkpoint_bytes
     }
 
-    /// Whether writes are blocked so that a slow fsync can finish.
-    fn is_paused_for_fsync(&self) -> bool {
-        self.resources.options.pace.pauses_writes(now())
-    }
-
     /// Fsyncs all files written by the groups up to `written`.
     async fn sync_through(&self, written: u64) -> Result<(), LogFailure> {
-        let mut files = UnsyncedFiles::default();
+        let (mut files, mut bytes, mut is_gathered) = (UnsyncedFiles::default(), 0, false);
         for group in self.groups.borrow().iter() {
             if group.sequence <= written {
                 files.add(&group.files);
+                bytes += group.bytes;
+                is_gathered |= group.is_gathered;
             }
         }
-        files.sync(&self.resources.storage).await
+        let Resources { disk, storage, .. } = &*self.resources;
+        if is_gathered && files.segments() > 0 {
+            wait_for_other_shards(disk).await;
+        }
+        let sync = async {
+            let synced = files.sync(storage, is_gathered).await;
+            // Each segment had metadata to write.
+            disk.count(files.segments() as u64, 0);
+            synced
+        };
+        disk.run(IoKind::Fsync, bytes, sync).await
     }
 }
 

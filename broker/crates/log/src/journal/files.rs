@@ -15,13 +15,14 @@ use std::time::Duration;
 use corelog_protocol::ShardId;
 use corelog_runtime::{BLOCK, BufferPool, Device, File, Notify, OpenMode, Storage, sleep};
 
-use super::append_throttle::AppendThrottle;
 use crate::{JournalOptions, LogError, LogFailure, ShardFile};
 
 /// One write while filling a new file with zeros.
 const FILL_BYTES: usize = 1 << 20;
 /// One file must be writable while another is recycled.
 const MIN_FILES: usize = 2;
+/// The part of the free space that appends may use before a checkpoint has made progress.
+const FREE_AT_ONCE: f64 = 0.25;
 /// Allocation is retried on a full disk, because another shard may be about to shrink its files.
 const TRIES: usize = 100;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -64,23 +65,35 @@ pub(crate) struct JournalFiles {
     active: Cell<usize>,
     position: Cell<u64>,
     capacity_freed: Notify,
-    pace: AppendThrottle,
+    checkpoint: Cell<Option<CheckpointProgress>>,
 }
 
-/// Held by a running checkpoint. Throttles appends to the checkpoint's progress.
-pub(crate) struct ThrottleGuard<'a>(&'a JournalFiles);
+#[derive(Clone, Copy)]
+struct CheckpointProgress {
+    /// Free journal bytes when the checkpoint began.
+    free_bytes: u64,
+    steps: usize,
+    done: usize,
+}
 
-impl ThrottleGuard<'_> {
-    /// Reports checkpoint progress.
+/// Held by a running checkpoint, to report its progress.
+pub(crate) struct CheckpointGuard<'a>(&'a JournalFiles);
+
+impl CheckpointGuard<'_> {
     pub(crate) fn step(&self, steps: usize) {
-        self.0.pace.step(steps);
+        self.0.checkpoint.update(|progress| {
+            progress.map(|it| CheckpointProgress {
+                done: it.done + steps,
+                ..it
+            })
+        });
         self.0.capacity_freed.notify_waiters();
     }
 }
 
-impl Drop for ThrottleGuard<'_> {
+impl Drop for CheckpointGuard<'_> {
     fn drop(&mut self) {
-        self.0.pace.end();
+        self.0.checkpoint.set(None);
         self.0.capacity_freed.notify_waiters();
     }
 }
@@ -102,7 +115,7 @@ impl JournalFiles {
             active: Cell::new(0),
             position: Cell::new(0),
             capacity_freed: Notify::new(),
-            pace: AppendThrottle::default(),
+            checkpoint: Cell::new(None),
         };
         files.allocate_files(storage, dir, shard, options).await?;
         files.prepare(pool, 0).await?;
@@ -199,15 +212,25 @@ impl JournalFiles {
                 .any(|index| index != self.active.get() && files[index].last_sequence.is_none())
     }
 
-    /// Starts throttling appends for a checkpoint of `steps` steps.
-    pub(crate) fn pace(&self, steps: usize) -> ThrottleGuard<'_> {
-        self.pace.begin(self.free_bytes(), steps);
-        ThrottleGuard(self)
+    pub(crate) fn begin_checkpoint(&self, steps: usize) -> CheckpointGuard<'_> {
+        self.checkpoint.set(Some(CheckpointProgress {
+            free_bytes: self.free_bytes(),
+            steps,
+            done: 0,
+        }));
+        CheckpointGuard(self)
     }
 
-    /// Whether appends must wait for the running checkpoint to make progress.
-    pub(crate) fn is_throttled(&self) -> bool {
-        self.free_bytes() < self.pace.reserve()
+    /// How far the running checkpoint lags behind appends: the part that they have used of the space
+    /// that its progress allows. It frees files only at its end, so with all space available at once
+    /// they would fill the journal early and then stall.
+    pub(crate) fn checkpoint_backlog(&self) -> f64 {
+        self.checkpoint.get().map_or(0.0, |checkpoint| {
+            let left = checkpoint.steps.saturating_sub(checkpoint.done) as f64;
+            let held_back = (1.0 - FREE_AT_ONCE) * left / checkpoint.steps.max(1) as f64;
+            let used = checkpoint.free_bytes.saturating_sub(self.free_bytes());
+            used as f64 / (checkpoint.free_bytes.max(1) as f64 * (1.0 - held_back))
+        })
     }
 
     fn free_bytes(&self) -> u64 {

@@ -12,6 +12,10 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 /// "CLJG" as little-endian bytes.
 pub(crate) const GROUP_MAGIC: u32 = u32::from_le_bytes(*b"CLJG");
+/// "CLJC": a copy in the page cache ring, which otherwise looks like a group.
+pub(crate) const COPY_MAGIC: u32 = u32::from_le_bytes(*b"CLJC");
+/// Copies start at multiples of this.
+pub(crate) const COPY_ALIGNMENT: usize = 8;
 pub(crate) const FORMAT_VERSION: u16 = 3;
 pub const GROUP_HEADER_BYTES: usize = size_of::<GroupHeaderBytes>();
 pub const ENTRY_HEADER_BYTES: usize = size_of::<EntryHeaderBytes>();
@@ -178,8 +182,12 @@ impl GroupHeader {
     }
 
     pub(crate) fn encode(&self, out: &mut [u8]) {
+        self.encode_as(GROUP_MAGIC, out);
+    }
+
+    pub(crate) fn encode_as(&self, magic: u32, out: &mut [u8]) {
         let mut bytes = GroupHeaderBytes {
-            magic: U32::new(GROUP_MAGIC),
+            magic: U32::new(magic),
             version: U16::new(FORMAT_VERSION),
             shard: U16::new(self.shard),
             header_crc: U32::new(0),
@@ -199,8 +207,12 @@ impl GroupHeader {
     /// `None` when these bytes are not the header of a group: a torn block, an older format's
     /// block, or the zeros of a file that was never written.
     pub(crate) fn decode(bytes: &[u8]) -> Option<GroupHeader> {
+        Self::decode_as(GROUP_MAGIC, bytes)
+    }
+
+    pub(crate) fn decode_as(magic: u32, bytes: &[u8]) -> Option<GroupHeader> {
         let (header, _) = GroupHeaderBytes::ref_from_prefix(bytes).ok()?;
-        let intact = header.magic.get() == GROUP_MAGIC
+        let intact = header.magic.get() == magic
             && header.version.get() == FORMAT_VERSION
             && header.header_crc.get() == header.checksum();
         intact.then(|| GroupHeader {
@@ -327,6 +339,22 @@ impl EntryHeader {
         };
         bytes.header_crc = U32::new(seal.checksum(&bytes));
         out[..ENTRY_HEADER_BYTES].copy_from_slice(bytes.as_bytes());
+    }
+
+    /// This entry as part of a copy in the ring. In place of the log start offset, it names the first
+    /// group that can take its bytes.
+    pub(crate) fn into_copy(self, first_group: u64) -> EntryHeader {
+        EntryHeader {
+            log_start: Offset::new(first_group.cast_signed()),
+            ..self
+        }
+    }
+
+    /// The inverse of [`EntryHeader::into_copy`].
+    pub(crate) fn out_of_copy(self) -> (EntryHeader, u64) {
+        let log_start = Offset::ZERO;
+        let first_group = self.log_start.get().cast_unsigned();
+        (EntryHeader { log_start, ..self }, first_group)
     }
 
     /// Bytes that follow the header inside the group.

@@ -5,18 +5,22 @@ use std::rc::Rc;
 
 use corelog_runtime::BufferSlice;
 
-use super::bypass::take_from;
+use super::bypass::{BypassRule, MAX_THRESHOLD, take_from};
 use super::format::{EntryHeader, EntryKind};
 use super::group::GroupBuilder;
 use crate::JournalOptions;
-use crate::partition::{JournalPosition, LARGE_APPEND, PartitionLog};
-use crate::resources::{CommitQueue, ControlEntry};
+use crate::partition::{JournalPosition, LARGE_APPEND, MAX_CHUNK_BYTES, PartitionLog};
+use crate::resources::{ControlEntry, JOURNAL_BYTES, Resources, RingPin, SmallAppends};
 use crate::segments::Segment;
 
 /// A group is full at this size, including bypassing bytes.
 pub(super) const GROUP_BYTES: usize = 4 << 20;
-/// A group is also full at this many inline bytes, or at a quarter of a journal file.
-const GROUP_INLINE_BYTES: usize = 768 << 10;
+/// The same for a gathered group, and its limit of inline bytes.
+pub(super) const GATHERED_GROUP_BYTES: usize = 8 << 20;
+const GATHERED_INLINE_BYTES: usize = 3 << 20;
+const _: () = assert!(GATHERED_INLINE_BYTES + MAX_THRESHOLD + 2 * MAX_CHUNK_BYTES < JOURNAL_BYTES);
+/// Recovery reads and writes journaled bytes about this many times, and an extent's once.
+const JOURNALED_RECOVERY_COST: u64 = 4;
 
 /// A log with entries in a group, and its position after that group.
 pub(super) struct PartitionEntry {
@@ -39,12 +43,12 @@ impl BypassWrite {
     }
 
     /// What this counts towards `journal.checkpoint.bytes`. Recovery reads small batches in full, so
-    /// a checkpoint must follow them as soon as if the journal had carried them.
+    /// a checkpoint must follow before they take it longer than a full journal would.
     pub(super) fn checkpoint_weight(&self, journal: &JournalOptions) -> u64 {
         if self.chunks[0].len() >= LARGE_APPEND {
             return self.bytes();
         }
-        let capacity = journal.file_bytes * journal.files as u64;
+        let capacity = journal.file_bytes * journal.files as u64 * JOURNALED_RECOVERY_COST;
         self.bytes()
             .saturating_mul((journal.checkpoint_bytes / capacity).max(1))
     }
@@ -58,23 +62,35 @@ pub(super) struct FormingGroup {
     pub(super) wants_flush: bool,
     /// The group has transactional records, or records of a topic with `sync` durability.
     pub(super) has_fsync_waiters: bool,
-    /// The group has records of a topic with `written` durability.
-    pub(super) has_written_durability: bool,
+    /// The group has records that were deferred.
+    pub(super) has_deferred: bool,
+    /// Keep the ring's copies of its records until it is written.
+    pub(super) pins: Vec<RingPin>,
     pub(super) bytes: usize,
-    /// The queue length when the group was started.
-    pub(super) queued_logs: usize,
+    pub(super) small_appends: SmallAppends,
+    pub(super) bypass_rule: BypassRule,
+    /// It takes no more entries, and is written even without any.
+    is_ended: bool,
+    max_bytes: usize,
     inline_limit: usize,
 }
 
 impl FormingGroup {
     /// Drains control entries and queued logs until the group is full. `builder` must be empty.
     pub(super) fn form(
-        commit_queue: &CommitQueue,
-        journal_file_bytes: u64,
+        resources: &Resources,
+        is_gathered: bool,
         builder: GroupBuilder<BufferSlice>,
     ) -> FormingGroup {
         debug_assert!(builder.is_empty(), "a group starts empty");
-        let quarter = usize::try_from(journal_file_bytes / 4).unwrap_or(usize::MAX);
+        let (commit_queue, journal) = (&resources.commit_queue, &resources.options.journal);
+        let (max_bytes, inline_limit) = match is_gathered {
+            true => (
+                GATHERED_GROUP_BYTES,
+                GATHERED_INLINE_BYTES.min(journal.quarter_file()),
+            ),
+            false => (GROUP_BYTES, journal.group_inline_bytes()),
+        };
         let mut group = FormingGroup {
             sequence: commit_queue.last_allocated() + 1,
             builder,
@@ -82,10 +98,14 @@ impl FormingGroup {
             partitions: Vec::new(),
             wants_flush: false,
             has_fsync_waiters: false,
-            has_written_durability: false,
+            has_deferred: false,
+            pins: Vec::new(),
             bytes: 0,
-            queued_logs: commit_queue.queue_len(),
-            inline_limit: GROUP_INLINE_BYTES.min(quarter),
+            small_appends: SmallAppends::default(),
+            bypass_rule: BypassRule::new(resources, is_gathered),
+            is_ended: false,
+            max_bytes,
+            inline_limit,
         };
         while !group.is_full()
             && let Some(note) = commit_queue.next_control_entry()
@@ -97,10 +117,15 @@ impl FormingGroup {
         {
             // The log may have been deleted while it was queued.
             let log = queued.upgrade().map(Rc::downcast::<PartitionLog>);
-            if let Some(log) = log.map(|it| it.expect("only logs are queued"))
-                && log.is_open()
-                && !take_from(&log, &mut group)
-            {
+            let log = log.map(|it| it.expect("only logs are queued"));
+            let Some(log) = log.filter(|log| log.is_open()) else {
+                continue;
+            };
+            if log.state().copied_bytes() > group.inline_capacity() as u64 {
+                commit_queue.unpop(queued);
+                break;
+            }
+            if !take_from(&log, &mut group) {
                 // Requeue at the back, so that one busy log cannot fill every group.
                 commit_queue.requeue(queued);
             }
@@ -111,6 +136,10 @@ impl FormingGroup {
 
     fn push_control_entry(&mut self, note: ControlEntry) {
         let (header, bytes) = match note {
+            ControlEntry::EndOfGroup => {
+                self.is_ended = true;
+                return;
+            }
             ControlEntry::Deleted(log) => (EntryHeader::of(EntryKind::Delete, log), None),
             ControlEntry::Block {
                 log,
@@ -137,6 +166,10 @@ impl FormingGroup {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes >= GROUP_BYTES || self.builder.body_length() >= self.inline_limit
+        self.is_ended || self.bytes >= self.max_bytes || self.inline_capacity() == 0
+    }
+
+    pub(super) fn is_needed(&self) -> bool {
+        self.is_ended || !self.builder.is_empty()
     }
 }

@@ -8,7 +8,7 @@ use corelog_runtime::BLOCK;
 use crc32c::crc32c;
 
 use super::format::{
-    ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, GROUP_HEADER_BYTES, GroupHeader,
+    ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, GROUP_HEADER_BYTES, GROUP_MAGIC, GroupHeader,
 };
 use crate::Generation;
 
@@ -70,6 +70,11 @@ impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
     /// Fills `out`, which is exactly [`GroupBuilder::encoded_bytes`] long, and empties the builder.
     pub(crate) fn encode(&mut self, stamp: &GroupMetadata, out: &mut [u8]) {
         assert_eq!(out.len(), self.encoded_bytes());
+        self.encode_as(GROUP_MAGIC, stamp, out);
+    }
+
+    /// Like [`GroupBuilder::encode`], for any padding.
+    pub(crate) fn encode_as(&mut self, magic: u32, stamp: &GroupMetadata, out: &mut [u8]) {
         let (head, body) = out.split_at_mut(GROUP_HEADER_BYTES);
         let (body, padding) = body.split_at_mut(self.body_length);
         padding.fill(0);
@@ -99,7 +104,7 @@ impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
             entry_count: u32::try_from(self.entries.len()).expect("bounded by the body"),
             body_crc: crc32c(body),
         }
-        .encode(head);
+        .encode_as(magic, head);
         self.entries.clear();
         self.pieces.clear();
         self.body_length = 0;

@@ -1,21 +1,23 @@
 //! The commit journal, a write-ahead log shared by a shard's partitions: its format, group commit,
 //! and scanning for recovery.
 
-mod append_throttle;
 mod bypass;
+mod cache_ring;
 mod commit;
 mod disk_times;
 mod extent_checksum;
 mod files;
 pub(crate) mod format;
 mod forming;
+mod gathering;
 mod group;
-mod page_cache_copies;
 pub(crate) mod partial_blocks;
 mod progress_file;
+pub(crate) mod ring_scan;
 mod scan;
 mod unflushed;
 
+pub(crate) use cache_ring::CacheRing;
 pub(crate) use commit::GroupCommitter;
 pub(crate) use files::JournalFiles;
 pub(crate) use group::{GroupBuilder, GroupMetadata};

@@ -29,6 +29,7 @@ pub(crate) struct ProgressFile {
     flushed: Cell<u64>,
     /// Every advance is recorded until it reaches this group.
     wanted: Cell<u64>,
+    has_copies: Cell<bool>,
 }
 
 impl ProgressFile {
@@ -43,6 +44,7 @@ impl ProgressFile {
             written: Cell::new(0),
             flushed: Cell::new(0),
             wanted: Cell::new(0),
+            has_copies: Cell::new(false),
         }
     }
 
@@ -77,6 +79,22 @@ impl ProgressFile {
         }
     }
 
+    pub(super) fn written_sequence(&self) -> u64 {
+        self.written.get()
+    }
+
+    /// Records that the page cache ring has a copy, as it will for the rest of the generation.
+    pub(super) fn copied(&self) {
+        if !self.has_copies.replace(true) {
+            self.write(RUNNING);
+        }
+    }
+
+    /// Whether `record` says that the page cache ring has a copy.
+    pub(crate) fn has_copies(record: &GroupHeader) -> bool {
+        record.entry_count > 0
+    }
+
     /// Records that the journal ends with the group `last`, if that is fsynced. No task may form
     /// another.
     pub(crate) fn close(&self, last: u64) {
@@ -100,7 +118,7 @@ impl ProgressFile {
             flushed_sequence: self.flushed.get(),
             written_sequence: self.written.get(),
             body_length: 0,
-            entry_count: 0,
+            entry_count: self.has_copies.get().into(),
             body_crc: state,
         };
         // A whole block, which the kernel need not read first.

@@ -3,6 +3,7 @@
 //! A disk performs one cache flush at a time, so the journal's fsync is skipped when a segment's
 //! fsync also covers it.
 
+use std::path::Path;
 use std::rc::Rc;
 
 use corelog_runtime::{Device, Storage};
@@ -11,7 +12,10 @@ use futures_util::future::{join, join_all};
 use super::files::OpenJournal;
 use crate::LogFailure;
 use crate::canary::{Canary, is_planted};
+use crate::paths::DATA_FOLDER;
 use crate::segments::Segment;
+
+const MIN_SYNCED_TOGETHER: usize = 6;
 
 /// A set of files that need an fsync.
 #[derive(Default)]
@@ -32,13 +36,27 @@ impl UnsyncedFiles {
         files
     }
 
+    /// The segments that need an fsync.
+    pub(super) fn segments(&self) -> usize {
+        self.segments.len()
+    }
+
     pub(super) fn add(&mut self, other: &Self) {
         add_new(&mut self.journals, &other.journals);
         add_new(&mut self.segments, &other.segments);
     }
 
-    /// Makes all completed writes durable.
-    pub(super) async fn sync(&self, storage: &Storage) -> Result<(), LogFailure> {
+    /// Makes all completed writes durable. A gathered group has many small extents, whose segments
+    /// are synced together.
+    pub(super) async fn sync(
+        &self,
+        storage: &Storage,
+        is_gathered: bool,
+    ) -> Result<(), LogFailure> {
+        if is_gathered {
+            let synced = Segment::sync_together(&self.segments, MIN_SYNCED_TOGETHER, storage).await;
+            synced.map_err(|error| LogFailure::new("sync", Path::new(DATA_FOLDER), &error))?;
+        }
         let on_their_own = self.sync_journals(|device| device.is_none());
         let (synced, flushed) = join(on_their_own, self.sync_segments(storage)).await;
         let flushed = synced.and(flushed)?;

@@ -33,7 +33,7 @@ impl PartitionLog {
     /// must be the log end offset.
     ///
     /// Offsets and the leader epoch are assigned during the copy, and timestamps too if
-    /// `append_time` is set. Waits only for memory, disk allocation and throttled rolls.
+    /// `append_time` is set. Waits only for memory, disk allocation and a backlog of rolls.
     /// Transactional batches are fsynced regardless of the topic's durability.
     ///
     /// # Errors
@@ -229,7 +229,7 @@ impl PartitionLog {
         }
         if roll {
             // Boxed, so that this rare wait does not enlarge every append's future.
-            Box::pin(self.throttle_roll()).await?;
+            Box::pin(self.admit_roll()).await?;
         }
         // Roll only after the next segment is allocated, so that a full disk leaves the log
         // unchanged.
@@ -367,7 +367,7 @@ impl PartitionLog {
         charge.ok_or_else(LogFailure::closed)
     }
 
-    /// Queues the log for the next journal group after batches were added to its tail.
+    /// Hands the log to the journal after batches were added to its tail.
     fn submit_to_journal(&self, appended: &Appended, bytes: usize) {
         let mut state = self.state_mut();
         let durability = state.config().durability;
@@ -376,7 +376,11 @@ impl PartitionLog {
         {
             self.flush_by(now() + interval);
         }
-        self.enqueue_commit(&mut state, bytes);
+        self.enqueue_append(&mut state, bytes);
+        if state.config().compaction.is_some() {
+            let compactable = &self.resources.compactable_bytes;
+            compactable.update(|total| total + bytes as u64);
+        }
         drop(state);
         if appended.flush_due {
             self.request_fsync();

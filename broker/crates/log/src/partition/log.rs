@@ -10,6 +10,7 @@ use corelog_runtime::{Instant, Notify, Semaphore, now};
 use corelog_types::TopicPartition;
 
 use super::OpenLogs;
+use super::catch_up::CatchUpStart;
 use super::compaction_state::CompactionState;
 use super::consumer_positions::ConsumerPositions;
 use super::state::{LoadedLog, LogSnapshot, LogState};
@@ -43,6 +44,7 @@ pub struct PartitionLog {
     /// Wakes a write-out that waits for a bypass write in flight.
     pub(super) bypasses: Notify,
     pub(crate) read_aheads: ReadAheads,
+    pub(super) catch_up: Cell<Option<CatchUpStart>>,
     /// Held while the segment list is changed, except by appends.
     pub(crate) segments_lock: Semaphore,
     /// See [`PartitionLog::lock_txn_indexes`].
@@ -80,6 +82,7 @@ impl PartitionLog {
             writing: Semaphore::new(1),
             bypasses: Notify::new(),
             read_aheads: ReadAheads::default(),
+            catch_up: Cell::new(None),
             segments_lock: Semaphore::new(1),
             txn_index_lock: Semaphore::new(1),
             compaction: CompactionState::new(first_dirty),
@@ -183,6 +186,7 @@ impl PartitionLog {
     pub fn set_config(&self, config: LogConfig) {
         let raised = config.durability == Durability::Sync;
         self.state_mut().set_config(config);
+        self.end_deferral();
         if raised {
             self.resources.commit_queue.request_fsync();
         }
@@ -194,6 +198,7 @@ impl PartitionLog {
     #[doc(hidden)]
     pub fn request_fsync(&self) {
         self.fsync_requested_until.set(self.log_end_offset());
+        self.end_deferral();
         self.resources.commit_queue.request_fsync();
     }
 
@@ -228,15 +233,6 @@ impl PartitionLog {
             .update(|asked| asked.min(log_end));
     }
 
-    /// Queues the log for the next journal group, with `bytes` of new data or only a metadata
-    /// change.
-    pub(super) fn enqueue_commit(&self, state: &mut LogState, bytes: usize) {
-        let is_queued = state.enqueue_commit();
-        let durability = state.config().durability;
-        let commit_queue = &self.resources.commit_queue;
-        commit_queue.enter(self.this.clone(), bytes, durability, is_queued);
-    }
-
     /// Waits until all of the log's pending journal entries are fsynced. Concurrent appends can
     /// delay this without bound.
     ///
@@ -246,6 +242,13 @@ impl PartitionLog {
         self.flush_until(|_| false).await
     }
 
+    /// Like [`flush`](Self::flush), but waits for no later appends.
+    pub(crate) async fn flush_appended(&self) -> Result<(), LogFailure> {
+        let end = self.log_end_offset();
+        self.flush_until(|state| !self.is_open() || state.journaled().end_offset() >= end)
+            .await
+    }
+
     /// Like [`flush`](Self::flush), but waits for no further entries once `is_journaled` holds.
     pub(crate) async fn flush_until(
         &self,
@@ -253,6 +256,7 @@ impl PartitionLog {
     ) -> Result<(), LogFailure> {
         let commit_queue = &self.resources.commit_queue;
         while self.state().is_queued() && !is_journaled(&self.state()) {
+            self.end_deferral();
             commit_queue.next_drain().await?;
         }
         let last_group = self.state().journaled().group();

@@ -5,8 +5,10 @@
 
 mod append;
 mod caching;
+mod catch_up;
 mod compaction_state;
 mod consumer_positions;
+mod deferral;
 pub(crate) mod directory;
 pub(crate) mod first_dirty;
 mod follower_append;
@@ -20,7 +22,7 @@ mod replicated;
 mod reservation;
 mod retention;
 mod revocable;
-mod roll_throttle;
+mod roll_backlog;
 mod skip;
 mod start;
 mod state;
@@ -29,6 +31,7 @@ mod transactions;
 mod write_out;
 
 pub use append::AppendInfo;
+pub(crate) use deferral::MIN_DEFERRED_EXTENT;
 pub use log::PartitionLog;
 pub(crate) use manifest::{Gaps, ListedSegment, Manifest};
 pub(crate) use open_logs::OpenLogs;

@@ -30,7 +30,9 @@ impl OpenLogs {
     }
 
     pub(crate) fn insert(&self, log: &Rc<PartitionLog>) {
-        self.removed_logs.borrow_mut().remove(&log.id());
+        if let Some(removed) = self.removed_logs.borrow_mut().remove(&log.id()) {
+            log.state_mut().follow_group(removed.applied_sequence);
+        }
         self.remove(log.id());
         log.is_open.set(true);
         self.open.borrow_mut().insert(log.id(), Rc::clone(log));
@@ -40,11 +42,14 @@ impl OpenLogs {
         let log = self.open.borrow_mut().remove(&id)?;
         log.is_open.set(false);
         log.leave_cache();
+        log.state_mut().unpin_copies();
+        log.resources.copies.wake();
         Some(log)
     }
 
     /// Removes the log of a partition that may be assigned here again; checkpoints record it as
-    /// empty. No group after `last_group` may have entries for it.
+    /// empty. No group after `last_group` may have entries for it, or be named by its copies in the
+    /// ring.
     pub(crate) fn give_up(&self, id: TopicPartition, last_group: u64) -> Option<Rc<PartitionLog>> {
         let empty = PartitionStart {
             applied_sequence: last_group,

@@ -12,7 +12,8 @@
 //!
 //! An idle log keeps its partial last block in an exactly sized *compact* chunk outside the
 //! shard's pool. So the pool can be fully reclaimed with any number of partitions. The next append
-//! moves those bytes to its first chunk.
+//! moves those bytes to its first chunk. So does a log whose small chunks have just bypassed the
+//! journal.
 //!
 //! A *cursor* counts the bytes appended since the log was opened. Unlike a file position, it
 //! continues across segments.
@@ -361,6 +362,24 @@ impl Tail {
         if rest.len() > 0 {
             self.chunks.push_back(rest);
         }
+    }
+
+    /// Closes the last chunk after its whole blocks, so that it can be written in place. The rest
+    /// moves to a compact chunk.
+    pub(crate) fn split_partial_block(&mut self) {
+        let is_splittable =
+            |it: &&mut Chunk| !it.is_full() && it.len() >= BLOCK && it.written_out == 0;
+        let Some(last) = self.chunks.back_mut().filter(is_splittable) else {
+            return;
+        };
+        let begun = last.len() % BLOCK;
+        let rest = (begun > 0).then(|| Chunk {
+            written_out: 0,
+            ..last.compacted(begun)
+        });
+        last.shorten_to(last.len() - begun);
+        last.size = last.len();
+        self.chunks.extend(rest);
     }
 
     /// The last segment takes no more bytes.

@@ -5,12 +5,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{BLOCK, now, sleep, timeout};
+use corelog_runtime::{BLOCK, now, timeout};
 
 use super::state::{LogSnapshot, NextWrite, Write, WriteOutMode};
 use super::{OpenLogs, PartitionLog};
 use crate::LogFailure;
-use crate::resources::{ControlEntry, Need, Resources};
+use crate::resources::{ControlEntry, IoClass, IoKind, Need, Resources};
 
 /// Partitions written out at a time. A saturated disk is shared by bytes in flight, and write-outs
 /// need at least the journal's share.
@@ -27,6 +27,7 @@ pub(crate) async fn write_out_large_tails(resources: Rc<Resources>, logs: Rc<Ope
     while !resources.lifecycle.is_stopped() {
         let is_due = write_outs.has_memory_pressure() && released.elapsed() >= RELEASE_INTERVAL;
         if write_outs.take_new_memory_pressure() || is_due {
+            resources.commit_queue.release_all();
             let mut is_dirty = false;
             for log in logs.all() {
                 log.release_memory();
@@ -88,19 +89,26 @@ fn checkpoint_for_memory(resources: &Resources, running: usize) {
     }
 }
 
-/// Delays a write of `bytes`, unless memory, a checkpoint or the shutdown waits for it.
-async fn throttle(resources: &Resources, bytes: usize) {
-    if resources.write_outs.has_memory_pressure()
-        || resources.checkpoints.is_awaited()
-        || resources.lifecycle.is_closing()
-    {
-        return;
-    }
-    let journaled = resources.stats().journal_bytes;
-    let delay = resources.write_out_throttle.delay(bytes as u64, journaled);
-    if !delay.is_zero() {
-        sleep(delay).await;
-    }
+/// Waits for the turn of a write of `bytes`, unless memory, a checkpoint or the shutdown waits for it.
+async fn admit(resources: &Resources, bytes: usize) {
+    let Resources {
+        memory,
+        checkpoints,
+        lifecycle,
+        ..
+    } = resources;
+    let is_urgent = || {
+        resources.write_outs.has_memory_pressure()
+            || checkpoints.is_awaited()
+            || lifecycle.is_closing()
+            || lifecycle.is_stopped()
+    };
+    let dirty = memory.tails.in_share().saturating_sub(memory.cache.bytes());
+    let backlog = dirty as f64 / memory.tails.budget() as f64;
+    let backlog = backlog.max(checkpoints.backlog.get());
+    let disk = &resources.disk;
+    disk.admit(IoClass::WriteOut, bytes as u64, backlog, is_urgent)
+        .await;
 }
 
 impl PartitionLog {
@@ -143,7 +151,7 @@ impl PartitionLog {
                 self.schedule_block_backup(&write);
                 return Ok(());
             }
-            throttle(&self.resources, write.length).await;
+            admit(&self.resources, write.length).await;
             self.resources.check_running()?;
             self.write(&write).await?;
         }
@@ -188,7 +196,11 @@ impl PartitionLog {
         let file = file.map_err(failed)?;
         let padded = write.length.next_multiple_of(BLOCK);
         if write.bytes.iter().all(|it| it.len().is_multiple_of(BLOCK)) {
-            let written = file.write_slices_at(&write.bytes, write.position).await;
+            let io = file.write_slices_at(&write.bytes, write.position);
+            let written = resources
+                .disk
+                .run(IoKind::WriteOut, padded as u64, io)
+                .await;
             written.map_err(failed)?;
         } else {
             let mut buffer = resources.memory.journal.aligned_wait(padded).await;
@@ -198,12 +210,15 @@ impl PartitionLog {
                 at += bytes.len();
             }
             buffer[at..].fill(0);
-            let (written, _) = file.write_at(buffer, write.position).await;
+            let io = file.write_at(buffer, write.position);
+            let (written, _) = resources
+                .disk
+                .run(IoKind::WriteOut, padded as u64, io)
+                .await;
             written.map_err(failed)?;
         }
         write.segment.mark_written();
         resources.count(|stats| stats.segment_bytes += padded as u64);
-        resources.options.pace.wrote(padded as u64);
         self.state_mut().written_out(write);
         Ok(())
     }

@@ -45,6 +45,8 @@ pub(super) struct LastRun {
 pub(super) struct LastShard {
     pub(super) id: ShardId,
     pub(super) journals: Vec<PathBuf>,
+    /// Its page cache ring. There may be a second one in the directory of preserved journals.
+    pub(super) rings: Vec<PathBuf>,
     pub(super) saved_blocks: Option<PathBuf>,
     checkpoint: Option<PathBuf>,
     /// Why the shard's checkpoint is unusable, if recovery continues without it.
@@ -214,6 +216,7 @@ impl LastRun {
         let mut shard = LastShard {
             id,
             journals: Vec::new(),
+            rings: Vec::new(),
             saved_blocks: None,
             checkpoint: None,
             lost_checkpoint: None,
@@ -225,7 +228,7 @@ impl LastRun {
         let mut checkpoints = Vec::new();
         for (file, path) in files {
             match file {
-                ShardFile::EARLY_COPIES if is_planted(Canary::EarlyCopyNotRead) => {}
+                ShardFile::CACHE_RING => shard.rings.push(path),
                 ShardFile::Journal(_) => shard.journals.push(path),
                 ShardFile::SavedBlocks => shard.saved_blocks = shard.saved_blocks.or(Some(path)),
                 ShardFile::Checkpoint => checkpoints.push(path),
@@ -295,7 +298,7 @@ impl LastRun {
         }
         for shard in shards {
             let others = shard.checkpoint.iter().chain(&shard.saved_blocks);
-            for path in shard.journals.iter().chain(others) {
+            for path in shard.journals.iter().chain(&shard.rings).chain(others) {
                 let Some(name) = path.file_name() else {
                     continue;
                 };

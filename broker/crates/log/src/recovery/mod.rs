@@ -18,6 +18,7 @@ mod lost_checkpoints;
 mod omitted;
 mod partition_replay;
 mod replay;
+mod ring;
 mod rules;
 mod segment_rewrite;
 
@@ -32,6 +33,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::canary::{Canary, is_planted};
 use super::checkpoint::format::{Checkpoint, start_checkpoint_path};
+use super::journal::ring_scan::ScannedRing;
 use super::journal::{ScannedJournal, scan_shard_journals};
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::failure_marker;
@@ -47,6 +49,7 @@ pub use log_start_checkpoint::{
 use lost_checkpoints::{record_generation, without_checkpoint};
 use omitted::{find_omitted, may_omit_any};
 use replay::{Replay, ShardJournal};
+use ring::{find_loss, read_ring};
 pub use rules::RecoveryRules;
 use segment_rewrite::Disk;
 
@@ -157,7 +160,7 @@ async fn replay_journals(
     unknown.retain(|id| !departed.contains(id) && !last_run.suspects.contains_key(id));
     last_run.suspects.retain(|id, _| !departed.contains(id));
     // Keep the journals of a dropped topic: they hold records that its directory lacks.
-    let touched = journals.iter().flat_map(|it| &it.journal.touched);
+    let touched = journals.iter().flat_map(|it| &it.touched);
     let is_dropped = |id: &TopicPartition| {
         departed.contains(id) && matches!(absence(*id), Some(AbsenceReason::TopicGone))
     };
@@ -269,7 +272,12 @@ async fn scan(
     let may_skip = !may_omit_any(storage, topics, last_run).await?;
     let mut scans = stream::iter(&last_run.shards)
         .map(|shard| async move {
-            let journal = match may_skip && shard.is_all_covered() {
+            let is_skipped = may_skip && shard.is_all_covered();
+            let ring = match is_skipped {
+                true => ScannedRing::default(),
+                false => read_ring(storage, shard, generation).await?,
+            };
+            let journal = match is_skipped {
                 true => ScannedJournal::covered(last_run.journaled_by(shard)),
                 false => scan_shard_journals(storage, &shard.journals, shard.id, generation)
                     .await
@@ -277,7 +285,9 @@ async fn scan(
             };
             let mut kept = journal.flushed_sequence.max(shard.flushed_sequence);
             if trusts_writes {
-                kept = kept.max(journal.written_sequence);
+                kept = kept
+                    .max(journal.written_sequence)
+                    .max(ring.written_sequence());
             }
             if let Some(progress) = &shard.progress {
                 kept = kept.max(match trusts_writes {
@@ -287,6 +297,14 @@ async fn scan(
             }
             Ok::<_, RecoveryError>(ShardJournal {
                 shard: shard.clone(),
+                touched: ring
+                    .appends()
+                    .map(|it| it.entry.topic_partition)
+                    .chain(journal.touched.iter().copied())
+                    .collect(),
+                ring_loss: find_loss(&ring, shard)
+                    .filter(|_| trusts_writes && !shard.is_all_covered()),
+                ring,
                 journal,
                 kept,
                 possible_partitions: BTreeMap::new(),
@@ -299,13 +317,7 @@ async fn scan(
     }
     let owned: Vec<BTreeSet<TopicPartition>> = journals
         .iter()
-        .map(|it| {
-            it.shard
-                .overlay
-                .union(&it.journal.touched)
-                .copied()
-                .collect()
-        })
+        .map(|it| it.shard.overlay.union(&it.touched).copied().collect())
         .collect();
     for (index, journal) in journals.iter_mut().enumerate() {
         let ids = topics.partitions.keys();
@@ -327,7 +339,7 @@ fn unknown_partitions(
     last_run: &LastRun,
     journals: &[ShardJournal],
 ) -> BTreeSet<TopicPartition> {
-    let touched = journals.iter().flat_map(|it| &it.journal.touched);
+    let touched = journals.iter().flat_map(|it| &it.touched);
     let mentioned = last_run.partitions.keys().chain(touched);
     mentioned
         .chain(last_run.suspects.keys())
@@ -361,8 +373,8 @@ impl ShardCoverage {
     fn of(journal: &ShardJournal) -> ShardCoverage {
         ShardCoverage {
             shard: journal.shard.clone(),
-            touched: journal.journal.touched.clone(),
-            has_holes: !journal.holes().is_empty(),
+            touched: journal.touched.clone(),
+            has_holes: !journal.holes().is_empty() || journal.ring_loss.is_some(),
         }
     }
 

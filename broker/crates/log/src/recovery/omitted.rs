@@ -78,6 +78,7 @@ pub(super) async fn find_omitted(
     let has_checkpoints = journals.iter().any(|it| it.shard.has_checkpoint());
     let has_journals = journals.iter().any(|it| !it.shard.journals.is_empty());
     let may_lag = has_checkpoints || !has_journals;
+    let copied_ends = copied_ends(last_run, journals);
     for (&id, dir) in &topics.partitions {
         let is_named = journals.iter().any(|it| it.shard.overlay.contains(&id));
         if is_named || last_run.suspects.contains_key(&id) {
@@ -100,7 +101,10 @@ pub(super) async fn find_omitted(
         let dir = Path::new(DATA_FOLDER).join(dir);
         let trace = match last_run.partitions.get(&id) {
             None => has_epochs(storage, id, &dir).await?,
-            Some(start) if may_lag => changed_since_checkpoint(storage, start, &dir).await?,
+            Some(start) if may_lag => {
+                let end = copied_ends.get(&id).copied().unwrap_or(start.position);
+                changed_since_checkpoint(storage, start, end, &dir).await?
+            }
             Some(_) => None,
         };
         if let Some(trace) = trace {
@@ -109,6 +113,22 @@ pub(super) async fn find_omitted(
         }
     }
     Ok(omitted)
+}
+
+/// How far the rings continue the partitions' checkpointed segments. An interrupted recovery may have
+/// replayed them, and left a segment with that length.
+fn copied_ends(last_run: &LastRun, journals: &[ShardJournal]) -> BTreeMap<TopicPartition, u64> {
+    let mut ends = BTreeMap::new();
+    for copy in journals.iter().flat_map(|it| it.ring.appends()) {
+        let (entry, id) = (copy.entry, copy.entry.topic_partition);
+        if let Some(start) = last_run.partitions.get(&id) {
+            let end = ends.entry(id).or_insert(start.position);
+            if (entry.segment_base, entry.position) == (start.segment_base, *end) {
+                *end += u64::from(entry.length);
+            }
+        }
+    }
+    ends
 }
 
 /// The directory is this partition's, and a checkpoint has written its leader epochs there.
@@ -144,10 +164,12 @@ async fn read_text(storage: &Storage, path: &Path) -> Result<String, RecoveryErr
     }
 }
 
-/// Looks for signs that a checkpoint later than `start` trimmed or deleted segments.
+/// Looks for signs that a checkpoint later than `start` trimmed or deleted segments. The segment
+/// of `start` is known to reach to `end`.
 async fn changed_since_checkpoint(
     storage: &Storage,
     start: &PartitionStart,
+    end: u64,
     dir: &Path,
 ) -> Result<Option<String>, RecoveryError> {
     let entries = match storage.list(dir).await {
@@ -162,7 +184,7 @@ async fn changed_since_checkpoint(
         first.get_or_insert(base);
         let known = match base.cmp(&start.segment_base) {
             std::cmp::Ordering::Less => continue,
-            std::cmp::Ordering::Equal => start.position,
+            std::cmp::Ordering::Equal => end,
             std::cmp::Ordering::Greater => 0,
         };
         if entry.len > known && !entry.len.is_multiple_of(BLOCK as u64) {

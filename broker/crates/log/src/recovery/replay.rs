@@ -17,6 +17,7 @@ use super::segment_rewrite::{Disk, Unsynced, WRITE_BYTES};
 use crate::canary::{Canary, is_planted};
 use crate::journal::format::{EntryHeader, EntryKind};
 use crate::journal::partial_blocks::{self, PartialBlocks};
+use crate::journal::ring_scan::ScannedRing;
 use crate::journal::{ScannedGroup, ScannedJournal};
 use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use crate::segments::log_file_name;
@@ -37,6 +38,11 @@ const UNSYNCED_BYTES: usize = 16 << 20;
 pub(super) struct ShardJournal {
     pub(super) shard: LastShard,
     pub(super) journal: ScannedJournal,
+    pub(super) ring: ScannedRing,
+    /// Set if the ring lacks copies that may have been acknowledged.
+    pub(super) ring_loss: Option<String>,
+    /// The partitions with an entry in the journal or the ring.
+    pub(super) touched: BTreeSet<TopicPartition>,
     /// Groups up to this one must be intact: they were fsynced, or were written and the machine has
     /// not rebooted since.
     pub(super) kept: u64,
@@ -123,7 +129,7 @@ impl<'a> Replay<'a> {
         }
         let touched: BTreeSet<_> = journals
             .iter()
-            .flat_map(|it| &it.journal.touched)
+            .flat_map(|it| &it.touched)
             .filter(|id| !self.suspects.contains_key(id))
             .copied()
             .collect();
@@ -190,9 +196,17 @@ impl<'a> Replay<'a> {
         let ShardJournal {
             shard,
             journal,
+            ring,
+            ring_loss,
             kept,
             possible_partitions,
+            ..
         } = from;
+        if let Some(reason) = ring_loss {
+            let ids = possible_partitions.keys();
+            self.suspect_all(ids.map(|id| (*id, reason.clone())))
+                .await?;
+        }
         let covered = shard.covered_sequence;
         let mut unverified = UnverifiedPartitions::new(possible_partitions);
         // Missing groups up to here are covered or reported as holes. A later one ends the journal.
@@ -233,8 +247,43 @@ impl<'a> Replay<'a> {
             self.suspect_all(unverified.on_hole(&hole)).await?;
         }
         self.suspect_all(unverified.into_suspects()).await?;
+        if self.apply_ring(&ring).await? {
+            self.unsynced_sources.extend(shard.rings);
+        }
         let closed = journal.close().await;
         closed.map_err(RecoveryError::io("close", dir))
+    }
+
+    /// Applies the copies that continue their partitions. Returns whether there were any. A copy
+    /// after a gap was not acknowledged, or follows what a power cut took.
+    async fn apply_ring(&mut self, ring: &ScannedRing) -> Result<bool, RecoveryError> {
+        let mut unverified = UnverifiedPartitions::new(BTreeMap::new());
+        let mut applied_any = false;
+        for copy in ring.appends() {
+            let sequence = match is_planted(Canary::StaleCopyReplayed) {
+                true => u64::MAX,
+                false => copy.first_group,
+            };
+            let (entry, id) = (&copy.entry, copy.entry.topic_partition);
+            if !self.needs_replay(sequence, entry) {
+                continue;
+            }
+            self.open(id)?;
+            if self
+                .open
+                .get(&id)
+                .is_some_and(|it| it.continues_with(entry))
+            {
+                applied_any |= self
+                    .apply_entry(sequence, entry, copy.bytes, &mut unverified)
+                    .await?;
+                self.bytes += copy.bytes.len() as u64;
+            }
+            if self.buffered_bytes > MAX_BUFFERED_BYTES {
+                self.write_buffered(&unverified).await?;
+            }
+        }
+        Ok(applied_any)
     }
 
     /// Marks partitions as suspect and stops replaying them.

@@ -10,7 +10,7 @@ use futures_util::future::select;
 use super::Lifecycle;
 use crate::LogFailure;
 
-/// The repeated rolls that start a checkpoint. See `partition::roll_throttle`.
+/// The repeated rolls that start a checkpoint. See `partition::roll_backlog`.
 const ROLLS_PER_CHECKPOINT: usize = 128;
 
 pub(crate) struct CheckpointRequests {
@@ -31,8 +31,8 @@ pub(crate) struct CheckpointRequests {
     /// Repeated rolls since the last checkpoint began, and since the last durable one began.
     new_rolls: Cell<usize>,
     uncovered_rolls: Cell<usize>,
-    /// The next group waits for journal space.
-    pub(crate) blocks_appends: Cell<bool>,
+    /// How far the running checkpoint lags behind appends. At 1 the next group waits for it.
+    pub(crate) backlog: Cell<f64>,
     /// Whether checkpoints use the format with manifests.
     pub(crate) keep_manifests: Cell<bool>,
 }
@@ -51,7 +51,7 @@ impl CheckpointRequests {
             bypassed: Cell::new(0),
             new_rolls: Cell::new(0),
             uncovered_rolls: Cell::new(0),
-            blocks_appends: Cell::new(false),
+            backlog: Cell::new(0.0),
             keep_manifests: Cell::new(false),
         }
     }
@@ -88,7 +88,7 @@ impl CheckpointRequests {
 
     /// Whether a task waits for a checkpoint, or for the running one to end.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.blocks_appends.get()
+        self.backlog.get() >= 1.0
             || self.forced.get() > self.durable.current()
             || self.under_way.has_line()
     }
@@ -140,6 +140,7 @@ impl CheckpointRequests {
     pub(crate) fn mark_durable(&self, number: u64) {
         assert!(number == self.begun.get(), "checkpoints do not overlap");
         self.uncovered_rolls.set(self.new_rolls.get());
+        self.backlog.set(0.0);
         self.durable.advance(number);
     }
 

@@ -1,7 +1,8 @@
 //! The queue of logs with changes to journal, and the journal's progress.
 //!
 //! A log is queued at most once. The committer drains the queue into a group, *places* the group
-//! (assigns its journal position), writes it, and fsyncs it on request.
+//! (assigns its journal position), writes it, and fsyncs it on request. A log that needs no disk for
+//! its acknowledgements is [deferred](super::deferred_logs) before it joins the queue.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -10,12 +11,13 @@ use std::pin::pin;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use corelog_protocol::{Durability, Offset};
+use corelog_protocol::Offset;
 use corelog_runtime::{BufferSlice, Instant, Notify, WaitFor, now, sleep_until, spawn, timeout};
 use corelog_types::TopicPartition;
 use futures_util::future::select;
 
-use super::Lifecycle;
+use super::deferred_logs::{DeferredLog, DeferredLogs};
+use super::{DeferralLimits, Lifecycle, Ticket};
 use crate::LogFailure;
 
 /// How often a deletion checks whether the journal is blocked on a full disk.
@@ -32,18 +34,21 @@ pub(crate) enum ControlEntry {
         position: u64,
         bytes: BufferSlice,
     },
+    /// Ends the group, which is written even if it is empty.
+    EndOfGroup,
 }
 
 /// A `PartitionLog`, which this layer cannot name.
-type QueuedLog = Weak<dyn Any>;
+pub(crate) type QueuedLog = Weak<dyn Any>;
 
 pub(crate) struct CommitQueue {
     lifecycle: Rc<Lifecycle>,
     queue: RefCell<VecDeque<QueuedLog>>,
     /// Pending bytes of the queued logs. Overcounts deleted logs until the queue is empty.
     queued_bytes: Cell<usize>,
-    /// A queued log has `written` durability.
-    has_written_durability: Cell<bool>,
+    deferred: RefCell<DeferredLogs>,
+    /// Notified when a log is deferred while no other is.
+    first_deferred: Notify,
     control_entries: RefCell<VecDeque<ControlEntry>>,
     work: Notify,
     /// Notified after each drain, once its group, if any, is allocated.
@@ -62,12 +67,13 @@ pub(crate) struct CommitQueue {
 }
 
 impl CommitQueue {
-    pub(super) fn new(lifecycle: &Rc<Lifecycle>) -> CommitQueue {
+    pub(super) fn new(lifecycle: &Rc<Lifecycle>, limits: DeferralLimits) -> CommitQueue {
         CommitQueue {
             lifecycle: Rc::clone(lifecycle),
             queue: RefCell::default(),
             queued_bytes: Cell::new(0),
-            has_written_durability: Cell::new(false),
+            deferred: RefCell::new(DeferredLogs::new(limits)),
+            first_deferred: Notify::new(),
             control_entries: RefCell::default(),
             work: Notify::new(),
             drained: Notify::new(),
@@ -82,21 +88,98 @@ impl CommitQueue {
     }
 
     /// Adds `bytes` of pending data for a log, and queues it unless `is_queued`.
-    pub(crate) fn enter(
-        &self,
-        log: QueuedLog,
-        bytes: usize,
-        durability: Durability,
-        is_queued: bool,
-    ) {
+    pub(crate) fn enter(&self, log: QueuedLog, bytes: usize, is_queued: bool) {
         self.queued_bytes.set(self.queued_bytes.get() + bytes);
-        if bytes > 0 && durability == Durability::Written {
-            self.has_written_durability.set(true);
-        }
         if !is_queued {
             self.queue.borrow_mut().push_back(log);
         }
         self.work.notify_waiters();
+    }
+
+    /// Keeps a log out of the queue for now.
+    pub(crate) fn defer(&self, log: QueuedLog) -> Ticket {
+        let mut deferred = self.deferred.borrow_mut();
+        if deferred.len() == 0 {
+            self.first_deferred.notify_waiters();
+        }
+        deferred.push(log, now())
+    }
+
+    /// Adds `bytes` of pending data for a log that was deferred.
+    pub(crate) fn add_deferred(&self, ticket: Ticket, bytes: usize) {
+        if !self.deferred.borrow_mut().add(ticket, bytes) {
+            self.queued_bytes.update(|queued| queued + bytes);
+            self.release(ticket);
+            self.work.notify_waiters();
+        }
+        if self.deferred.borrow().has_too_many_bytes() {
+            self.release_nearly_due();
+        }
+    }
+
+    /// Queues a log if it is still deferred.
+    pub(crate) fn release(&self, ticket: Ticket) {
+        self.release_while(|deferred| deferred.release(ticket));
+    }
+
+    pub(crate) fn release_all(&self) {
+        self.release_while(DeferredLogs::release_oldest);
+    }
+
+    pub(crate) fn release_oldest(&self) {
+        let mut oldest = self.deferred.borrow_mut().release_oldest();
+        self.release_while(|_| oldest.take());
+    }
+
+    fn release_nearly_due(&self) {
+        let now = now();
+        self.release_while(|deferred| deferred.release_nearly_due(now));
+    }
+
+    fn release_while(&self, mut next: impl FnMut(&mut DeferredLogs) -> Option<DeferredLog>) {
+        let mut deferred = self.deferred.borrow_mut();
+        while let Some(DeferredLog { log, bytes, .. }) = next(&mut deferred) {
+            self.enter(log, bytes, false);
+        }
+    }
+
+    /// Queues deferred logs when they are old enough, until the logs stop.
+    pub(crate) async fn release_when_due(self: Rc<Self>) {
+        while !self.lifecycle.is_stopped() {
+            let deadline = self.deferred.borrow().deadline();
+            match deadline {
+                None => self.first_deferred.notified().await,
+                Some(deadline) if deadline <= now() => self.release_nearly_due(),
+                Some(deadline) => {
+                    let stopped = pin!(self.lifecycle.wait_stopped());
+                    select(pin!(sleep_until(deadline)), stopped).await;
+                }
+            }
+        }
+    }
+
+    /// The longest that a log is deferred.
+    pub(crate) fn max_deferral(&self) -> Duration {
+        self.deferred.borrow().limits().age
+    }
+
+    /// The logs that are queued or deferred.
+    pub(crate) fn waiting_logs(&self) -> usize {
+        self.queue_len() + self.deferred.borrow().len()
+    }
+
+    /// Adds a group without entries of any log, before the next that has some.
+    pub(crate) fn skip_group(&self) {
+        self.add(ControlEntry::EndOfGroup);
+    }
+
+    /// No log gets entries in a group up to this one any more.
+    pub(crate) fn formed_or_skipped(&self) -> u64 {
+        let entries = self.control_entries.borrow();
+        let skipped = entries
+            .iter()
+            .filter(|it| matches!(it, ControlEntry::EndOfGroup));
+        self.formed() + skipped.count() as u64
     }
 
     /// Puts the bytes that a segment's block already holds into the journal, durably.
@@ -173,6 +256,7 @@ impl CommitQueue {
     /// # Errors
     /// The logs have stopped.
     pub(crate) async fn flush_all(&self) -> Result<(), LogFailure> {
+        self.release_all();
         while self.has_work() || self.is_allocating.get() {
             self.next_drain().await?;
         }
@@ -207,7 +291,7 @@ impl CommitQueue {
         }
     }
 
-    /// Requests an fsync of what has been appended so far without waiting for it.
+    /// Requests an fsync of what is queued or in groups, without waiting for it.
     pub(crate) fn request_fsync(&self) {
         let in_line = u64::from(!self.queue.borrow().is_empty());
         self.request_fsync_of(self.formed() + in_line);
@@ -256,6 +340,7 @@ impl CommitQueue {
 
     pub(super) fn wake_all(&self) {
         self.work.notify_waiters();
+        self.first_deferred.notify_waiters();
         self.drained.notify_waiters();
         self.flush_work.notify_waiters();
     }
@@ -275,10 +360,6 @@ impl CommitQueue {
         self.queued_bytes.get()
     }
 
-    pub(crate) fn has_written_durability(&self) -> bool {
-        self.has_written_durability.get()
-    }
-
     pub(crate) fn next_control_entry(&self) -> Option<ControlEntry> {
         self.control_entries.borrow_mut().pop_front()
     }
@@ -292,6 +373,11 @@ impl CommitQueue {
         self.queue.borrow_mut().push_back(log);
     }
 
+    /// Puts back a log that must be the first of the next group.
+    pub(crate) fn unpop(&self, log: QueuedLog) {
+        self.queue.borrow_mut().push_front(log);
+    }
+
     /// Records that a group took `bytes` from the queue.
     pub(crate) fn took(&self, bytes: usize) {
         let left = match self.queue.borrow().is_empty() {
@@ -299,8 +385,6 @@ impl CommitQueue {
             false => self.queued_bytes.get().saturating_sub(bytes),
         };
         self.queued_bytes.set(left);
-        self.has_written_durability
-            .set(self.has_written_durability.get() && left > 0);
     }
 
     /// Records a drain that produced no entries.

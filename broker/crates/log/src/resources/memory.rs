@@ -18,7 +18,7 @@ use super::cache::{Cache, Need};
 use super::{Lifecycle, WriteOutQueue};
 
 /// Memory for groups being built and written.
-const JOURNAL_BYTES: usize = 8 << 20;
+pub(crate) const JOURNAL_BYTES: usize = 8 << 20;
 /// Append reservations may use the budget divided by this, since their senders may stall.
 const RESERVATIONS_SHARE: usize = 8;
 /// Reads up to this size never wait. The reader may hold earlier reads, and its fetch permit bounds

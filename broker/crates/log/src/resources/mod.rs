@@ -1,28 +1,28 @@
 //! Resources shared by a shard's logs: disk, memory, stats, and the queues of the background tasks.
 //!
 //! This is the lowest layer and knows neither segments nor logs. Logs submit work and observe its
-//! progress through [`CommitQueue`], [`WriteOutQueue`] and [`CheckpointRequests`].
+//! progress through [`CommitQueue`], [`CopyQueue`], [`WriteOutQueue`] and
+//! [`CheckpointRequests`].
 
-mod append_rate;
 mod batch_scanner;
 mod cache;
 mod cache_extension;
 mod checkpoints;
 mod commit_queue;
+mod copy_queue;
+mod deferred_logs;
+mod disk_scheduler;
 mod disk_space;
 pub mod failure_marker;
 mod fetch_memory;
-mod flush_pace;
 mod in_flight;
 mod lifecycle;
 mod memory;
 mod producer_count;
 mod progress;
 mod rate_limit;
-mod read_ahead_throttle;
 mod stats;
 mod write_out_queue;
-mod write_out_throttle;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -33,26 +33,25 @@ use corelog_telemetry::metrics::Histogram;
 
 use super::{Generation, LogFailure, LogOptions};
 
-pub(crate) use append_rate::AppendRate;
 use batch_scanner::BatchScanner;
 pub(crate) use cache::{CacheEntry, CacheSize, CachedLog, Need, Needs};
 pub(crate) use checkpoints::CheckpointRequests;
 pub(crate) use commit_queue::{CommitQueue, ControlEntry};
+pub(crate) use copy_queue::{CopyQueue, RingPin};
+pub(crate) use deferred_logs::{DeferralLimits, Ticket};
+pub use disk_scheduler::{DiskOptions, DiskScheduler};
+pub(crate) use disk_scheduler::{IoClass, IoKind, ShardDisk, SmallAppends};
 pub(crate) use disk_space::DiskSpace;
 pub use disk_space::MIN_RESERVED_BYTES;
 pub use fetch_memory::{FetchMemory, FetchPermit};
-pub use flush_pace::FlushPace;
 pub(crate) use in_flight::TaskTracker;
 pub(crate) use lifecycle::Lifecycle;
-pub(crate) use memory::Memory;
+pub(crate) use memory::{JOURNAL_BYTES, Memory};
 pub(crate) use producer_count::ProducerCount;
 use progress::AppendProgress;
 pub use rate_limit::RateLimit;
-pub(crate) use read_ahead_throttle::CATCH_UP_FACTOR;
-use read_ahead_throttle::ReadAheadThrottle;
 pub use stats::LogStats;
 pub(crate) use write_out_queue::WriteOutQueue;
-use write_out_throttle::WriteOutThrottle;
 
 /// Resources shared by a shard's logs.
 pub(crate) struct Resources {
@@ -66,14 +65,16 @@ pub(crate) struct Resources {
     pub(crate) lifecycle: Rc<Lifecycle>,
     pub(crate) commit_queue: Rc<CommitQueue>,
     pub(crate) write_outs: Rc<WriteOutQueue>,
-    pub(crate) write_out_throttle: WriteOutThrottle,
-    pub(crate) read_ahead_throttle: Rc<ReadAheadThrottle>,
+    pub(crate) copies: CopyQueue,
+    pub(crate) disk: Rc<ShardDisk>,
     pub(crate) checkpoints: Rc<CheckpointRequests>,
     /// Tasks that use the logs or their files.
     pub(crate) tasks: TaskTracker,
     pub(crate) flush_times: Histogram,
     pub(crate) producers: ProducerCount,
     pub(crate) progress: AppendProgress,
+    /// Bytes appended to logs that are compacted.
+    pub(crate) compactable_bytes: Cell<u64>,
     stats: Cell<LogStats>,
     /// Serializes adoptions that run outside the memory budget.
     pub(crate) adopting: Semaphore,
@@ -99,13 +100,14 @@ impl Resources {
             disk_space: Rc::new(DiskSpace::new(&storage, shard, &lifecycle, &tasks)),
             memory: Memory::new(pool, &lifecycle, &write_outs),
             fetch_memory: FetchMemory::new(options.lent_bytes),
-            commit_queue: Rc::new(CommitQueue::new(&lifecycle)),
+            commit_queue: Rc::new(CommitQueue::new(
+                &lifecycle,
+                DeferralLimits::new(&options, pool.budget()),
+            )),
             checkpoints: Rc::new(CheckpointRequests::new(&lifecycle)),
             write_outs,
-            write_out_throttle: WriteOutThrottle::default(),
-            read_ahead_throttle: Rc::new(ReadAheadThrottle::new(
-                options.read_ahead_bytes_per_second,
-            )),
+            copies: CopyQueue::default(),
+            disk: Rc::new(ShardDisk::new(&options)),
             lifecycle,
             tasks,
             shard,
@@ -115,6 +117,7 @@ impl Resources {
             storage,
             flush_times: Histogram::default(),
             progress: AppendProgress::default(),
+            compactable_bytes: Cell::new(0),
             stats: Cell::default(),
             adopting: Semaphore::new(1),
             rewriting: Semaphore::new(1),
@@ -138,12 +141,6 @@ impl Resources {
         self.stats.get()
     }
 
-    /// Bytes appended to the logs of the shard since its start.
-    pub(crate) fn appended_bytes(&self) -> u64 {
-        let stats = self.stats();
-        stats.journal_bytes + stats.bypass_bytes
-    }
-
     pub(crate) fn count(&self, change: impl FnOnce(&mut LogStats)) {
         let mut stats = self.stats.get();
         change(&mut stats);
@@ -153,6 +150,7 @@ impl Resources {
     /// Wakes all waiters after the logs have stopped.
     pub(crate) fn wake_all(&self) {
         self.commit_queue.wake_all();
+        self.copies.wake();
         self.write_outs.wake_all();
         self.checkpoints.wake_all();
     }

@@ -23,7 +23,7 @@ pub(crate) use first_crc::FirstCrc;
 pub(crate) use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
 pub(crate) use loaded_indexes::IndexCache;
 pub(crate) use open_files::{FileGuard, OpenFiles};
-pub(crate) use read_ahead::{BufferChain, Demand, LogEnd, ReadAhead, ReadAheads};
+pub(crate) use read_ahead::{BufferChain, CATCH_UP_FACTOR, Demand, LogEnd, ReadAhead, ReadAheads};
 use read_ahead_budget::ReadAheadBudget;
 pub(crate) use removal::{DELETED_SUFFIX, SegmentDeleter};
 pub use segment::base_offset_of;

@@ -2,7 +2,7 @@
 //!
 //! Reads are contiguous, equally sized and independent of batch boundaries; leftover bytes start
 //! the next result. The depth grows as a consumer keeps reading sequentially, to keep the disk
-//! busy, unless the reader is throttled in favour of the shard's appends.
+//! busy, unless the reader yields to commits.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -15,21 +15,21 @@ use corelog_runtime::{BLOCK, ReadBuffer, Task, spawn};
 
 use super::read_ahead_budget::{ReadAheadBudget, ReadAheadShare};
 use super::segment::Segment;
-use crate::resources::{CATCH_UP_FACTOR, Resources};
+use crate::resources::{IoClass, IoKind, Resources};
 
 /// The number of reader positions tracked per partition.
 const READERS: usize = 4;
 /// The maximum size of one read-ahead I/O.
 const LARGEST_STEP: usize = 512 << 10;
-/// The same while the reader is throttled.
-const THROTTLED_STEP: usize = 256 << 10;
 /// The most reads in flight per reader beyond its window, enough for the disk to work in parallel.
 const STEPS: usize = 16;
-/// The same while the throttle is active, for a reader that is exempt.
+/// The same beside commits, for a reader that does not yield to them.
 const STEPS_BESIDE_APPENDS: usize = 3;
 /// Within this many bytes of the log end, a consumer or follower has only just missed the tail. It
 /// must not queue behind readers of old records.
 const NEAR_THE_END: u64 = 8 << 20;
+/// A reader yields to commits only if it reads this many times as fast as its log grows.
+pub(crate) const CATCH_UP_FACTOR: u8 = 2;
 
 /// Contiguous file bytes in a series of read buffers.
 #[derive(Default)]
@@ -188,8 +188,8 @@ impl ReadAhead {
         self.coming.clear();
     }
 
-    /// Whether the throttle applies to a reader that has `left` bytes of the segment to go. The
-    /// limit is shared, so with many readers none might catch up: those that do not outrun their
+    /// Whether the scheduler may delay a reader that has `left` bytes of the segment to go. Readers
+    /// share one class, so with many readers none might catch up: those that do not outrun their
     /// log's appends by [`CATCH_UP_FACTOR`] are exempt.
     fn may_be_throttled(&mut self, log_end: LogEnd, left: u64) -> bool {
         let (first_offset, first_log_end) =
@@ -213,10 +213,7 @@ impl ReadAhead {
     /// might be throttled.
     pub(crate) fn start(&mut self, resources: &Resources, segment: &Rc<Segment>, demand: Demand) {
         let Demand { bytes, window, end } = demand;
-        if bytes > window
-            && self.coming.is_empty()
-            && resources.read_ahead_throttle.limit().is_none()
-        {
+        if bytes > window && self.coming.is_empty() && !resources.disk.has_commits() {
             let target = bytes.min(window + STEPS * step(window));
             self.request(resources, segment, (target, end), step(window), false);
         }
@@ -239,12 +236,11 @@ impl ReadAhead {
         } else {
             bytes
         };
-        let throttle = &resources.read_ahead_throttle;
-        let is_limited = throttle.limit().is_some();
+        let is_limited = resources.disk.has_commits();
         let left = end.saturating_sub(self.position);
         let is_throttled = self.may_be_throttled(log_end, left) && is_limited;
         let (step, steps) = match (is_throttled, is_limited) {
-            (true, _) => (window.min(THROTTLED_STEP), 0),
+            (true, _) => (resources.disk.step(step(window)), 0),
             (false, true) => (step(window), STEPS_BESIDE_APPENDS),
             (false, false) => (step(window), STEPS),
         };
@@ -281,7 +277,6 @@ impl ReadAhead {
         step: usize,
         is_throttled: bool,
     ) {
-        let throttle = &resources.read_ahead_throttle;
         let mut ahead = self.here.len() + self.under_way();
         while ahead < target {
             let from = self.position + ahead as u64;
@@ -296,13 +291,16 @@ impl ReadAhead {
                 return;
             };
             let (storage, segment) = (resources.storage.clone(), segment.clone());
-            let throttle = is_throttled.then(|| throttle.clone());
+            let disk = Rc::clone(&resources.disk);
             let task = spawn(async move {
-                if let Some(throttle) = throttle {
-                    throttle.admit(length as u64).await;
+                let bytes = length as u64;
+                if is_throttled {
+                    let is_idle = || !disk.has_commits();
+                    disk.admit(IoClass::ReadAhead, bytes, 0.0, is_idle).await;
                 }
                 let file = segment.file(&storage).await?;
-                let buffer = file.read_at(from, length).await?;
+                let read = file.read_at(from, length);
+                let buffer = disk.run(IoKind::Read, bytes, read).await?;
                 Ok(buffer.with_charge(Some(charge)))
             });
             self.coming.push_back(PendingRead { length, task });

@@ -2,7 +2,7 @@
 //!
 //! As in Kafka, files are renamed to `.deleted` immediately and unlinked after
 //! `file.delete.delay.ms`, so that readers can finish. They are processed one at a time, and large
-//! ones are truncated in throttled steps: freeing many extents at once, especially with discard,
+//! ones are truncated in scheduled steps: freeing many extents at once, especially with discard,
 //! would delay appends. On a full disk there is no delay. If deletion falls behind the appends,
 //! files are processed in batches instead.
 //!
@@ -21,20 +21,20 @@ use std::time::Duration;
 use corelog_runtime::{
     File, Instant, Notify, OpenMode, Permit, Semaphore, now, sleep, sleep_until,
 };
-use futures_util::future::{join_all, select};
+use futures_util::future::{join, join_all, select};
 
 use super::segment::{SIDECAR_EXTENSIONS, Segment};
 use crate::LogFailure;
 use crate::options::EMPTIED_SHARE;
-use crate::resources::{AppendRate, Resources};
+use crate::resources::{IoClass, Resources};
 
 /// Kafka's suffix for a file that is about to be removed.
 pub(crate) const DELETED_SUFFIX: &str = "deleted";
-/// The pause after a full step (200 MB/s with 1 MiB steps), and proportionally less after a shorter
-/// one.
-const PAUSE: Duration = Duration::from_millis(5);
-/// Pauses are shortened to free space at this multiple of the append rate.
-const APPEND_RATE_FACTOR: f64 = 2.0;
+/// Freeing this many bytes counts as much as writing one.
+const BYTES_PER_WRITTEN_BYTE: u64 = 4;
+/// A step frees at least the lag divided by this. On a busy disk each step waits behind an fsync, so
+/// steps of the configured size would fall behind even without pauses.
+const LAG_PER_STEP: u64 = 16;
 /// The minimum pause after each file and step.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// Deletion switches to batches when it lags the appends by this many steps, or by [`MAX_LAG`].
@@ -227,7 +227,6 @@ impl SegmentDeleter {
     /// Renames and removes, until the logs stop.
     pub(crate) async fn run(self: Rc<Self>) {
         let lifecycle = &self.resources.lifecycle;
-        let mut throttle = DeletionThrottle::default();
         let mut appended_when_idle = appended(&self.resources);
         while !lifecycle.is_stopped() {
             let permit = self.pause_deletions().await;
@@ -246,12 +245,15 @@ impl SegmentDeleter {
                 drop(permit);
                 continue;
             }
-            let step = throttle.step_bytes(&self.resources);
-            if let Some(bytes) = self.give_back(step).await {
+            let lag = self.lag(appended(&self.resources) - appended_when_idle);
+            let step = self.resources.options.removal_step_bytes;
+            if let Some(bytes) = self.give_back(step.max(lag / LAG_PER_STEP)).await {
                 drop(permit);
-                let pause = throttle.pause_after(&self.resources, bytes);
-                let is_urgent = self.is_expedited();
-                sleep(if is_urgent { SHORTEST_PAUSE } else { pause }).await;
+                let backlog = lag as f64 / self.max_lag() as f64;
+                let is_urgent = || self.is_expedited() || lifecycle.is_stopped();
+                let (disk, cost) = (&self.resources.disk, bytes / BYTES_PER_WRITTEN_BYTE);
+                let turn = disk.admit(IoClass::Removal, cost, backlog, is_urgent);
+                join(turn, sleep(SHORTEST_PAUSE)).await;
                 continue;
             }
             match self.next_due() {
@@ -266,7 +268,6 @@ impl SegmentDeleter {
                     drop(permit);
                     self.resources.disk_space.end_expediting();
                     self.wait(due).await;
-                    (throttle.appended_at_last_step, throttle.needed_step) = (None, 0);
                     appended_when_idle = appended(&self.resources);
                     self.freed_bytes.set(0);
                 }
@@ -282,9 +283,8 @@ impl SegmentDeleter {
     /// Returns whether it did. On a saturated disk every file operation waits behind a checkpoint's,
     /// so one at a time cannot keep up with small segments.
     async fn catch_up(&self, appended: u64) -> bool {
-        let lag = || appended.saturating_sub(self.freed_bytes.get());
-        let step = self.resources.options.removal_step_bytes;
-        if lag() <= step.saturating_mul(MAX_LAG_STEPS).min(MAX_LAG) {
+        let lag = || self.lag(appended);
+        if lag() <= self.max_lag() {
             return false;
         }
         self.give_back(lag()).await;
@@ -310,6 +310,16 @@ impl SegmentDeleter {
         });
         join_all(unlinks).await;
         has_renamed || !due.is_empty()
+    }
+
+    /// By how many bytes deletion lags those `appended` since the task was last idle.
+    fn lag(&self, appended: u64) -> u64 {
+        appended.saturating_sub(self.freed_bytes.get())
+    }
+
+    fn max_lag(&self) -> u64 {
+        let step = self.resources.options.removal_step_bytes;
+        step.saturating_mul(MAX_LAG_STEPS).min(MAX_LAG)
     }
 
     async fn rename_retired(&self, Retired { segment, delay }: Retired) {
@@ -477,45 +487,6 @@ impl SegmentDeleter {
 fn is_log(path: &Path) -> bool {
     let name = path.file_stem().map(Path::new);
     name.and_then(Path::extension) == Some(OsStr::new("log"))
-}
-
-/// Throttles deletion, but not below twice the append rate: a log at its retention limit deletes as
-/// much as it receives.
-#[derive(Default)]
-struct DeletionThrottle {
-    rate: AppendRate,
-    last: Option<Instant>,
-    /// The shard's total of appended bytes; `None` if nothing was left to delete since that step.
-    appended_at_last_step: Option<u64>,
-    /// The step that keeps up with the appends. On a busy disk each step waits behind an fsync, so
-    /// steps of the configured size would fall behind even without pauses.
-    needed_step: u64,
-}
-
-impl DeletionThrottle {
-    fn step_bytes(&self, resources: &Resources) -> u64 {
-        self.needed_step.max(resources.options.removal_step_bytes)
-    }
-
-    /// The pause after freeing `bytes`: [`PAUSE`] per step, reduced as needed to sustain
-    /// [`APPEND_RATE_FACTOR`].
-    fn pause_after(&mut self, resources: &Resources, bytes: u64) -> Duration {
-        let appended = appended(resources);
-        let before = self.appended_at_last_step.replace(appended);
-        let needed = (appended - before.unwrap_or(appended)) as f64 * APPEND_RATE_FACTOR;
-        // Steps change gradually, so that one delay does not cause a long truncation.
-        let step = self.step_bytes(resources);
-        self.needed_step = (needed as u64).clamp(step - step / 8, 2 * step);
-        let allowed = self.rate.time_for(bytes, APPEND_RATE_FACTOR, appended);
-        let taken = self.last.map_or(Duration::ZERO, |last| now() - last);
-        let share = bytes as f64 / resources.options.removal_step_bytes as f64;
-        let pause = PAUSE
-            .mul_f64(share.min(1.0))
-            .min(allowed.saturating_sub(taken))
-            .max(SHORTEST_PAUSE);
-        self.last = Some(now() + pause);
-        pause
-    }
 }
 
 fn appended(resources: &Resources) -> u64 {

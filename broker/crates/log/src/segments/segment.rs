@@ -28,8 +28,6 @@ const SMALLEST_STEP: u64 = 64 << 10;
 const LARGEST_STEP: u64 = 16 << 20;
 /// Positions in Kafka's indexes are 32-bit and signed.
 pub(crate) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
-/// Fewer segments are synced one by one.
-const MIN_BATCHED_SYNC_SEGMENTS: usize = 32;
 /// An index file is rejected, and rebuilt, beyond this size.
 const MAX_INDEX_FILE_BYTES: u64 = 64 << 20;
 /// Rebuilding the index of a segment up to this size is not logged.
@@ -400,10 +398,11 @@ impl Segment {
         self.dir_unsynced.get() && self.allocated.get() > 0
     }
 
-    /// Syncs many segments in one operation, if that is supported and faster. The caller must still
-    /// call [`Segment::sync`] on each.
+    /// Syncs the segments in one operation, if at least `fewest` need it and that is supported and
+    /// faster. The caller must still call [`Segment::sync`] on each.
     pub(crate) async fn sync_together(
         segments: &[Rc<Segment>],
+        fewest: usize,
         storage: &Storage,
     ) -> io::Result<()> {
         let unsynced: Vec<(&Segment, u64)> = segments
@@ -411,7 +410,7 @@ impl Segment {
             .map(|segment| (&**segment, segment.changes.get()))
             .filter(|(it, changes)| it.synced_changes.get() < *changes || it.has_unsynced_name())
             .collect();
-        if unsynced.len() < MIN_BATCHED_SYNC_SEGMENTS {
+        if unsynced.len() < fewest {
             return Ok(());
         }
         let files: Vec<&Path> = unsynced.iter().map(|(it, _)| it.path()).collect();

@@ -127,6 +127,7 @@ pub(crate) async fn start_if_recovered(
     .await
     .unwrap();
     shard.keep_manifests();
+    shard.use_cache_ring();
     let mut logs = BTreeMap::new();
     let mut suspects = BTreeMap::new();
     for (index, config) in configs.iter().enumerate() {

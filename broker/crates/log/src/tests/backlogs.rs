@@ -14,7 +14,7 @@ use rand::{Rng, SeedableRng};
 use crate::testing::model::Model;
 use crate::testing::rig::{EPOCH, batch, small_options, start, storage, synced};
 use crate::testing::workload::{acknowledge, check_all, try_append_one};
-use crate::{LogConfig, LogOptions};
+use crate::{LogConfig, LogOptions, PartitionLog};
 
 const ROUNDS: usize = 3;
 
@@ -81,6 +81,56 @@ fn a_backlog_larger_than_the_journal_starts_a_checkpoint() {
         assert!(stats.journal_bytes < 4 << 20, "{stats:?}");
         assert!(stats.checkpoints > 0, "{stats:?}");
     });
+}
+
+/// Producers at `sync` saturate the disk, so their commits are gathered and their small batches
+/// bypass the journal.
+#[test]
+fn no_power_cut_in_gathered_commits_takes_an_acknowledged_record() {
+    for seed in seeds(4) {
+        let (mut simulator, mut random) = (Simulator::new(seed), StdRng::seed_from_u64(seed));
+        let (disk, storage) = (simulator.disk(), storage(&simulator));
+        disk.set_flushes_as_one(random.random());
+        let configs = vec![LogConfig::default(); 8];
+        let models: Vec<_> = configs.iter().map(|_| Rc::default()).collect();
+        simulator.run(async {
+            let rig = start(storage.clone(), small_options(), &configs).await;
+            disk.set_limits(3_000_000, 5_000);
+            let _producers: Vec<_> = (rig.logs.values().zip(&models))
+                .map(|(log, model)| {
+                    spawn(produce_in_bursts(
+                        log.clone(),
+                        Rc::clone(model),
+                        random.random(),
+                    ))
+                })
+                .collect();
+            while rig.shard.stats().bypass_bytes < 500_000 {
+                sleep(Duration::from_millis(10)).await;
+            }
+            assert!(rig.shard.resources().disk.scheduler().gathers_commits());
+            sleep(Duration::from_millis(random.random_range(0..1000))).await;
+        });
+        simulator.crash();
+        simulator.run(async {
+            let rig = start(storage, small_options(), &configs).await;
+            check_all(&rig, &models, &format!("seed {seed}"))
+                .await
+                .unwrap();
+        });
+    }
+}
+
+async fn produce_in_bursts(log: Rc<PartitionLog>, model: Rc<RefCell<Model>>, seed: u64) {
+    let mut random = StdRng::seed_from_u64(seed);
+    loop {
+        for _ in 0..random.random_range(4..9) {
+            try_append_one(&log, &model, &mut random, 0).await.unwrap();
+        }
+        synced(&log).await;
+        let mut model = model.borrow_mut();
+        model.acknowledged = model.sent.len();
+    }
 }
 
 #[test]

@@ -3,19 +3,15 @@
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset, ShardId};
-use corelog_runtime::{BufferPool, Simulator, now, sleep};
+use corelog_runtime::{Simulator, now};
 use futures_util::future::join_all;
 
-use crate::canary::{Canary, plant};
-use crate::testing::rig::{
-    EPOCH, batch, known, partition, small_options, start, start_with_pool, storage, synced,
+use super::shared_disk::{
+    self, Broker, CLOUD_VOLUME, Limits, NVME_DRIVE, SPINNING_DISK, append, configs,
 };
-use crate::{LogConfig, LogOptions, PartitionLog, Recovered, ShardFile, recover};
-
-/// Bytes and operations per second.
-const CLOUD_VOLUME: (u64, u32) = (125_000_000, 3_000);
-const NVME_DRIVE: (u64, u32) = (2_000_000_000, 200_000);
-const SPINNING_DISK: (u64, u32) = (150_000_000, 150);
+use crate::canary::{Canary, plant};
+use crate::testing::rig::{batch, known, partition, small_options, start, storage, synced};
+use crate::{DiskOptions, LogConfig, LogOptions, Recovered, ShardFile, recover};
 
 const JOURNAL_FILE_BYTES: u64 = 8 << 20;
 const SMALL_APPENDS: i64 = 1000;
@@ -26,54 +22,156 @@ fn options() -> LogOptions {
     options
 }
 
-async fn append(log: &PartitionLog, batch: &[u8]) {
-    let appended = log.append(batch, log.log_end_offset(), EPOCH, None);
-    appended.await.unwrap();
-}
-
-/// Java's producer fills batches of 16 KiB. Returns the disk's bytes for one of theirs.
-fn write_amplification((bytes_per_second, iops): (u64, u32)) -> f64 {
-    const PARTITIONS: usize = 20;
-    const BATCHES: usize = 300;
+/// Saturates a disk with Java's batches for 96 partitions. Returns the disk's bytes for one of
+/// theirs, and the part of the disk's bandwidth that they are.
+fn at_full_speed((bandwidth, iops): Limits, durability: Durability, shards: u16) -> (f64, f64) {
+    const REQUESTS: usize = 150;
     let mut simulator = Simulator::new(1);
     let (disk, storage) = (simulator.disk(), storage(&simulator));
-    let config = LogConfig {
-        durability: Durability::Memory,
-        ..LogConfig::default()
-    };
-    let (configs, batch) = (vec![config; PARTITIONS], batch(&[vec![7; 16_000]], 1));
+    let options = shared_disk::options(DiskOptions::default(), (64 << 20) / u64::from(shards));
     simulator.run(async {
-        let rig = start_with_pool(storage, options(), &configs, BufferPool::new(32 << 20)).await;
-        // Until all journal files are filled.
-        sleep(Duration::from_secs(1)).await;
-        disk.set_limits(bytes_per_second, iops);
-        let produce = |batches| {
-            let batch = &batch;
-            join_all(rig.logs.values().map(move |log| async move {
-                for _ in 0..batches {
-                    append(log, batch).await;
-                }
-            }))
+        let broker = Broker::start(storage, &options, shards, &configs(durability, 96)).await;
+        let drain = async || {
+            join_all(broker.logs.iter().map(|log| log.flush())).await;
+            join_all(broker.shards.iter().map(|it| it.checkpoint_now())).await;
         };
-        // A new segment is preallocated in small steps, and appends that wait for them saturate no disk.
-        produce(BATCHES / 4).await;
-        join_all(rig.logs.values().map(|log| log.flush())).await;
-        rig.shard.checkpoint_now().await.unwrap();
+        disk.set_limits(bandwidth, iops);
+        broker.produce_at_full_speed(REQUESTS).await;
+        drain().await;
+        // At `sync` the disk has every record that was acknowledged, and the load must not pause.
+        let is_sync = durability == Durability::Sync;
+        if is_sync {
+            broker.produce_at_full_speed(REQUESTS).await;
+        }
         let (before, began) = (disk.counters().bytes_written, now());
-        produce(BATCHES).await;
-        rig.shard.close().await.unwrap();
+        let produced = broker.produce_at_full_speed(REQUESTS).await as f64;
+        if !is_sync {
+            drain().await;
+        }
         let written = (disk.counters().bytes_written - before) as f64;
-        assert!(written / began.elapsed().as_secs_f64() <= bytes_per_second as f64);
-        written / (PARTITIONS * BATCHES * batch.len()) as f64
+        let rate = produced / began.elapsed().as_secs_f64();
+        (written / produced, rate / bandwidth as f64)
     })
 }
 
 #[test]
-fn a_backlog_of_small_batches_is_written_once() {
-    for disk in [CLOUD_VOLUME, NVME_DRIVE, SPINNING_DISK] {
-        let ratio = write_amplification(disk);
-        assert!((1.0..1.15).contains(&ratio), "{disk:?}: {ratio}");
+fn small_batches_below_sync_are_written_once() {
+    for (disk, durability, shards) in [
+        (CLOUD_VOLUME, Durability::Written, 1),
+        (CLOUD_VOLUME, Durability::Written, 8),
+        (NVME_DRIVE, Durability::Written, 1),
+        (CLOUD_VOLUME, Durability::Memory, 1),
+    ] {
+        let (ratio, bandwidth) = at_full_speed(disk, durability, shards);
+        assert!(
+            (1.0..1.15).contains(&ratio),
+            "{disk:?}, {durability:?}: {ratio}"
+        );
+        assert!(bandwidth > 0.7, "{disk:?}, {durability:?}: {bandwidth}");
     }
+}
+
+#[test]
+fn small_batches_at_sync_bypass_the_journal_when_bandwidth_is_short() {
+    for shards in [1, 8] {
+        let (ratio, bandwidth) = at_full_speed(CLOUD_VOLUME, Durability::Sync, shards);
+        assert!((1.0..1.35).contains(&ratio), "{shards}: {ratio}");
+        assert!(bandwidth > 0.55, "{shards}: {bandwidth}");
+    }
+}
+
+/// An extent costs it a seek, which takes longer than writing its bytes twice.
+#[test]
+fn a_spinning_disk_keeps_small_batches_in_the_journal() {
+    let (ratio, bandwidth) = at_full_speed(SPINNING_DISK, Durability::Written, 1);
+    assert!((1.35..2.1).contains(&ratio), "{ratio}");
+    assert!(bandwidth > 0.2, "{bandwidth}");
+    let (ratio, _) = at_full_speed(SPINNING_DISK, Durability::Memory, 1);
+    assert!(ratio < 1.15, "a backlog bypasses: {ratio}");
+}
+
+/// The writes and fsyncs per second for a steady load, after as much of it for warming up.
+fn operations(
+    stated: DiskOptions,
+    limits: Limits,
+    durability: Durability,
+    shards: u16,
+    (bytes, rate): (usize, u32),
+) -> (f64, f64) {
+    const SECONDS: u32 = 3;
+    let mut simulator = Simulator::new(1);
+    let (disk, storage) = (simulator.disk(), storage(&simulator));
+    let options = shared_disk::options(stated, 2 << 20);
+    simulator.run(async {
+        let broker = Broker::start(storage, &options, shards, &configs(durability, 32)).await;
+        disk.set_limits(limits.0, limits.1);
+        let produce =
+            || broker.produce_steadily(32, bytes, Duration::from_secs(1) / rate, SECONDS * rate);
+        produce().await;
+        let (before, began) = (disk.counters(), now());
+        produce().await;
+        let (after, seconds) = (disk.counters(), began.elapsed().as_secs_f64());
+        assert!(seconds < 1.1 * f64::from(SECONDS), "the disk keeps up");
+        let writes = (after.writes - before.writes) as f64;
+        (
+            writes / seconds,
+            (after.syncs - before.syncs) as f64 / seconds,
+        )
+    })
+}
+
+#[test]
+fn lone_records_at_written_share_their_writes() {
+    for disk in [CLOUD_VOLUME, NVME_DRIVE, SPINNING_DISK] {
+        let (writes, _) = operations(
+            DiskOptions::default(),
+            disk,
+            Durability::Written,
+            1,
+            (100, 1000),
+        );
+        assert!(writes < 20.0, "{disk:?}: {writes}");
+    }
+}
+
+#[test]
+fn sixteen_shards_stay_below_the_disks_iops() {
+    let operations = |iops, limits| {
+        let stated = DiskOptions {
+            iops,
+            ..DiskOptions::default()
+        };
+        let (writes, fsyncs) = operations(stated, limits, Durability::Sync, 16, (500, 2000));
+        writes + fsyncs
+    };
+    let unlimited = operations(None, NVME_DRIVE);
+    let stated = operations(Some(1000), NVME_DRIVE);
+    let measured = operations(None, (125_000_000, 1000));
+    assert!(unlimited > 2000.0, "{unlimited}");
+    assert!(stated < 850.0, "{stated}");
+    assert!(measured < 850.0, "{measured}");
+}
+
+#[test]
+fn a_disk_without_a_volatile_cache_gets_no_fsync_for_each_mebibyte() {
+    let fsyncs = |has_volatile_cache| {
+        let mut simulator = Simulator::new(1);
+        let storage = storage(&simulator);
+        let disk = DiskOptions {
+            has_volatile_cache,
+            ..DiskOptions::default()
+        };
+        let options = shared_disk::options(disk, JOURNAL_FILE_BYTES);
+        simulator.run(async {
+            let broker =
+                Broker::start(storage, &options, 1, &configs(Durability::Written, 1)).await;
+            broker
+                .produce_steadily(1, 256 << 10, Duration::from_millis(5), 42)
+                .await;
+            broker.shards[0].stats().journal_flushes
+        })
+    };
+    assert_eq!((fsyncs(true), fsyncs(false)), (10, 0));
 }
 
 /// A disk whose journal has one group for each of [`SMALL_APPENDS`], with a checkpoint after the

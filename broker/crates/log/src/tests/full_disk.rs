@@ -19,7 +19,9 @@ use crate::testing::rig::{
     EPOCH, MEMORY, Rig, batch, small_options, start, start_if_recovered, storage, synced,
 };
 use crate::testing::workload::{Stop, new_models, plan, round_of_appends, start_checked};
-use crate::{AppendError, JournalOptions, LogConfig, LogError, PartitionLog, ShardLog, recover};
+use crate::{
+    AppendError, JournalOptions, LogConfig, LogError, PartitionLog, ShardFile, ShardLog, recover,
+};
 
 /// A seed of the workload takes as long as a dozen of the others.
 const WORKLOAD_SEEDS: u64 = 15;
@@ -261,7 +263,7 @@ fn a_journal_works_with_the_files_that_fit() {
             sleep(Duration::from_secs(5)).await;
             let files = sim_disk.files();
             let files = files.iter().filter(|(path, len)| {
-                path.extension().is_some_and(|it| it == "journal") && *len == 1 << 20
+                matches!(ShardFile::of(path), Some((_, ShardFile::Journal(..4)))) && *len == 1 << 20
             });
             match (started, expected) {
                 (Ok(shard), Ok(expected)) => {

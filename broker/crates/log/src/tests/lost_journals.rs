@@ -32,6 +32,8 @@ fn killed(durability: Durability, appends: i64, checkpoint_after: Option<i64>) -
         };
         let rig = start(storage, options, &[config]).await;
         let (log, batch) = (&rig.logs[&0], batch(&[vec![7; 60_000]], 1));
+        // The ring has its own tests.
+        log.resources.copies.is_enabled.set(false);
         for count in 1..=appends {
             log.append(&batch, log.log_end_offset(), EPOCH, None)
                 .await
@@ -56,10 +58,10 @@ fn recovered(mut simulator: Simulator) -> Recovered {
 #[test]
 fn a_lost_file_with_acknowledged_records_makes_the_partition_suspect() {
     let histories = [
-        (1, None, &[0, 64][..]),
+        (1, None, &[0][..]),
         (3, Some(2), &[0]),
         (18, None, &[1]),
-        (18, Some(2), &[0, 1, 2, 3, 64]),
+        (18, Some(2), &[0, 1, 2, 3]),
     ];
     for durability in [Durability::Sync, Durability::Written] {
         for (appends, checkpoint_after, files) in histories {

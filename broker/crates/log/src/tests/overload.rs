@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::Durability;
-use corelog_runtime::{Simulator, sleep, spawn, timeout};
+use corelog_runtime::{BufferPool, Simulator, sleep, spawn, timeout};
 
-use crate::testing::rig::{EPOCH, batch, small_options, start, storage};
+use crate::testing::rig::{EPOCH, batch, small_options, start, start_with_pool, storage};
 use crate::{LogConfig, PartitionLog};
 
 fn config(segment_bytes: u64) -> LogConfig {
@@ -31,11 +31,13 @@ async fn append(log: Rc<PartitionLog>, batches: i64) {
 
 #[test]
 fn the_log_start_offset_advances_while_appends_are_queued() {
-    const BATCHES: i64 = 4000;
+    const BATCHES: i64 = 16_000;
     let mut simulator = Simulator::new(1);
     let disk = storage(&simulator);
     let log_start = simulator.run(async {
-        let rig = start(disk, small_options(), &[config(1 << 20)]).await;
+        // Groups in flight cannot hold all of this memory, so some appends are always queued.
+        let (configs, pool) = ([config(16 << 20)], BufferPool::new(64 << 20));
+        let rig = start_with_pool(disk, small_options(), &configs, pool).await;
         let log = &rig.logs[&0];
         let _producer = spawn(append(log.clone(), BATCHES));
         while log.end_offset_at(Durability::Sync).get() == 0 {

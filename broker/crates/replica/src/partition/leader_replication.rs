@@ -173,6 +173,10 @@ impl Partition {
         self.inner.log.bytes_from(from)
     }
 
+    pub(crate) fn log(&self) -> &corelog_log::PartitionLog {
+        &self.inner.log
+    }
+
     /// Associates a follower, after its divergence check in this epoch, with its stream's echo.
     pub(crate) fn follower_connected(
         &self,

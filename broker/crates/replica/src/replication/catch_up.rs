@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use corelog_log::{ReadBatches, Throttler};
+use corelog_log::ReadBatches;
 use corelog_protocol::{BrokerId, ErrorCode, Offset};
 use corelog_runtime::{Semaphore, sleep};
 use corelog_types::ApiError;
@@ -31,7 +31,6 @@ const BATCHES_PER_SECOND: u64 = 8;
 /// Limits shared by all of a shard's catch-up reads.
 pub(super) struct CatchUpReads {
     permits: Semaphore,
-    throttler: Throttler,
     /// Allows one corruption check at a time.
     checks: Semaphore,
 }
@@ -40,7 +39,6 @@ impl Default for CatchUpReads {
     fn default() -> Self {
         Self {
             permits: Semaphore::new(MAX_CATCH_UP_READS),
-            throttler: Throttler::new(None),
             checks: Semaphore::new(1),
         }
     }
@@ -93,12 +91,7 @@ impl LeaderPartitions {
         let read = match priority {
             Priority::InSync => read_batch(REPLICA_BATCH_BYTES).await,
             Priority::CatchUp | Priority::Throttled => {
-                let (
-                    parts,
-                    CatchUpReads {
-                        permits, throttler, ..
-                    },
-                ) = (&self.context.parts, &self.catch_up_reads);
+                let (parts, permits) = (&self.context.parts, &self.catch_up_reads.permits);
                 let own_rate =
                     || ThrottleSide::Leader.rate_of(&self.context.image(), parts.broker, led.id);
                 let throttle = &parts.throttles.leader;
@@ -110,14 +103,13 @@ impl LeaderPartitions {
                 let _permit = permits.acquire(1).await;
                 let most = self.lower_rate(led, follower).unwrap_or(u64::MAX) / BATCHES_PER_SECOND;
                 let most = most.clamp(1, REPLICA_BATCH_BYTES as u64) as usize;
-                let read = read_batch(throttler.step(most, parts.log.appended_bytes())).await;
+                let log = led.partition.log();
+                let read = read_batch(log.catch_up_step(most)).await;
                 let bytes = read.as_ref().map_or(0, |it| it.batches.bytes);
                 if let rate @ Some(_) = own_rate() {
                     throttle.spend(rate, bytes);
                 }
-                throttler
-                    .spend(bytes as u64, parts.log.appended_bytes(), || false)
-                    .await;
+                log.admit_catch_up(from, bytes as u64).await;
                 read
             }
         };

@@ -1,4 +1,4 @@
-//! A small file that is written through the page cache.
+//! A file that is written through the page cache.
 
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -30,7 +30,7 @@ impl Storage {
 }
 
 impl CachedFile {
-    /// Copies the bytes to the page cache, which takes about a microsecond.
+    /// Copies the bytes to the page cache, which takes about a microsecond for each block.
     pub fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         match &self.0 {
             Inner::Real(file) => file.write_all_at(bytes, position),

@@ -11,7 +11,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustix::fs::{Access, CWD, RenameFlags, access, renameat_with};
+use rustix::fs::{Access, CWD, FallocateFlags, RenameFlags, access, fallocate, renameat_with};
 use rustix::io::Errno;
 
 use super::super::buffer::BLOCK;
@@ -33,8 +33,8 @@ const POLLING_PROBE: &str = ".polling-probe";
 /// syncfs(2) and report success.
 const SYNCFS_FILE_SYSTEMS: [i64; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
 /// syncfs(2) is avoided if the dirty pages exceed both this total and this amount per fsync saved.
-/// The broker uses direct I/O, so those pages belong to other programs.
-const DIRTY_BYTES_MAX: u64 = 64 << 20;
+/// Those pages belong to other programs, or to cached files that need not reach the disk.
+const DIRTY_BYTES_MAX: u64 = 8 << 20;
 const DIRTY_BYTES_PER_FILE: u64 = 128 << 10;
 /// Fewer files get parallel fsyncs instead.
 const SYNCFS_FILES_MIN: usize = 32;
@@ -249,10 +249,15 @@ impl Directory {
             let is_filled = metadata.len() == len as u64 && metadata.blocks() * 512 >= len as u64;
             if !is_filled {
                 file.set_len(0)?;
-                // Block by block, because the allocator would retain a large buffer.
-                for at in (0..len as u64).step_by(BLOCK) {
-                    file.write_all_at(&[0; BLOCK], at)?;
+                let allocated = match fallocate(&file, FallocateFlags::empty(), 0, len as u64) {
+                    Err(Errno::OPNOTSUPP) => file.set_len(len as u64),
+                    allocated => allocated.map_err(io::Error::from),
+                };
+                if allocated.is_err() {
+                    // Release a partial allocation.
+                    file.set_len(0)?;
                 }
+                allocated?;
                 file.sync_data()?;
             }
             Ok(file)
@@ -319,6 +324,19 @@ impl Directory {
 
     pub(crate) fn boot(&self) -> Option<u32> {
         since(&self.root)
+    }
+
+    pub(crate) fn has_volatile_cache(&self) -> bool {
+        let mode = fs::metadata(&self.root).ok().and_then(|found| {
+            let device = found.dev();
+            let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+            // A partition has no queue of its own.
+            ["queue", "../queue"].into_iter().find_map(|queue| {
+                let path = format!("/sys/dev/block/{major}:{minor}/{queue}/write_cache");
+                fs::read_to_string(path).ok()
+            })
+        });
+        mode.is_none_or(|mode| mode.trim() != "write through")
     }
 
     pub(crate) fn disk_used_bytes(&self) -> Option<u64> {

@@ -8,6 +8,7 @@
 
 mod appends;
 mod committed;
+mod copies;
 mod epochs;
 mod positions;
 mod rolls;
@@ -27,7 +28,7 @@ use super::manifest::Gaps;
 use super::start::PartitionStart;
 use super::tail::{Tail, TailHint};
 use crate::producers::Producers;
-use crate::resources::CacheSize;
+use crate::resources::{CacheSize, RingPin, Ticket};
 use crate::segments::Segment;
 use crate::transactions::Transactions;
 use crate::{LogConfig, LogOptions};
@@ -74,8 +75,12 @@ pub struct LogState {
     /// A write-out is in progress that pads the partial last block with zeros.
     padding: bool,
     unflushed_bytes: u64,
-    /// Whether the log is in the commit queue.
+    /// Whether the log is in the commit queue or deferred.
     is_queued: bool,
+    /// Set if the log was deferred before it joined the queue.
+    ticket: Option<Ticket>,
+    /// Whether the log is in the queue of the page cache ring.
+    awaits_copy: bool,
     appending: bool,
     /// The running append holds no memory yet, so this tail may be shrunk to free some.
     waits_for_memory: bool,
@@ -133,6 +138,8 @@ impl LogState {
             padding: false,
             unflushed_bytes: 0,
             is_queued: false,
+            ticket: None,
+            awaits_copy: false,
             appending: false,
             waits_for_memory: false,
             deleted: false,
@@ -162,6 +169,11 @@ impl LogState {
 
     pub(crate) fn tail(&self) -> &Tail {
         &self.tail
+    }
+
+    /// Lets all whole blocks of the tail bypass the journal.
+    pub(crate) fn split_partial_block(&mut self) {
+        self.tail.split_partial_block();
     }
 
     /// Only for eviction.
@@ -244,6 +256,14 @@ impl LogState {
         std::mem::replace(&mut self.is_queued, true)
     }
 
+    pub(super) fn defer(&mut self, ticket: Ticket) {
+        (self.is_queued, self.ticket) = (true, Some(ticket));
+    }
+
+    pub(crate) fn ticket(&self) -> Option<Ticket> {
+        self.ticket
+    }
+
     /// Whether the log has changes that are not yet in a journal group.
     pub(crate) fn is_queued(&self) -> bool {
         self.is_queued
@@ -263,21 +283,23 @@ impl LogState {
     }
 
     /// Records that a group took the data up to `to`. `bypassing` yields the cursors of the
-    /// chunks that it writes directly to the segment.
+    /// chunks that it writes directly to the segment. Returns the pin of the data's copies in the
+    /// ring, for the group to hold until it is written.
     pub(crate) fn take_into_group(
         &mut self,
         to: JournalPosition,
         bypassing: impl Iterator<Item = Range<u64>>,
-    ) {
+    ) -> Option<RingPin> {
         for cursors in bypassing {
             self.tail.set_write_in_flight(&cursors);
         }
-        self.positions.take_into_group(to);
+        self.positions.take_into_group(to)
     }
 
     /// The log stays queued if the group could not take all of its data.
     pub(crate) fn set_queued(&mut self, is_queued: bool) {
         self.is_queued = is_queued;
+        self.ticket.take_if(|_| !is_queued);
     }
 
     /// Records that a bypass write completed or failed.

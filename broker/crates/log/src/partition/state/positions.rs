@@ -7,7 +7,9 @@ use std::rc::Rc;
 
 use corelog_protocol::{Durability, Offset};
 
+use super::copies::Copies;
 use crate::partition::TailHint;
+use crate::resources::RingPin;
 use crate::segments::Segment;
 
 /// A log's state as recorded by the journal up to one group.
@@ -71,6 +73,7 @@ pub(super) struct LogPositions {
     log_end: Offset,
     journaled: JournalPosition,
     written: JournalPosition,
+    pub(super) copies: Copies,
     flushed_end: Offset,
     /// Becomes `log_start`, and visible to readers, once its journal entry is fsynced.
     requested_log_start: Offset,
@@ -87,6 +90,7 @@ impl LogPositions {
             log_start: all.log_start,
             journaled: all.clone(),
             written: all,
+            copies: Copies::default(),
         }
     }
 
@@ -114,7 +118,10 @@ impl LogPositions {
     pub(super) fn end_at(&self, level: Durability) -> Offset {
         match level {
             Durability::Memory => self.log_end,
-            Durability::Written => self.written.end_offset,
+            Durability::Written => {
+                let in_ring = self.copies.recoverable_end().unwrap_or(Offset::ZERO);
+                self.written.end_offset.max(in_ring)
+            }
             Durability::Sync => self.flushed_end,
         }
     }
@@ -128,10 +135,13 @@ impl LogPositions {
         self.requested_log_start = self.requested_log_start.max(log_start);
     }
 
-    pub(super) fn take_into_group(&mut self, to: JournalPosition) {
+    pub(super) fn take_into_group(&mut self, to: JournalPosition) -> Option<RingPin> {
         assert_follows(&self.journaled, &to);
         assert!(to.end_offset <= self.log_end, "a group takes what there is");
+        let rolls = !Rc::ptr_eq(&self.journaled.segment, &to.segment);
+        let taken = self.journaled.cursor..to.cursor;
         self.journaled = to;
+        self.copies.take(self.journaled.group, taken, rolls)
     }
 
     pub(super) fn write_group(&mut self, to: &JournalPosition) {
@@ -141,6 +151,14 @@ impl LogPositions {
             "a group is formed before it is written"
         );
         self.written.clone_from(to);
+        self.copies.advance(to.group);
+    }
+
+    /// Makes all positions those after `group`. No group may have entries of the log.
+    pub(super) fn follow_group(&mut self, group: u64) {
+        for mark in [&mut self.journaled, &mut self.written] {
+            mark.group = mark.group.max(group);
+        }
     }
 
     /// Advances the fsynced position. Returns whether the log start offset advanced.
@@ -162,6 +180,7 @@ impl LogPositions {
             mark.end_offset = end_offset;
             mark.segment = Rc::clone(segment);
         }
+        self.copies = Copies::default();
         self.log_end = end_offset;
         self.flushed_end = end_offset;
     }

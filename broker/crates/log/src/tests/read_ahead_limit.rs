@@ -83,7 +83,7 @@ fn a_reader_is_throttled_only_beside_appends() {
 }
 
 #[test]
-fn the_limit_rises_to_twice_the_append_rate() {
+fn the_limit_holds_beside_faster_appends_to_another_partition() {
     // 1.5 times the limit.
     let appends = Appends {
         partition: 1,
@@ -91,7 +91,7 @@ fn the_limit_rises_to_twice_the_append_rate() {
         record_bytes: 30_000,
     };
     let rate = read_rate(FAR, Some(appends));
-    assert!((2.2..4.0).contains(&rate), "{rate}");
+    assert!((0.8..1.2).contains(&rate), "{rate}");
 }
 
 #[test]

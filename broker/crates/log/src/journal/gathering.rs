@@ -1,0 +1,78 @@
+//! Holds a group back until producers have sent all that they may have in flight.
+//!
+//! This applies only while the disk [lacks the bandwidth](crate::DiskScheduler::gathers_commits) to
+//! write small appends twice. Producers then wait for acknowledgements, and answer each fsync with a
+//! burst of requests. In one group, that burst has enough of each partition to bypass the journal.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use corelog_runtime::{Instant, now, sleep};
+
+use super::forming::GATHERED_GROUP_BYTES;
+use crate::resources::ShardDisk;
+
+/// A burst has ended after a pause in which the disk could write this, the default size of a
+/// request.
+const PAUSE_BYTES: u64 = 1 << 20;
+/// A burst that is nearly as large as the recent ones needs only this fraction of that pause.
+const FULL_PAUSE_DIVISOR: u32 = 8;
+/// Another shard's write ends without a notification.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+#[derive(Default)]
+pub(super) struct Gathering {
+    burst: Cell<Option<Burst>>,
+    /// The size of the largest recent burst.
+    full_bytes: Cell<usize>,
+}
+
+#[derive(Clone, Copy)]
+struct Burst {
+    began: Instant,
+    /// The queued bytes at the last look, and since when there are that many.
+    bytes: usize,
+    since: Instant,
+}
+
+impl Gathering {
+    /// When the next group begins unless more is queued. It waits no longer than a full one takes to
+    /// write.
+    pub(super) fn deadline(&self, disk: &ShardDisk, bytes: usize, now: Instant) -> Instant {
+        let burst = match self.burst.get() {
+            Some(burst) if burst.bytes == bytes => burst,
+            earlier => Burst {
+                began: earlier.map_or(now, |it| it.began),
+                bytes,
+                since: now,
+            },
+        };
+        self.burst.set(Some(burst));
+        let latest = burst.began + disk.transfer_time(GATHERED_GROUP_BYTES as u64);
+        let (pause, full) = (disk.transfer_time(PAUSE_BYTES), self.full_bytes.get());
+        let is_full = full > 0 && bytes >= full - full / 10;
+        latest.min(
+            burst.since
+                + if is_full {
+                    pause / FULL_PAUSE_DIVISOR
+                } else {
+                    pause
+                },
+        )
+    }
+
+    /// A group has taken the burst.
+    pub(super) fn end(&self) {
+        let bytes = self.burst.take().map_or(0, |it| it.bytes);
+        self.full_bytes.update(|full| bytes.max(full - full / 64));
+    }
+}
+
+/// Delays a gathered group's fsync while other shards write their part of the same burst. Segments
+/// share blocks of file system metadata, which are then written once for all.
+pub(super) async fn wait_for_other_shards(disk: &ShardDisk) {
+    let latest = now() + disk.transfer_time(GATHERED_GROUP_BYTES as u64);
+    while disk.scheduler().has_gathered_writes() && now() < latest {
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,52 @@
+//! Reads a shard's page cache ring, and tells whether acknowledged copies are missing from it.
+
+use corelog_runtime::Storage;
+
+use super::last_run::LastShard;
+use crate::canary::{Canary, is_planted};
+use crate::journal::ProgressFile;
+use crate::journal::format::GroupHeader;
+use crate::journal::ring_scan::ScannedRing;
+use crate::options::MAX_RING_BYTES;
+use crate::{Generation, RecoveryError, ShardFile};
+
+pub(super) async fn read_ring(
+    storage: &Storage,
+    shard: &LastShard,
+    generation: Generation,
+) -> Result<ScannedRing, RecoveryError> {
+    let expected = (shard.id.get(), generation.number, generation.salt);
+    let is_current = |it: &GroupHeader| (it.shard, it.generation, it.salt) == expected;
+    let mut ring = ScannedRing::default();
+    for path in &shard.rings {
+        // Through the page cache: a direct read would have to write the pages first.
+        let whole = vec![(path.clone(), 0, MAX_RING_BYTES)];
+        for read in storage.read_parts(whole).await {
+            let (bytes, _) = read.map_err(RecoveryError::io("read", path))?;
+            if !is_planted(Canary::RingNotRead) {
+                ring.add(&bytes, is_current);
+            }
+        }
+    }
+    Ok(ring)
+}
+
+/// Why the shard's partitions are suspect, given that the ring cannot have lost copies to a reboot.
+pub(super) fn find_loss(ring: &ScannedRing, shard: &LastShard) -> Option<String> {
+    let had_copies = shard
+        .progress
+        .as_ref()
+        .is_some_and(ProgressFile::has_copies);
+    let problem = match ring.first_missing() {
+        Some(sequence) => format!("copy {sequence} is missing from"),
+        None if had_copies && ring.is_empty() && !is_planted(Canary::RingNotRead) => {
+            "all copies are missing from".to_owned()
+        }
+        None => return None,
+    };
+    let path = ShardFile::CACHE_RING.path(shard.id);
+    Some(format!(
+        "{problem} {}, which may have held its records",
+        path.display()
+    ))
+}

@@ -1,0 +1,190 @@
+//! One shard's side of the disk scheduler: times its operations, and waits for their turn.
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use corelog_runtime::{BLOCK, Instant, Semaphore, now, sleep_until};
+
+use super::{CLASSES, DiskScheduler, IoClass};
+use crate::LogOptions;
+use crate::resources::RateLimit;
+
+/// An operation is late after this many times its usual latency, twice its transfer time, and
+/// [`JITTER`].
+const LATE_FACTOR: u32 = 4;
+const JITTER: Duration = Duration::from_millis(1);
+/// A wait is split, to check whether it is still wanted.
+const LONGEST_SLEEP: Duration = Duration::from_millis(10);
+/// Shorter waits for a rate limit accumulate, because timers are coarser than this.
+const SHORTEST_SLEEP: Duration = Duration::from_millis(2);
+/// A commit queues behind the background I/O in flight, so that takes steps of this duration.
+const STEP: Duration = Duration::from_micros(250);
+const MIN_STEP_BYTES: usize = 64 << 10;
+/// An fsync might never end under continuous writes, so these pause after this long.
+const SLOW_FSYNC: Duration = Duration::from_millis(20);
+/// Appends are slowed from this backlog on, and each by no more than this.
+const BACKPRESSURE_FROM: f64 = 0.5;
+const MAX_BACKPRESSURE: Duration = Duration::from_secs(1);
+
+/// Each has its own usual latency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IoKind {
+    Commit,
+    Fsync,
+    WriteOut,
+    Read,
+}
+
+pub(crate) struct ShardDisk {
+    scheduler: Arc<DiskScheduler>,
+    /// About the tenth percentile of each kind's latency, without the transfer.
+    usual: [Cell<Option<Duration>>; 4],
+    classes: [ClassQueue; CLASSES],
+}
+
+struct ClassQueue {
+    /// Only the first operation has a reservation, so that the others follow the newest plan, and
+    /// cost nothing if they are cancelled.
+    first: Semaphore,
+    /// The upper bound from the settings.
+    limit: RefCell<Option<Arc<RateLimit>>>,
+}
+
+impl ShardDisk {
+    pub(crate) fn new(options: &LogOptions) -> Self {
+        let disk = Self {
+            scheduler: Arc::clone(&options.pace),
+            usual: Default::default(),
+            classes: std::array::from_fn(|_| ClassQueue {
+                first: Semaphore::new(1),
+                limit: RefCell::new(None),
+            }),
+        };
+        let read_ahead = options.read_ahead_bytes_per_second.filter(|it| *it > 0);
+        for (class, limit) in [
+            (IoClass::ReadAhead, read_ahead),
+            (IoClass::Compaction, options.compaction.bytes_per_second),
+        ] {
+            if let Some(limit) = limit {
+                disk.set_limit(class, Arc::new(RateLimit::new(limit, now())));
+            }
+        }
+        disk
+    }
+
+    pub(crate) fn scheduler(&self) -> &DiskScheduler {
+        &self.scheduler
+    }
+
+    pub(crate) fn set_limit(&self, class: IoClass, limit: Arc<RateLimit>) {
+        self.classes[class as usize].limit.replace(Some(limit));
+    }
+
+    /// Whether background I/O yields to commits now.
+    pub(crate) fn has_commits(&self) -> bool {
+        self.scheduler.has_commits(now())
+    }
+
+    /// The size of the next background read or write, at most `largest`.
+    pub(crate) fn step(&self, largest: usize) -> usize {
+        if !self.has_commits() {
+            return largest;
+        }
+        let bytes = (self.scheduler.bandwidth() * STEP.as_secs_f64()) as usize;
+        let bytes = bytes.max(self.scheduler.bytes_per_operation() as usize);
+        largest.min(bytes.max(MIN_STEP_BYTES).next_multiple_of(BLOCK))
+    }
+
+    /// Waits for the turn of an operation of `class`, or until `is_urgent`. `backlog` tells how far
+    /// the class lags behind appends that depend on it: at 1 they would have to stop.
+    pub(crate) async fn admit(
+        &self,
+        class: IoClass,
+        bytes: u64,
+        backlog: f64,
+        is_urgent: impl Fn() -> bool,
+    ) {
+        let queue = &self.classes[class as usize];
+        let _first = queue.first.acquire(1).await;
+        if is_urgent() {
+            return;
+        }
+        let asked = now();
+        let turn = self
+            .scheduler
+            .reserve_background(class, bytes, backlog, asked);
+        let allowed = queue
+            .limit
+            .borrow()
+            .as_ref()
+            .map(|it| it.spend(bytes, asked));
+        let allowed = allowed.filter(|it| *it - asked >= SHORTEST_SLEEP);
+        let start = allowed.map_or(turn, |it| it.max(turn));
+        while now() < start && !is_urgent() {
+            sleep_until(start.min(now() + LONGEST_SLEEP)).await;
+        }
+    }
+
+    /// Runs one operation of `bytes`, and tells the model how it went. The bytes of an fsync are
+    /// those that it flushes.
+    pub(crate) async fn run<T>(&self, kind: IoKind, bytes: u64, io: impl Future<Output = T>) -> T {
+        let began = now();
+        let result = io.await;
+        let ended = now();
+        let (took, transfer) = (ended - began, self.scheduler.cost(bytes, 0));
+        let latency = took.saturating_sub(transfer).max(took / 8);
+        let usual = self.usual[kind as usize].get().unwrap_or(latency);
+        let late = took.saturating_sub(usual * LATE_FACTOR + 2 * transfer + JITTER);
+        // A late operation counts little, or lasting saturation would soon look usual.
+        let usual = match latency < usual {
+            true => usual - usual / 32,
+            false if late.is_zero() => usual + usual / 256,
+            false => usual + usual / 4096,
+        };
+        self.usual[kind as usize].set(Some(usual.max(Duration::from_micros(5))));
+        if matches!(kind, IoKind::Commit | IoKind::WriteOut) {
+            self.scheduler.unsynced_bytes.fetch_add(bytes, Relaxed);
+        }
+        let moved = if kind == IoKind::Fsync { 0 } else { bytes };
+        let is_commit = matches!(kind, IoKind::Commit | IoKind::Fsync);
+        self.scheduler.completed(moved, late, is_commit, ended);
+        result
+    }
+
+    /// Counts operations that were not timed, and their bytes.
+    pub(crate) fn count(&self, operations: u64, bytes: u64) {
+        let all = &self.scheduler.window.all;
+        all.operations.fetch_add(operations, Relaxed);
+        all.bytes.fetch_add(bytes, Relaxed);
+    }
+
+    pub(crate) fn usual_fsync(&self) -> Duration {
+        self.usual[IoKind::Fsync as usize].get().unwrap_or_default()
+    }
+
+    /// Whether commits must wait for the shard's fsync that `began` then. This holds producers to
+    /// the rate that the device sustains.
+    pub(crate) fn waits_for_fsync(&self, began: Instant) -> bool {
+        let is_slow = began.elapsed() >= SLOW_FSYNC.max(2 * self.usual_fsync());
+        is_slow && self.scheduler.options.has_volatile_cache
+            || self.scheduler.exceeds_recovery_limit()
+    }
+
+    /// The device's time for `bytes`.
+    pub(crate) fn transfer_time(&self, bytes: u64) -> Duration {
+        self.scheduler.cost(bytes, 0)
+    }
+
+    /// The delay of an append that adds work of this `cost` to a `backlog`. It grows steeply as the
+    /// backlog nears 1, so appends settle at the rate of that work.
+    pub(crate) fn backpressure(backlog: f64, cost: Duration) -> Duration {
+        if backlog <= BACKPRESSURE_FROM {
+            return Duration::ZERO;
+        }
+        let factor = (backlog - BACKPRESSURE_FROM) / (1.0 - backlog).max(0.0);
+        let delay = Duration::try_from_secs_f64(cost.as_secs_f64() * factor);
+        delay.unwrap_or(MAX_BACKPRESSURE).min(MAX_BACKPRESSURE)
+    }
+}

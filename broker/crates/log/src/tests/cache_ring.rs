@@ -1,0 +1,208 @@
+//! Records at `written` are acknowledged from the page cache ring, and journaled up to a second later.
+//! The process dies or the power fails in between.
+
+use std::path::Path;
+use std::time::Duration;
+
+use corelog_protocol::{Durability, Offset, ShardId};
+use corelog_runtime::{Simulator, sleep};
+
+use super::shared_disk::{append, configs};
+use crate::canary::{Canary, plant};
+use crate::journal::format::GROUP_HEADER_BYTES;
+use crate::journal::ring_scan::copies_in;
+use crate::testing::rig::{Rig, batch, known, partition, small_options, start, storage};
+use crate::{PartitionLog, Recovered, ShardFile, recover};
+
+const RING: &str = "journal/shard-0-65.journal";
+
+async fn acknowledged(log: &PartitionLog, bytes: usize) {
+    append(log, &batch(&[vec![7; bytes]], 1)).await;
+    while log.end_offset_at(Durability::Written) < log.log_end_offset() {
+        log.changed().await;
+    }
+}
+
+/// Runs `work` on one partition at `written`, and kills the process.
+fn killed_after(work: impl AsyncFnOnce(&Rig)) -> Simulator {
+    let mut simulator = Simulator::new(1);
+    let (storage, configs) = (storage(&simulator), configs(Durability::Written, 1));
+    simulator.run(async { work(&start(storage, small_options(), &configs).await).await });
+    simulator.kill();
+    simulator
+}
+
+fn with_three_copies() -> Simulator {
+    killed_after(async |rig| {
+        for _ in 0..3 {
+            acknowledged(&rig.logs[&0], 100).await;
+        }
+        assert_eq!(rig.shard.stats().journal_groups, 0);
+    })
+}
+
+fn recovered(simulator: &mut Simulator) -> Recovered {
+    let storage = storage(simulator);
+    simulator.run(async { recover(&storage, &known(1)).await.unwrap() })
+}
+
+fn log_end(simulator: &mut Simulator) -> i64 {
+    let found = recovered(simulator);
+    assert_eq!(found.suspects, []);
+    let start = found.partitions.get(&partition(0));
+    start.map_or(0, |it| it.log_end_offset().get())
+}
+
+#[test]
+fn records_that_are_only_in_the_ring_survive_the_process() {
+    assert_eq!(log_end(&mut with_three_copies()), 3);
+}
+
+#[test]
+fn records_are_acknowledged_while_the_disk_stalls() {
+    let mut simulator = Simulator::new(1);
+    let (disk, storage) = (simulator.disk(), storage(&simulator));
+    simulator.run(async {
+        let rig = start(storage, small_options(), &configs(Durability::Written, 1)).await;
+        acknowledged(&rig.logs[&0], 100).await;
+        disk.stall();
+        for _ in 0..30 {
+            acknowledged(&rig.logs[&0], 100).await;
+            sleep(Duration::from_millis(100)).await;
+        }
+    });
+    simulator.kill();
+    disk.resume();
+    assert_eq!(log_end(&mut simulator), 31);
+}
+
+#[test]
+fn below_its_feature_level_the_ring_stays_empty() {
+    let mut simulator = killed_after(async |rig| {
+        rig.shard.resources().copies.is_enabled.set(false);
+        acknowledged(&rig.logs[&0], 100).await;
+    });
+    let ring = simulator.disk().contents(Path::new(RING)).unwrap();
+    assert!(ring.iter().all(|byte| *byte == 0));
+    assert_eq!(log_end(&mut simulator), 1);
+}
+
+#[test]
+fn a_truncated_record_does_not_come_back_from_the_ring() {
+    let truncated = || {
+        killed_after(async |rig| {
+            for _ in 0..3 {
+                acknowledged(&rig.logs[&0], 100).await;
+            }
+            rig.logs[&0].truncate(Offset::new(1)).await.unwrap();
+        })
+    };
+    assert_eq!(log_end(&mut truncated()), 1);
+    let mut simulator = truncated();
+    plant(Some(Canary::StaleCopyReplayed));
+    let with_canary = log_end(&mut simulator);
+    plant(None);
+    assert_eq!(with_canary, 3);
+}
+
+/// The new log's records have the positions of the old one's.
+#[test]
+fn a_removed_replicas_records_do_not_come_back_in_its_next_log() {
+    for (returns, new_records) in [(0, 0), (1, 0), (1, 1), (2, 1)] {
+        let mut simulator = killed_after(async |rig| {
+            let (id, config) = (partition(0), configs(Durability::Written, 1).remove(0));
+            for _ in 0..3 {
+                acknowledged(&rig.logs[&0], 100).await;
+            }
+            rig.shard.remove_replica(id, "topic-0").await.unwrap();
+            for round in 1..=returns {
+                let log = rig
+                    .shard
+                    .open_partition(id, "topic-0", config.clone(), None);
+                let log = log.await.unwrap();
+                if round < returns {
+                    rig.shard.remove_replica(id, "topic-0").await.unwrap();
+                    continue;
+                }
+                rig.shard.checkpoint_now().await.unwrap();
+                for _ in 0..new_records {
+                    acknowledged(&log, 100).await;
+                }
+            }
+        });
+        assert_eq!(log_end(&mut simulator), new_records, "{returns}");
+    }
+}
+
+#[test]
+fn a_ring_that_lacks_acknowledged_records_makes_the_partition_suspect() {
+    let path = ShardFile::CACHE_RING.path(ShardId::new(0));
+    for (loss, problem) in [
+        "copy 2 is missing",
+        "all copies are missing",
+        "all copies are missing",
+    ]
+    .iter()
+    .enumerate()
+    {
+        let mut simulator = with_three_copies();
+        let (disk, mut ring) = (simulator.disk(), simulator.disk().contents(&path).unwrap());
+        let (second, ..) = copies_in(&ring).nth(1).unwrap();
+        ring[second + GROUP_HEADER_BYTES + 100] ^= 1;
+        match loss {
+            0 => disk.put(&path, &ring).unwrap(),
+            1 => disk.shorten(&path, 0).unwrap(),
+            _ => disk.lose(&path).unwrap(),
+        }
+        let suspects = recovered(&mut simulator).suspects;
+        assert!(
+            suspects[0]
+                .reason
+                .starts_with(&format!("{problem} from {RING}")),
+            "{suspects:?}"
+        );
+    }
+}
+
+#[test]
+fn a_power_cut_may_take_any_copy_without_an_alarm() {
+    let mut simulator = with_three_copies();
+    let mut ring = simulator.disk().contents(Path::new(RING)).unwrap();
+    let (second, ..) = copies_in(&ring).nth(1).unwrap();
+    ring[second] = 0;
+    simulator.crash();
+    simulator.disk().put(Path::new(RING), &ring).unwrap();
+    assert_eq!(log_end(&mut simulator), 1);
+}
+
+#[test]
+fn a_light_load_uses_two_parts_of_the_ring() {
+    let simulator = killed_after(async |rig| {
+        for _ in 0..500 {
+            acknowledged(&rig.logs[&0], 2000).await;
+            sleep(Duration::from_millis(100)).await;
+        }
+    });
+    let ring = simulator.disk().contents(Path::new(RING)).unwrap();
+    assert!(ring[ring.len() / 8..].iter().all(|byte| *byte == 0));
+}
+
+/// The bytes that "The page cache ring" in `broker/docs/journal.md` describes.
+#[test]
+fn a_copy_has_the_layout_of_a_group() {
+    let ring = with_three_copies()
+        .disk()
+        .contents(Path::new(RING))
+        .unwrap();
+    let length = batch(&[vec![7; 100]], 1).len();
+    let second = (64 + 80 + length).next_multiple_of(8);
+    let number = |at: usize| u64::from_le_bytes(ring[second + at..][..8].try_into().unwrap());
+    assert_eq!(&ring[second..][..8], b"CLJC\x03\0\0\0");
+    // Generation, sequence, redundant sequence, written sequence.
+    assert_eq!([16, 24, 32, 56].map(number), [1, 2, 0, 0]);
+    // Position, base offset, next offset, first group.
+    assert_eq!(
+        [40, 48, 56, 64].map(|at| number(64 + at)),
+        [length as u64, 1, 2, 1]
+    );
+}
