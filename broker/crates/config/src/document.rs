@@ -41,7 +41,7 @@ as any invalid value does. The variables that Kubernetes makes for services are 
 ";
 
 /// The page's sections. A broker setting goes into the first that lists its name or a prefix of it.
-const AREAS: [(&str, &[&str]); 14] = [
+const AREAS: [(&str, &[&str]); 15] = [
     (
         "Addresses",
         &[

@@ -14,6 +14,13 @@ const MIN_IOPS: f64 = 100.0;
 const MAX_IOPS: f64 = 1e5;
 /// The device is saturated if operations were late for this part of two windows in a row.
 const SATURATED: f64 = 0.25;
+/// A throttle that small operations exceed only a little stalls them briefly in each of its time
+/// slices: for this part of this many windows in a row.
+const THROTTLED: f64 = 0.05;
+const THROTTLED_WINDOWS: u32 = 4;
+/// If such stalls outlast pacing for this many windows they have another cause, and are then ignored
+/// for [`MAX_HOLD`].
+const UNHELPED_WINDOWS: u32 = 6;
 /// A rate above this part of an estimate agrees with it. Commits are paced at a larger part, so that
 /// pacing never lowers the estimate that causes it.
 const AGREES: f64 = 0.6;
@@ -55,6 +62,9 @@ pub(super) struct DeviceModel {
     recent: Average,
     /// The same for the current run of saturated windows, if the last one was.
     saturated: Option<Average>,
+    /// The windows in a row with brief stalls, and for how long these are ignored.
+    throttled_windows: u32,
+    ignores_stalls_for: Duration,
     /// The highest recent rates since the device last slowed down.
     peak_bandwidth: f64,
     peak_iops: f64,
@@ -69,6 +79,8 @@ impl DeviceModel {
             recent: Average::default(),
             peak_bandwidth: INITIAL_BANDWIDTH,
             peak_iops: 0.0,
+            throttled_windows: 0,
+            ignores_stalls_for: Duration::ZERO,
             saturated: None,
         }
     }
@@ -96,6 +108,7 @@ impl DeviceModel {
         self.peak_iops = self.peak_iops.max(iops);
         self.bandwidth.raise_to(bandwidth);
         self.iops.raise_to(iops);
+        self.find_throttle(sample);
         if sample.late >= sample.span.mul_f64(SATURATED) {
             let mut saturated = self.saturated.unwrap_or_default();
             saturated.add(sample);
@@ -113,6 +126,30 @@ impl DeviceModel {
         self.iops.grow(IOPS_GROWTH);
         if self.iops.value > MAX_IOPS {
             self.iops.grow(f64::INFINITY);
+        }
+    }
+
+    /// Looks for a limit of IOPS that is exceeded too little to saturate the device.
+    fn find_throttle(&mut self, sample: Sample) {
+        self.ignores_stalls_for = self.ignores_stalls_for.saturating_sub(sample.span);
+        let (bandwidth, iops) = self.recent.rates();
+        let is_throttled = sample.late >= sample.span.mul_f64(THROTTLED)
+            && bandwidth < SMALL_IO * iops
+            && iops >= MIN_IOPS
+            && self.ignores_stalls_for.is_zero();
+        self.throttled_windows = if is_throttled {
+            self.throttled_windows + 1
+        } else {
+            0
+        };
+        if self.throttled_windows == THROTTLED_WINDOWS && !self.iops.is_held() {
+            self.iops.limit_to(iops, false);
+        } else if self.throttled_windows == THROTTLED_WINDOWS + UNHELPED_WINDOWS
+            && self.saturated.is_none()
+        {
+            self.iops.hold_left = Duration::ZERO;
+            self.iops.grow(f64::INFINITY);
+            self.ignores_stalls_for = MAX_HOLD;
         }
     }
 
@@ -350,6 +387,33 @@ mod tests {
         let mut model = DeviceModel::new(None, Some(500));
         (0..1000).for_each(|_| _ = offer(&mut model, (1e9, 500.0), 4e3, 400.0));
         assert!(model.bandwidth() < 4.0 * INITIAL_BANDWIDTH);
+    }
+
+    /// In how many of 1,000 windows small commits were paced, and in how many they stalled.
+    fn with_brief_stalls(stalls: impl Fn(f64) -> bool) -> (usize, usize) {
+        let (mut model, mut paced, mut stalled) = (DeviceModel::new(None, None), 0, 0);
+        for _ in 0..1000 {
+            let wanted = (0.7 * model.iops()).min(3500.0);
+            let operations = (wanted.min(3000.0) * WINDOW.as_secs_f64()) as u64;
+            paced += usize::from(wanted < 3000.0);
+            stalled += usize::from(stalls(wanted));
+            model.update(Sample {
+                span: WINDOW,
+                bytes: operations * 4096,
+                operations,
+                late: WINDOW / 8 * u32::from(stalls(wanted)),
+                wants_more: false,
+            });
+        }
+        (paced, stalled)
+    }
+
+    #[test]
+    fn brief_stalls_lead_to_pacing_only_if_it_ends_them() {
+        let (_, stalled) = with_brief_stalls(|wanted| wanted > 3000.0);
+        assert!(stalled < 30, "{stalled}");
+        let (paced, _) = with_brief_stalls(|_| true);
+        assert!(paced < 40, "{paced}");
     }
 
     #[test]
