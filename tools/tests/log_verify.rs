@@ -649,3 +649,27 @@ fn a_brokers_directory_is_checked_with_its_journals_and_checkpoints() {
         "group 1 is damaged, although flushed",
     );
 }
+
+#[test]
+fn a_killed_brokers_missing_ring_is_noted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = TestBroker::start(dir.path());
+    broker.run(&["topic", "create", "events", "--config=durability=written"]);
+    let mut producing = Running::start(broker.corelog(&["produce", "events", "--quiet"]));
+    producing.feed_last(b"one\n".to_vec());
+    producing.wait();
+    broker.kill();
+    let is_noted = || {
+        let (code, report) = verify(dir.path());
+        assert_eq!(code, 0, "{report}");
+        report.to_string().contains("all copies are missing")
+    };
+    assert!(!is_noted());
+    for entry in fs::read_dir(dir.path().join("journal")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.to_string_lossy().ends_with("-65.journal") {
+            fs::remove_file(path).unwrap();
+        }
+    }
+    assert!(is_noted());
+}

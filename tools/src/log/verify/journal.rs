@@ -11,7 +11,7 @@ use corelog_broker::log::inspect::{
     SegmentManifest, saved_blocks,
 };
 use corelog_broker::log::{ShardFile, TopicPartition};
-use corelog_protocol::Offset;
+use corelog_protocol::{Offset, ShardId};
 use crc32c::crc32c_append;
 
 use super::finding::{Finding, Findings};
@@ -115,6 +115,11 @@ struct Shard {
     flushed: u64,
     groups: Vec<Group>,
     files: Vec<PathBuf>,
+    /// The progress file says that the ring has copies, and the shard has not stopped cleanly.
+    needs_ring: bool,
+    /// The sequences of the ring's intact copies, and the last one that is redundant.
+    copies: BTreeSet<u64>,
+    redundant_copy: u64,
 }
 
 #[derive(Debug)]
@@ -169,7 +174,15 @@ pub(super) fn check(
             findings.add(Finding::damage(path, problem));
         }
     }
-    for shard in found.shards.values_mut() {
+    for (id, shard) in &mut found.shards {
+        if let Some(problem) = shard.ring_problem() {
+            let path = dir.join(ShardFile::CACHE_RING.name(ShardId::new(*id)));
+            let what = format!(
+                "{problem}. A power cut explains that; without a reboot, the next start makes the \
+                 shard's partitions suspect"
+            );
+            findings.add(Finding::note(&path, what));
+        }
         found.is_in_doubt |= shard.check(dir, findings);
     }
     // A shard's checkpoint includes a suspect partition only after it was replicated again.
@@ -277,6 +290,7 @@ impl JournalState {
         {
             let known = self.shards.entry(record.shard()).or_default();
             known.flushed = known.flushed.max(record.flushed_sequence());
+            known.needs_ring = record.entry_count() > 0 && record.body_crc() == 0;
         }
         Ok(())
     }
@@ -316,6 +330,11 @@ impl JournalState {
         let copies: Vec<_> = copies
             .filter(|(_, copy, _)| self.is_current(copy.generation(), copy.salt()))
             .collect();
+        for (_, copy, _) in &copies {
+            let known = self.shards.entry(copy.shard()).or_default();
+            known.copies.insert(copy.sequence());
+            known.redundant_copy = known.redundant_copy.max(copy.flushed_sequence());
+        }
         let redundant = copies.iter().map(|it| it.1.flushed_sequence()).max();
         let needed = copies.iter().filter(|it| Some(it.1.sequence()) > redundant);
         for (_, copy, body) in needed {
@@ -442,6 +461,15 @@ fn body_is_intact(file: &File, position: u64, group: &JournalGroup) -> io::Resul
 }
 
 impl Shard {
+    /// The copies that the ring lacks, if any.
+    fn ring_problem(&self) -> Option<String> {
+        let Some(&newest) = self.copies.last() else {
+            return self.needs_ring.then(|| "all copies are missing".to_owned());
+        };
+        let missing = (self.redundant_copy + 1..newest).find(|it| !self.copies.contains(it))?;
+        Some(format!("copy {missing} is missing or damaged"))
+    }
+
     /// Returns whether any group after the checkpoint, up to the last fsynced one, is missing or
     /// corrupt.
     fn check(&mut self, dir: &Path, findings: &mut Findings) -> bool {

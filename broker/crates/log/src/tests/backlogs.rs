@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use corelog_protocol::Durability;
 use corelog_runtime::testing::seeds;
-use corelog_runtime::{Simulator, sleep, spawn};
+use corelog_runtime::{Simulator, now, sleep, spawn};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -87,15 +87,20 @@ fn a_backlog_larger_than_the_journal_starts_a_checkpoint() {
 /// bypass the journal.
 #[test]
 fn no_power_cut_in_gathered_commits_takes_an_acknowledged_record() {
-    for seed in seeds(4) {
+    // A seed takes about a second.
+    for seed in seeds(50).step_by(25) {
         let (mut simulator, mut random) = (Simulator::new(seed), StdRng::seed_from_u64(seed));
         let (disk, storage) = (simulator.disk(), storage(&simulator));
         disk.set_flushes_as_one(random.random());
         let configs = vec![LogConfig::default(); 8];
         let models: Vec<_> = configs.iter().map(|_| Rc::default()).collect();
+        let mut options = small_options();
+        (options.journal.file_bytes, options.journal.checkpoint_bytes) = (8 << 20, 1 << 30);
         simulator.run(async {
-            let rig = start(storage.clone(), small_options(), &configs).await;
-            disk.set_limits(3_000_000, 5_000);
+            let rig = start(storage.clone(), options.clone(), &configs).await;
+            // Until all journal files are filled.
+            sleep(Duration::from_secs(1)).await;
+            disk.set_limits(5_000_000, 5_000);
             let _producers: Vec<_> = (rig.logs.values().zip(&models))
                 .map(|(log, model)| {
                     spawn(produce_in_bursts(
@@ -105,15 +110,17 @@ fn no_power_cut_in_gathered_commits_takes_an_acknowledged_record() {
                     ))
                 })
                 .collect();
-            while rig.shard.stats().bypass_bytes < 500_000 {
+            let began = now();
+            let scheduler = rig.shard.resources().disk.scheduler();
+            while !scheduler.gathers_commits() || rig.shard.stats().bypass_bytes < 500_000 {
+                assert!(began.elapsed() < Duration::from_secs(60), "seed {seed}");
                 sleep(Duration::from_millis(10)).await;
             }
-            assert!(rig.shard.resources().disk.scheduler().gathers_commits());
-            sleep(Duration::from_millis(random.random_range(0..1000))).await;
+            sleep(Duration::from_millis(random.random_range(0..400))).await;
         });
         simulator.crash();
         simulator.run(async {
-            let rig = start(storage, small_options(), &configs).await;
+            let rig = start(storage, options, &configs).await;
             check_all(&rig, &models, &format!("seed {seed}"))
                 .await
                 .unwrap();
@@ -124,7 +131,7 @@ fn no_power_cut_in_gathered_commits_takes_an_acknowledged_record() {
 async fn produce_in_bursts(log: Rc<PartitionLog>, model: Rc<RefCell<Model>>, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     loop {
-        for _ in 0..random.random_range(4..9) {
+        for _ in 0..random.random_range(7..12) {
             try_append_one(&log, &model, &mut random, 0).await.unwrap();
         }
         synced(&log).await;

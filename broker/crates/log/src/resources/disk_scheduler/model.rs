@@ -156,7 +156,11 @@ impl DeviceModel {
     /// Puts saturation down to the limit whose peak these rates come nearer to.
     fn find_limit(&mut self, (bandwidth, iops): (f64, f64)) {
         let of_bandwidth = bandwidth / self.peak_bandwidth;
-        let of_iops = (iops / self.peak_iops).min(1.0);
+        // No device has so few IOPS, so it lacks bandwidth even if these are its peak.
+        let of_iops = match iops < MIN_IOPS {
+            true => 0.0,
+            false => (iops / self.peak_iops).min(1.0),
+        };
         let has_slowed = of_bandwidth.max(of_iops) < AGREES;
         let lacks_iops = !has_slowed && of_bandwidth < AT_PEAK && of_bandwidth < of_iops;
         if has_slowed {
@@ -302,6 +306,7 @@ mod tests {
         };
         assert_eq!(after((125e6, 3e3), 1e6), (125e6, f64::INFINITY));
         assert_eq!(after((125e6, 3e3), 4e3), (INITIAL_BANDWIDTH, 3e3));
+        assert_eq!(after((12e6, 3e3), 3e5), (12e6, f64::INFINITY));
         assert_eq!(after((2e9, 2e5), 1e5), (2e9, f64::INFINITY));
         assert_eq!(after((150e6, 150.0), 1e5), (INITIAL_BANDWIDTH, 150.0));
     }
