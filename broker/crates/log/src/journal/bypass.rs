@@ -1,8 +1,9 @@
 //! Selects the batches of a log that go into a journal group, and which of their bytes bypass the
 //! journal and are written directly to the segment. An *extent* entry records their location.
 //!
-//! Only full chunks bypass: those of large appends and, once a log has a backlog, the small ones
-//! that many appends share. Consecutive small chunks take one write and one extent.
+//! Only full chunks bypass: those of large appends and, once a log has enough of them by the
+//! [`BypassRule`], the small ones that many appends share. Consecutive small chunks take one write
+//! and one extent.
 //!
 //! A chunk's first block may start with bytes that earlier groups
 //! journaled, provided that the block has never been written to the segment. If the segment already
