@@ -272,7 +272,8 @@ impl Checkpointer {
     /// Fsyncs these segments and their directory entries.
     async fn sync(&self, segments: Vec<Rc<Segment>>) -> Result<(), LogFailure> {
         let storage = &self.resources.storage;
-        let together = Segment::sync_together(&segments, MIN_BATCHED_SYNC_SEGMENTS, storage).await;
+        let together =
+            Segment::sync_together(&segments, &[], MIN_BATCHED_SYNC_SEGMENTS, storage).await;
         together.map_err(|error| LogFailure::new("sync", Path::new(DATA_FOLDER), &error))?;
         stream::iter(segments)
             .map(|segment| async move {

@@ -32,6 +32,9 @@ use crate::segments::Segment;
 const CONTENDED_BYPASS_BYTES: u64 = 256 << 10;
 /// An extent takes a write and a part of an fsync.
 const OPERATIONS_PER_EXTENT: u64 = 2;
+/// This many times more logs bypass than make IOPS and bandwidth run out together. Throughput is flat
+/// around that point, because a journaled log's write-outs take operations too.
+const BYPASS_PREFERENCE: f64 = 4.0 / 3.0;
 /// A batch below the threshold goes into a group whatever its limit, and a group's memory is bounded.
 pub(super) const MAX_THRESHOLD: usize = 2 << 20;
 
@@ -40,6 +43,8 @@ pub(super) const MAX_THRESHOLD: usize = 2 << 20;
 pub(super) struct BypassRule {
     base: u64,
     waiting_logs: u64,
+    /// The queued bytes for each waiting log.
+    mean_bytes: u64,
     bytes_per_operation: u64,
     is_gathered: bool,
     /// What does not bypass must fit the journal.
@@ -56,9 +61,11 @@ struct Threshold {
 
 impl BypassRule {
     pub(super) fn new(resources: &Resources, is_gathered: bool) -> Self {
+        let waiting_logs = resources.commit_queue.waiting_logs() as u64;
         Self {
             base: resources.options.bypass_bytes,
-            waiting_logs: resources.commit_queue.waiting_logs() as u64,
+            waiting_logs,
+            mean_bytes: resources.commit_queue.queued_bytes() as u64 / waiting_logs.max(1),
             bytes_per_operation: resources.disk.scheduler().bytes_per_operation(),
             is_gathered,
             max: resources.options.journal.quarter_file().min(MAX_THRESHOLD) as u64,
@@ -88,15 +95,17 @@ impl BypassRule {
     }
 
     /// Whether a log's small chunks bypass in a gathered group. An extent takes operations and the
-    /// journal takes bandwidth, so as many logs bypass as make both run out together. They are
-    /// always the same ones, so that the others' write-outs stay large.
+    /// journal takes bandwidth, so only a part of the logs bypass if both are short. They are always
+    /// the same ones, so that the others' write-outs stay large.
     fn bypasses_gathered(self, log: TopicPartition, pending: u64) -> bool {
+        // The mean varies less from group to group than one log's bytes.
+        let bytes = self.mean_bytes.max(pending / 2);
         let extent_cost = OPERATIONS_PER_EXTENT * self.bytes_per_operation;
-        let bypassing_part = 2.0 * pending as f64 / (extent_cost + pending) as f64;
+        let balanced_part = 2.0 * bytes as f64 / (extent_cost + bytes) as f64;
         let number = u32::from(log.topic_id.as_bytes()[0]) + log.partition.get().cast_unsigned();
         // Multiples of the golden ratio spread evenly.
         let rank = f64::from(number.wrapping_mul(0x9E37_79B9)) / f64::from(u32::MAX);
-        pending >= self.base / 4 * 3 && rank < bypassing_part
+        bytes >= self.base / 2 && rank < BYPASS_PREFERENCE * balanced_part
     }
 }
 

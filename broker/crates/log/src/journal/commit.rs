@@ -292,7 +292,7 @@ impl GroupCommitter {
         let (commit, sequence, bypassing) = (Rc::clone(self), group.sequence, group.bypassing);
         self.resources.tasks.spawn(async move {
             let scheduler = commit.resources.disk.scheduler();
-            let _in_flight = is_gathered.then(|| scheduler.begin_gathered_write());
+            let _in_flight = is_gathered.then(|| scheduler.gathered_commits().begin_write());
             commit.write(sequence, slot, buffer, bypassing).await;
         });
         group.builder
@@ -467,6 +467,7 @@ impl GroupCommitter {
         if is_gathered && files.segments() > 0 {
             wait_for_other_shards(disk).await;
         }
+        let _in_flight = is_gathered.then(|| disk.scheduler().gathered_commits().begin_fsync());
         let sync = async {
             let synced = files.sync(storage, is_gathered).await;
             // Each segment had metadata to write.

@@ -17,7 +17,7 @@ use crate::resources::ShardDisk;
 const PAUSE_BYTES: u64 = 1 << 20;
 /// A burst that is nearly as large as the recent ones needs only this fraction of that pause.
 const FULL_PAUSE_DIVISOR: u32 = 8;
-/// Another shard's write ends without a notification.
+/// Other shards send no notifications.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
@@ -30,35 +30,38 @@ pub(super) struct Gathering {
 #[derive(Clone, Copy)]
 struct Burst {
     began: Instant,
-    /// The queued bytes at the last look, and since when there are that many.
+    /// The queued bytes of this shard and of all shards at the last look.
+    own_bytes: usize,
     bytes: usize,
-    since: Instant,
+    /// When the burst last grew, or an fsync held back the responses that let it grow.
+    grew: Instant,
 }
 
 impl Gathering {
-    /// When the next group begins unless more is queued. It waits no longer than a full one takes to
-    /// write.
-    pub(super) fn deadline(&self, disk: &ShardDisk, bytes: usize, now: Instant) -> Instant {
-        let burst = match self.burst.get() {
-            Some(burst) if burst.bytes == bytes => burst,
-            earlier => Burst {
-                began: earlier.map_or(now, |it| it.began),
-                bytes,
-                since: now,
-            },
+    /// When to ask again, or a time up to `now` if the next group begins. It waits no longer than a
+    /// full one takes to write.
+    pub(super) fn deadline(&self, disk: &ShardDisk, own_bytes: usize, now: Instant) -> Instant {
+        let (shards, earlier) = (disk.scheduler().gathered_commits(), self.burst.get());
+        let counted = earlier.map_or(0, |it| it.own_bytes);
+        let bytes = shards.add_to_burst(own_bytes.saturating_sub(counted));
+        let paused = earlier.filter(|it| it.bytes == bytes && !shards.has_fsyncs());
+        let burst = Burst {
+            began: earlier.map_or(now, |it| it.began),
+            own_bytes,
+            bytes,
+            grew: paused.map_or(now, |it| it.grew),
         };
         self.burst.set(Some(burst));
+        let (mut pause, full) = (disk.transfer_time(PAUSE_BYTES), self.full_bytes.get());
+        if full > 0 && bytes >= full - full / 10 {
+            pause /= FULL_PAUSE_DIVISOR;
+        }
         let latest = burst.began + disk.transfer_time(GATHERED_GROUP_BYTES as u64);
-        let (pause, full) = (disk.transfer_time(PAUSE_BYTES), self.full_bytes.get());
-        let is_full = full > 0 && bytes >= full - full / 10;
-        latest.min(
-            burst.since
-                + if is_full {
-                    pause / FULL_PAUSE_DIVISOR
-                } else {
-                    pause
-                },
-        )
+        let joins_others = shards.has_writes() && !shards.has_fsyncs();
+        match joins_others {
+            true => now,
+            false => latest.min(burst.grew + pause).min(now + POLL_INTERVAL),
+        }
     }
 
     /// A group has taken the burst.
@@ -72,7 +75,7 @@ impl Gathering {
 /// share blocks of file system metadata, which are then written once for all.
 pub(super) async fn wait_for_other_shards(disk: &ShardDisk) {
     let latest = now() + disk.transfer_time(GATHERED_GROUP_BYTES as u64);
-    while disk.scheduler().has_gathered_writes() && now() < latest {
+    while disk.scheduler().gathered_commits().has_writes() && now() < latest {
         sleep(POLL_INTERVAL).await;
     }
 }

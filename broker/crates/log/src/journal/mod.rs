@@ -22,4 +22,4 @@ pub(crate) use commit::GroupCommitter;
 pub(crate) use files::JournalFiles;
 pub(crate) use group::{GroupBuilder, GroupMetadata};
 pub(crate) use progress_file::ProgressFile;
-pub(crate) use scan::{ScannedBody, ScannedGroup, ScannedJournal, scan_shard_journals};
+pub(crate) use scan::{Prefetched, ScannedBody, ScannedGroup, ScannedJournal, scan_shard_journals};

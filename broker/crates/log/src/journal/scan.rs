@@ -85,10 +85,35 @@ impl ScannedJournal {
         }
     }
 
-    pub(crate) fn bodies(&self) -> BodyReader<'_> {
+    /// Reads the first window that a replay of the groups after `covered` needs.
+    pub(crate) async fn prefetch(&self, covered: u64) -> io::Result<Prefetched> {
+        let mut reader = self.bodies(Prefetched::default());
+        let mut live = self.groups.iter().filter(|it| it.header.sequence > covered);
+        if let Some(first) = live.next().filter(|it| it.is_intact()) {
+            reader.read(first).await?;
+        }
+        let window = reader.current;
+        Ok(Prefetched(
+            window.map(|(file, it)| (file, it.start, it.bytes)),
+        ))
+    }
+
+    pub(crate) fn bodies(&self, Prefetched(window): Prefetched) -> BodyReader<'_> {
+        let current = window.map(|(index, start, bytes)| {
+            let ScannedFile { file, length, .. } = &self.files[index];
+            let empty = Window::new(file, *length);
+            (
+                index,
+                Window {
+                    start,
+                    bytes,
+                    ..empty
+                },
+            )
+        });
         BodyReader {
             journal: self,
-            current: None,
+            current,
         }
     }
 
@@ -229,6 +254,10 @@ impl ScannedJournal {
         }
     }
 }
+
+/// A file's index, a position in it, and the bytes from there on.
+#[derive(Default)]
+pub(crate) struct Prefetched(Option<(usize, u64, Vec<u8>)>);
 
 /// Reads the bodies of scanned groups in large pieces, if they are asked for in order.
 pub(crate) struct BodyReader<'a> {

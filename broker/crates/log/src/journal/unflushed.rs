@@ -15,7 +15,7 @@ use crate::canary::{Canary, is_planted};
 use crate::paths::DATA_FOLDER;
 use crate::segments::Segment;
 
-const MIN_SYNCED_TOGETHER: usize = 6;
+const MIN_SYNCED_TOGETHER: usize = 3;
 
 /// A set of files that need an fsync.
 #[derive(Default)]
@@ -54,8 +54,13 @@ impl UnsyncedFiles {
         is_gathered: bool,
     ) -> Result<(), LogFailure> {
         if is_gathered {
-            let synced = Segment::sync_together(&self.segments, MIN_SYNCED_TOGETHER, storage).await;
-            synced.map_err(|error| LogFailure::new("sync", Path::new(DATA_FOLDER), &error))?;
+            let journals: Vec<_> = self.journals.iter().map(|it| it.path.as_path()).collect();
+            let together =
+                Segment::sync_together(&self.segments, &journals, MIN_SYNCED_TOGETHER, storage);
+            let failed = |error| LogFailure::new("sync", Path::new(DATA_FOLDER), &error);
+            if together.await.map_err(failed)? {
+                return Ok(());
+            }
         }
         let on_their_own = self.sync_journals(|device| device.is_none());
         let (synced, flushed) = join(on_their_own, self.sync_segments(storage)).await;

@@ -176,9 +176,7 @@ async fn replay_journals(
     replay
         .back_up_partial_blocks(&journals, last_run.generation)
         .await?;
-    for journal in journals {
-        replay.apply_journal(journal).await?;
-    }
+    replay.apply_journals(journals).await?;
     let mut outcome = replay.finish().await?;
     if last_run.is_all_committed {
         for start in outcome.partitions.values_mut() {

@@ -9,16 +9,16 @@ use corelog_types::TopicPartition;
 use crc32c::crc32c;
 use futures_util::{StreamExt, stream};
 
-use super::KnownTopics;
 use super::journal_holes::{Hole, UnverifiedPartitions, find_holes};
 use super::last_run::LastShard;
 use super::partition_replay::{PartitionReplay, ReplayError};
 use super::segment_rewrite::{Disk, Unsynced, WRITE_BYTES};
+use super::{KnownTopics, SCANNED_AT_ONCE};
 use crate::canary::{Canary, is_planted};
 use crate::journal::format::{EntryHeader, EntryKind};
 use crate::journal::partial_blocks::{self, PartialBlocks};
 use crate::journal::ring_scan::ScannedRing;
-use crate::journal::{ScannedGroup, ScannedJournal};
+use crate::journal::{Prefetched, ScannedGroup, ScannedJournal};
 use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use crate::segments::log_file_name;
 use crate::{Generation, PartitionStart, RecoveryError};
@@ -190,8 +190,29 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Applies one shard's journal.
-    pub(super) async fn apply_journal(&mut self, from: ShardJournal) -> Result<(), RecoveryError> {
+    /// Applies the journals in order, while the next ones are read.
+    pub(super) async fn apply_journals(
+        &mut self,
+        journals: Vec<ShardJournal>,
+    ) -> Result<(), RecoveryError> {
+        let prefetches = stream::iter(journals).map(|it| async {
+            let prefetched = it.journal.prefetch(it.shard.covered_sequence).await;
+            (it, prefetched)
+        });
+        let mut prefetches = prefetches.buffered(SCANNED_AT_ONCE);
+        while let Some((journal, prefetched)) = prefetches.next().await {
+            let prefetched =
+                prefetched.map_err(RecoveryError::io("read", Path::new(JOURNAL_FOLDER)))?;
+            self.apply_journal(journal, prefetched).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply_journal(
+        &mut self,
+        from: ShardJournal,
+        prefetched: Prefetched,
+    ) -> Result<(), RecoveryError> {
         let mut holes = from.holes().into_iter().peekable();
         let ShardJournal {
             shard,
@@ -211,7 +232,7 @@ impl<'a> Replay<'a> {
         let mut unverified = UnverifiedPartitions::new(possible_partitions);
         // Missing groups up to here are covered or reported as holes. A later one ends the journal.
         let mut unbroken = covered.max(kept);
-        let (dir, mut bodies) = (Path::new(JOURNAL_FOLDER), journal.bodies());
+        let (dir, mut bodies) = (Path::new(JOURNAL_FOLDER), journal.bodies(prefetched));
         for group in &journal.groups {
             let sequence = group.header.sequence;
             while let Some(hole) = holes.next_if(|hole| hole.first <= sequence) {

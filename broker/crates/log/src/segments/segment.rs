@@ -398,29 +398,32 @@ impl Segment {
         self.dir_unsynced.get() && self.allocated.get() > 0
     }
 
-    /// Syncs the segments in one operation, if at least `fewest` need it and that is supported and
-    /// faster. The caller must still call [`Segment::sync`] on each.
+    /// Syncs the segments and `other_files` in one operation, if at least `fewest` segments need it
+    /// and that is supported and faster. Returns whether it did.
     pub(crate) async fn sync_together(
         segments: &[Rc<Segment>],
+        other_files: &[&Path],
         fewest: usize,
         storage: &Storage,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
         let unsynced: Vec<(&Segment, u64)> = segments
             .iter()
             .map(|segment| (&**segment, segment.changes.get()))
             .filter(|(it, changes)| it.synced_changes.get() < *changes || it.has_unsynced_name())
             .collect();
         if unsynced.len() < fewest {
-            return Ok(());
+            return Ok(false);
         }
-        let files: Vec<&Path> = unsynced.iter().map(|(it, _)| it.path()).collect();
-        if storage.sync_together(&files).await? {
+        let mut files: Vec<&Path> = unsynced.iter().map(|(it, _)| it.path()).collect();
+        files.extend(other_files);
+        let is_synced = storage.sync_together(&files).await?;
+        if is_synced {
             for (segment, changes) in unsynced {
                 segment.mark_synced(changes);
                 segment.dir_unsynced.set(false);
             }
         }
-        Ok(())
+        Ok(is_synced)
     }
 
     /// The file is longer than the bytes appended.

@@ -24,6 +24,7 @@ use super::boot::since;
 use super::descriptors::Descriptors;
 use super::directory_syncs::DirectorySyncs;
 use super::file::DirectFile;
+use super::file_system_syncs::FILE_SYSTEM_SYNCS;
 use super::parallel_map::parallel_open;
 use super::retry::retry_transient;
 
@@ -410,18 +411,20 @@ fn read_part(path: &Path, position: u64, len: usize) -> PartRead {
 /// would be slow.
 fn sync_file_system(paths: &[PathBuf]) -> io::Result<bool> {
     // Errors can be ignored here: the per-file fsyncs will report them.
-    let Ok(Some(first)) = syncfs_target(paths) else {
+    let Ok(Some((first, device))) = syncfs_target(paths) else {
         return Ok(false);
     };
-    match rustix::fs::syncfs(&first) {
-        // The error is another program's, since our files' space was reserved before writing.
-        Err(Errno::NOSPC | Errno::DQUOT) => return Ok(false),
-        synced => synced?,
-    }
-    // Flush the device cache. XFS skips that if it had no metadata to write, and ext4 without a
-    // journal writes metadata after its flush.
-    first.sync_data()?;
-    Ok(true)
+    FILE_SYSTEM_SYNCS.share(device, || {
+        match rustix::fs::syncfs(&first) {
+            // The error is another program's, since our files' space was reserved before writing.
+            Err(Errno::NOSPC | Errno::DQUOT) => return Ok(false),
+            synced => synced?,
+        }
+        // Flush the device cache. XFS skips that if it had no metadata to write, and ext4 without a
+        // journal writes metadata after its flush.
+        first.sync_data()?;
+        Ok(true)
+    })
 }
 
 /// Overwrites a file from position 0, reusing its blocks so that this works on a full disk.
@@ -456,8 +459,8 @@ fn write_end(path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Opens one of the files, provided that syncfs(2) on it covers them all and is expected to be
-/// fast.
-fn syncfs_target(paths: &[PathBuf]) -> io::Result<Option<fs::File>> {
+/// fast. Returns it with its device.
+fn syncfs_target(paths: &[PathBuf]) -> io::Result<Option<(fs::File, u64)>> {
     let Some(first) = paths.first() else {
         return Ok(None);
     };
@@ -471,7 +474,7 @@ fn syncfs_target(paths: &[PathBuf]) -> io::Result<Option<fs::File>> {
     let commits_everything = SYNCFS_FILE_SYSTEMS.contains(&rustix::fs::fstatfs(&first)?.f_type);
     let most = DIRTY_BYTES_MAX.max(paths.len() as u64 * DIRTY_BYTES_PER_FILE);
     let is_quick = dirty_bytes()? <= most;
-    Ok((commits_everything && is_quick).then_some(first))
+    Ok((commits_everything && is_quick).then_some((first, device)))
 }
 
 /// Dirty and writeback bytes in the page cache, across all devices.

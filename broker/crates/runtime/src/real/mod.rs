@@ -6,6 +6,7 @@ mod descriptors;
 mod directory;
 mod directory_syncs;
 mod file;
+mod file_system_syncs;
 mod parallel_map;
 mod retry;
 mod shared_flush;

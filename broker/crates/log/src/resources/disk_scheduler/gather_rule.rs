@@ -6,10 +6,12 @@
 use std::time::Duration;
 
 /// Commits are gathered while the device is overloaded for this part of the time, and small appends
-/// at `sync` are this part of its bandwidth. Both are averages over about [`AVERAGED_OVER`].
+/// at `sync` are this part of its bandwidth. Both are averages.
 const MIN_OVERLOAD: f64 = 0.1;
 const MIN_SMALL_APPENDS: f64 = 0.35;
-const AVERAGED_OVER: Duration = Duration::from_millis(1500);
+/// Their period before and during gathering. Gathered commits are few, so windows differ more.
+const AVERAGED_BEFORE: Duration = Duration::from_millis(400);
+const AVERAGED_DURING: Duration = Duration::from_millis(1500);
 /// Gathering pauses if less than this part of the small appends has bypassed for [`TRIAL`].
 const MIN_BYPASSED: f64 = 0.3;
 const TRIAL: Duration = Duration::from_millis(800);
@@ -43,7 +45,12 @@ pub(super) struct GatherRule {
 impl GatherRule {
     /// Returns whether commits are gathered in the next window.
     pub(super) fn update(&mut self, sample: GatherSample) -> bool {
-        let weight = sample.span.div_duration_f64(AVERAGED_OVER).min(1.0);
+        let period = if self.gathers {
+            AVERAGED_DURING
+        } else {
+            AVERAGED_BEFORE
+        };
+        let weight = sample.span.div_duration_f64(period).min(1.0);
         self.overload += weight * (sample.overload - self.overload);
         self.small_appends += weight * (sample.small_appends - self.small_appends);
         self.pause_left = self.pause_left.saturating_sub(sample.span);

@@ -5,6 +5,7 @@
 //! one that sees a window end updates the model and publishes the result, and no other waits for it.
 
 mod gather_rule;
+mod gathered_commits;
 mod model;
 mod shard_disk;
 mod shares;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use corelog_runtime::Instant;
 
 use gather_rule::{GatherRule, GatherSample};
+use gathered_commits::GatheredCommits;
 use model::{DeviceModel, Sample};
 pub(crate) use shard_disk::{IoKind, ShardDisk};
 pub(crate) use shares::IoClass;
@@ -79,7 +81,7 @@ pub struct DiskScheduler {
     iops: AtomicF64,
     is_saturated: AtomicBool,
     gathers_commits: AtomicBool,
-    gathered_writes: AtomicU64,
+    gathered_commits: GatheredCommits,
     classes: [ClassState; CLASSES],
     /// The end of the time that commits have reserved.
     commits_until: AtomicU64,
@@ -94,14 +96,6 @@ pub struct DiskScheduler {
 pub(crate) struct SmallAppends {
     pub(crate) bytes: u64,
     pub(crate) bypassed: u64,
-}
-
-pub(crate) struct GatheredWrite<'a>(&'a DiskScheduler);
-
-impl Drop for GatheredWrite<'_> {
-    fn drop(&mut self) {
-        self.0.gathered_writes.fetch_sub(1, Relaxed);
-    }
 }
 
 /// The counters of the current window.
@@ -165,7 +159,7 @@ impl DiskScheduler {
             }),
             is_saturated: AtomicBool::new(false),
             gathers_commits: AtomicBool::new(false),
-            gathered_writes: AtomicU64::new(0),
+            gathered_commits: GatheredCommits::default(),
             classes: std::array::from_fn(|_| ClassState {
                 part: AtomicF64::new(MAX_UTILIZATION),
                 ..ClassState::default()
@@ -221,14 +215,8 @@ impl DiskScheduler {
             .fetch_add(small.bypassed, Relaxed);
     }
 
-    /// Counts a gathered group's write as in flight, until the guard is dropped.
-    pub(crate) fn begin_gathered_write(&self) -> GatheredWrite<'_> {
-        self.gathered_writes.fetch_add(1, Relaxed);
-        GatheredWrite(self)
-    }
-
-    pub(crate) fn has_gathered_writes(&self) -> bool {
-        self.gathered_writes.load(Relaxed) > 0
+    pub(crate) fn gathered_commits(&self) -> &GatheredCommits {
+        &self.gathered_commits
     }
 
     /// Whether there are commits that background I/O must yield to.
