@@ -27,7 +27,7 @@ pub use group_record::{
     TopicPartitions,
 };
 pub use header::{RequestHeader, encode_response_header};
-pub use message::{KafkaMessage, Records};
+pub use message::{Field, KafkaMessage, Records, reader_of};
 pub use messages::KafkaApi;
 pub use reader::{ReadError, ReadProblem, Reader};
 pub use transaction_record::{

@@ -93,15 +93,7 @@ impl Writer {
     /// # Errors
     /// The frame is too long.
     pub fn finish_frame(mut self) -> Result<Vec<Bytes>, WriteError> {
-        let length = self.out.len() - FRAME_LENGTH_BYTES + self.gap_bytes;
-        if length > LENGTH_MAX {
-            return Err(WriteError::TooLong {
-                field: "frame",
-                length,
-                max: LENGTH_MAX,
-            });
-        }
-        self.out[..FRAME_LENGTH_BYTES].copy_from_slice(&(length as i32).to_be_bytes());
+        self.end_frame(0)?;
         let mut rest = self.out.freeze();
         let mut pieces = Vec::with_capacity(self.gaps.len() + 1);
         let mut start = 0;
@@ -111,6 +103,48 @@ impl Writer {
         }
         pieces.push(rest);
         Ok(pieces)
+    }
+
+    /// Appends a frame to `out`, and the positions of its gaps in `out` to `gaps`.
+    ///
+    /// # Errors
+    /// `write` failed, or the frame is too long. Nothing is appended then.
+    #[doc(hidden)]
+    #[inline]
+    pub fn append_frame(
+        out: &mut BytesMut,
+        gaps: &mut Vec<usize>,
+        write: impl FnOnce(&mut Self) -> Result<(), WriteError>,
+    ) -> Result<(), WriteError> {
+        let (start, first_gap) = (out.len(), gaps.len());
+        let mut writer = Self {
+            out: std::mem::take(out),
+            gaps: std::mem::take(gaps),
+            flexible: false,
+            gap_bytes: 0,
+        };
+        writer.int32(0);
+        let written = write(&mut writer).and_then(|()| writer.end_frame(start));
+        (*out, *gaps) = (writer.out, writer.gaps);
+        if written.is_err() {
+            out.truncate(start);
+            gaps.truncate(first_gap);
+        }
+        written
+    }
+
+    /// Fills in the length of the frame that begins at `start`.
+    fn end_frame(&mut self, start: usize) -> Result<(), WriteError> {
+        let length = self.out.len() - start - FRAME_LENGTH_BYTES + self.gap_bytes;
+        if length > LENGTH_MAX {
+            return Err(WriteError::TooLong {
+                field: "frame",
+                length,
+                max: LENGTH_MAX,
+            });
+        }
+        self.out[start..][..FRAME_LENGTH_BYTES].copy_from_slice(&(length as i32).to_be_bytes());
+        Ok(())
     }
 
     /// Writes a length prefix and leaves a gap, which the sender fills with `length` bytes.
@@ -125,23 +159,27 @@ impl Writer {
     }
 
     /// One byte, signed.
+    #[inline]
     pub fn int8(&mut self, value: i8) {
-        self.out.put_i8(value);
+        self.out.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Two bytes, big-endian.
+    #[inline]
     pub fn int16(&mut self, value: i16) {
-        self.out.put_i16(value);
+        self.out.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Four bytes, big-endian.
+    #[inline]
     pub fn int32(&mut self, value: i32) {
-        self.out.put_i32(value);
+        self.out.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Eight bytes, big-endian.
+    #[inline]
     pub fn int64(&mut self, value: i64) {
-        self.out.put_i64(value);
+        self.out.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Eight bytes, big-endian, as IEEE 754 has them.
@@ -155,15 +193,21 @@ impl Writer {
     }
 
     /// Sixteen bytes, most significant first.
+    #[inline]
     pub fn uuid(&mut self, value: TopicId) {
-        self.out.put_slice(value.as_bytes());
+        self.out.extend_from_slice(value.as_bytes());
     }
 
     /// Seven bits a byte, low bits first, no zigzag.
+    #[inline]
     pub fn unsigned_varint(&mut self, value: u32) {
-        put_unsigned(&mut self.out, value.into());
+        match u8::try_from(value) {
+            Ok(byte @ ..0x80) => self.out.extend_from_slice(&[byte]),
+            _ => put_unsigned(&mut self.out, value.into()),
+        }
     }
 
+    #[inline]
     fn length(
         &mut self,
         field: &'static str,

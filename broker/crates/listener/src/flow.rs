@@ -1,6 +1,6 @@
 //! Per-connection flow control for both protocols: in-flight limits, timeouts and closing.
 //!
-//! The connection's receiver and sender tasks share this state on one shard, and park on it. A
+//! The connection's task and its hook share this state on one shard. A
 //! connection closes once, with the first [`CloseReason`] reported.
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
-use corelog_runtime::{Instant, now, timeout};
+use corelog_runtime::{Instant, now, timeout, turn_time};
 use corelog_shard::Backpressure;
 use corelog_telemetry::metrics::{RequestKind, ShardMetrics};
 use futures_util::future::select;
@@ -34,15 +34,13 @@ pub(super) struct FlowControl {
     held: Cell<usize>,
     watch: TimeoutTracker,
     close: OnceCell<CloseReason>,
-    /// Wakes the receiver on close, whatever it is waiting for.
-    end: WakeSlot,
-    /// Wakes the receiver when in-flight capacity frees up. Separate from `end`, so that a response
+    /// Wakes the receiver when in-flight capacity frees up. Separate from `task`, so that a response
     /// does not wake a receiver that waits for the socket.
     capacity_freed: WakeSlot,
     /// Wakes [`FlowControl::until_handshake_done`].
     handshake: WakeSlot,
-    /// Wakes the sender for a response or on close.
-    pub(super) sender: WakeSlot,
+    /// Wakes the connection's task on close, and to continue a blocked write.
+    pub(super) task: WakeSlot,
     metrics: Rc<ShardMetrics>,
 }
 
@@ -63,10 +61,9 @@ impl FlowControl {
             backpressure: RefCell::default(),
             held: Cell::new(0),
             close: OnceCell::new(),
-            end: WakeSlot::default(),
             capacity_freed: WakeSlot::default(),
             handshake: WakeSlot::default(),
-            sender: WakeSlot::default(),
+            task: WakeSlot::default(),
             metrics,
         })
     }
@@ -108,8 +105,7 @@ impl FlowControl {
     pub(super) fn end(&self, reason: CloseReason) {
         let first = self.close.set(reason).is_ok();
         assert!(first, "a connection ends once");
-        self.end.wake();
-        self.sender.wake();
+        self.task.wake();
     }
 
     pub(super) fn is_closing(&self) -> bool {
@@ -128,14 +124,14 @@ impl FlowControl {
 
     /// Awaits `future`, or returns `None` if the connection starts closing.
     ///
-    /// Only the receiver may call this: the slot holds a single waker.
+    /// Only the connection's task may call this: the slot holds a single waker.
     pub(super) async fn unless_closing<F: Future>(&self, future: F) -> Option<F::Output> {
         let mut future = pin!(future);
         poll_fn(|context| {
             if self.is_closing() {
                 return Poll::Ready(None);
             }
-            self.end.park(context);
+            self.task.park(context);
             future.as_mut().poll(context).map(Some)
         })
         .await
@@ -170,9 +166,7 @@ impl FlowControl {
     /// One request may overshoot the byte limit, so that any request can be served.
     pub(super) async fn admit(self: &Rc<Self>, bytes: usize, received: Instant) -> InFlight {
         poll_fn(|context| {
-            if self.requests_in_flight.get() < self.max_requests
-                && self.bytes_in_flight.get() < self.max_bytes
-            {
+            if self.has_capacity() {
                 return Poll::Ready(());
             }
             self.enter(ReceiverState::Muted);
@@ -180,6 +174,20 @@ impl FlowControl {
             Poll::Pending
         })
         .await;
+        self.begin_request(bytes, received)
+    }
+
+    pub(super) fn has_capacity(&self) -> bool {
+        self.requests_in_flight.get() < self.max_requests
+            && self.bytes_in_flight.get() < self.max_bytes
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.requests_in_flight.get() == 0
+    }
+
+    /// Admits a request while the connection [has capacity](FlowControl::has_capacity).
+    pub(super) fn begin_request(self: &Rc<Self>, bytes: usize, received: Instant) -> InFlight {
         self.requests_in_flight
             .set(self.requests_in_flight.get() + 1);
         self.bytes_in_flight.set(self.bytes_in_flight.get() + bytes);
@@ -194,7 +202,7 @@ impl FlowControl {
     /// Waits until nothing is in flight. For the receiver.
     pub(super) async fn idle(&self) {
         poll_fn(|context| {
-            if self.requests_in_flight.get() == 0 {
+            if self.is_idle() {
                 return Poll::Ready(());
             }
             self.enter(ReceiverState::Muted);
@@ -294,7 +302,7 @@ impl Drop for InFlight {
         let flow = &self.flow;
         if let Some(kind) = self.kind {
             let times = &flow.metrics.request_times;
-            times.observe(kind, self.received.elapsed());
+            times.observe(kind, turn_time() - self.received);
         }
         flow.requests_in_flight
             .set(flow.requests_in_flight.get() - 1);

@@ -57,6 +57,9 @@ pub(super) trait Framing {
 
     /// Splits a complete frame into its parts.
     fn cut(&mut self, frame: Bytes) -> Self::Frame;
+
+    /// Ends a complete frame that was served in place.
+    fn skip(&mut self) {}
 }
 
 #[derive(Debug)]
@@ -105,6 +108,28 @@ impl<F: Framing> FrameBuffer<F> {
                 Ok(Some(self.framing.cut(frame)))
             }
             _ => Ok(None),
+        }
+    }
+
+    /// The next frame, if it is whole, valid and short enough to be served in place.
+    #[inline]
+    pub(super) fn small_frame(&mut self) -> Option<(&[u8], &F)> {
+        let length = self.framing.frame_length(&self.buffer).ok()??;
+        let is_small = length <= HEAD_STEP && self.login_limit.is_none();
+        Some((
+            self.buffer.get(..length).filter(|_| is_small)?,
+            &self.framing,
+        ))
+    }
+
+    /// Drops the [small frame](Self::small_frame) of this `length`.
+    #[inline]
+    pub(super) fn skip(&mut self, length: usize) {
+        self.framing.skip();
+        (self.last_frame, self.expects_parts) = (length, false);
+        match length == self.buffer.len() {
+            true => Self::give_back(std::mem::take(&mut self.buffer)),
+            false => self.buffer.advance(length),
         }
     }
 
@@ -234,9 +259,13 @@ impl<F: Framing> FrameBuffer<F> {
 
     fn shrink_to_fit(&mut self) {
         let fitted = BytesMut::from(&self.buffer[..]);
-        let mut spare = std::mem::replace(&mut self.buffer, fitted);
-        if spare.capacity() == READ_STEP {
-            spare.clear();
+        Self::give_back(std::mem::replace(&mut self.buffer, fitted));
+    }
+
+    #[inline]
+    fn give_back(mut spare: BytesMut) {
+        spare.clear();
+        if spare.try_reclaim(READ_STEP) && spare.capacity() == READ_STEP {
             SPARE_BUFFER.set(Some(spare));
         }
     }

@@ -22,14 +22,17 @@ pub mod native;
 mod negotiation;
 mod options;
 mod outdated_lookups;
-mod produce_slot;
 mod receive_budget;
 mod receiver;
+#[cfg(test)]
+mod request_costs;
 mod security_admin;
+mod send_buffer;
+mod sender;
 mod server;
+mod spares;
 mod topics;
 mod transactions;
-mod vectored;
 mod wake;
 mod watch;
 mod wrong_port;
@@ -46,7 +49,8 @@ pub use receive_budget::ReceiveBudget;
 /// The cap on request timeouts.
 const MAX_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// Allocation dominates the run time of the simulated tests.
+/// Allocation dominates the run time of the simulated tests. `request_costs` counts it.
 #[cfg(test)]
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: corelog_runtime::testing::CountingAllocator<mimalloc::MiMalloc> =
+    corelog_runtime::testing::CountingAllocator(mimalloc::MiMalloc);

@@ -85,7 +85,26 @@ impl ReceiveBudget {
                 .any(Semaphore::has_line)
     }
 
+    /// Charges a whole frame of at most [`HEAD_STEP`], if that needs no waiting.
+    #[inline]
+    pub(super) fn try_charge(self: &Rc<Self>, length: usize) -> Option<ReceiveCharge> {
+        let permit = self.try_reserve(length).ok()?;
+        let mut charge = self.begin();
+        charge.permit = Some(permit);
+        charge.set_bytes(length);
+        Some(charge)
+    }
+
     async fn reserve(&self, length: usize) -> Permit {
+        match self.try_reserve(length) {
+            Ok(permit) => permit,
+            Err((pool, bytes)) => pool.acquire(bytes).await,
+        }
+    }
+
+    /// The error says where to wait, and for how much.
+    #[inline]
+    fn try_reserve(&self, length: usize) -> Result<Permit, (&Semaphore, usize)> {
         let own = match length {
             ..=HEAD_STEP => &self.tiny,
             _ if length <= self.longest_small => &self.small,
@@ -95,13 +114,10 @@ impl ReceiveBudget {
             true => 1,
             false => length.min(self.largest_reservation),
         };
-        match own
+        let permit = own
             .try_acquire(bytes)
-            .or_else(|| self.main.try_acquire(bytes))
-        {
-            Some(permit) => permit,
-            None => own.acquire(bytes).await,
-        }
+            .or_else(|| self.main.try_acquire(bytes));
+        permit.ok_or((own, bytes))
     }
 }
 

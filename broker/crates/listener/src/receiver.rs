@@ -4,10 +4,11 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use corelog_runtime::{Instant, ReadHalf, now};
+use corelog_runtime::{Instant, ReadHalf, turn_time};
 
 use super::close::CloseReason;
 use super::flow::{FlowControl, InFlight};
@@ -39,6 +40,34 @@ pub(super) struct Receiver<F> {
     arrived_at: Instant,
 }
 
+/// What became of a small frame.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Served {
+    Yes,
+    /// The connection has something to do before it reads on.
+    Last,
+    /// It is still in the buffer, for the methods that can wait.
+    No,
+}
+
+/// Admits a small request if that needs no waiting.
+pub(super) struct Admission<'a> {
+    flow: &'a Rc<FlowControl>,
+    budget: &'a Rc<ReceiveBudget>,
+    /// See [`Receiver::arrived_at`].
+    pub(super) arrived_at: &'a mut Instant,
+}
+
+impl Admission<'_> {
+    /// Like [`Receiver::admit`].
+    #[inline]
+    pub(super) fn try_admit(&self, bytes: usize) -> Option<(ReceiveCharge, InFlight)> {
+        let may_begin = self.flow.has_capacity() && !self.flow.has_backpressure();
+        let charge = may_begin.then(|| self.budget.try_charge(bytes))??;
+        Some((charge, self.flow.begin_request(bytes, turn_time())))
+    }
+}
+
 impl<F: Framing> Receiver<F> {
     pub(super) fn new(
         flow: Rc<FlowControl>,
@@ -55,12 +84,60 @@ impl<F: Framing> Receiver<F> {
             bytes_since_yield: 0,
             in_parts: 0,
             parts_length: 0,
-            arrived_at: now(),
+            arrived_at: turn_time(),
         }
     }
 
     pub(super) fn into_parts(self) -> (FrameBuffer<F>, ReadHalf) {
         (self.frames, self.socket)
+    }
+
+    /// Reads small frames, and lends each to `serve` without a copy. Returns [`Served::No`] for a frame
+    /// that is long, incomplete or malformed too, and once the connection is closing.
+    ///
+    /// # Errors
+    /// The stream ended or failed, or `serve` did.
+    pub(super) fn serve_small_frames(
+        &mut self,
+        mut serve: impl FnMut(&[u8], &F, Admission<'_>) -> Result<Served, CloseReason>,
+    ) -> impl Future<Output = Result<Served, CloseReason>> {
+        poll_fn(move |context| {
+            let mut has_read = false;
+            let mut served = Served::Yes;
+            while served == Served::Yes && !self.flow.is_closing() {
+                if self.frames.unread() == 0 {
+                    if self.bytes_since_yield >= YIELD_BYTES {
+                        break;
+                    }
+                    self.flow.record_reading(0);
+                    self.flow.task.park(context);
+                    let read = ready!(self.poll_read(context));
+                    self.count(Some(read), 0)?;
+                    has_read = true;
+                }
+                let Some((frame, framing)) = self.frames.small_frame() else {
+                    break;
+                };
+                let admission = Admission {
+                    flow: &self.flow,
+                    budget: &self.budget,
+                    arrived_at: &mut self.arrived_at,
+                };
+                let length = frame.len();
+                served = serve(frame, framing, admission)?;
+                if served != Served::No {
+                    self.frames.skip(length);
+                }
+            }
+            if has_read {
+                self.frames.fit_short_read(self.budget.is_busy());
+            }
+            Poll::Ready(Ok(if served == Served::Last {
+                served
+            } else {
+                Served::No
+            }))
+        })
     }
 
     /// Reads until `find` returns a value; `None` once the connection is closing.
@@ -152,7 +229,7 @@ impl<F: Framing> Receiver<F> {
 
     /// Excludes the wait so far from the timeouts of the buffered frames.
     pub(super) fn restart_timeouts(&mut self) {
-        self.arrived_at = now();
+        self.arrived_at = turn_time();
     }
 
     /// Waits until the last frame, of `bytes`, may be processed; `None` once the connection is
@@ -168,7 +245,7 @@ impl<F: Framing> Receiver<F> {
         bytes: usize,
         deadline: Option<Instant>,
     ) -> Option<(ReceiveCharge, InFlight)> {
-        let received = now();
+        let received = turn_time();
         if bytes > HEAD_STEP {
             self.charge
                 .get_or_insert_with(|| self.budget.begin())
@@ -213,35 +290,34 @@ impl<F: Framing> Receiver<F> {
         }
     }
 
-    /// Reads from the socket. An idle connection holds no buffer while it waits.
     async fn read(&mut self) -> Result<Option<usize>, CloseReason> {
         self.maybe_yield().await;
-        let charged = self.charge.as_ref().map_or(0, ReceiveCharge::bytes);
-        let Self {
-            budget,
-            flow,
-            frames,
-            socket,
-            bytes_since_yield,
-            ..
-        } = self;
-        flow.record_reading(frames.unread());
-        let read = flow.unless_closing(poll_fn(|context| {
-            // Create a new future for each poll, so that no buffer is held in between. The read is
-            // cancel-safe.
-            let poll =
-                pin!(socket.read_buf(&mut frames.spare_capacity(charged, budget.is_exhausted())))
-                    .poll(context);
-            if poll.is_pending() {
-                *bytes_since_yield = 0;
-                frames.release_unused_memory();
-            } else {
-                frames.fit_short_read(budget.is_busy());
-            }
-            poll
-        }));
-        let read = read.await;
+        let flow = Rc::clone(&self.flow);
+        flow.record_reading(self.frames.unread());
+        let read = flow
+            .unless_closing(poll_fn(|context| self.poll_read(context)))
+            .await;
+        self.frames.fit_short_read(self.budget.is_busy());
         self.count(read, self.frames.unread())
+    }
+
+    /// Reads from the socket. An idle connection holds no buffer while it waits.
+    #[inline]
+    fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let mut read = self.socket.poll_readable(context)?.map(|()| Ok(0));
+        if read.is_ready() {
+            let charged = self.charge.as_ref().map_or(0, ReceiveCharge::bytes);
+            let mut spare = self
+                .frames
+                .spare_capacity(charged, self.budget.is_exhausted());
+            // The read is cancel-safe.
+            read = pin!(self.socket.read_buf(&mut spare)).poll(context);
+        }
+        if read.is_pending() {
+            self.bytes_since_yield = 0;
+            self.frames.release_unused_memory();
+        }
+        read
     }
 
     /// Accounts for a read's result. `begun` bytes of the frame had arrived before it.
@@ -258,7 +334,7 @@ impl<F: Framing> Receiver<F> {
             }),
             Some(Ok(count)) => {
                 self.bytes_since_yield += count;
-                self.arrived_at = now();
+                self.arrived_at = turn_time();
                 Ok(Some(count))
             }
             Some(Err(error)) => Err(CloseReason::SocketFailed(error)),

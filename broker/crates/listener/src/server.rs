@@ -32,6 +32,8 @@ use super::flow::FlowControl;
 use super::negotiation::{Negotiator, NewConnection};
 use super::options::{ListenerOptions, max_pending_rejections};
 use super::receive_budget::ReceiveBudget;
+use super::send_buffer::SendBuffer;
+use super::spares::Spares;
 use super::watch::{Tick, Timeouts};
 use super::wrong_port::right_port;
 
@@ -95,6 +97,7 @@ pub(super) struct Server<C: ProtocolConnection> {
     pub(super) config: Arc<BrokerConfig>,
     pub(super) timeouts: Timeouts,
     pub(super) receive_budget: Rc<ReceiveBudget>,
+    pub(super) send_buffers: Spares<SendBuffer>,
     pub(super) shared: C::Shared,
     quotas: ConnectionQuotas,
     negotiator: Option<Negotiator>,
@@ -124,6 +127,7 @@ impl<C: ProtocolConnection> Server<C> {
             quotas: ConnectionQuotas::new(&config, &options),
             negotiator: Negotiator::new(C::KIND, &config, &options, router.shards()),
             receive_budget,
+            send_buffers: Spares::default(),
             next_shard: Cell::new(router.shard_id().get()),
             router,
             shared,

@@ -20,13 +20,6 @@ impl WakeSlot {
         self.0.set(waker);
     }
 
-    /// The parked task's waker. The task stays parked.
-    pub(super) fn waker(&self) -> Option<Waker> {
-        let waker = self.0.take();
-        self.0.set(waker.clone());
-        waker
-    }
-
     pub(super) fn wake(&self) {
         if let Some(waker) = self.0.take() {
             waker.wake();

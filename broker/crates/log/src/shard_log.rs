@@ -116,7 +116,7 @@ impl ShardLog {
         } = &*self.parts;
         let tasks = &resources.tasks;
         tasks.spawn(prepare_journal(Rc::clone(resources), Rc::clone(journal)));
-        tasks.spawn(ring.copy_appends());
+        ring.start();
         tasks.spawn(Rc::clone(&resources.commit_queue).release_when_due());
         tasks.spawn(Rc::clone(commit).form_groups());
         tasks.spawn(Rc::clone(commit).flush_groups());

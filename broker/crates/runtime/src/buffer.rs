@@ -545,6 +545,7 @@ unsafe impl BufMut for AppendBuffer {
 
 impl Filled {
     #[expect(unsafe_code, reason = "reads memory that is filled further at its end")]
+    #[inline]
     fn bytes(&self, start: usize, end: usize) -> &[u8] {
         assert!(end <= self.len.get(), "only what was appended can be read");
         // SAFETY: everything below `len` was appended, and appending never writes below it.

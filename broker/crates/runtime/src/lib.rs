@@ -38,6 +38,7 @@ mod task;
 pub mod testing;
 mod time;
 pub mod tls;
+mod turn;
 pub mod wall_clock;
 
 #[cfg(feature = "glommio")]
@@ -73,7 +74,9 @@ pub use sync::{
 pub use task::{Task, beside, spawn, yield_now, yield_to_ready_tasks};
 pub use time::{
     Alarm, Elapsed, Instant, now, random_u64, sleep, sleep_until, thread_cpu_time, timeout,
+    turn_time,
 };
+pub use turn::{Phase, TurnHook, at_end_of_turn};
 pub use wall_clock::{expiry_millis, unix_millis};
 
 /// Allocation dominates the simulations' run time.

@@ -18,6 +18,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BufMut;
@@ -384,6 +385,13 @@ impl ReadHalf {
     /// See [`Connection::read_buf`].
     pub async fn read_buf(&mut self, buffer: &mut impl BufMut) -> io::Result<usize> {
         self.0.read_buf(buffer).await
+    }
+
+    /// Pending while a read is known to block, so that the caller need not prepare a buffer.
+    #[doc(hidden)]
+    #[inline]
+    pub fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.poll_readable(context)
     }
 
     pub fn peer_addr(&self) -> SocketAddr {

@@ -1,5 +1,6 @@
 //! The monotonic clock, timers and randomness. In the simulator all three come from the seed.
 
+use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::ops::{Add, AddAssign, Sub};
 use std::pin::{Pin, pin};
@@ -23,7 +24,7 @@ impl Instant {
         Self { nanos }
     }
 
-    pub(super) const fn as_nanos(self) -> u64 {
+    pub(crate) const fn as_nanos(self) -> u64 {
         self.nanos
     }
 
@@ -43,6 +44,7 @@ impl Add<Duration> for Instant {
     type Output = Instant;
 
     /// Saturates, so that `Duration::MAX` works as an infinite timeout.
+    #[inline]
     fn add(self, duration: Duration) -> Instant {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         Instant::from_nanos(self.nanos.saturating_add(nanos))
@@ -67,21 +69,53 @@ impl Sub<Duration> for Instant {
 impl Sub<Instant> for Instant {
     type Output = Duration;
 
+    #[inline]
     fn sub(self, earlier: Instant) -> Duration {
         self.duration_since(earlier)
     }
 }
 
+thread_local! {
+    /// Set by an engine that reads the clock between its tasks anyway.
+    static TURN_TIME: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
 /// The monotonic clock.
 pub fn now() -> Instant {
-    static START: OnceLock<std::time::Instant> = OnceLock::new();
     match backend::current() {
         Some(Backend::Simulated(core)) => core.local_now(),
-        Some(Backend::Real) | None => {
-            let elapsed = START.get_or_init(std::time::Instant::now).elapsed();
-            Instant::from_nanos(0) + elapsed
-        }
+        Some(Backend::Real) | None => real_now(),
     }
+}
+
+/// About when the running task was called, or the last one ended. It saves reading the clock for deadlines and
+/// metrics. It stands still during a poll, so it must not decide when a loop ends. A lease must use
+/// [`now`] too, because a process can be paused at any point.
+#[inline]
+pub fn turn_time() -> Instant {
+    TURN_TIME.get().unwrap_or_else(now)
+}
+
+#[cfg(not(feature = "glommio"))]
+pub(crate) fn set_turn_time(time: Option<Instant>) {
+    TURN_TIME.set(time);
+}
+
+/// The time since this process first read the clock.
+#[expect(
+    unsafe_code,
+    reason = "`std::time::Instant` takes three times the instructions"
+)]
+pub(crate) fn real_now() -> Instant {
+    static START: OnceLock<u64> = OnceLock::new();
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: `time` is valid for writes. The call cannot fail for this clock.
+    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) };
+    let nanos = time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64;
+    Instant::from_nanos(nanos.saturating_sub(*START.get_or_init(|| nanos)))
 }
 
 /// This thread's CPU time. Zero in a simulation, to keep it deterministic.

@@ -13,6 +13,7 @@
 //! topic therefore finds it on every shard.
 
 mod apply;
+mod backpressure;
 pub mod canary;
 mod cluster;
 mod compaction;
@@ -50,7 +51,6 @@ mod ownership;
 mod ownership_tests;
 mod partition_requests;
 mod peers;
-mod pending_produce;
 mod produce_routing;
 mod producer_ids;
 mod quarantine;
@@ -74,6 +74,7 @@ pub mod testing;
 mod tombstone_retention;
 mod transactions;
 
+pub use backpressure::Backpressure;
 pub use connection_limit::{ConnectionLimit, ConnectionPermit};
 pub use fetch::{FetchParams, FetchSession, Reservation};
 pub use follower_fetch::Reader;
@@ -84,7 +85,6 @@ pub use message::{
     ConnectionState, ListenerKind, MigratedConnection, ShardMessage, StopPhase, StopReply,
 };
 pub use outdated::UnprovenLeaderships;
-pub use pending_produce::{Backpressure, PendingProduce};
 pub use produce_routing::ProduceRouting;
 pub use replica_logs::ReplicaLogs;
 pub use router::Router;

@@ -1,19 +1,22 @@
 //! Routes the partitions of a produce request, and executes the parts that other shards forward.
 
+use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
 use corelog_replica::partition::{
-    Batches, ProduceCommand, ProduceOutcome, ProduceProtocol, Produced,
+    BatchesRef, ProduceCommand, ProduceOutcome, ProduceOutcomes, ProduceProtocol, ProduceTicket,
+    Produced, SubmittedProduce,
 };
-use corelog_runtime::{oneshot, spawn, timeout};
+use corelog_runtime::remote::ReplySender;
+use corelog_runtime::{TurnHook, spawn, timeout};
 use corelog_types::{ApiError, TransactionalProducer};
 use futures_util::future::{join, join_all};
 
+use super::backpressure::Backpressure;
 use super::message::ShardMessage;
-use super::pending_produce::{Backpressure, PendingProduce};
 use super::router::{PartitionLocation, Router, not_leader_outcome};
 use super::serve::local_partition;
 use super::split_request::{ForwardedPart, SentPart, SplitRequest};
@@ -23,17 +26,22 @@ use super::state::ShardState;
 /// which a stalled partition must not keep from the producers of other shards.
 const SLOW_PART: Duration = Duration::from_millis(20);
 
+/// A request appends this much as it is routed. The partitions' writers append the rest, so that other
+/// tasks get their turn.
+pub(super) const APPENDED_AT_ONCE: usize = 1 << 20;
+
 /// A produce request that is being routed: see [`Router::route_produce`].
 pub struct ProduceRouting<'a> {
     router: &'a Router,
     protocol: ProduceProtocol,
     txn_producer: Option<TransactionalProducer>,
     on_backpressure: &'a dyn Fn(Backpressure),
-    others: SplitRequest<ProduceCommand, oneshot::Sender<ProduceOutcome>>,
+    others: SplitRequest<ProduceCommand, ProduceTicket>,
+    local_bytes: usize,
 }
 
 impl Router {
-    /// Routes the partitions that `request` enqueues. Offsets are assigned in call order, which is
+    /// Routes the partitions that `request` submits. Offsets are assigned in call order, which is
     /// fixed when this returns. `txn_producer` is set if the request has a transactional id.
     ///
     /// `on_backpressure` is called for each mailbox or forwarder that is full. The connection must
@@ -53,6 +61,7 @@ impl Router {
             txn_producer,
             on_backpressure: &on_backpressure,
             others: SplitRequest::new(),
+            local_bytes: 0,
         };
         let enqueued = request(&mut routing);
         if !routing.others.is_empty() {
@@ -66,18 +75,21 @@ impl Router {
         &self,
         command: ProduceCommand,
         txn_producer: Option<TransactionalProducer>,
-    ) -> PendingProduce {
-        self.route_produce(ProduceProtocol::Native, txn_producer, drop, |it| {
-            it.enqueue(command.map(Into::into))
+    ) -> SubmittedProduce {
+        SubmittedProduce::of(|ticket| {
+            self.route_produce(ProduceProtocol::Native, txn_producer, drop, |it| {
+                it.submit(command.map(Into::into), ticket);
+            });
         })
     }
 }
 
 impl ProduceRouting<'_> {
-    pub fn enqueue(&mut self, command: ProduceCommand<Batches>) -> PendingProduce {
+    #[inline]
+    pub fn submit(&mut self, command: ProduceCommand<BatchesRef<'_>>, ticket: ProduceTicket) {
         let (shard, id) = (&self.router.shard, command.topic_partition);
         if shard.coordinators.owns_topic(id.topic_id) {
-            return PendingProduce::rejected(ApiError::new(
+            return ticket.reject(ApiError::new(
                 ErrorCode::InvalidTopicException,
                 "clients cannot produce to an internal topic",
             ));
@@ -85,23 +97,20 @@ impl ProduceRouting<'_> {
         match self.router.find(id) {
             PartitionLocation::Local(partition) => {
                 let origin = shard.coordinators.origin(self.txn_producer.clone());
-                let produce = partition.produce_batches(command, origin, self.protocol);
-                if let Some(mailbox) = produce.backpressure() {
+                self.local_bytes += command.batches.len();
+                let may_append = self.local_bytes <= APPENDED_AT_ONCE;
+                partition.submit(command, origin, self.protocol, ticket, may_append);
+                if let Some(mailbox) = partition.backpressure() {
                     (self.on_backpressure)(Backpressure::of_mailbox(mailbox));
                 }
-                PendingProduce::local(produce)
             }
             PartitionLocation::OtherShard(owner) => {
                 shard.metrics.mesh_hops.increment();
-                let (reply, response) = oneshot::channel();
-                self.others
-                    .push(owner, command.map(Batches::into_bytes), reply);
-                PendingProduce::forwarded(response)
+                let command = command.map(|batches| batches.into_owned().into_bytes());
+                self.others.push(owner, command, ticket);
             }
-            PartitionLocation::NotLeader(leader) => {
-                PendingProduce::completed(not_leader_outcome(leader))
-            }
-            PartitionLocation::Unavailable(rejection) => PendingProduce::rejected(rejection),
+            PartitionLocation::NotLeader(leader) => ticket.complete(not_leader_outcome(leader)),
+            PartitionLocation::Unavailable(rejection) => ticket.reject(rejection),
         }
     }
 
@@ -122,9 +131,9 @@ impl ProduceRouting<'_> {
         }
         // A task, so that a client that does not read its responses holds no forwarder slots.
         spawn(async move {
-            let complete = async |part: SentPart<oneshot::Sender<ProduceOutcome>, Produced>| {
-                for (reply, outcome) in part.outcomes().await {
-                    let _ = reply.send(outcome);
+            let complete = async |part: SentPart<ProduceTicket, Produced>| {
+                for (ticket, outcome) in part.outcomes().await {
+                    ticket.complete(outcome);
                 }
             };
             // Only an awaited reply wakes this shard, and the last part tends to finish last.
@@ -141,31 +150,51 @@ impl ProduceRouting<'_> {
     }
 }
 
-/// Enqueues the produces before it returns, and replies once each has completed or timed out.
+/// Submits the produces before it returns, and replies once each has completed or timed out. Returns
+/// their size.
 pub(super) fn serve_produce(
     shard: &ShardState,
     ForwardedPart { commands, reply }: ForwardedPart<ProduceCommand, Produced>,
     protocol: ProduceProtocol,
     txn_producer: Option<&TransactionalProducer>,
-) {
-    let enqueue = |command: ProduceCommand| match local_partition(shard, command.topic_partition) {
-        Ok(partition) => {
-            let origin = shard.coordinators.origin(txn_producer.cloned());
-            PendingProduce::local(partition.produce_batches(
-                command.map(Into::into),
-                origin,
-                protocol,
-            ))
+) -> usize {
+    let (outcomes, mut bytes) = (Rc::<ProduceOutcomes>::default(), 0);
+    for command in commands {
+        match local_partition(shard, command.topic_partition) {
+            Ok(partition) => {
+                let origin = shard.coordinators.origin(txn_producer.cloned());
+                bytes += command.batches.len();
+                let (command, may_append) = (command.map(Into::into), bytes <= APPENDED_AT_ONCE);
+                partition.submit(command, origin, protocol, outcomes.ticket(), may_append);
+            }
+            Err(rejection) => outcomes.ticket().reject(rejection),
         }
-        Err(rejection) => PendingProduce::rejected(rejection),
-    };
-    let pending: Vec<_> = commands.into_iter().map(enqueue).collect();
-    spawn(async move {
-        let mut outcomes = Vec::with_capacity(pending.len());
-        for produce in pending {
-            outcomes.push(produce.await);
+    }
+    outcomes.on_complete(Rc::new(ForwardedReply {
+        outcomes: Rc::clone(&outcomes),
+        reply: Cell::new(Some(reply)),
+        is_scheduled: Cell::new(false),
+    }));
+    bytes
+}
+
+/// Returns a part's outcomes to the shard that forwarded it.
+struct ForwardedReply {
+    outcomes: Rc<ProduceOutcomes>,
+    reply: Cell<Option<ReplySender<Vec<ProduceOutcome>>>>,
+    is_scheduled: Cell<bool>,
+}
+
+impl TurnHook for ForwardedReply {
+    fn is_scheduled(&self) -> &Cell<bool> {
+        &self.is_scheduled
+    }
+
+    fn run(self: Rc<Self>) {
+        let outcomes = (0..self.outcomes.slots()).map(|slot| self.outcomes.take(slot));
+        if let Some(reply) = self.reply.take() {
+            // The other shard may have stopped.
+            let _ = reply.send(outcomes.collect());
         }
-        let _ = reply.send(outcomes);
-    })
-    .detach();
+    }
 }

@@ -2,7 +2,7 @@
 //! read index that their leader leases depend on, and their pending opens, repairs and transfers.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub(super) enum PartitionSlot {
 }
 
 pub(super) struct Replicas {
-    slots: RefCell<HashMap<TopicPartition, PartitionSlot>>,
+    slots: RefCell<foldhash::HashMap<TopicPartition, PartitionSlot>>,
     offline: RefCell<BTreeSet<TopicPartition>>,
     quorum_confirmations: Rc<RefCell<QuorumConfirmations>>,
     /// The image that the open partitions have their roles from. The shard's own image catches up

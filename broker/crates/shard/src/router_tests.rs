@@ -11,7 +11,9 @@ use corelog_config::BrokerConfig;
 use corelog_log::{JournalOptions, LogOptions, ShardLog, recover};
 use corelog_metadata::{BrokerDefaults, shard_of};
 use corelog_protocol::{IsolationLevel, OffsetQuery, PartitionIndex, ShardId, TopicId};
-use corelog_replica::partition::{ListOffsetsCommand, OffsetSpec, ProduceProtocol, ReadFrom};
+use corelog_replica::partition::{
+    ListOffsetsCommand, OffsetSpec, ProduceProtocol, ReadFrom, SubmittedProduce,
+};
 use corelog_runtime::{BufferPool, Mesh, MeshPort, Progress, Simulator, Storage, now};
 use corelog_types::TopicPartition;
 use futures_util::FutureExt;
@@ -90,7 +92,7 @@ fn list_offsets_is_forwarded_while_unanswered_produces_fill_their_forwarder() {
             ProduceProtocol::Native,
             None,
             |_| is_full.set(true),
-            |it| it.enqueue(command),
+            |it| SubmittedProduce::of(|ticket| it.submit(command, ticket)),
         );
         let (_, unanswered) = there.try_recv().unwrap();
         assert!(matches!(unanswered, ShardMessage::Produce { .. }));

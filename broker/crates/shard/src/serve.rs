@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use corelog_protocol::ErrorCode;
 use corelog_replica::partition::Partition;
-use corelog_runtime::{queue, spawn};
+use corelog_runtime::{queue, spawn, yield_now};
 use corelog_types::{ApiError, TopicPartition};
 
 use super::message::{ShardMessage, StopPhase, StopReply};
 use super::partition_requests::serve_part;
-use super::produce_routing::serve_produce;
+use super::produce_routing::{APPENDED_AT_ONCE, serve_produce};
 use super::replicas::PartitionSlot;
 use super::started_task::spawn_started;
 use super::state::ShardState;
@@ -24,14 +24,19 @@ pub struct StopRequest {
 /// The receive loop. It never waits on a request, or one slow partition would block all. Slow
 /// requests get their own tasks, whose number the senders' forwarders bound.
 pub(super) async fn serve(shard: Rc<ShardState>, stops: queue::Sender<StopRequest>) {
+    let mut appended_bytes = 0;
     loop {
+        if appended_bytes >= APPENDED_AT_ONCE {
+            appended_bytes = 0;
+            yield_now().await;
+        }
         let (_, message) = shard.mesh.recv().await;
         match message {
             ShardMessage::Produce {
                 part,
                 protocol,
                 txn_producer,
-            } => serve_produce(&shard, part, protocol, txn_producer.as_ref()),
+            } => appended_bytes += serve_produce(&shard, part, protocol, txn_producer.as_ref()),
             ShardMessage::Fetch(read) => super::fetch::serve_forwarded(&shard, *read),
             ShardMessage::ListOffsets(request, part) => serve_part(&shard, request, part),
             ShardMessage::DeleteRecords(request, part) => serve_part(&shard, request, part),

@@ -8,9 +8,9 @@ use corelog_protocol::{RouteHint, ShardId};
 use corelog_replica::partition::Outcome;
 use corelog_runtime::remote::ReplySender;
 
+use super::backpressure::with_route_hint;
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::ShardMessage;
-use super::pending_produce::with_route_hint;
 
 /// A request's commands `C` for other shards. Each has a key `K`, which stays on this shard and
 /// says where its outcome belongs.

@@ -4,7 +4,8 @@ use crate::TopicId;
 use crate::kafka::{ReadError, Reader, WriteError, Writer};
 
 /// A type that can be a message field.
-pub(crate) trait Field<'a>: Sized {
+#[doc(hidden)]
+pub trait Field<'a>: Sized {
     /// The minimum encoded size.
     fn min_encoded_bytes(version: i16, flexible: bool) -> usize;
 
@@ -38,10 +39,12 @@ macro_rules! fixed {
                 $bytes
             }
 
+            #[inline]
             fn read(reader: &mut Reader<'_>, name: &'static str, _: i16) -> Result<Self, ReadError> {
                 reader.$method(name)
             }
 
+            #[inline]
             fn write(&self, writer: &mut Writer, _: &'static str, _: i16) -> Result<(), WriteError> {
                 writer.$method(*self);
                 Ok(())

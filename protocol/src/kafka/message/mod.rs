@@ -13,8 +13,7 @@ pub(super) mod sample;
 
 use bytes::Bytes;
 
-pub(crate) use field::Field;
-pub use field::Records;
+pub use field::{Field, Records};
 
 use super::{ReadError, Reader, WriteError, Writer};
 
@@ -57,10 +56,13 @@ pub trait KafkaMessage<'a>: Sized {
 
 /// Declares structs of fields: `name: Type [versions]`, then `null [versions]`, `= default` and
 /// `tag N` where it has them.
+///
+/// A struct that `streams` one of its arrays can also be read and written one element at a time,
+/// without a `Vec`.
 macro_rules! fields {
     ($(
         $(#[$attribute:meta])*
-        pub struct $name:ident $(<$life:lifetime>)? {
+        pub struct $name:ident $(<$life:lifetime>)? $(streams $array:ident: $element:ty)? {
             $($field:ident: $type:ty [$($versions:tt)*]
                 $(null [$($nullable:tt)*])? $(= $default:literal)? $(tag $tag:literal)?;)*
         }
@@ -89,6 +91,10 @@ macro_rules! fields {
 
         fields!(@field [$($life)?] $name {
             $($field: $type [$($versions)*] $(null [$($nullable)*])? $(tag $tag)?;)*
+        });
+
+        fields!(@streams [$($array: $element)?] [$($life)?] $name {
+            $($field [$($versions)*] [$([$($nullable)*])?] $(tag $tag)?;)*
         });
 
         #[cfg(test)]
@@ -150,6 +156,59 @@ macro_rules! fields {
                 let _absent = Self::default();
                 let mut tagged = Vec::new();
                 $(fields!(@write_tag tagged, self.$field, _absent.$field, version, [$($versions)*] $($tag)?);)*
+                $crate::kafka::message::write_tagged(writer, &mut tagged)
+            }
+        }
+    };
+
+    (@streams [] $($rest:tt)*) => {};
+    (@streams [$array:ident: $element:ty] [$life:lifetime] $name:ident {
+        $($field:ident $versions:tt $nullable:tt $(tag $tag:literal)?;)*
+    }) => {
+        #[doc(hidden)]
+        impl<$life> $name<$life> {
+            /// Reads the other fields, and calls `element` to read each of the array's.
+            #[inline]
+            pub fn read_each(
+                reader: &mut $crate::kafka::Reader<$life>,
+                version: i16,
+                mut element: impl FnMut(&mut $crate::kafka::Reader<$life>) -> Result<(), $crate::kafka::ReadError>,
+            ) -> Result<Self, $crate::kafka::ReadError> {
+                let mut found = Self::default();
+                $(if stringify!($field) == stringify!($array) {
+                    let count = $crate::kafka::message::element_count::<$element>(reader, stringify!($array), version)?;
+                    (0..count).try_for_each(|_| element(reader))?;
+                } else {
+                    fields!(@read found.$field, reader, version, $versions $nullable $($tag)?);
+                })*
+                reader.tagged_fields(|_tag, _field| {
+                    $(fields!(@read_tag _tag, found.$field, _field, version, $versions $($tag)?);)*
+                    Ok(false)
+                })?;
+                Ok(found)
+            }
+
+            /// Writes the other fields, and `elements` in place of the array's.
+            #[inline]
+            pub fn write_each<T>(
+                &self,
+                writer: &mut $crate::kafka::Writer,
+                version: i16,
+                mut elements: impl ExactSizeIterator<Item = T>,
+                mut write: impl FnMut(&mut $crate::kafka::Writer, T) -> Result<(), $crate::kafka::WriteError>,
+            ) -> Result<(), $crate::kafka::WriteError> {
+                $(if stringify!($field) == stringify!($array) {
+                    writer.array_length(stringify!($array), elements.len())?;
+                    elements.try_for_each(|element| write(writer, element))?;
+                } else {
+                    fields!(@write self.$field, writer, version, $versions $nullable $($tag)?);
+                })*
+                if !writer.is_flexible() {
+                    return Ok(());
+                }
+                let _absent = Self::default();
+                let mut tagged = Vec::new();
+                $(fields!(@write_tag tagged, self.$field, _absent.$field, version, $versions $($tag)?);)*
                 $crate::kafka::message::write_tagged(writer, &mut tagged)
             }
         }
@@ -259,6 +318,10 @@ pub(super) fn write_tagged(
     writer: &mut Writer,
     fields: &mut [(u32, Bytes)],
 ) -> Result<(), WriteError> {
+    if fields.is_empty() {
+        writer.unsigned_varint(0);
+        return Ok(());
+    }
     fields.sort_unstable_by_key(|(tag, _)| *tag);
     writer.tagged_fields(fields)
 }
@@ -267,12 +330,32 @@ pub(super) fn decode<'a, M: KafkaMessage<'a> + Field<'a>>(
     bytes: &'a [u8],
     version: i16,
 ) -> Result<M, ReadError> {
+    M::read(&mut reader_of::<M>(bytes, version), "message", version)
+}
+
+/// A reader at the start of a message `M`.
+#[doc(hidden)]
+#[inline]
+pub fn reader_of<'a, M: KafkaMessage<'a>>(bytes: &'a [u8], version: i16) -> Reader<'a> {
     assert!(M::VERSIONS.contains(&version), "version {version}");
     let mut reader = Reader::new(bytes);
     reader.set_flexible(version >= M::FLEXIBLE_FROM);
     reader
         .limit_memory((MEMORY_FLOOR + bytes.len().saturating_mul(MEMORY_PER_BYTE)).min(MEMORY_MAX));
-    M::read(&mut reader, "message", version)
+    reader
+}
+
+/// Reads the length of an array of `T`, within the same limits as a `Vec<T>`.
+#[inline]
+pub(super) fn element_count<'a, T: Field<'a>>(
+    reader: &mut Reader<'a>,
+    name: &'static str,
+    version: i16,
+) -> Result<usize, ReadError> {
+    let position = reader.position();
+    let least = T::min_encoded_bytes(version, reader.is_flexible());
+    let count = reader.array_length(name, least, size_of::<T>())?;
+    count.ok_or(Reader::error_at(position, name, super::ReadProblem::Null))
 }
 
 pub(super) fn encode<'a, M: KafkaMessage<'a> + Field<'a>>(

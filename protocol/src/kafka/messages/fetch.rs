@@ -6,7 +6,7 @@ use crate::kafka::message::{fields, message};
 
 message! {
     FetchRequest<'a>, 4..=18, flexible from 12;
-    pub struct FetchRequest<'a> {
+    pub struct FetchRequest<'a> streams topics: FetchTopic<'a> {
         cluster_id: Option<&'a str> [12..] tag 0;
         replica_id: i32 [4..=14] = -1;
         replica_state: ReplicaState [15..] tag 1;
@@ -29,7 +29,7 @@ message! {
         topic_id: TopicId [13..];
         partitions: Vec<i32> [7..];
     }
-    pub struct FetchTopic<'a> {
+    pub struct FetchTopic<'a> streams partitions: FetchPartition {
         topic: &'a str [4..=12];
         topic_id: TopicId [13..];
         partitions: Vec<FetchPartition> [0..];
@@ -48,7 +48,7 @@ message! {
 
 message! {
     FetchResponse<'a>, 4..=18, flexible from 12;
-    pub struct FetchResponse<'a> {
+    pub struct FetchResponse<'a> streams responses: FetchableTopicResponse<'a> {
         throttle_time_ms: i32 [0..];
         error_code: i16 [7..];
         session_id: i32 [7..];
@@ -82,7 +82,7 @@ message! {
         leader_id: i32 [12..] = -1;
         leader_epoch: i32 [12..] = -1;
     }
-    pub struct FetchableTopicResponse<'a> {
+    pub struct FetchableTopicResponse<'a> streams partitions: PartitionData<'a> {
         topic: &'a str [4..=12];
         topic_id: TopicId [13..];
         partitions: Vec<PartitionData<'a>> [0..];

@@ -5,13 +5,13 @@ use crate::kafka::message::{fields, message};
 
 message! {
     ProduceRequest<'a>, 3..=13, flexible from 9;
-    pub struct ProduceRequest<'a> {
+    pub struct ProduceRequest<'a> streams topic_data: TopicProduceData<'a> {
         transactional_id: Option<&'a str> [0..];
         acks: i16 [0..];
         timeout_ms: i32 [0..];
         topic_data: Vec<TopicProduceData<'a>> [0..];
     }
-    pub struct TopicProduceData<'a> {
+    pub struct TopicProduceData<'a> streams partition_data: PartitionProduceData<'a> {
         name: &'a str [3..=12];
         topic_id: TopicId [13..];
         partition_data: Vec<PartitionProduceData<'a>> [0..];
@@ -24,12 +24,12 @@ message! {
 
 message! {
     ProduceResponse<'a>, 3..=13, flexible from 9;
-    pub struct ProduceResponse<'a> {
+    pub struct ProduceResponse<'a> streams responses: TopicProduceResponse<'a> {
         responses: Vec<TopicProduceResponse<'a>> [0..];
         throttle_time_ms: i32 [0..];
         node_endpoints: Vec<NodeEndpoint<'a>> [10..] tag 0;
     }
-    pub struct TopicProduceResponse<'a> {
+    pub struct TopicProduceResponse<'a> streams partition_responses: PartitionProduceResponse<'a> {
         name: &'a str [3..=12];
         topic_id: TopicId [13..];
         partition_responses: Vec<PartitionProduceResponse<'a>> [0..];

@@ -71,6 +71,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     fn take(&mut self, field: &'static str, length: usize) -> Result<&'a [u8], ReadError> {
         let Some((taken, rest)) = self.rest.split_at_checked(length) else {
             let problem = ReadProblem::Truncated {
@@ -83,6 +84,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
+    #[inline]
     fn fixed<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], ReadError> {
         let mut bytes = [0; N];
         bytes.copy_from_slice(self.take(field, N)?);
@@ -90,21 +92,25 @@ impl<'a> Reader<'a> {
     }
 
     /// One byte, signed.
+    #[inline]
     pub fn int8(&mut self, field: &'static str) -> Result<i8, ReadError> {
         self.fixed(field).map(i8::from_be_bytes)
     }
 
     /// Two bytes, big-endian.
+    #[inline]
     pub fn int16(&mut self, field: &'static str) -> Result<i16, ReadError> {
         self.fixed(field).map(i16::from_be_bytes)
     }
 
     /// Four bytes, big-endian.
+    #[inline]
     pub fn int32(&mut self, field: &'static str) -> Result<i32, ReadError> {
         self.fixed(field).map(i32::from_be_bytes)
     }
 
     /// Eight bytes, big-endian.
+    #[inline]
     pub fn int64(&mut self, field: &'static str) -> Result<i64, ReadError> {
         self.fixed(field).map(i64::from_be_bytes)
     }
@@ -120,6 +126,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Sixteen bytes, most significant first.
+    #[inline]
     pub fn uuid(&mut self, field: &'static str) -> Result<TopicId, ReadError> {
         self.fixed(field).map(TopicId::from_bytes)
     }
@@ -252,6 +259,23 @@ impl<'a> Reader<'a> {
         element_bytes: usize,
         mut element: impl FnMut(&mut Self) -> Result<T, ReadError>,
     ) -> Result<Option<Vec<T>>, ReadError> {
+        let Some(count) = self.array_length(field, element_bytes, size_of::<T>())? else {
+            return Ok(None);
+        };
+        let mut elements = Vec::with_capacity(count);
+        for _ in 0..count {
+            elements.push(element(self)?);
+        }
+        Ok(Some(elements))
+    }
+
+    /// The length of an array whose elements take `element_memory` each once they are read.
+    pub(crate) fn array_length(
+        &mut self,
+        field: &'static str,
+        element_bytes: usize,
+        element_memory: usize,
+    ) -> Result<Option<usize>, ReadError> {
         assert!(element_bytes > 0, "an element takes at least one byte");
         let position = self.position();
         let Some(count) = self.length(field, Self::int32)? else {
@@ -268,7 +292,7 @@ impl<'a> Reader<'a> {
         }
         match self
             .memory
-            .checked_sub(count * size_of::<T>().max(MIN_ELEMENT_MEMORY))
+            .checked_sub(count * element_memory.max(MIN_ELEMENT_MEMORY))
         {
             Some(memory) => self.memory = memory,
             None => {
@@ -276,11 +300,7 @@ impl<'a> Reader<'a> {
                 return Err(Self::error_at(position, field, problem));
             }
         }
-        let mut elements = Vec::with_capacity(count);
-        for _ in 0..count {
-            elements.push(element(self)?);
-        }
-        Ok(Some(elements))
+        Ok(Some(count))
     }
 
     /// An array, as [`nullable_array`](Self::nullable_array).

@@ -323,6 +323,11 @@ fn write_offsets<'a, T, S: 'a>(
 where
     T: Field<Written<'a> = WIPOffset<S>>,
 {
+    // The usual Produce or Fetch names one partition, and then needs no allocation.
+    if let [only] = elements {
+        let written = only.write(builder);
+        return builder.create_vector(&[written]);
+    }
     let written: Vec<_> = elements.iter().map(|it| it.write(builder)).collect();
     builder.create_vector(&written)
 }

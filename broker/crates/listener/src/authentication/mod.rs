@@ -2,7 +2,7 @@
 //! session that follows (KIP-368).
 //!
 //! Invariant: no handler runs before [`Authenticator::admit_request`] has passed, and the
-//! connection then has an [`Identity`] that never changes. The receiver task handles SASL messages
+//! connection then has an [`Identity`] that never changes. Its task handles SASL messages
 //! itself, so a pipelined request is always judged after the login that precedes it.
 
 mod error;

@@ -38,7 +38,7 @@ pub(super) fn handle(context: &RequestContext) -> Result<Response, CloseReason> 
     if !KafkaApi::ApiVersions.versions().contains(&context.version) {
         // KIP-511: respond in version 0, which every client can parse, so that it can retry.
         response.error_code = context.record_error(ErrorCode::UnsupportedVersion);
-        return Ok(context.reply_in(0, &response, Vec::new()));
+        return Ok(context.reply_in(0, &response));
     }
     let request: ApiVersionsRequest<'_> = context.decode()?;
     if context.version >= 3

@@ -8,34 +8,46 @@
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::BytesMut;
+use corelog_metadata::MetadataImage;
+use corelog_protocol::ShardId;
 use corelog_protocol::kafka::KafkaApi;
-use corelog_runtime::{Connection as Socket, Instant, WriteHalf};
+use corelog_runtime::{Connection as Socket, Instant, WriteHalf, sleep, timeout, turn_time};
 use corelog_shard::{ConnectionPermit, ListenerKind};
 use corelog_telemetry::metrics::RequestKind;
+use futures_util::future::maybe_done;
 
 use super::context::RequestContext;
-use super::framing::KafkaFraming;
+use super::fetch;
+use super::framing::{KafkaFraming, LENGTH_BYTES};
 use super::large_produce;
-use super::request;
+use super::nodes::NodeMap;
+use super::request::{self, Body};
+use super::responses::{Answered, Responses, Running};
 use super::sasl;
-use super::sender::{Requests, send_replies};
 use super::server::Server;
 use super::shard_affinity::ShardAffinity;
 use super::stalled_offsets::StalledOffsets;
 use crate::access::{Access, Throttle};
 use crate::authentication::{Authenticator, Transport};
-use crate::close::{CloseMode, CloseReason};
-use crate::flow::{FlowControl, InFlight};
+use crate::close::CloseReason;
+use crate::flow::FlowControl;
 use crate::frame_buffer::FrameBuffer;
 use crate::kafka::fetch_session::FetchSessions;
 use crate::local_address::LocalAddress;
 use crate::outdated_lookups::OutdatedLookups;
-use crate::receiver::{Receiver, discard_input};
+use crate::receiver::{Admission, Receiver, Served, discard_input};
+use crate::sender::{self, Attached, Sender};
 use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
 use crate::watch::ReceiverState;
+
+/// kafka-python discards a response that it reads together with the end of the stream, and would
+/// report a wrong password as a lost connection.
+const CLOSE_DELAY_AFTER_SASL_ERROR: Duration = Duration::from_millis(100);
 
 pub(super) struct Connection {
     pub(super) server: Rc<Server>,
@@ -54,8 +66,8 @@ pub(super) struct Connection {
     pub(super) stalled_offsets: StalledOffsets,
     pub(super) sessions: RefCell<FetchSessions>,
     pub(super) affinity: RefCell<ShardAffinity>,
-    /// Tells the sender to return the socket.
-    pub(super) is_migrating: Cell<bool>,
+    pub(super) responses: Responses,
+    pub(super) sender: Sender,
 }
 
 impl ProtocolConnection for Connection {
@@ -74,7 +86,8 @@ impl ProtocolConnection for Connection {
             has_sasl_failed: Cell::new(false),
             throttle: Cell::default(),
             affinity: RefCell::new(ShardAffinity::new(server.router.shard_id(), accepted_at)),
-            is_migrating: Cell::new(false),
+            responses: Responses::default(),
+            sender: Sender::default(),
             server,
             flow,
             peer,
@@ -161,86 +174,125 @@ impl Connection {
         write_half: WriteHalf,
         permit: ConnectionPermit,
     ) {
-        let requests = Rc::<Requests>::default();
-        let sender = corelog_runtime::spawn(send_replies(
-            Rc::clone(self),
-            Rc::clone(&requests),
-            write_half,
-        ));
-        loop {
-            if let Some(shard) = self.better_shard()
-                && self.flow.unless_closing(self.flow.idle()).await.is_some()
-            {
-                self.is_migrating.set(true);
-                self.flow.sender.wake();
-                if let Some(write_half) = sender.await
-                    && !self.flow.is_closing()
-                {
-                    // Boxed, so that this path does not enlarge every connection's task.
-                    Box::pin(self.migrate(shard, receiver, write_half, permit)).await;
-                }
-                return;
-            }
-            match self.next_call(&mut receiver, &requests).await {
-                Ok(Some((context, in_flight))) if sasl::is_sasl(context.api) => {
-                    // Boxed, so that this path does not enlarge every connection's task.
-                    let handled =
-                        Box::pin(sasl::handle(context, in_flight, &mut receiver, &requests));
-                    if let Err(close) = handled.await {
-                        self.has_sasl_failed.set(true);
-                        self.close(close);
-                    }
-                }
-                Ok(Some((context, in_flight))) => {
-                    let api = context.api;
-                    requests.add(api, request::start(context, in_flight), &self.flow.sender);
-                }
-                Ok(None) => break,
-                Err(close) => self.close(close),
-            }
+        let _attached = Attached::new(&**self, write_half);
+        let running = Running::new(&self.responses, fetch::run);
+        let mut responding = pin!(maybe_done(sender::respond(self, &running)));
+        let receiving = self.receive(&mut receiver, &running);
+        let better_shard = sender::receive_and_respond(receiving, responding.as_mut()).await;
+        if let Some(shard) = better_shard {
+            let write_half = self.sender.detach().expect("nothing is being sent");
+            // Boxed, so that this path does not enlarge every connection's task.
+            return Box::pin(self.migrate(shard, receiver, write_half, permit)).await;
         }
-        let limit = match self.flow.close_mode() {
-            Some(CloseMode::Drain | CloseMode::DrainWrites) => {
-                self.server.options.drain_timeout.max(CLOSE_TIMEOUT)
-            }
-            Some(CloseMode::Flush) => CLOSE_TIMEOUT,
-            Some(CloseMode::Abandon) | None => {
-                sender.cancel().await;
-                requests.abandon();
-                return;
-            }
+        let Some(limit) = sender::drain_timeout(&**self) else {
+            return;
         };
-        if corelog_runtime::timeout(limit, sender).await.is_ok() {
+        if timeout(limit, responding).await.is_ok() {
+            if self.has_sasl_failed.get() {
+                sleep(CLOSE_DELAY_AFTER_SASL_ERROR).await;
+            }
+            sender::shut_down(&**self);
             let (_, mut read_half) = receiver.into_parts();
             discard_input(&mut read_half, CLOSE_TIMEOUT).await;
         }
-        // Break the reference cycle: each request holds the connection.
-        requests.abandon();
     }
 
-    /// Waits until the next request may run; `None` once the connection is closing.
-    async fn next_call(
+    /// Starts requests until the connection closes. Returns a shard if it is idle and should migrate
+    /// there instead.
+    async fn receive(
         self: &Rc<Self>,
         receiver: &mut Receiver<KafkaFraming>,
-        requests: &Requests,
-    ) -> Result<Option<(RequestContext, InFlight)>, CloseReason> {
-        if let Some(throttle) = self.throttle.take() {
-            Box::pin(self.mute(throttle)).await;
-            receiver.restart_timeouts();
+        running: &Running<'_, impl Future<Output = Answered>>,
+    ) -> Option<ShardId> {
+        let mut better_shard = None;
+        while !self.flow.is_closing() {
+            if let Some(shard) = better_shard.or_else(|| self.better_shard()) {
+                return self
+                    .flow
+                    .unless_closing(self.flow.idle())
+                    .await
+                    .map(|()| shard);
+            }
+            if let Some(throttle) = self.throttle.take() {
+                Box::pin(self.mute(throttle)).await;
+                receiver.restart_timeouts();
+            }
+            let served = receiver.serve_small_frames(|frame, _, admission| {
+                if !self.start_at_once(&frame[LENGTH_BYTES..], admission, running)? {
+                    return Ok(Served::No);
+                }
+                better_shard = self.better_shard();
+                let reads_on = better_shard.is_none() && self.throttle.get().is_none();
+                Ok(if reads_on { Served::Yes } else { Served::Last })
+            });
+            let started = match served.await {
+                // Boxed, so that this path does not enlarge every connection's task.
+                Ok(Served::No) => Box::pin(self.start_next(receiver, running)).await,
+                served => served.map(drop),
+            };
+            if let Err(close) = started {
+                self.close(close);
+            }
         }
-        let Some(frame) = large_produce::receive(&self.access, receiver).await? else {
-            return Ok(None);
+        None
+    }
+
+    /// Starts a produce or fetch in the receive buffer, unless it has to wait. Returns whether it did.
+    #[inline]
+    fn start_at_once(
+        self: &Rc<Self>,
+        request: &[u8],
+        admission: Admission<'_>,
+        running: &Running<'_, impl Future<Output = Answered>>,
+    ) -> Result<bool, CloseReason> {
+        let key = request.first_chunk().map(|key| i16::from_be_bytes(*key));
+        let Some(api @ (KafkaApi::Produce | KafkaApi::Fetch)) = key.and_then(KafkaApi::from_key)
+        else {
+            return Ok(false);
         };
-        let bytes = frame.size();
-        let mut context = RequestContext::new(self, frame)?;
-        sasl::admit(self, context.api)?;
-        let is_pipelined = requests.can_pipeline(context.api);
+        let is_pipelined = self.responses.can_pipeline(api);
+        let may_start = (is_pipelined || self.flow.is_idle()) && self.throttle.get().is_none();
+        let admitted = may_start.then(|| admission.try_admit(request.len()));
+        let Some((charge, mut in_flight)) = admitted.flatten() else {
+            return Ok(false);
+        };
+        let (mut context, bytes) = RequestContext::new(self, request)?;
+        sasl::admit(self, api)?;
+        if !is_pipelined {
+            *admission.arrived_at = turn_time();
+        }
+        context.arrived_at = *admission.arrived_at;
+        context.hold_memory_permit(charge);
+        in_flight.start_timer(RequestKind::Kafka(api));
+        let body = Body {
+            bytes,
+            request: None,
+            partition_batches: Vec::new(),
+        };
+        running.add(api, request::start(context, body, in_flight));
+        Ok(true)
+    }
+
+    /// Reads the next request, waits until it may run, and starts it, unless the connection closes.
+    async fn start_next(
+        self: &Rc<Self>,
+        receiver: &mut Receiver<KafkaFraming>,
+        running: &Running<'_, impl Future<Output = Answered>>,
+    ) -> Result<(), CloseReason> {
+        let Some(frame) = large_produce::receive(&self.access, receiver).await? else {
+            return Ok(());
+        };
+        let size = frame.size();
+        let (mut context, bytes) = RequestContext::new(self, &frame.request)?;
+        let api = context.api;
+        sasl::admit(self, api)?;
+        let is_pipelined = self.responses.can_pipeline(api);
         if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
-            return Ok(None);
+            return Ok(());
         }
         // This request was read while a fetch ran. A produce does not wait, since it holds the
         // shard's memory.
-        if context.api != KafkaApi::Produce
+        if api != KafkaApi::Produce
             && let Some(throttle) = self.throttle.take()
         {
             Box::pin(self.mute(throttle)).await;
@@ -250,12 +302,29 @@ impl Connection {
             receiver.restart_timeouts();
         }
         context.arrived_at = receiver.arrived_at();
-        let admitted = receiver.admit(bytes).await;
-        Ok(admitted.map(|(memory_permit, mut in_flight)| {
-            in_flight.start_timer(RequestKind::Kafka(context.api));
-            context.hold_memory_permit(memory_permit);
-            (context, in_flight)
-        }))
+        let Some((charge, mut in_flight)) = receiver.admit(size).await else {
+            return Ok(());
+        };
+        context.hold_memory_permit(charge);
+        in_flight.start_timer(RequestKind::Kafka(api));
+        if sasl::is_sasl(api) {
+            context.body = frame.request.slice_ref(bytes);
+            drop(frame);
+            let handled = Box::pin(sasl::handle(context, in_flight, receiver)).await;
+            return handled.inspect_err(|_| self.has_sasl_failed.set(true));
+        }
+        let body = Body {
+            bytes,
+            request: Some(&frame.request),
+            partition_batches: frame.partition_batches,
+        };
+        running.add(api, request::start(context, body, in_flight));
+        Ok(())
+    }
+
+    /// Maps the image's brokers to the nodes advertised to this client.
+    pub(super) fn nodes<'a>(&'a self, image: &'a MetadataImage) -> NodeMap<'a> {
+        self.server.shared.nodes.among(image, &self.local_address)
     }
 
     /// Enforces `throttle_time_ms` on a client that ignores it (KIP-219).

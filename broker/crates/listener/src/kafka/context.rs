@@ -6,14 +6,14 @@ use bytes::Bytes;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{
-    KafkaApi, KafkaMessage, RequestHeader, WriteError, Writer, encode_response_header,
+    KafkaApi, KafkaMessage, ReadError, RequestHeader, WriteError, Writer, encode_response_header,
 };
-use corelog_replica::partition::{Batches, FetchedData};
 use corelog_runtime::Instant;
 
 use super::connection::Connection;
-use super::large_produce::Frame;
+use super::fetch_reply::FetchReply;
 use super::nodes::NodeMap;
+use super::produce::PendingProduce;
 use super::server::Server;
 use crate::access::Access;
 use crate::close::CloseReason;
@@ -28,12 +28,11 @@ pub(super) struct RequestContext {
     pub(super) connection: Rc<Connection>,
     pub(super) api: KafkaApi,
     pub(super) version: i16,
-    /// Empty if the client sent none, and in a produce, which has no use for a copy.
+    /// Empty if the client sent none, and in a produce or fetch, which have no use for a copy.
     pub(super) client_id: String,
     correlation_id: i32,
+    /// Empty in a produce or fetch, which are decoded in place.
     pub(super) body: Bytes,
-    /// See [`Frame::partition_batches`].
-    pub(super) partition_batches: Vec<Batches>,
     /// Where a produce's timeout starts. Set at admission.
     pub(super) arrived_at: Instant,
     /// The body's share of the receive budget.
@@ -42,31 +41,45 @@ pub(super) struct RequestContext {
 
 /// The result of handling a request.
 pub(super) enum Response {
-    Reply(Reply),
-    /// The request has no reply: a produce with acks=0.
-    Nothing,
+    /// An encoded frame.
+    Reply(Bytes),
+    /// Its outcomes may be incomplete.
+    Produce(Box<PendingProduce>),
+    Fetch(Box<FetchReply>),
     Close(CloseReason),
     /// Send the response, then close the connection.
-    Last(Reply, Box<CloseReason>),
+    Last(Bytes, Box<CloseReason>),
 }
 
-/// A response, ready to be sent.
-pub(super) struct Reply {
-    /// The encoded response, split where `records` are spliced in.
-    pub(super) pieces: Vec<Bytes>,
-    pub(super) records: Vec<FetchedData>,
+/// What a response repeats of its request.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ReplyTo {
+    pub(super) version: i16,
+    correlation_id: i32,
+}
+
+impl ReplyTo {
+    /// Writes the response's header, and chooses the body's encoding.
+    #[inline]
+    pub(super) fn begin(self, writer: &mut Writer, api: KafkaApi) {
+        encode_response_header(writer, api, self.version, self.correlation_id);
+        writer.set_flexible(api.is_flexible(self.version));
+    }
 }
 
 impl RequestContext {
-    /// Decodes the request header.
+    /// Decodes the request header. Returns the body too, which the context lacks so far.
     ///
     /// # Errors
     /// The header is malformed, or the API or version is unsupported. As in Kafka, the connection
     /// is then closed.
-    pub(super) fn new(connection: &Rc<Connection>, frame: Frame) -> Result<Self, CloseReason> {
-        let request = frame.request;
+    #[inline]
+    pub(super) fn new<'a>(
+        connection: &Rc<Connection>,
+        request: &'a [u8],
+    ) -> Result<(Self, &'a [u8]), CloseReason> {
         let (header, body) =
-            RequestHeader::decode(&request).map_err(CloseReason::BadRequestHeader)?;
+            RequestHeader::decode(request).map_err(CloseReason::BadRequestHeader)?;
         connection
             .access
             .set_client_id(header.client_id.unwrap_or_default());
@@ -85,18 +98,27 @@ impl RequestContext {
                 version: header.api_version,
             });
         }
-        let client_id = header.client_id.filter(|_| api != KafkaApi::Produce);
-        Ok(Self {
+        let client_id = header
+            .client_id
+            .filter(|_| !matches!(api, KafkaApi::Produce | KafkaApi::Fetch));
+        let context = Self {
             connection: Rc::clone(connection),
             api,
             version: header.api_version,
-            client_id: client_id.unwrap_or_default().to_owned(),
+            client_id: client_id.map(str::to_owned).unwrap_or_default(),
             correlation_id: header.correlation_id,
-            body: request.slice_ref(body),
-            partition_batches: frame.partition_batches,
+            body: Bytes::new(),
             arrived_at: connection.accepted_at,
             charge: None,
-        })
+        };
+        Ok((context, body))
+    }
+
+    pub(super) fn reply_to(&self) -> ReplyTo {
+        ReplyTo {
+            version: self.version,
+            correlation_id: self.correlation_id,
+        }
     }
 
     pub(super) fn hold_memory_permit(&mut self, charge: ReceiveCharge) {
@@ -133,8 +155,7 @@ impl RequestContext {
 
     /// Maps the image's brokers to the nodes advertised to this client.
     pub(super) fn nodes<'a>(&'a self, image: &'a MetadataImage) -> NodeMap<'a> {
-        let own = &self.server().shared.nodes;
-        own.among(image, &self.connection.local_address)
+        self.connection.nodes(image)
     }
 
     /// Marks the request as a long wait that shutdown may abandon.
@@ -147,16 +168,20 @@ impl RequestContext {
     /// # Errors
     /// The body is malformed.
     pub(super) fn decode<'a, M: KafkaMessage<'a>>(&'a self) -> Result<M, CloseReason> {
-        M::decode(&self.body, self.version).map_err(|error| CloseReason::BadRequest {
+        M::decode(&self.body, self.version).map_err(|error| self.bad_request(error))
+    }
+
+    pub(super) fn bad_request(&self, error: ReadError) -> CloseReason {
+        CloseReason::BadRequest {
             api: self.api,
             version: self.version,
             error,
-        })
+        }
     }
 
     /// Encodes the response.
     pub(super) fn reply<'a>(&self, response: &impl KafkaMessage<'a>) -> Response {
-        self.reply_with(response, Vec::new())
+        self.reply_in(self.version, response)
     }
 
     /// Encodes the response to a lookup, which on an outdated broker may end the connection.
@@ -183,25 +208,11 @@ impl RequestContext {
         }
     }
 
-    /// Encodes a response with `records`, given in the order of their placeholders.
-    pub(super) fn reply_with<'a>(
-        &self,
-        response: &impl KafkaMessage<'a>,
-        records: Vec<FetchedData>,
-    ) -> Response {
-        self.reply_in(self.version, response, records)
-    }
-
-    /// As [`RequestContext::reply_with`], in another version than the request's.
-    pub(super) fn reply_in<'a>(
-        &self,
-        version: i16,
-        response: &impl KafkaMessage<'a>,
-        records: Vec<FetchedData>,
-    ) -> Response {
+    /// As [`RequestContext::reply`], in another version than the request's.
+    pub(super) fn reply_in<'a>(&self, version: i16, response: &impl KafkaMessage<'a>) -> Response {
         let mut writer = self.begin_reply(version);
         let written = response.encode(&mut writer, version);
-        self.finish_reply(written.map(|()| writer), records)
+        self.finish_reply(written.map(|()| writer))
     }
 
     /// A frame with the response's header, for a handler that encodes the body itself.
@@ -212,13 +223,12 @@ impl RequestContext {
     }
 
     /// Completes a frame of [`RequestContext::begin_reply`].
-    pub(super) fn finish_reply(
-        &self,
-        written: Result<Writer, WriteError>,
-        records: Vec<FetchedData>,
-    ) -> Response {
+    pub(super) fn finish_reply(&self, written: Result<Writer, WriteError>) -> Response {
         match written.and_then(Writer::finish_frame) {
-            Ok(pieces) => Response::Reply(Reply { pieces, records }),
+            Ok(pieces) => {
+                let [frame] = <[Bytes; 1]>::try_from(pieces).expect("only a fetch has gaps");
+                Response::Reply(frame)
+            }
             Err(error) => Response::Close(CloseReason::UnencodableResponse {
                 api: self.api,
                 error,

@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use corelog_protocol::FetchPartition;
-use corelog_protocol::kafka::Records;
 use corelog_protocol::kafka::messages::fetch::{
-    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData,
+    self, AbortedTransaction, EpochEndOffset, FetchTopic, FetchableTopicResponse, PartitionData,
 };
 use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse};
+use corelog_protocol::kafka::{Field, ReadError, Records, reader_of};
 use corelog_protocol::{ErrorCode, IsolationLevel};
 use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_security::Operation;
@@ -18,79 +18,141 @@ use corelog_security::canary::{Canary, is_planted};
 use corelog_shard::{FetchParams, Reader};
 
 use super::context::{RequestContext, Response};
-use super::fetch_partitions::{CachedPartition, SentOffsets, Topic};
+use super::fetch_partitions::{CachedPartition, SentOffsets};
+use super::fetch_reply::FetchReply;
 use super::fetch_session::Fetch;
 use super::list_offsets::{DEBUGGING_REPLICA_ID, isolation_level};
-use super::new_leaders;
+use super::request::{Started, answered};
+use super::responses::Answered;
+use super::topic_list::TopicList;
 use crate::access::{Throttle, Traffic};
-use crate::close::CloseReason;
 use crate::fetch_limits;
-use crate::flow::InFlight;
+use crate::flow::{InFlight, ReadInFlight};
 
 /// From this version on topics are named by their ids.
 const FIRST_WITH_IDS: i16 = 13;
 
-pub(super) async fn handle(
-    mut context: RequestContext,
-    in_flight: &mut InFlight,
-) -> Result<Response, CloseReason> {
-    let (mut fetch, mut params, reader) = {
-        let request: FetchRequest<'_> = context.decode()?;
-        let isolation = isolation_level(&context, request.isolation_level)?;
-        if request.replica_id.max(request.replica_state.replica_id) >= 0
-            && context
-                .access()
-                .check_cluster(Operation::ClusterAction)
-                .is_err()
-        {
-            return Ok(deny_follower(&context, &request, isolation));
-        }
-        let ids = &context.server().shared.last_session;
-        let new_id = || {
-            ids.set(ids.get().checked_add(1).unwrap_or(1));
-            ids.get()
-        };
-        let begun = context.connection.sessions.borrow_mut().begin(
-            &request,
-            context.version >= FIRST_WITH_IDS,
-            context.access(),
-            new_id,
-        );
-        match begun {
-            Ok(fetch) => (
-                fetch,
-                fetch_params(&context, &request, isolation),
-                reader(&context, &request),
-            ),
-            Err(code) => {
-                return Ok(context.reply(&FetchResponse {
-                    error_code: context.record_error(code),
-                    ..Default::default()
-                }));
-            }
-        }
-    };
+/// A fetch that is resolved against its session, and has yet to read.
+pub(super) struct BegunFetch {
+    context: RequestContext,
+    in_flight: InFlight,
+    read_guard: ReadInFlight,
+    resolved: Resolved,
+}
+
+struct Resolved {
+    fetch: Fetch,
+    params: FetchParams,
+    reader: Option<Reader>,
+}
+
+pub(super) fn begin(mut context: RequestContext, body: &[u8], in_flight: InFlight) -> Started {
+    let spares = &context.server().shared.fetch_requests;
+    let mut topics = spares.take();
+    let resolved = resolve(&context, body, &mut topics);
+    spares.put(topics);
     context.release_body();
-    let sessions = &context.connection.sessions;
-    if let Some(throttle) = context.access().throttle_unless_waited() {
-        let response = throttled(&context, &fetch, throttle);
-        sessions.borrow_mut().end(fetch);
-        return Ok(response);
+    match resolved {
+        Ok(resolved) => Started::Fetch(BegunFetch {
+            read_guard: context.read_in_flight(),
+            context,
+            in_flight,
+            resolved,
+        }),
+        Err(response) => Started::Answered(answered(Ok(response), in_flight)),
     }
-    let poll_delay = fetch_limits::poll_delay(fetch.reservation, &mut params);
-    in_flight.add_reply_bytes(params.max_bytes);
-    let _read_guard = context.read_in_flight();
-    let outcomes = fetch.partitions.fetch(params, reader.as_ref()).await;
-    let response = respond(&context, &fetch, params.isolation, outcomes);
+}
+
+/// The error is the response to a fetch that reads nothing.
+fn resolve(
+    context: &RequestContext,
+    body: &[u8],
+    topics: &mut TopicList<fetch::FetchPartition>,
+) -> Result<Resolved, Response> {
+    let request = decode(body, context.version, topics);
+    let request = request.map_err(|error| Response::Close(context.bad_request(error)))?;
+    let isolation = isolation_level(context, request.isolation_level).map_err(Response::Close)?;
+    if request.replica_id.max(request.replica_state.replica_id) >= 0
+        && context
+            .access()
+            .check_cluster(Operation::ClusterAction)
+            .is_err()
+    {
+        return Err(deny_follower(context, &request, topics, isolation));
+    }
+    let ids = &context.server().shared.last_session;
+    let new_id = || {
+        ids.set(ids.get().checked_add(1).unwrap_or(1));
+        ids.get()
+    };
+    let mut sessions = context.connection.sessions.borrow_mut();
+    let names_topics_by_id = context.version >= FIRST_WITH_IDS;
+    let begun = sessions.begin(
+        &request,
+        topics,
+        names_topics_by_id,
+        context.access(),
+        new_id,
+    );
+    let fetch = begun.map_err(|code| {
+        context.reply(&FetchResponse {
+            error_code: context.record_error(code),
+            ..Default::default()
+        })
+    })?;
+    if let Some(throttle) = context.access().throttle_unless_waited() {
+        let response = throttled(context, &fetch, throttle);
+        sessions.end(fetch);
+        return Err(response);
+    }
+    Ok(Resolved {
+        fetch,
+        params: fetch_params(context, &request, isolation),
+        reader: reader(context, &request),
+    })
+}
+
+/// Decodes a request, whose topics go to `topics`.
+fn decode<'a>(
+    body: &'a [u8],
+    version: i16,
+    topics: &mut TopicList<fetch::FetchPartition>,
+) -> Result<FetchRequest<'a>, ReadError> {
+    let mut reader = reader_of::<FetchRequest<'_>>(body, version);
+    FetchRequest::read_each(&mut reader, version, |reader| {
+        let topic = FetchTopic::read_each(reader, version, |reader| {
+            Field::read(reader, "partitions", version).map(|it| topics.push(it))
+        })?;
+        topics.end_topic(topic.topic, topic.topic_id);
+        Ok(())
+    })
+}
+
+pub(super) async fn run(mut begun: BegunFetch) -> Answered {
+    let (
+        context,
+        Resolved {
+            fetch,
+            params,
+            reader,
+        },
+    ) = (&begun.context, &mut begun.resolved);
+    let poll_delay = fetch_limits::poll_delay(fetch.reservation, params);
+    begun.in_flight.add_reply_bytes(params.max_bytes);
+    let outcomes = fetch.partitions.fetch(*params, reader.as_ref()).await;
+    let reply = respond(context, fetch, params.isolation, outcomes);
     // A right withdrawn during the wait may be back by the next fetch, which must then clear the error.
     fetch.partitions.check_topics(context.access());
-    sessions.borrow_mut().end(fetch);
-    if let (Some(delay), Response::Reply(reply)) = (poll_delay, &response)
-        && reply.records.is_empty()
-    {
+    context
+        .connection
+        .sessions
+        .borrow_mut()
+        .end(begun.resolved.fetch);
+    if let Some(delay) = poll_delay.filter(|_| !reply.has_records()) {
         Box::pin(corelog_runtime::sleep(delay)).await;
     }
-    Ok(response)
+    drop(begun.read_guard);
+    answered(Ok(Response::Fetch(reply)), begun.in_flight)
 }
 
 fn respond(
@@ -98,12 +160,9 @@ fn respond(
     fetch: &Fetch,
     isolation: IsolationLevel,
     outcomes: Vec<(usize, FetchOutcome)>,
-) -> Response {
-    let mut response = FetchResponse {
-        session_id: fetch.session_id,
-        ..Default::default()
-    };
-    let mut records = Vec::new();
+) -> Box<FetchReply> {
+    let mut reply = context.server().shared.fetch_replies.take();
+    (reply.reply_to, reply.session_id) = (context.reply_to(), fetch.session_id);
     let skips_checks = fetch.is_incremental && is_planted(Canary::FetchSessionUnchecked);
     fetch
         .partitions
@@ -131,15 +190,19 @@ fn respond(
             let (mut data, fetched) =
                 partition_data(context, cached.from.partition, isolation, outcome);
             data.preferred_read_replica = nearer.unwrap_or(-1);
-            if !fetched.is_empty() {
-                records.push(fetched);
-            }
             if !fetch.is_incremental || has_changed(cached, &data) {
                 cached.sent_offsets.set(sent_offsets(&data));
-                add_partition(&mut response, &cached.topic, data);
+                reply.push(&cached.topic.name, cached.topic.id, data, fetched);
             }
         });
-    reply(context, response, records)
+    let throttle = context
+        .access()
+        .charge(Traffic::Fetch, || reply.record_bytes());
+    reply.throttle_time_ms = throttle.map_or(0, Throttle::remaining_ms);
+    if throttle.is_some() {
+        context.connection.throttle.set(throttle);
+    }
+    reply
 }
 
 /// Fails every partition, as Kafka does. A client with a session is first made to name them all.
@@ -147,6 +210,7 @@ fn respond(
 fn deny_follower(
     context: &RequestContext,
     request: &FetchRequest<'_>,
+    topics: &TopicList<fetch::FetchPartition>,
     isolation: IsolationLevel,
 ) -> Response {
     if request.session_epoch > 0 {
@@ -164,20 +228,17 @@ fn deny_follower(
         )
         .0
     };
-    let topics = request.topics.iter().map(|topic| FetchableTopicResponse {
-        topic: topic.topic,
-        topic_id: topic.topic_id,
-        partitions: topic
-            .partitions
-            .iter()
-            .map(|it| deny(it.partition))
-            .collect(),
-    });
-    let response = FetchResponse {
+    let topics = topics
+        .iter()
+        .map(|(topic, topic_id, partitions)| FetchableTopicResponse {
+            topic,
+            topic_id,
+            partitions: partitions.iter().map(|it| deny(it.partition)).collect(),
+        });
+    context.reply(&FetchResponse {
         responses: topics.collect(),
         ..Default::default()
-    };
-    reply(context, response, Vec::new())
+    })
 }
 
 fn reader(context: &RequestContext, request: &FetchRequest<'_>) -> Option<Reader> {
@@ -301,35 +362,4 @@ fn has_changed(asked: &CachedPartition, data: &PartitionData<'_>) -> bool {
         || data.preferred_read_replica >= 0
         || sent_offsets(data).is_none()
         || sent_offsets(data) != asked.sent_offsets.get()
-}
-
-fn add_partition<'a>(response: &mut FetchResponse<'a>, topic: &'a Topic, data: PartitionData<'a>) {
-    match response.responses.last_mut() {
-        Some(last) if *last.topic == *topic.name && last.topic_id == topic.id => {
-            last.partitions.push(data);
-        }
-        _ => response.responses.push(FetchableTopicResponse {
-            topic: &topic.name,
-            topic_id: topic.id,
-            partitions: vec![data],
-        }),
-    }
-}
-
-fn reply(
-    context: &RequestContext,
-    mut response: FetchResponse<'_>,
-    records: Vec<FetchedData>,
-) -> Response {
-    let bytes = || records.iter().map(|it| it.len()).sum();
-    if let Some(throttle) = context.access().charge(Traffic::Fetch, bytes) {
-        context.connection.throttle.set(Some(throttle));
-        response.throttle_time_ms = throttle.remaining_ms();
-    }
-    if new_leaders::fetch_needs_hints(context, &response) {
-        let image = context.server().router.latest_image();
-        let response = new_leaders::in_fetch(context, &image, response);
-        return context.reply_with(&response, records);
-    }
-    context.reply_with(&response, records)
 }

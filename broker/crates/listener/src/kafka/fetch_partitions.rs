@@ -9,12 +9,13 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
 use corelog_metadata::MetadataImage;
-use corelog_protocol::kafka::messages::fetch::{self, FetchTopic, ForgottenTopic};
+use corelog_protocol::kafka::messages::fetch::{self, ForgottenTopic};
 use corelog_protocol::{ErrorCode, FetchPartition, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use corelog_replica::partition::FetchOutcome;
 use corelog_security::Operation;
 use corelog_shard::{FetchParams, FetchSession, Reader, Reservation, Router};
 
+use super::topic_list::TopicList;
 use crate::access::Access;
 
 /// The memory of a topic, without its name.
@@ -143,7 +144,7 @@ impl FetchPartitions {
     }
 
     /// Applies a full request. As in Kafka, the last position of a repeated partition counts.
-    pub(super) fn replace(&mut self, topics: &[FetchTopic<'_>], access: &Access) {
+    pub(super) fn replace(&mut self, topics: &TopicList<fetch::FetchPartition>, access: &Access) {
         self.full_requests += 1;
         self.order.clear();
         self.set_all(topics, access, |this, slot| {
@@ -169,7 +170,7 @@ impl FetchPartitions {
     /// Applies an incremental request.
     pub(super) fn update(
         &mut self,
-        topics: &[FetchTopic<'_>],
+        topics: &TopicList<fetch::FetchPartition>,
         forgotten: &[ForgottenTopic<'_>],
         access: &Access,
     ) {
@@ -221,7 +222,7 @@ impl FetchPartitions {
     /// the unchanged ones, all in the request's order.
     pub(super) fn for_each<'a>(
         &'a self,
-        outcomes: Vec<(usize, FetchOutcome)>,
+        mut outcomes: Vec<(usize, FetchOutcome)>,
         is_incremental: bool,
         mut visit: impl FnMut(&'a CachedPartition, Result<(FetchPartition, FetchOutcome), ErrorCode>),
     ) {
@@ -236,28 +237,41 @@ impl FetchPartitions {
             };
             visit(cached, cached.position().map(with_outcome));
         };
-        let mut outcomes = outcomes.into_iter().peekable();
+        let mut changed = outcomes.drain(..);
         if is_incremental {
-            outcomes.for_each(|(slot, outcome)| visit(slot, Some(outcome)));
-            return self.rejected.iter().for_each(|slot| visit(*slot, None));
+            changed
+                .by_ref()
+                .for_each(|(slot, outcome)| visit(slot, Some(outcome)));
+            self.rejected.iter().for_each(|slot| visit(*slot, None));
+        } else {
+            for &slot in &self.order {
+                let is_next = changed.as_slice().first().is_some_and(|it| it.0 == slot);
+                visit(
+                    slot,
+                    if is_next {
+                        changed.next().map(|it| it.1)
+                    } else {
+                        None
+                    },
+                );
+            }
         }
-        for &slot in &self.order {
-            visit(slot, outcomes.next_if(|it| it.0 == slot).map(|it| it.1));
-        }
-        debug_assert!(outcomes.next().is_none(), "they have the request's order");
+        debug_assert!(changed.len() == 0, "they have the request's order");
+        drop(changed);
+        self.session.recycle(outcomes);
     }
 
     fn set_all(
         &mut self,
-        topics: &[FetchTopic<'_>],
+        topics: &TopicList<fetch::FetchPartition>,
         access: &Access,
         mut after_each: impl FnMut(&mut Self, usize),
     ) {
-        for named in topics.iter().filter(|it| !it.partitions.is_empty()) {
-            let topic = self.topic(named.topic, named.topic_id);
+        for (name, id, partitions) in topics.iter().filter(|it| !it.2.is_empty()) {
+            let topic = self.topic(name, id);
             // Also if it is known, so that the audit log sees every denial.
             self.resolve(&topic, access);
-            for from in &named.partitions {
+            for from in partitions {
                 let slot = self.set(&topic, from);
                 after_each(self, slot);
             }

@@ -6,10 +6,12 @@
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::messages::FetchRequest;
+use corelog_protocol::kafka::messages::fetch::FetchPartition;
 use corelog_security::canary::{Canary, is_planted};
 use corelog_shard::Reservation;
 
 use super::fetch_partitions::{FetchPartitions, MigratedPartitions};
+use super::topic_list::TopicList;
 use crate::access::Access;
 use crate::fetch_limits::is_oversized;
 
@@ -54,14 +56,15 @@ impl FetchSessions {
     pub(super) fn begin(
         &mut self,
         request: &FetchRequest<'_>,
+        topics: &TopicList<FetchPartition>,
         names_topics_by_id: bool,
         access: &Access,
         new_id: impl FnOnce() -> i32,
     ) -> Result<Fetch, ErrorCode> {
         if !matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH) {
-            return self.begin_incremental(request, names_topics_by_id, access);
+            return self.begin_incremental(request, topics, names_topics_by_id, access);
         }
-        let count: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
+        let count = topics.partitions().len();
         let wants_session =
             request.session_epoch == INITIAL_EPOCH && (1..=PARTITIONS_MAX).contains(&count);
         let closed = self
@@ -74,7 +77,7 @@ impl FetchSessions {
                 it.names_topics_by_id == names_topics_by_id && !is_oversized(it.slots(), count)
             })
             .unwrap_or_else(|| FetchPartitions::new(access.router(), names_topics_by_id));
-        partitions.replace(&request.topics, access);
+        partitions.replace(topics, access);
         let reservation = partitions.reserve();
         Ok(Fetch {
             session_id: if wants_session && reservation == Reservation::Kept {
@@ -92,6 +95,7 @@ impl FetchSessions {
     fn begin_incremental(
         &mut self,
         request: &FetchRequest<'_>,
+        topics: &TopicList<FetchPartition>,
         names_topics_by_id: bool,
         access: &Access,
     ) -> Result<Fetch, ErrorCode> {
@@ -110,7 +114,7 @@ impl FetchSessions {
         fetch.next_epoch = fetch.next_epoch.checked_add(1).unwrap_or(1);
         fetch.is_incremental = true;
         let partitions = &mut fetch.partitions;
-        partitions.update(&request.topics, &request.forgotten_topics_data, access);
+        partitions.update(topics, &request.forgotten_topics_data, access);
         if !is_planted(Canary::FetchSessionUnchecked) {
             partitions.check_topics(access);
         }

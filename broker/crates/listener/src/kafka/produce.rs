@@ -1,78 +1,131 @@
-//! Produce: queues record batches on their partitions.
+//! Produce: submits record batches to their partitions.
 //!
 //! Only the request's framing is parsed here. Each partition validates its own batches, and fails
 //! independently.
 
-use bytes::Bytes;
+use std::ops::Range;
+use std::rc::Rc;
+
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::kafka::messages::produce::{
-    BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, TopicProduceData,
-    TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
+    PartitionProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use corelog_protocol::kafka::messages::{ProduceRequest, ProduceResponse};
+use corelog_protocol::kafka::{Field, KafkaApi, ReadError, WriteError, Writer, reader_of};
 use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
-use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome, ProduceProtocol};
+use corelog_replica::partition::{
+    BatchesRef, ProduceCommand, ProduceOutcome, ProduceOutcomes, ProduceProtocol,
+};
+use corelog_runtime::turn_time;
 use corelog_security::Operation;
-use corelog_shard::{PendingProduce, ProduceRouting};
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
-use futures_util::future::{Either, MaybeDone};
 
-use super::context::{RequestContext, Response};
+use super::connection::Connection;
+use super::context::{ReplyTo, RequestContext, Response};
 use super::deadlines::Deadlines;
-use super::{new_leaders, transactions};
+use super::new_leaders::{self, Leaders};
+use super::request::Body;
+use super::topic_list::TopicList;
+use super::transactions;
 use crate::access::{Throttle, Traffic};
 use crate::close::CloseReason;
+use crate::receive_budget::ReceiveCharge;
+use crate::send_buffer::SendBuffer;
+use crate::spares::Reusable;
 use crate::transactions::check_acks;
 
 /// From this version on topics are named by their ids.
 pub(super) const FIRST_WITH_IDS: i16 = 13;
 
-/// One partition's part of a produce, which its outcome replaces.
-type PartitionProduce = MaybeDone<PendingProduce>;
-
-/// A topic in the request, identified by name or id depending on the version.
-struct Topic {
-    name: String,
-    id: TopicId,
-    partitions: Vec<(i32, PartitionProduce)>,
+/// A produce that waits for its partitions, or for its turn to be sent.
+#[derive(Default)]
+pub(super) struct PendingProduce {
+    topics: TopicList<Partition>,
+    /// In the order of `topics`.
+    outcomes: Rc<ProduceOutcomes>,
+    reply_to: ReplyTo,
+    /// At acks=0 a failure can only be reported by closing the connection.
+    is_unacknowledged: bool,
+    throttle: Option<Throttle>,
+    charge: Option<ReceiveCharge>,
 }
 
-/// Queues each partition's batches. Offsets are assigned in call order.
+struct Partition {
+    index: i32,
+    /// In the request's body.
+    records: Range<usize>,
+    /// Set once the produce is complete.
+    error_code: i16,
+}
+
+/// Submits each partition's batches. Offsets are assigned in call order.
 ///
 /// # Errors
-/// The request is malformed.
-pub(super) fn start(
-    mut context: RequestContext,
-) -> Result<impl Future<Output = Response>, CloseReason> {
-    let partition_batches = std::mem::take(&mut context.partition_batches);
-    let bytes = || context.body.len() + partition_batches.iter().map(|it| it.len()).sum::<usize>();
+/// The request is malformed. Nothing was submitted then.
+pub(super) fn start(context: &mut RequestContext, body: Body<'_>) -> Result<Response, CloseReason> {
+    let bytes = || {
+        body.bytes.len()
+            + body
+                .partition_batches
+                .iter()
+                .map(|it| it.len())
+                .sum::<usize>()
+    };
     let throttle = context.access().charge(Traffic::Produce, bytes);
     context.connection.throttle.set(throttle);
-    let (acks, topics) = enqueue(&context, partition_batches)?;
-    // Each partition keeps its own slice of the body.
-    context.body = Bytes::new();
-    Ok(match acks {
-        Acks::None => Either::Left(watch_acks_zero(context, topics)),
-        _ => Either::Right(respond(context, topics, throttle)),
+    let mut pending = context.server().shared.produces.take();
+    let request = decode(body.bytes, context.version, &mut pending.topics);
+    let request = request.map_err(|error| context.bad_request(error))?;
+    pending.is_unacknowledged = submit(context, &request, body, &pending) == Acks::None;
+    pending.reply_to = context.reply_to();
+    pending.throttle = throttle;
+    pending.charge = context.take_charge();
+    pending.outcomes.notify(&context.connection);
+    Ok(Response::Produce(pending))
+}
+
+/// Decodes a request, whose topics go to `topics`.
+fn decode<'a>(
+    body: &'a [u8],
+    version: i16,
+    topics: &mut TopicList<Partition>,
+) -> Result<ProduceRequest<'a>, ReadError> {
+    let mut reader = reader_of::<ProduceRequest<'_>>(body, version);
+    ProduceRequest::read_each(&mut reader, version, |reader| {
+        let topic = TopicProduceData::read_each(reader, version, |reader| {
+            let partition = PartitionProduceData::read(reader, "partition_data", version)?;
+            let records = partition.records.unwrap_or(&body[..0]);
+            let start = records.as_ptr().addr() - body.as_ptr().addr();
+            topics.push(Partition {
+                index: partition.index,
+                records: start..start + records.len(),
+                error_code: 0,
+            });
+            Ok(())
+        })?;
+        topics.end_topic(topic.name, topic.topic_id);
+        Ok(())
     })
 }
 
-fn enqueue(
+/// Returns the `acks` that apply.
+fn submit(
     context: &RequestContext,
-    partition_batches: Vec<Batches>,
-) -> Result<(Acks, Vec<Topic>), CloseReason> {
-    let request: ProduceRequest<'_> = context.decode()?;
+    request: &ProduceRequest<'_>,
+    body: Body<'_>,
+    pending: &PendingProduce,
+) -> Acks {
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
     let router = &context.server().router;
-    let txn_producer = txn_producer(context, &request, acks);
+    let txn_producer = txn_producer(context, request, acks);
     // At acks=0 nobody waits for a response, and a timeout would lose the records.
     let start = match acks {
-        Some(Acks::None) => corelog_runtime::now(),
+        Some(Acks::None) => turn_time(),
         _ => context.arrived_at,
     };
     let produce_context = ProduceContext {
         context,
-        image: &router.image(),
         // An invalid `acks` still gets a response.
         acks: acks.unwrap_or(Acks::All),
         deadlines: Deadlines::new(start, request.timeout_ms),
@@ -81,18 +134,33 @@ fn enqueue(
             .map(Option::is_some)
             .map_err(ApiError::clone),
     };
-    let mut partition_batches = partition_batches.into_iter();
+    let mut partition_batches = body.partition_batches.into_iter();
     let mute = |backpressure| context.connection.flow.mute_until(backpressure);
     let protocol = ProduceProtocol::Kafka {
         validates_compressed: context.server().config.kafka_validate_compressed_batches,
     };
-    let topics = router.route_produce(protocol, txn_producer.ok().flatten(), mute, |routing| {
-        let topics = request.topic_data.iter();
-        topics
-            .map(|topic| produce_context.enqueue_topic(routing, topic, &mut partition_batches))
-            .collect()
+    router.route_produce(protocol, txn_producer.ok().flatten(), mute, |routing| {
+        router.with_image(|image| {
+            for (name, id, partitions) in pending.topics.iter() {
+                let topic = produce_context.find(image, name, id);
+                for partition in partitions {
+                    let batches = match partition_batches.next() {
+                        Some(batches) => BatchesRef::Owned(batches),
+                        None => BatchesRef::InRequest(
+                            &body.bytes[partition.records.clone()],
+                            body.request,
+                        ),
+                    };
+                    let ticket = pending.outcomes.ticket();
+                    match produce_context.command(topic, partition.index, batches) {
+                        Ok(command) => routing.submit(command, ticket),
+                        Err(rejection) => ticket.reject(rejection),
+                    }
+                }
+            }
+        });
     });
-    Ok((produce_context.acks, topics))
+    produce_context.acks
 }
 
 /// The transactional sender, if the produce has one.
@@ -125,7 +193,6 @@ fn txn_producer(
 /// State shared by all partitions of a request.
 struct ProduceContext<'a> {
     context: &'a RequestContext,
-    image: &'a MetadataImage,
     acks: Acks,
     deadlines: Deadlines,
     /// An error fails every partition.
@@ -133,48 +200,29 @@ struct ProduceContext<'a> {
 }
 
 impl ProduceContext<'_> {
-    fn enqueue_topic(
+    fn find<'a>(
         &self,
-        routing: &mut ProduceRouting<'_>,
-        topic: &TopicProduceData<'_>,
-        partition_batches: &mut impl Iterator<Item = Batches>,
-    ) -> Topic {
+        image: &'a MetadataImage,
+        name: &str,
+        id: TopicId,
+    ) -> Result<&'a TopicImage, ErrorCode> {
         let access = self.context.access();
-        let found = match self.context.version {
-            FIRST_WITH_IDS.. => access.topic_by_id(self.image, Operation::Write, topic.topic_id),
-            _ => access.topic_by_name(self.image, Operation::Write, topic.name),
-        };
-        let partitions = topic.partition_data.iter();
-        Topic {
-            name: topic.name.to_owned(),
-            id: topic.topic_id,
-            partitions: partitions
-                .map(|partition| {
-                    let batches = partition_batches.next().unwrap_or_else(|| {
-                        let records = partition.records.unwrap_or_default();
-                        Batches::Received(self.context.body.slice_ref(records))
-                    });
-                    let produce = match self.command(found, partition, batches) {
-                        Ok(command) => MaybeDone::Future(routing.enqueue(command)),
-                        Err(rejection) => {
-                            MaybeDone::Done(ProduceOutcome::rejected(rejection, None))
-                        }
-                    };
-                    (partition.index, produce)
-                })
-                .collect(),
+        match self.context.version {
+            FIRST_WITH_IDS.. => access.topic_by_id(image, Operation::Write, id),
+            _ => access.topic_by_name(image, Operation::Write, name),
         }
     }
 
-    fn command(
+    #[inline]
+    fn command<'a>(
         &self,
         topic: Result<&TopicImage, ErrorCode>,
-        partition: &PartitionProduceData<'_>,
-        batches: Batches,
-    ) -> Result<ProduceCommand<Batches>, ApiError> {
+        index: i32,
+        batches: BatchesRef<'a>,
+    ) -> Result<ProduceCommand<BatchesRef<'a>>, ApiError> {
         let is_transactional = self.is_transactional.clone()?;
         let topic = topic.map_err(|code| ApiError::new(code, code.message()))?;
-        let index = PartitionIndex::try_from(partition.index).map_err(|error| {
+        let index = PartitionIndex::try_from(index).map_err(|error| {
             ApiError::new(ErrorCode::UnknownTopicOrPartition, error.to_string())
         })?;
         self.context
@@ -198,49 +246,155 @@ impl ProduceContext<'_> {
     }
 }
 
-async fn respond(
-    context: RequestContext,
-    mut topics: Vec<Topic>,
-    throttle: Option<Throttle>,
-) -> Response {
-    for topic in &mut topics {
-        for (_, produce) in &mut topic.partitions {
-            produce.await;
+impl PendingProduce {
+    #[inline]
+    pub(super) fn is_complete(&self) -> bool {
+        self.outcomes.is_complete()
+    }
+
+    pub(super) fn release_charge_if_complete(&mut self) {
+        if self.charge.is_some() && self.is_complete() {
+            self.charge = None;
         }
     }
-    let responses = topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|(index, produce)| {
-            let MaybeDone::Done(outcome) = produce else {
-                unreachable!("every partition was awaited");
-            };
-            partition_response(&context, *index, outcome)
+
+    /// Appends the response of a complete produce, if it has one.
+    ///
+    /// # Errors
+    /// The connection must close.
+    pub(super) fn encode(
+        mut self: Box<Self>,
+        connection: &Connection,
+        buffer: &mut SendBuffer,
+    ) -> Result<(), CloseReason> {
+        let result = match self.is_unacknowledged {
+            true => self.check_unacknowledged(connection),
+            false => self.write(connection, buffer).map_err(|error| {
+                let api = KafkaApi::Produce;
+                CloseReason::UnencodableResponse { api, error }
+            }),
+        };
+        connection.server.shared.produces.put(self);
+        result
+    }
+
+    fn check_unacknowledged(&self, connection: &Connection) -> Result<(), CloseReason> {
+        let mut result = Ok(());
+        for slot in 0..self.outcomes.slots() {
+            if let Err(rejection) = self.outcomes.take(slot).result {
+                connection.server.record_error(rejection.code);
+                result = Err(CloseReason::AcksZeroFailure(rejection));
+            }
+        }
+        result
+    }
+
+    fn write(
+        &mut self,
+        connection: &Connection,
+        buffer: &mut SendBuffer,
+    ) -> Result<(), WriteError> {
+        let (version, mut is_behind) = (self.reply_to.version, false);
+        for (slot, partition) in self.topics.partitions_mut().iter_mut().enumerate() {
+            let error = self.outcomes.get(slot).error_code();
+            if error != ErrorCode::None {
+                let error = transactions::in_version(KafkaApi::Produce, version, error);
+                connection.server.record_error(error);
+                partition.error_code = error.code();
+                is_behind |= new_leaders::is_behind(error.code());
+            }
+        }
+        let mut response = ProduceResponse {
+            throttle_time_ms: self.throttle.map_or(0, Throttle::remaining_ms),
+            ..Default::default()
+        };
+        let needs_hints = is_behind && version >= new_leaders::FIRST_PRODUCE;
+        let image = needs_hints.then(|| connection.server.router.latest_image());
+        let hints = image
+            .as_deref()
+            .map(|image| self.hints(connection, image, &mut response));
+        let hints = hints.unwrap_or_default();
+        buffer.push_kafka_frame(|writer| self.write_frame(writer, &response, &hints), [])
+    }
+
+    /// Each partition's leader, where that helps the client. Their endpoints go to `response`.
+    #[cold]
+    fn hints<'a>(
+        &self,
+        connection: &'a Connection,
+        image: &'a MetadataImage,
+        response: &mut ProduceResponse<'a>,
+    ) -> Vec<Option<(i32, i32)>> {
+        let (mut leaders, mut hints) = (Leaders::new(connection, image), Vec::new());
+        for (name, id, partitions) in self.topics.iter() {
+            let id = image.topic(name).map_or(id, |it| it.id);
+            hints.extend(
+                partitions
+                    .iter()
+                    .map(|it| leaders.of(id, it.index, it.error_code)),
+            );
+        }
+        let endpoints = leaders.named.iter().map(|node| NodeEndpoint {
+            node_id: node.id,
+            host: node.host,
+            port: node.port.into(),
+            rack: node.rack,
         });
-        TopicProduceResponse {
-            name: &topic.name,
-            topic_id: topic.id,
-            partition_responses: partitions.collect(),
-        }
-    });
-    let response = ProduceResponse {
-        responses: responses.collect(),
-        throttle_time_ms: throttle.map_or(0, Throttle::remaining_ms),
-        ..Default::default()
-    };
-    if new_leaders::produce_needs_hints(&context, &response) {
-        let image = context.server().router.latest_image();
-        return context.reply(&new_leaders::in_produce(&context, &image, response));
+        response.node_endpoints = endpoints.collect();
+        hints
     }
-    context.reply(&response)
+
+    fn write_frame(
+        &self,
+        writer: &mut Writer,
+        response: &ProduceResponse<'_>,
+        hints: &[Option<(i32, i32)>],
+    ) -> Result<(), WriteError> {
+        let (version, mut slot) = (self.reply_to.version, 0);
+        let mut write_partition = |writer: &mut Writer, partition: &Partition| {
+            let outcome = self.outcomes.get(slot);
+            let mut response = partition_response(partition, &outcome);
+            if let Some(&Some((leader_id, leader_epoch))) = hints.get(slot) {
+                response.current_leader = LeaderIdAndEpoch {
+                    leader_id,
+                    leader_epoch,
+                };
+            }
+            slot += 1;
+            response.write(writer, "partition_responses", version)
+        };
+        self.reply_to.begin(writer, KafkaApi::Produce);
+        response.write_each(
+            writer,
+            version,
+            self.topics.iter(),
+            |writer, (name, topic_id, partitions)| {
+                let topic = TopicProduceResponse {
+                    name,
+                    topic_id,
+                    ..Default::default()
+                };
+                topic.write_each(writer, version, partitions.iter(), &mut write_partition)
+            },
+        )
+    }
 }
 
+impl Reusable for PendingProduce {
+    fn recycle(&mut self) -> Option<usize> {
+        self.charge = None;
+        Some(self.topics.recycle()? + self.outcomes.recycle()?)
+    }
+}
+
+#[inline]
 fn partition_response<'a>(
-    context: &RequestContext,
-    index: i32,
+    partition: &Partition,
     outcome: &'a ProduceOutcome,
 ) -> PartitionProduceResponse<'a> {
     let mut response = PartitionProduceResponse {
-        index,
-        error_code: transactions::error_code_for_version(context, outcome.error_code()),
+        index: partition.index,
+        error_code: partition.error_code,
         base_offset: -1,
         ..Default::default()
     };
@@ -261,21 +415,6 @@ fn partition_response<'a>(
                     batch_index_error_message: Some(&record.reason),
                 })
                 .collect();
-        }
-    }
-    response
-}
-
-/// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
-async fn watch_acks_zero(context: RequestContext, topics: Vec<Topic>) -> Response {
-    let mut response = Response::Nothing;
-    for (_, mut produce) in topics.into_iter().flat_map(|topic| topic.partitions) {
-        (&mut produce).await;
-        if let MaybeDone::Done(outcome) = produce
-            && let Err(rejection) = outcome.result
-        {
-            context.record_error(rejection.code);
-            response = Response::Close(CloseReason::AcksZeroFailure(rejection));
         }
     }
     response

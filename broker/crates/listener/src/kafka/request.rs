@@ -1,11 +1,14 @@
 //! Dispatches Kafka requests to their handlers.
 
+use bytes::Bytes;
 use corelog_protocol::kafka::KafkaApi;
+use corelog_replica::partition::Batches;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
 use super::context::{RequestContext, Response};
-use super::sender::Finished;
+use super::fetch::BegunFetch;
+use super::responses::Answered;
 use super::{
     admin, api_versions, features, fetch, groups, list_offsets, metadata, offset_for_leader_epoch,
     produce, transactions,
@@ -13,30 +16,45 @@ use super::{
 use crate::close::CloseReason;
 use crate::flow::InFlight;
 
-/// Starts a request. A produce is queued on its partitions before this returns.
-pub(super) fn start(
-    context: RequestContext,
-    mut in_flight: InFlight,
-) -> LocalBoxFuture<'static, Finished> {
-    // Produce and Fetch have their own futures, since that of `execute` fits the largest handler.
+/// A request after its header.
+pub(super) struct Body<'a> {
+    pub(super) bytes: &'a [u8],
+    /// The request that `bytes` end. `None` if they lie in the receive buffer.
+    pub(super) request: Option<&'a Bytes>,
+    /// See [`Frame::partition_batches`](super::large_produce::Frame::partition_batches).
+    pub(super) partition_batches: Vec<Batches>,
+}
+
+pub(super) enum Started {
+    Answered(Answered),
+    Fetch(BegunFetch),
+    Running(LocalBoxFuture<'static, Answered>),
+}
+
+/// Starts a request. A produce is submitted to its partitions before this returns.
+#[inline]
+pub(super) fn start(mut context: RequestContext, body: Body<'_>, in_flight: InFlight) -> Started {
     match context.api {
-        KafkaApi::Produce => match produce::start(context) {
-            Ok(response) => response
-                .map(|response| finished(Ok(response), in_flight))
-                .boxed_local(),
-            Err(close) => std::future::ready(finished(Err(close), in_flight)).boxed_local(),
-        },
-        KafkaApi::Fetch => async move {
-            let response = fetch::handle(context, &mut in_flight).await;
-            finished(response, in_flight)
+        KafkaApi::Produce => {
+            Started::Answered(answered(produce::start(&mut context, body), in_flight))
         }
-        .boxed_local(),
-        _ => async move { finished(execute(context).await, in_flight) }.boxed_local(),
+        KafkaApi::Fetch => fetch::begin(context, body.bytes, in_flight),
+        _ => {
+            context.body = match body.request {
+                Some(request) => request.slice_ref(body.bytes),
+                None => Bytes::copy_from_slice(body.bytes),
+            };
+            Started::Running(run(context, in_flight))
+        }
     }
 }
 
-fn finished(response: Result<Response, CloseReason>, in_flight: InFlight) -> Finished {
-    Finished {
+fn run(context: RequestContext, in_flight: InFlight) -> LocalBoxFuture<'static, Answered> {
+    async move { answered(execute(context).await, in_flight) }.boxed_local()
+}
+
+pub(super) fn answered(response: Result<Response, CloseReason>, in_flight: InFlight) -> Answered {
+    Answered {
         response: response.unwrap_or_else(Response::Close),
         in_flight,
     }
@@ -100,7 +118,7 @@ async fn execute(context: RequestContext) -> Result<Response, CloseReason> {
         }
         KafkaApi::ListPartitionReassignments => admin::list_partition_reassignments(&context),
         KafkaApi::SaslHandshake | KafkaApi::SaslAuthenticate => {
-            unreachable!("handled by the receiver")
+            unreachable!("handled by the connection")
         }
         KafkaApi::Produce | KafkaApi::Fetch => unreachable!("dispatched by `start`"),
         // The test `every_api_has_a_handler` fails if an API ends here.

@@ -1,5 +1,5 @@
-//! SaslHandshake and SaslAuthenticate (KIP-43, KIP-152, KIP-368). They run in the receiver task,
-//! which reads no further request meanwhile.
+//! SaslHandshake and SaslAuthenticate (KIP-43, KIP-152, KIP-368). The connection
+//! reads no further request meanwhile.
 
 use std::rc::Rc;
 
@@ -9,12 +9,11 @@ use corelog_protocol::kafka::KafkaApi;
 use corelog_protocol::kafka::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use futures_util::FutureExt;
 
 use super::connection::Connection;
-use super::context::{Reply, RequestContext, Response};
+use super::context::{RequestContext, Response};
 use super::framing::KafkaFraming;
-use super::sender::{Finished, Requests};
+use super::responses::Answered;
 use crate::authentication::AuthenticationError;
 use crate::close::CloseReason;
 use crate::flow::InFlight;
@@ -52,11 +51,10 @@ pub(super) async fn handle(
     context: RequestContext,
     in_flight: InFlight,
     receiver: &mut Receiver<KafkaFraming>,
-    requests: &Requests,
 ) -> Result<(), CloseReason> {
     let connection = Rc::clone(&context.connection);
     let authenticator = &connection.authenticator;
-    let respond = |response| enqueue(&connection, requests, response, in_flight);
+    let respond = |response| enqueue(&connection, response, in_flight);
     if !authenticator.transport().offers_sasl() && authenticator.frame_limit().is_none() {
         return not_enabled(&context).map(respond);
     }
@@ -70,7 +68,7 @@ pub(super) async fn handle(
             .set_login_limit(authenticator.frame_limit());
         if has_raw_tokens {
             receiver.frames().framing().expect_raw_tokens(true);
-            exchange_raw_tokens(&connection, receiver, requests).await?;
+            exchange_raw_tokens(&connection, receiver).await?;
             receiver.frames().framing().expect_raw_tokens(false);
         }
     }
@@ -134,7 +132,6 @@ async fn authenticate(
 async fn exchange_raw_tokens(
     connection: &Connection,
     receiver: &mut Receiver<KafkaFraming>,
-    requests: &Requests,
 ) -> Result<(), CloseReason> {
     let Connection {
         flow,
@@ -152,11 +149,7 @@ async fn exchange_raw_tokens(
         };
         let token = reply?.token;
         let frame = [&(token.len() as u32).to_be_bytes()[..], &token].concat();
-        let reply = Reply {
-            pieces: vec![Bytes::from(frame)],
-            records: Vec::new(),
-        };
-        enqueue(connection, requests, Response::Reply(reply), in_flight);
+        enqueue(connection, Response::Reply(Bytes::from(frame)), in_flight);
     }
     Ok(())
 }
@@ -181,14 +174,12 @@ fn not_enabled(context: &RequestContext) -> Result<Response, CloseReason> {
     }))
 }
 
-fn enqueue(connection: &Connection, requests: &Requests, response: Response, in_flight: InFlight) {
-    let finished = std::future::ready(Finished {
+fn enqueue(connection: &Connection, response: Response, in_flight: InFlight) {
+    let answered = Answered {
         response,
         in_flight,
-    });
-    requests.add(
-        KafkaApi::SaslAuthenticate,
-        finished.boxed_local(),
-        &connection.flow.sender,
-    );
+    };
+    connection
+        .responses
+        .add(KafkaApi::SaslAuthenticate, answered);
 }

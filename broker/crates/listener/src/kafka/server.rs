@@ -7,16 +7,21 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use corelog_config::BrokerConfig;
 use corelog_protocol::ShardId;
+use corelog_protocol::kafka::messages::fetch::FetchPartition;
 use corelog_runtime::{AcceptedSocket, Listener, Task};
 use corelog_shard::{ConnectionLimit, ConnectionPermit, ListenerKind, MigratedConnection, Router};
 use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
+use super::fetch_reply::FetchReply;
 use super::nodes::Nodes;
+use super::produce::PendingProduce;
 use super::response_budget::ResponseBudget;
+use super::topic_list::TopicList;
 use crate::ReceiveBudget;
 use crate::options::ListenerOptions;
 use crate::server::{self, Origin, adopt, enforce_timeouts};
+use crate::spares::Spares;
 
 /// State shared by a shard's Kafka connections.
 pub(super) type Server = server::Server<Connection>;
@@ -27,6 +32,9 @@ pub(super) struct Shared {
     pub(super) last_session: Cell<i32>,
     /// For the responses to DescribeConfigs.
     pub(super) response_budget: ResponseBudget,
+    pub(super) produces: Spares<PendingProduce>,
+    pub(super) fetch_requests: Spares<TopicList<FetchPartition>>,
+    pub(super) fetch_replies: Spares<FetchReply>,
 }
 
 /// A handle to one shard's Kafka listener. Cheap to clone.
@@ -48,6 +56,9 @@ impl KafkaListener {
     ) -> Self {
         let shared = Shared {
             nodes,
+            produces: Spares::default(),
+            fetch_requests: Spares::default(),
+            fetch_replies: Spares::default(),
             last_session: Cell::new(0),
             response_budget: ResponseBudget::default(),
         };

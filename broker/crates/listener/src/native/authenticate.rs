@@ -1,4 +1,4 @@
-//! The login in Hello and Authenticate. It runs in the receiver task, which reads no further
+//! The login in Hello and Authenticate. The connection reads no further
 //! request meanwhile.
 
 use corelog_protocol::native::messages::{AuthenticateRequest, AuthenticateResponse};
@@ -40,7 +40,6 @@ pub(super) async fn handle(
     connection
         .outbox
         .push(Outgoing::new(frame, reply, Some(request.in_flight)));
-    connection.flow.sender.wake();
     Ok(())
 }
 

@@ -1,44 +1,49 @@
 //! One native client connection.
 //!
-//! It has two tasks: [`super::receiver`] reads frames and starts requests, and [`super::sender`]
-//! polls them and writes the responses. A request is a future in the sender's set, not a task. The
+//! Its one task reads frames, starts requests, and polls those that are futures. The
 //! connection's [`FlowControl`] limits requests and bytes in flight, and the shard's receive budget limits
 //! received bytes. At either limit the socket is not read.
 //!
-//! A connection closes once, with one [`CloseReason`] reason. [`Connection::close`] stops the receiver
-//! and tells the sender what it may still send.
+//! A connection closes once, with one [`CloseReason`] reason. [`Connection::close`] stops the reading,
+//! and the reason says what may still be sent.
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::rc::Rc;
 
 use bytes::BytesMut;
 use corelog_peer::PeerAcceptor;
 use corelog_protocol::ShardId;
-use corelog_protocol::native::ApiKey;
 use corelog_protocol::native::messages::GoodbyePush;
+use corelog_protocol::native::{ApiKey, FRAME_HEADER_BYTES, FrameHeader, FrameKind};
 use corelog_runtime::{AcceptedSocket, Connection as Socket, Instant, WriteHalf};
 use corelog_shard::{ConnectionPermit, FetchSession, ListenerKind, MigratedConnection, Reader};
+use corelog_telemetry::metrics::RequestKind;
+use futures_util::future::{Either, LocalBoxFuture, maybe_done};
 
 use super::authenticate;
 use super::framing::{Frame, NativeFraming};
 use super::groups;
 use super::hello::{self, Handshake};
 use super::outbox::{Outbox, Outgoing, Reply};
+use super::produce::{self, InFlightProduce, ProduceFrame};
 use super::receiver::{first_frame, next_request};
 use super::reply_order::ReplyOrder;
-use super::request;
-use super::sender::{RequestSet, send_replies};
+use super::request::{self, Completion};
+use super::responses::Running;
 use super::server::Server;
 use super::subscribe::Subscriptions;
 use crate::access::Access;
 use crate::authentication::{Authenticator, Transport};
-use crate::close::{CloseMode, CloseReason};
+use crate::close::CloseReason;
 use crate::flow::FlowControl;
 use crate::frame_buffer::FrameBuffer;
 use crate::local_address::LocalAddress;
 use crate::outdated_lookups::OutdatedLookups;
-use crate::receiver::{Receiver, discard_input};
+use crate::receiver::{Admission, Receiver, Served, discard_input};
+use crate::sender::{self, Attached, Sender};
 use crate::server::{CLOSE_TIMEOUT, Origin, ProtocolConnection};
 
 pub(super) struct Connection {
@@ -56,7 +61,10 @@ pub(super) struct Connection {
     client_id: OnceCell<String>,
     /// Set if Hello named a rack.
     reader: OnceCell<Reader>,
+    /// In arrival order.
+    pub(super) produces: RefCell<VecDeque<InFlightProduce>>,
     pub(super) outbox: Outbox,
+    pub(super) sender: Sender,
     pub(super) produce_order: RefCell<ReplyOrder<Outgoing>>,
     pub(super) fetch_order: RefCell<ReplyOrder<Outgoing>>,
     /// The partitions of the last answered fetch, since the next one is mostly the same.
@@ -84,6 +92,8 @@ impl ProtocolConnection for Connection {
             client_id: OnceCell::new(),
             reader: OnceCell::new(),
             outbox: Outbox::new(server.router.fetch_memory().limit()),
+            produces: RefCell::default(),
+            sender: Sender::default(),
             produce_order: RefCell::default(),
             fetch_order: RefCell::default(),
             last_fetch: Cell::default(),
@@ -143,7 +153,6 @@ impl ProtocolConnection for Connection {
             let _ = corelog_runtime::timeout(CLOSE_TIMEOUT, sending).await;
         }
         self.serve(receiver, write_half).await;
-        self.drop_unsent();
         drop(permit);
     }
 
@@ -240,42 +249,89 @@ impl Connection {
     /// Serves requests until the connection closes. If it is already closing, only sends the final
     /// frame.
     async fn serve(self: &Rc<Self>, mut receiver: Receiver<NativeFraming>, write_half: WriteHalf) {
-        let requests = Rc::new(RequestSet::default());
-        let sender = corelog_runtime::spawn(send_replies(
-            Rc::clone(self),
-            Rc::clone(&requests),
-            write_half,
-        ));
-        while let Some(request) = next_request(self, &mut receiver).await {
-            let api = request.header.api_key();
-            let header = request.header;
-            let close = |reason| self.close_with_error(reason, header.api, header.correlation_id);
-            if api == Some(ApiKey::Authenticate) {
+        let _attached = Attached::new(&**self, write_half);
+        let running = Running::new(self);
+        let mut responding = pin!(maybe_done(sender::respond(self, &running)));
+        let receiving = async {
+            while !self.flow.is_closing() {
+                let served = receiver.serve_small_frames(|frame, framing, admission| {
+                    let add = |throttled| running.add(Either::Left(throttled));
+                    Ok(self.start_at_once(frame, framing.verified(), &admission, add))
+                });
+                if let Err(close) = served.await {
+                    self.close(close);
+                }
                 // Boxed, so that this path does not enlarge every connection's task.
-                Box::pin(authenticate::handle(self, request))
-                    .await
-                    .unwrap_or_else(close);
-                self.update_login_limits(&mut receiver);
-            } else if let Err(reason) = self.authenticator.admit_request() {
-                close(reason);
-            } else if let Some(request) = request::start(self, request) {
-                requests.add(api, request, &self.flow.sender);
-            }
-        }
-        let limit = match self.flow.close_mode() {
-            Some(CloseMode::Drain | CloseMode::DrainWrites) => {
-                self.server.options.drain_timeout.max(CLOSE_TIMEOUT)
-            }
-            Some(CloseMode::Flush) => CLOSE_TIMEOUT,
-            Some(CloseMode::Abandon) | None => {
-                sender.cancel().await;
-                return;
+                if let Some(request) = Box::pin(self.start_next(&mut receiver)).await {
+                    running.add(Either::Right(request));
+                }
             }
         };
-        if corelog_runtime::timeout(limit, sender).await.is_ok() {
+        sender::receive_and_respond(receiving, responding.as_mut()).await;
+        if let Some(limit) = sender::drain_timeout(&**self)
+            && corelog_runtime::timeout(limit, responding).await.is_ok()
+        {
+            sender::shut_down(&**self);
             let (_, mut read_half) = receiver.into_parts();
             discard_input(&mut read_half, CLOSE_TIMEOUT).await;
         }
+    }
+
+    /// Starts a produce in the receive buffer, unless it has to wait.
+    #[inline]
+    fn start_at_once(
+        self: &Rc<Self>,
+        frame: &[u8],
+        header: Option<FrameHeader>,
+        admission: &Admission<'_>,
+        add_throttled: impl FnOnce(LocalBoxFuture<'static, Completion>),
+    ) -> Served {
+        let is_produce =
+            |it: &FrameHeader| it.kind == FrameKind::Request && it.api == ApiKey::Produce.code();
+        let Some(header) = header.filter(is_produce) else {
+            return Served::No;
+        };
+        let Some((charge, mut in_flight)) = admission.try_admit(frame.len()) else {
+            return Served::No;
+        };
+        in_flight.start_timer(RequestKind::Native(ApiKey::Produce));
+        if let Err(reason) = self.authenticator.admit_request() {
+            self.close_with_error(reason, header.api, header.correlation_id);
+            return Served::Last;
+        }
+        let (metadata, payload) =
+            frame[FRAME_HEADER_BYTES..].split_at(header.metadata_length as usize);
+        let frame = ProduceFrame {
+            correlation_id: header.correlation_id,
+            metadata,
+            payload,
+            shared_payload: None,
+            partition_batches: Vec::new(),
+            arrived_at: *admission.arrived_at,
+        };
+        if let Some(throttled) = produce::start(self, frame, Some(charge), in_flight) {
+            add_throttled(throttled);
+        }
+        Served::Yes
+    }
+
+    /// Reads the next request, waits until it may run, and starts it. Returns its future, if it has one.
+    async fn start_next(
+        self: &Rc<Self>,
+        receiver: &mut Receiver<NativeFraming>,
+    ) -> Option<impl Future<Output = Completion> + use<>> {
+        let request = next_request(self, receiver).await?;
+        let header = request.header;
+        let close = |reason| self.close_with_error(reason, header.api, header.correlation_id);
+        if header.api_key() == Some(ApiKey::Authenticate) {
+            Box::pin(authenticate::handle(self, request))
+                .await
+                .unwrap_or_else(close);
+            self.update_login_limits(receiver);
+            return None;
+        }
+        self.authenticator.admit_request().map_err(close).ok()?;
+        request::start(self, request)
     }
 
     /// The frame limit and the handshake timeout apply until the login is complete.
@@ -286,16 +342,6 @@ impl Connection {
         if self.authenticator.is_logged_in() {
             self.flow.handshake_done();
         }
-    }
-
-    /// Drops unsent responses. Each references the connection's state, which would otherwise leak.
-    fn drop_unsent(&self) {
-        let unsent = (
-            self.outbox.take(),
-            self.produce_order.take(),
-            self.fetch_order.take(),
-        );
-        drop(unsent);
     }
 
     /// Starts closing the connection, unless it already is. The error frame refers to the offending
@@ -322,18 +368,10 @@ impl Connection {
         self.flow.end(reason);
     }
 
-    /// Counts a reply or push that holds records, from here until [`Connection::record_sent`].
+    /// Counts a reply or push that holds records, from here until it is sent.
     pub(super) fn record_held(&self, outgoing: &Outgoing) {
         if outgoing.holds_records {
             self.flow.record_held();
-        }
-    }
-
-    pub(super) fn record_sent(&self, outgoing: &Outgoing) {
-        self.outbox.record_sent(outgoing);
-        match outgoing.holds_records {
-            true => self.flow.record_released(),
-            false => self.flow.record_progress(),
         }
     }
 }

@@ -95,6 +95,10 @@ impl Framing for NativeFraming {
         Ok(Some(FRAME_HEADER_BYTES + header.body_length()))
     }
 
+    fn skip(&mut self) {
+        self.end_frame();
+    }
+
     fn cut(&mut self, mut frame: Bytes) -> Frame {
         let header = self.end_frame();
         let payload = frame.split_off(FRAME_HEADER_BYTES + header.metadata_length as usize);

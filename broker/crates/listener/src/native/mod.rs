@@ -1,7 +1,7 @@
 //! The native protocol listener.
 //!
-//! `server` holds a shard's connections and `connection` serves one, with `receiver` and `sender`
-//! as its two tasks. `request` dispatches to the API handlers, which only translate to and from the
+//! `server` holds a shard's connections and `connection` serves one. `receiver` admits its requests,
+//! and `responses` encodes their responses. `request` dispatches to the API handlers, which only translate to and from the
 //! router.
 //!
 //! The wire format is in `protocol/docs/native_wire_format.md`.
@@ -34,8 +34,8 @@ mod reassignments;
 mod receiver;
 mod reply_order;
 mod request;
+mod responses;
 mod security;
-mod sender;
 mod server;
 mod subscribe;
 #[cfg(test)]

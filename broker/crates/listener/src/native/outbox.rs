@@ -26,6 +26,7 @@ use corelog_replica::partition::FetchedData;
 use corelog_runtime::Notify;
 use corelog_types::ApiError;
 
+use super::produce::PendingProduce;
 use crate::flow::InFlight;
 
 /// Subscriptions pause when this many push bytes are queued, or fewer as set by [`PUSH_SHARE`].
@@ -51,7 +52,7 @@ pub(super) enum Reply {
     AlterTopicConfigs(AlterTopicConfigsResponse),
     CreatePartitions(CreatePartitionsResponse),
     DescribeConfigs(DescribeConfigsResponse),
-    Produce(ProduceResponse),
+    Produce(Box<PendingProduce>),
     Fetch(FetchResponse, Payload),
     ListOffsets(ListOffsetsResponse),
     DeleteRecords(DeleteRecordsResponse),
@@ -138,7 +139,7 @@ impl Reply {
             Self::AlterTopicConfigs(message) => encoder.frame(Response, id, message, payload, out),
             Self::CreatePartitions(message) => encoder.frame(Response, id, message, payload, out),
             Self::DescribeConfigs(message) => encoder.frame(Response, id, message, payload, out),
-            Self::Produce(message) => encoder.frame(Response, id, message, payload, out),
+            Self::Produce(it) => encoder.frame(Response, id, &it.response, payload, out),
             Self::Fetch(message, _) => encoder.frame(Response, id, message, payload, out),
             Self::ListOffsets(message) => encoder.frame(Response, id, message, payload, out),
             Self::DeleteRecords(message) => encoder.frame(Response, id, message, payload, out),
@@ -203,12 +204,11 @@ pub(super) struct Outgoing {
     pub(super) correlation_id: u32,
     pub(super) reply: Reply,
     /// Released once the frame is sent. `None` for pushes and the final frame.
-    #[expect(dead_code, reason = "held for what its drop does")]
     pub(super) in_flight: Option<InFlight>,
     /// Whether the frame pins fetch memory.
     pub(super) holds_records: bool,
     /// Bytes counted against the push limit. Stored because an error may replace `reply` later.
-    push_bytes: usize,
+    pub(super) push_bytes: usize,
 }
 
 impl Outgoing {
@@ -264,8 +264,7 @@ impl Outbox {
         self.queue.borrow_mut().pop_front()
     }
 
-    pub(super) fn record_sent(&self, outgoing: &Outgoing) {
-        let sent = outgoing.push_bytes;
+    pub(super) fn record_sent(&self, sent: usize) {
         if sent > 0 {
             self.push_bytes.set(self.push_bytes.get() - sent);
             self.pushes_sent.notify_waiters();

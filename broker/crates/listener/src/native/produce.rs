@@ -1,41 +1,123 @@
-//! Produce: queues record batches on their partitions.
+//! Produce: submits record batches to their partitions.
 //!
 //! The payload is split by partition without being parsed. Each partition validates its own
 //! batches, and fails independently.
 
-use std::future::Future;
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use corelog_protocol::native::messages::{
-    ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceResponse,
+    ProducePartitionResponse, ProduceRequest, ProduceResponse,
 };
+use corelog_protocol::native::{ApiKey, DecodeError};
 use corelog_protocol::{Acks, ErrorCode};
-use corelog_replica::partition::{Batches, ProduceCommand, ProduceOutcome, ProduceProtocol};
-use corelog_runtime::{Instant, now};
+use corelog_replica::partition::{
+    Batches, BatchesRef, ProduceCommand, ProduceOutcome, ProduceOutcomes, ProduceProtocol,
+};
+use corelog_runtime::{Instant, turn_time};
 use corelog_security::Operation;
-use corelog_shard::{PendingProduce, ProduceRouting};
 use corelog_types::{ApiError, TopicPartition};
-use futures_util::future::Either;
+use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
 use super::outbox::Reply;
-use super::receiver::Request;
-use super::reply_order::TouchedPartitions;
-use super::request::{Order, Response, reject};
+use super::reply_order::{ResponseSequence, TouchedPartitions};
+use super::request::{Completion, Order, Response, reject};
 use super::server::Server;
 use super::{throttling, transactions};
 use crate::MAX_TIMEOUT;
-use crate::access::Throttle;
+use crate::access::{Throttle, Traffic};
 use crate::close::CloseReason;
+use crate::flow::InFlight;
+use crate::receive_budget::ReceiveCharge;
+use crate::spares::{Reusable, clear};
 use crate::transactions::check_acks;
 
-/// Queues each partition's batches. Offsets are assigned in call order.
+pub(super) struct ProduceFrame<'a> {
+    pub(super) correlation_id: u32,
+    pub(super) metadata: &'a [u8],
+    pub(super) payload: &'a [u8],
+    /// `None` if the payload lies in the receive buffer.
+    pub(super) shared_payload: Option<&'a Bytes>,
+    /// See [`Frame::partition_batches`](super::framing::Frame::partition_batches).
+    pub(super) partition_batches: Vec<Batches>,
+    /// Where its timeout starts.
+    pub(super) arrived_at: Instant,
+}
+
+/// A produce's partitions, from their submission until the response is encoded.
+pub(super) struct PendingProduce {
+    /// Only names the partitions until the produce is complete.
+    pub(super) response: ProduceResponse,
+    outcomes: Rc<ProduceOutcomes>,
+}
+
+/// A produce that waits for its partitions.
+pub(super) struct InFlightProduce {
+    pending: Box<PendingProduce>,
+    correlation_id: u32,
+    /// `None` at acks=0.
+    sequence: Option<ResponseSequence>,
+    charge: Option<ReceiveCharge>,
+    in_flight: InFlight,
+}
+
+/// Submits each partition's batches. Offsets are assigned in call order. Only a produce that exceeds its
+/// quota needs a future.
 pub(super) fn start(
     connection: &Rc<Connection>,
-    request: &mut Request,
-) -> Result<impl Future<Output = Response> + use<>, ApiError> {
-    let produce = ProduceRequest::decode(&request.metadata).map_err(reject)?;
+    mut frame: ProduceFrame<'_>,
+    charge: Option<ReceiveCharge>,
+    in_flight: InFlight,
+) -> Option<LocalBoxFuture<'static, Completion>> {
+    let batches = frame.partition_batches.iter().map(|it| it.len());
+    let bytes = || frame.payload.len() + batches.sum::<usize>();
+    let throttle = connection.access.charge(Traffic::Produce, bytes);
+    if throttle.is_some() {
+        // It may have waited behind throttled requests, which the client does not count.
+        frame.arrived_at = turn_time();
+    }
+    let (correlation_id, mut pending) = (
+        frame.correlation_id,
+        connection.server.shared.produces.take(),
+    );
+    let sequence = match submit(connection, frame, &mut pending) {
+        Ok(sequence) => sequence,
+        Err(rejection) => {
+            connection.server.record_error(rejection.code);
+            let response = Response::Reply(Reply::error(rejection));
+            completion(correlation_id, in_flight, response).enqueue_reply(connection);
+            return None;
+        }
+    };
+    let produce = InFlightProduce {
+        pending,
+        correlation_id,
+        sequence,
+        charge,
+        in_flight,
+    };
+    if let Some(throttle) = throttle {
+        return Some(Box::pin(throttled(
+            Rc::clone(connection),
+            produce,
+            throttle,
+        )));
+    }
+    produce.pending.outcomes.notify(connection);
+    connection.produces.borrow_mut().push_back(produce);
+    None
+}
+
+/// Returns the response's place in the connection's order, unless there is no response.
+fn submit(
+    connection: &Connection,
+    frame: ProduceFrame<'_>,
+    pending: &mut PendingProduce,
+) -> Result<Option<ResponseSequence>, ApiError> {
+    let produce = ProduceRequest::decode(frame.metadata).map_err(reject)?;
     let (acks, access) = (produce.acks, &connection.access);
     let txn_producer = produce.transactional_id.map(|id| {
         access.check_transactional_id(Operation::Write, id)?;
@@ -43,70 +125,75 @@ pub(super) fn start(
         transactions::txn_producer(id, connection.accepted_at)
     });
     let txn_producer = txn_producer.transpose()?;
+    let (named, found) = (produce.payload_length(), frame.payload.len());
+    if frame.partition_batches.is_empty() && named != found as u64 {
+        return Err(reject(DecodeError::PayloadLength { named, found }));
+    }
     // At acks=0 nobody waits for a response, and a timeout would lose the records.
-    let start = if acks == Acks::None {
-        now()
-    } else {
-        request.arrived_at
+    let start = match acks {
+        Acks::None => turn_time(),
+        _ => frame.arrived_at,
     };
     let deadline = deadline(start, produce.timeout_ms);
     let has_timed_out = connection.flow.has_backpressure();
-    let router = &connection.server.router;
-    let mut pending = Vec::with_capacity(produce.partition_count());
-    let mut enqueue = |routing: &mut ProduceRouting<'_>,
-                       entry: ProducePartition,
-                       batches: Batches| {
-        let topic_partition = TopicPartition {
-            topic_id: entry.topic_id,
-            partition: entry.partition,
-        };
-        let command = ProduceCommand {
-            topic_partition,
-            leader_epoch: entry.leader_epoch,
-            acks,
-            batches,
-            deadline,
-        };
-        let produce = match access.check_topic_id(Operation::Write, entry.topic_id) {
-            Ok(()) if has_timed_out => PendingProduce::rejected(ApiError::new(
-                ErrorCode::RequestTimedOut,
-                "the records have waited behind earlier appends of this connection, and were not appended",
-            )),
-            Ok(()) => routing.enqueue(command),
-            Err(denial) => PendingProduce::rejected(denial),
-        };
-        pending.push((topic_partition, produce));
-    };
+    let (mut payload, mut partition_batches) = (frame.payload, frame.partition_batches.into_iter());
+    let partitions = &mut pending.response.partitions;
     let mute = |backpressure| connection.flow.mute_until(backpressure);
+    let router = &connection.server.router;
     router.route_produce(ProduceProtocol::Native, txn_producer, mute, |routing| {
-        if request.partition_batches.is_empty() {
-            let partition_batches = produce.split_payload(&request.payload).map_err(reject)?;
-            partition_batches.for_each(|(entry, batches)| enqueue(routing, entry, batches.into()));
-        } else {
-            let partition_batches = produce
-                .partitions()
-                .zip(request.partition_batches.drain(..));
-            partition_batches.for_each(|(entry, batches)| enqueue(routing, entry, batches));
+        for entry in produce.partitions() {
+            let batches = partition_batches
+                .next()
+                .map(BatchesRef::Owned)
+                .unwrap_or_else(|| {
+                    let bytes = payload
+                        .split_off(..entry.length as usize)
+                        .expect("the lengths add up");
+                    BatchesRef::InRequest(bytes, frame.shared_payload)
+                });
+            let (topic_id, partition) = (entry.topic_id, entry.partition);
+            partitions.push(ProducePartitionResponse::refused(
+                topic_id,
+                partition,
+                ErrorCode::None,
+                None,
+            ));
+            let command = ProduceCommand {
+                topic_partition: TopicPartition {
+                    topic_id,
+                    partition,
+                },
+                leader_epoch: entry.leader_epoch,
+                acks,
+                batches,
+                deadline,
+            };
+            let ticket = pending.outcomes.ticket();
+            match access.check_topic_id(Operation::Write, topic_id) {
+                Ok(()) if has_timed_out => ticket.reject(waited_too_long()),
+                Ok(()) => routing.submit(command, ticket),
+                Err(denial) => ticket.reject(denial),
+            }
         }
-        Ok::<_, ApiError>(())
-    })?;
-    let server = Rc::clone(&connection.server);
-    if acks == Acks::None {
-        return Ok(Either::Left(watch_acks_zero(server, pending)));
-    }
-    let partitions =
-        TouchedPartitions::new(pending.iter().map(|&(topic_partition, _)| topic_partition));
-    let response_sequence = connection.produce_order.borrow_mut().admit(partitions);
-    Ok(Either::Right(async move {
-        let mut partitions = Vec::with_capacity(pending.len());
-        for (topic_partition, produce) in pending {
-            let response = partition_response(topic_partition, produce.await);
-            server.record_error(response.error);
-            partitions.push(response);
-        }
-        let reply = Reply::Produce(ProduceResponse { partitions });
-        Response::Ordered(Order::Produce, response_sequence, reply)
-    }))
+    });
+    let touched = partitions.iter().map(|it| TopicPartition {
+        topic_id: it.topic_id,
+        partition: it.partition,
+    });
+    let admit = || {
+        connection
+            .produce_order
+            .borrow_mut()
+            .admit(TouchedPartitions::new(touched))
+    };
+    Ok((acks != Acks::None).then(admit))
+}
+
+fn waited_too_long() -> ApiError {
+    ApiError::new(
+        ErrorCode::RequestTimedOut,
+        "the records have waited behind earlier appends of this connection, and were not appended",
+    )
 }
 
 /// How long a produce waits for the queues that its connection has filled.
@@ -121,56 +208,79 @@ fn deadline(start: Instant, timeout_ms: u32) -> Instant {
 
 /// Delays the response to a produce that exceeded its quota. The request keeps its share of the
 /// connection's in-flight limits, which slows down `acks=0` too, but not of the shard's memory.
-pub(super) fn throttled<F: Future<Output = Response>>(
-    connection: &Rc<Connection>,
-    request: &mut Request,
+async fn throttled(
+    connection: Rc<Connection>,
+    mut produce: InFlightProduce,
     throttle: Throttle,
-    produce: F,
-) -> impl Future<Output = Response> + use<F> {
-    let (connection, charge) = (Rc::clone(connection), request.charge.take());
-    (request.metadata, request.payload) = Default::default();
-    async move {
-        let response = produce.await;
-        drop(charge);
-        throttling::delay(&connection, throttle).await;
-        response
-    }
+) -> Completion {
+    poll_fn(|context| produce.pending.outcomes.poll_complete(context)).await;
+    produce.charge = None;
+    throttling::delay(&connection, throttle).await;
+    produce.complete(&connection.server)
 }
 
-/// Awaits an acks=0 produce. A failure can only be reported by closing the connection.
-async fn watch_acks_zero(
-    server: Rc<Server>,
-    pending: Vec<(TopicPartition, PendingProduce)>,
-) -> Response {
-    let mut response = Response::Nothing;
-    for (_, produce) in pending {
-        if let Err(rejection) = produce.await.result {
-            server.record_error(rejection.code);
-            response = Response::Close(CloseReason::AcksZeroFailure(rejection));
-        }
-    }
-    response
-}
-
-fn partition_response(
-    topic_partition: TopicPartition,
-    outcome: ProduceOutcome,
-) -> ProducePartitionResponse {
-    let error = outcome.error_code();
-    let (message, produced) = match outcome.result {
-        Ok(produced) => (None, Some(produced)),
-        Err(rejection) => (Some(rejection.message.into_owned()), None),
+/// Moves the responses of the produces that are complete towards the outbox.
+pub(super) fn enqueue_completed(connection: &Connection) {
+    let mut skipped = 0;
+    let mut next = || {
+        let mut produces = connection.produces.borrow_mut();
+        skipped += produces
+            .range(skipped..)
+            .position(|it| it.pending.outcomes.is_complete())?;
+        produces.remove(skipped)
     };
-    let mut response = ProducePartitionResponse::refused(
-        topic_partition.topic_id,
-        topic_partition.partition,
-        error,
-        message,
-    );
-    if let Some(produced) = produced {
-        response.base_offset = produced.base_offset;
-        response.last_offset = produced.last_offset;
-        response.log_append_time = produced.log_append_time;
+    while let Some(produce) = next() {
+        produce
+            .complete(&connection.server)
+            .enqueue_reply(connection);
+    }
+}
+
+impl InFlightProduce {
+    fn complete(self, server: &Server) -> Completion {
+        let mut pending = self.pending;
+        let mut failure = None;
+        for (slot, response) in pending.response.partitions.iter_mut().enumerate() {
+            let outcome = pending.outcomes.take(slot);
+            server.record_error(outcome.error_code());
+            match self.sequence {
+                Some(_) => fill_in(response, outcome),
+                None => failure = outcome.result.err().or(failure),
+            }
+        }
+        let response = match self.sequence {
+            Some(sequence) => Response::Ordered(Order::Produce, sequence, Reply::Produce(pending)),
+            // At acks=0 a failure can only be reported by closing the connection.
+            None => {
+                server.shared.produces.put(pending);
+                let close = failure.map(CloseReason::AcksZeroFailure);
+                close.map_or(Response::Nothing, Response::Close)
+            }
+        };
+        completion(self.correlation_id, self.in_flight, response)
+    }
+}
+
+fn completion(correlation_id: u32, in_flight: InFlight, response: Response) -> Completion {
+    Completion {
+        api: ApiKey::Produce.code(),
+        correlation_id,
+        in_flight,
+        response,
+    }
+}
+
+fn fill_in(response: &mut ProducePartitionResponse, outcome: ProduceOutcome) {
+    match outcome.result {
+        Ok(produced) => {
+            response.base_offset = produced.base_offset;
+            response.last_offset = produced.last_offset;
+            response.log_append_time = produced.log_append_time;
+        }
+        Err(rejection) => {
+            response.error = rejection.code;
+            response.error_message = Some(rejection.message.into_owned());
+        }
     }
     if let Some(marks) = outcome.marks {
         response.log_start_offset = marks.log_start_offset;
@@ -179,5 +289,20 @@ fn partition_response(
         response.durability = marks.durability;
     }
     response.hint = outcome.hint;
-    response
+}
+
+impl Default for PendingProduce {
+    fn default() -> Self {
+        let partitions = Vec::new();
+        Self {
+            response: ProduceResponse { partitions },
+            outcomes: Rc::default(),
+        }
+    }
+}
+
+impl Reusable for PendingProduce {
+    fn recycle(&mut self) -> Option<usize> {
+        Some(clear(&mut self.response.partitions) + self.outcomes.recycle()?)
+    }
 }

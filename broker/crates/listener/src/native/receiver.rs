@@ -1,4 +1,4 @@
-//! The receiver task: reads frames and admits them as requests.
+//! Reads frames and admits them as requests.
 
 use bytes::Bytes;
 use corelog_protocol::native::{ApiKey, FrameHeader, FrameKind};

@@ -25,7 +25,6 @@ use super::{
     groups, init_producer_id, list_offsets, metadata, produce, reassignments, security, subscribe,
     transactions,
 };
-use crate::access::Traffic;
 use crate::close::CloseReason;
 use crate::flow::InFlight;
 use crate::server::ProtocolConnection;
@@ -53,10 +52,10 @@ pub(super) enum Order {
 
 /// A completed request.
 pub(super) struct Completion {
-    api: u16,
-    correlation_id: u32,
-    in_flight: InFlight,
-    response: Response,
+    pub(super) api: u16,
+    pub(super) correlation_id: u32,
+    pub(super) in_flight: InFlight,
+    pub(super) response: Response,
 }
 
 impl Completion {
@@ -113,12 +112,26 @@ pub(super) fn start(
     connection: &Rc<Connection>,
     mut request: Request,
 ) -> Option<impl Future<Output = Completion> + use<>> {
+    if request.header.api_key() == Some(ApiKey::Produce) {
+        let frame = produce::ProduceFrame {
+            correlation_id: request.header.correlation_id,
+            metadata: &request.metadata,
+            payload: &request.payload,
+            shared_payload: Some(&request.payload),
+            partition_batches: request.partition_batches,
+            arrived_at: request.arrived_at,
+        };
+        return produce::start(connection, frame, request.charge, request.in_flight)
+            .map(Either::Left);
+    }
     let response = match begin(connection, &mut request) {
         Ok(Dispatched::InProgress(work)) => {
             // The future keeps its own slices of the bytes that it needs.
             request.metadata.clear();
             request.payload.clear();
-            return Some(work.map(move |response| request.complete(response)));
+            return Some(Either::Right(
+                work.map(move |response| request.complete(response)),
+            ));
         }
         Ok(Dispatched::Done(response)) => response,
         Err(rejection) => {
@@ -127,21 +140,16 @@ pub(super) fn start(
         }
     };
     request.complete(response).enqueue_reply(connection);
-    connection.flow.sender.wake();
     None
 }
 
-enum Dispatched<F> {
+enum Dispatched {
     Done(Response),
-    InProgress(F),
+    InProgress(LocalBoxFuture<'static, Response>),
 }
 
-/// Dispatches by API key. All futures except the produce's are boxed, so that they do not enlarge
-/// it.
-fn begin(
-    connection: &Rc<Connection>,
-    request: &mut Request,
-) -> Result<Dispatched<impl Future<Output = Response> + use<>>, ApiError> {
+/// Dispatches all but produces by API key.
+fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatched, ApiError> {
     let Some(api) = request.header.api_key() else {
         return Err(ApiError::new(
             ErrorCode::UnsupportedVersion,
@@ -151,39 +159,21 @@ fn begin(
             ),
         ));
     };
-    if api != ApiKey::Produce {
-        // Only a produce retains the received bytes.
-        request.charge = None;
-        if !request.payload.is_empty() {
-            return Err(ApiError::new(
-                ErrorCode::InvalidRequest,
-                format!(
-                    "{api} has no payload, found {} bytes",
-                    request.payload.len()
-                ),
-            ));
-        }
+    // Only a produce retains the received bytes.
+    request.charge = None;
+    if !request.payload.is_empty() {
+        return Err(ApiError::new(
+            ErrorCode::InvalidRequest,
+            format!(
+                "{api} has no payload, found {} bytes",
+                request.payload.len()
+            ),
+        ));
     }
     let server = &connection.server;
     let access = Rc::clone(&connection.access);
     let boxed: LocalBoxFuture<'static, Response> = match api {
-        ApiKey::Produce => {
-            let batches = request.partition_batches.iter().map(|it| it.len());
-            let throttle = access.charge(Traffic::Produce, || {
-                request.payload.len() + batches.sum::<usize>()
-            });
-            if throttle.is_some() {
-                // It may have waited behind throttled requests, which the client does not count.
-                request.arrived_at = corelog_runtime::now();
-            }
-            let work = produce::start(connection, request)?;
-            match throttle {
-                None => return Ok(Dispatched::InProgress(Either::Left(work))),
-                Some(throttle) => {
-                    produce::throttled(connection, request, throttle, work).boxed_local()
-                }
-            }
-        }
+        ApiKey::Produce => unreachable!("dispatched by `start`"),
         ApiKey::Fetch => fetch::start(connection, request)?.boxed_local(),
         ApiKey::Subscribe => {
             return subscribe::subscribe(connection, request).map(Dispatched::Done);
@@ -437,7 +427,7 @@ fn begin(
             ));
         }
     };
-    Ok(Dispatched::InProgress(Either::Right(boxed)))
+    Ok(Dispatched::InProgress(boxed))
 }
 
 /// Wraps a handler that always returns its API's response.

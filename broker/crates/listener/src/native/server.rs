@@ -13,9 +13,11 @@ use futures_util::future::LocalBoxFuture;
 
 use super::acceptor::Acceptor;
 use super::connection::Connection;
+use super::produce::PendingProduce;
 use crate::ReceiveBudget;
 use crate::options::ListenerOptions;
 use crate::server::{self, adopt, enforce_timeouts};
+use crate::spares::Spares;
 
 /// State shared by a shard's native connections.
 pub(super) type Server = server::Server<Connection>;
@@ -23,6 +25,7 @@ pub(super) type Server = server::Server<Connection>;
 pub(super) struct Shared {
     /// Shared, so that idle connections hold no table builder.
     pub(super) encoder: RefCell<Encoder>,
+    pub(super) produces: Spares<PendingProduce>,
     /// Takes inter-broker connections.
     pub(super) peer_acceptor: OnceCell<PeerAcceptor>,
 }
@@ -45,6 +48,7 @@ impl NativeListener {
     ) -> Self {
         let shared = Shared {
             encoder: RefCell::new(Encoder::new(options.frame_limits.for_replies())),
+            produces: Spares::default(),
             peer_acceptor: OnceCell::new(),
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));

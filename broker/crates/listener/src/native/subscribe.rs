@@ -23,6 +23,7 @@ use corelog_protocol::native::messages::{
 use corelog_protocol::{ErrorCode, IsolationLevel};
 use corelog_replica::partition::{FetchOutcome, batch_end};
 use corelog_runtime::{Notify, Task};
+use corelog_runtime::{Phase, at_end_of_turn};
 use corelog_security::Operation;
 use corelog_shard::{FetchParams, FetchSession};
 use corelog_telemetry::metrics::ShardMetrics;
@@ -336,6 +337,6 @@ impl Pusher {
         );
         connection.record_held(&push);
         connection.outbox.push(push);
-        connection.flow.sender.wake();
+        at_end_of_turn(Phase::SendRecords, connection.clone());
     }
 }

@@ -24,7 +24,7 @@ pub(super) async fn delay(connection: &Connection, throttle: Throttle) {
     } = connection;
     let mut wait = pin!(access.wait_out(throttle, flow));
     while timeout(NOTICE_INTERVAL, wait.as_mut()).await.is_err() {
-        // Notices cannot pile up: a sender that is blocked does not poll its requests.
+        // Notices cannot pile up: no request is polled while a write is blocked.
         if !flow.is_closing() && next_throttle_notice.get() <= now() {
             next_throttle_notice.set(now() + NOTICE_INTERVAL);
             outbox.push(Outgoing::new(
@@ -32,7 +32,7 @@ pub(super) async fn delay(connection: &Connection, throttle: Throttle) {
                 Reply::ThrottleNotice,
                 None,
             ));
-            flow.sender.wake();
+            flow.task.wake();
         }
     }
 }

@@ -1,16 +1,17 @@
 //! The page cache ring: keeps appends at `written` through a process crash until a group has them.
 //!
-//! One task copies the new appends of all logs to a buffered file, which is never fsynced, and they
+//! The end of a turn copies the new appends of all logs to a buffered file, which is never fsynced, and they
 //! are acknowledged. The file has [`PARTS`] parts. The lowest free one is filled next, so a light
 //! load dirties few pages. A part is free once all its copies are in written groups. See "The page
 //! cache ring" in `broker/docs/journal.md`.
 
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{BLOCK, BufferSlice, CachedFile, Instant, now, yield_now};
+use corelog_runtime::{BLOCK, BufferSlice, CachedFile, Instant, TurnHook, now, turn_time};
 
 use super::bypass::epoch_at;
 use super::format::{
@@ -24,7 +25,7 @@ use crate::partition::{LogState, PartitionLog};
 use crate::resources::{Resources, RingPin};
 
 const PARTS: usize = 16;
-/// A copy takes no more logs beyond this size, so that other tasks get their turn.
+/// A copy takes no more logs beyond this size, which bounds its buffer.
 const COPY_BYTES: usize = 256 << 10;
 /// A copy that takes this long is slow. Some file systems block it behind their own writes, which
 /// stalls the shard.
@@ -54,6 +55,21 @@ pub(crate) struct CacheRing {
     /// The logs in `builder`.
     logs: Vec<Rc<PartitionLog>>,
     buffer: Vec<u8>,
+}
+
+struct CopyHook {
+    ring: RefCell<CacheRing>,
+    is_scheduled: Cell<bool>,
+}
+
+impl TurnHook for CopyHook {
+    fn is_scheduled(&self) -> &Cell<bool> {
+        &self.is_scheduled
+    }
+
+    fn run(self: Rc<Self>) {
+        self.ring.borrow_mut().copy_appends();
+    }
 }
 
 impl CacheRing {
@@ -86,22 +102,37 @@ impl CacheRing {
         }
     }
 
-    /// Copies the appends of queued logs, until the logs stop.
-    pub(crate) async fn copy_appends(mut self) {
+    /// Copies the appends of each turn, until the logs stop.
+    pub(crate) fn start(self) {
         let resources = Rc::clone(&self.resources);
-        while !resources.lifecycle.is_stopped() {
-            if self.collect() {
-                self.write_collected();
-                if !resources.copies.is_empty() {
-                    yield_now().await;
-                }
-                continue;
-            }
-            // A ring that is full stays so until some deferred log is journaled.
-            if !resources.copies.is_empty() && !resources.commit_queue.has_work() {
-                resources.commit_queue.release_oldest();
-            }
-            resources.copies.work().await;
+        let hook: Rc<dyn TurnHook> = Rc::new(CopyHook {
+            ring: RefCell::new(self),
+            is_scheduled: Cell::new(false),
+        });
+        let is_first = resources.copies.ring.set(Rc::downgrade(&hook)).is_ok();
+        assert!(is_first, "a shard has one ring");
+        let lifecycle = Rc::clone(&resources.lifecycle);
+        resources.tasks.spawn(async move {
+            lifecycle.wait_stopped().await;
+            drop(hook);
+        });
+    }
+
+    fn copy_appends(&mut self) {
+        if self.resources.lifecycle.is_stopped() {
+            return;
+        }
+        while !self.resources.copies.is_empty() && self.collect() {
+            self.write_collected();
+        }
+        // A ring that is full stays so until some deferred log is journaled.
+        let Resources {
+            copies,
+            commit_queue,
+            ..
+        } = &*self.resources;
+        if !copies.is_empty() && !commit_queue.has_work() {
+            commit_queue.release_oldest();
         }
     }
 
@@ -136,7 +167,7 @@ impl CacheRing {
     fn may_copy(&self, state: &LogState, bytes: usize) -> bool {
         let limit = self.resources.options.journal.max_copied_bytes() as u64;
         self.file.is_some()
-            && self.slow_until - now() <= SLOW_BURST * SLOW_TIME_DIVISOR
+            && self.slow_until - turn_time() <= SLOW_BURST * SLOW_TIME_DIVISOR
             && !state.is_deleted()
             && !state.has_unjournaled_roll()
             && state.copied_bytes() + bytes as u64 <= limit

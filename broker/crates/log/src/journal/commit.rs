@@ -379,9 +379,7 @@ impl GroupCommitter {
                 entry.log.group_written(&entry.journal_position);
             }
         }
-        if !self.resources.copies.is_empty() {
-            self.resources.copies.wake();
-        }
+        self.resources.copies.wake();
     }
 
     /// Fsyncs written groups when a topic, a checkpoint or a timer requires it, until the logs

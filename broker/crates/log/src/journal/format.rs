@@ -38,9 +38,8 @@ pub(crate) struct EntryCrcSeed(u32);
 
 impl EntryCrcSeed {
     pub(crate) fn new(generation: u64, salt: u64, sequence: u64) -> EntryCrcSeed {
-        let crc = crc32c(&generation.to_le_bytes());
-        let crc = crc32c_append(crc, &salt.to_le_bytes());
-        EntryCrcSeed(crc32c_append(crc, &sequence.to_le_bytes()))
+        let fields = [generation, salt, sequence].map(u64::to_le_bytes);
+        EntryCrcSeed(crc32c(fields.as_flattened()))
     }
 
     fn checksum(self, entry: &EntryHeaderBytes) -> u32 {

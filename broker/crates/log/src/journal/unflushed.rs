@@ -47,7 +47,7 @@ impl UnsyncedFiles {
     }
 
     /// Makes all completed writes durable. A gathered group has many small extents, whose segments
-    /// are synced together.
+    /// are synced together, and with the journal.
     pub(super) async fn sync(
         &self,
         storage: &Storage,

@@ -79,6 +79,52 @@ impl PartitionLog {
         })
     }
 
+    /// Like [`PartitionLog::append`] at the log end offset, unless that would wait for a roll, disk
+    /// space or memory. Returns whether it appended, which is all or nothing.
+    #[doc(hidden)]
+    pub fn try_append(
+        &self,
+        batches: &[u8],
+        leader_epoch: LeaderEpoch,
+        append_time: Option<Timestamp>,
+        now_ms: i64,
+    ) -> Result<bool, AppendError> {
+        self.check_writable(batches.len())?;
+        self.check_sizes(batches)?;
+        let offset_assignment = OffsetAssignment::Next(leader_epoch);
+        if !self.has_disk_space_for(batches, offset_assignment, now_ms)? {
+            return Ok(false);
+        }
+        let stamped = append_time.map(|time| stamp_append_time(batches, time));
+        let stamped = stamped.transpose()?;
+        if !self.try_take_memory(batches.len())? {
+            return Ok(false);
+        }
+        self.copy_to_tail(
+            stamped.as_deref().unwrap_or(batches),
+            offset_assignment,
+            now_ms,
+        )?;
+        Ok(true)
+    }
+
+    /// Whether all `batches` go to space that the active segment has.
+    fn has_disk_space_for(
+        &self,
+        batches: &[u8],
+        offset_assignment: OffsetAssignment,
+        now_ms: i64,
+    ) -> Result<bool, AppendError> {
+        let (state, bytes) = (self.state(), batches.len());
+        let active = state.active();
+        Ok(
+            state.prefix_for_one_segment(batches, offset_assignment, now_ms)? == (bytes, false)
+                && (1..=self.resources.memory.max_append_bytes()).contains(&bytes)
+                && !state.has_unused_segment()
+                && active.has_preallocated(active.size() + bytes as u64),
+        )
+    }
+
     /// Like [`PartitionLog::append`], at the log end offset.
     #[doc(hidden)]
     pub async fn append_revocable(
@@ -252,12 +298,23 @@ impl PartitionLog {
             self.enqueue_commit(&mut self.state_mut(), 0);
         }
         memory?;
-        let appended = batches.read(|it| {
-            self.state_mut()
-                .append(&it[..prefix_bytes], offset_assignment, unix_millis)
-        })?;
-        self.submit_to_journal(&appended, prefix_bytes);
-        Ok((prefix_bytes, appended.max_timestamp))
+        let copy =
+            |it: &[u8]| self.copy_to_tail(&it[..prefix_bytes], offset_assignment, unix_millis());
+        Ok((prefix_bytes, batches.read(copy)?))
+    }
+
+    /// Appends batches that have their disk space and memory. Returns their maximum timestamp.
+    fn copy_to_tail(
+        &self,
+        batches: &[u8],
+        offset_assignment: OffsetAssignment,
+        now_ms: i64,
+    ) -> Result<Timestamp, AppendError> {
+        let appended = self
+            .state_mut()
+            .append(batches, offset_assignment, || now_ms)?;
+        self.submit_to_journal(&appended, batches.len());
+        Ok(appended.max_timestamp)
     }
 
     /// Durably removes the file of a segment that was created but never used, unless `next` reuses
@@ -319,32 +376,49 @@ impl PartitionLog {
     /// Acquires all tail memory for `bytes` more in one step, unless `batches` are revoked first.
     async fn take_memory(&self, bytes: usize, batches: AppendInput<'_>) -> Result<(), AppendError> {
         self.resources.check_running()?;
-        let tails = &self.resources.memory.tails;
-        let largest_chunk = self.resources.options.largest_chunk();
-        self.resources
-            .memory
-            .cache
-            .make_room(MemoryPlan::max_bytes_for(bytes));
-        let mut plan = self.state_mut().plan_memory(bytes, largest_chunk);
-        let without_waiting = plan.sizes.iter().map(|size| tails.append_buffer(*size));
-        let buffers = match without_waiting.collect::<Result<Vec<_>, _>>() {
-            Ok(buffers) => buffers,
-            Err(_) => {
-                // Boxed, so that this rare wait does not enlarge every append's future.
-                let mut charge =
-                    Box::pin(self.wait_for_memory(MemoryPlan::max_bytes_for(bytes))).await?;
-                // The tail may have shrunk meanwhile.
-                plan = self.state_mut().plan_memory(bytes, largest_chunk);
-                let take = |size: &usize| tails.append_buffer_from(&mut charge, *size);
-                plan.sizes.iter().map(take).collect()
-            }
-        };
         batches.len()?;
+        if self.try_take_memory(bytes)? {
+            return Ok(());
+        }
+        // Boxed, so that this rare wait does not enlarge every append's future.
+        let mut charge = Box::pin(self.wait_for_memory(MemoryPlan::max_bytes_for(bytes))).await?;
+        // The tail may have shrunk meanwhile.
+        let plan = self.plan_memory(bytes);
+        let tails = &self.resources.memory.tails;
+        let take = |size: &usize| tails.append_buffer_from(&mut charge, *size);
+        let buffers = plan.sizes.iter().map(take).collect();
+        batches.len()?;
+        self.add_memory(&plan, buffers)
+    }
+
+    /// Returns `false`, and takes nothing, unless all of the memory is free.
+    fn try_take_memory(&self, bytes: usize) -> Result<bool, AppendError> {
+        let memory = &self.resources.memory;
+        memory.cache.make_room(MemoryPlan::max_bytes_for(bytes));
+        let plan = self.plan_memory(bytes);
+        let mut buffers = Vec::with_capacity(plan.sizes.len());
+        for size in &plan.sizes {
+            match memory.tails.append_buffer(*size) {
+                Ok(buffer) => buffers.push(buffer),
+                Err(_) => return Ok(false),
+            }
+        }
+        self.add_memory(&plan, buffers).map(|()| true)
+    }
+
+    fn plan_memory(&self, bytes: usize) -> MemoryPlan {
+        let largest_chunk = self.resources.options.largest_chunk();
+        self.state_mut().plan_memory(bytes, largest_chunk)
+    }
+
+    fn add_memory(&self, plan: &MemoryPlan, buffers: Vec<AppendBuffer>) -> Result<(), AppendError> {
         let mut state = self.state_mut();
         if state.is_deleted() {
             return Err(AppendError::Deleted);
         }
-        state.add_memory(plan.replaces_last, buffers);
+        if !buffers.is_empty() {
+            state.add_memory(plan.replaces_last, buffers);
+        }
         Ok(())
     }
 

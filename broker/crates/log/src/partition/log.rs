@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 
 use corelog_protocol::{Durability, Offset};
-use corelog_runtime::{Instant, Notify, Semaphore, now};
+use corelog_runtime::{Instant, Notify, Phase, Semaphore, TurnHook, at_end_of_turn, now};
 use corelog_types::TopicPartition;
 
 use super::OpenLogs;
@@ -35,6 +35,8 @@ pub struct PartitionLog {
     changed: Notify,
     /// Whether anything changed since `changed()` last resolved.
     has_changed: Cell<bool>,
+    /// See [`PartitionLog::on_change`].
+    change_hook: RefCell<Option<Weak<dyn TurnHook>>>,
     /// See [`PartitionLog::request_fsync`].
     fsync_requested_until: Cell<Offset>,
     /// When `flush.ms` ends for data that is in no journal group yet.
@@ -77,6 +79,7 @@ impl PartitionLog {
             state: RefCell::new(LogState::new(opened)),
             changed: Notify::new(),
             has_changed: Cell::new(false),
+            change_hook: RefCell::default(),
             fsync_requested_until: Cell::new(Offset::ZERO),
             flush_deadline: Cell::new(None),
             writing: Semaphore::new(1),
@@ -144,7 +147,16 @@ impl PartitionLog {
         }
     }
 
+    /// Runs `hook` at the end of each turn in which [`PartitionLog::changed`] would resolve.
+    #[doc(hidden)]
+    pub fn on_change(&self, hook: Weak<dyn TurnHook>) {
+        self.change_hook.replace(Some(hook));
+    }
+
     pub(crate) fn notify_changed(&self) {
+        if let Some(hook) = self.change_hook.borrow().as_ref().and_then(Weak::upgrade) {
+            at_end_of_turn(Phase::Complete, hook);
+        }
         self.has_changed.set(true);
         self.changed.notify_waiters();
     }

@@ -1,7 +1,7 @@
 //! One partition's log: its directory, segments, tail and offsets.
 //!
 //! [`state`] makes the decisions without I/O, and [`PartitionLog`] carries them out. Only the
-//! partition's task appends; any number of tasks read.
+//! partition appends, one batch after the other; any number of tasks read.
 
 mod append;
 mod caching;

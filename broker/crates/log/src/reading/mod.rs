@@ -20,6 +20,7 @@ mod span;
 mod timestamps;
 mod txn_indexes;
 
+use std::cell::RefCell;
 use std::ops::Deref;
 use std::time::Duration;
 
@@ -49,6 +50,7 @@ pub enum LogSlice {
 impl Deref for LogSlice {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match self {
             LogSlice::Memory(slice) => slice,
@@ -109,7 +111,36 @@ pub struct ReadLimits {
     pub may_exceed: bool,
 }
 
+/// The most lists of slices that a thread keeps for reuse, and their largest capacity.
+const SPARE_LISTS: usize = 256;
+const SPARE_LIST_CAPACITY: usize = 4;
+
+thread_local! {
+    static SPARE_SLICES: RefCell<Vec<Vec<LogSlice>>> = const { RefCell::new(Vec::new()) };
+}
+
 impl ReadBatches {
+    /// An empty read, with the list of one that was recycled.
+    fn recycled() -> Self {
+        Self {
+            slices: SPARE_SLICES.with_borrow_mut(Vec::pop).unwrap_or_default(),
+            ..Self::default()
+        }
+    }
+
+    /// Drops it, so that a later read of a tail needs no allocation.
+    #[doc(hidden)]
+    pub fn recycle(mut self) {
+        self.slices.clear();
+        if self.slices.capacity() <= SPARE_LIST_CAPACITY {
+            SPARE_SLICES.with_borrow_mut(|spares| {
+                if spares.len() < SPARE_LISTS {
+                    spares.push(self.slices);
+                }
+            });
+        }
+    }
+
     /// Whether no batch was read.
     #[inline]
     pub fn is_empty(&self) -> bool {

@@ -99,7 +99,7 @@ fn read_batches(state: &LogState, bounds: &Bounds, cursor: &mut ReadCursor) -> O
     if bounds.from < state.log_start() {
         return None;
     }
-    let mut read = ReadBatches::default();
+    let mut read = ReadBatches::recycled();
     read_tail(state.tail(), bounds, cursor, &mut read)?;
     Some(read)
 }

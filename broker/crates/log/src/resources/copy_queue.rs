@@ -1,10 +1,10 @@
 //! The queue of logs with appends to copy to the page cache ring.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
-use corelog_runtime::Notify;
+use corelog_runtime::{Phase, TurnHook, at_end_of_turn};
 
 use super::commit_queue::QueuedLog;
 
@@ -16,13 +16,14 @@ pub(crate) struct CopyQueue {
     /// Whether the feature level allows copies.
     pub(crate) is_enabled: Cell<bool>,
     queue: RefCell<VecDeque<QueuedLog>>,
-    work: Notify,
+    /// Copies the queued logs.
+    pub(crate) ring: OnceCell<Weak<dyn TurnHook>>,
 }
 
 impl CopyQueue {
     pub(crate) fn push(&self, log: QueuedLog) {
         self.queue.borrow_mut().push_back(log);
-        self.work.notify_waiters();
+        self.wake();
     }
 
     pub(crate) fn pop(&self) -> Option<QueuedLog> {
@@ -38,12 +39,15 @@ impl CopyQueue {
         self.queue.borrow().is_empty()
     }
 
-    /// Resolves when a log is queued, or the ring may have more space.
-    pub(crate) async fn work(&self) {
-        self.work.notified().await;
-    }
-
+    /// Lets the ring copy what is queued at the end of this turn. It may have more space now.
     pub(crate) fn wake(&self) {
-        self.work.notify_waiters();
+        if let Some(ring) = self
+            .ring
+            .get()
+            .filter(|_| !self.is_empty())
+            .and_then(Weak::upgrade)
+        {
+            at_end_of_turn(Phase::Commit, ring);
+        }
     }
 }

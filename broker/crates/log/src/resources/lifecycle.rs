@@ -36,6 +36,7 @@ impl Lifecycle {
 
     /// # Errors
     /// The logs have failed or were closed.
+    #[inline]
     pub(crate) fn check_running(&self) -> Result<(), LogFailure> {
         match self.is_stopped() {
             false => Ok(()),
@@ -53,8 +54,9 @@ impl Lifecycle {
     }
 
     /// Why the log directory stopped, if it did.
+    #[inline]
     pub(crate) fn failure(&self) -> Option<LogFailure> {
-        self.failure.borrow().clone()
+        self.is_stopped().then(|| self.failure.borrow().clone())?
     }
 
     /// Fails the log directory permanently. Ignored if the logs have already stopped.

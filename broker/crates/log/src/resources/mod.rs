@@ -150,7 +150,6 @@ impl Resources {
     /// Wakes all waiters after the logs have stopped.
     pub(crate) fn wake_all(&self) {
         self.commit_queue.wake_all();
-        self.copies.wake();
         self.write_outs.wake_all();
         self.checkpoints.wake_all();
     }

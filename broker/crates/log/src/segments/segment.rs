@@ -298,6 +298,9 @@ impl Segment {
 
     /// `segment.ms` for this segment: up to `jitter` less, and never less than half.
     pub(crate) fn largest_age(&self, age: Duration, jitter: Duration) -> Duration {
+        if jitter.is_zero() {
+            return age;
+        }
         let share = f64::from(self.jitter) / (f64::from(u32::MAX) + 1.0);
         age.saturating_sub(jitter.min(age / 2).mul_f64(share))
     }

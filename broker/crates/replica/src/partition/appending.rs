@@ -1,31 +1,127 @@
-//! The leader's append path: validates one produce or transaction marker taken from the mailbox,
-//! deduplicates it, and appends it to the log.
+//! The leader's append path: validates one produce or transaction marker, deduplicates it, and
+//! appends it to the log.
+//!
+//! [`append`] is a plain function. If an admitted produce needs a scan, a roll, disk space or memory,
+//! the partition's writer continues it with [`finish_append`], before any other.
 
 use std::pin::pin;
 use std::rc::Rc;
 
 use corelog_log::{AppendError, Producers, RevocableBatches};
 use corelog_protocol::{Acks, ErrorCode, LeaderEpoch, Offset, Timestamp};
-use corelog_runtime::{now, timeout, unix_millis};
-use corelog_types::{ApiError, Marker};
+use corelog_runtime::{Instant, now, timeout, turn_time, unix_millis};
+use corelog_types::{ApiError, Marker, ProducerIdAndEpoch};
 use futures_util::FutureExt;
 
-use super::batches::Batches;
-use super::log_validator::AppendOrigin;
+use super::batches::{Batches, BatchesRef};
+use super::log_validator::{AppendOrigin, CheckedBatches};
 use super::mailbox::{Origin, ProduceProtocol, QueuedProduce};
 use super::preparation::Preparation;
 use super::producers::{Duplicates, check_recent_batches, check_sequences};
 use super::replica::{Appended, DuplicateProduce, RoleGeneration};
-use super::reply::ProduceReply;
+use super::reply::ProduceTicket;
 use super::request::{ProduceCommand, Produced};
-use super::verification::{check_unknown_producer, verify_or_park};
+use super::verification::{check_unknown_producer, unverified_producer};
 use super::{
     PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send_completions,
 };
 
-pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
-    let command = &produce.command;
-    let metrics = &inner.metrics;
+/// A produce that has passed all checks that need no waiting.
+struct Admitted {
+    checked: CheckedBatches,
+    duplicates: Duplicates,
+    origin: AppendOrigin,
+    time: Timestamp,
+    leader_epoch: LeaderEpoch,
+    role_generation: RoleGeneration,
+}
+
+enum NotAdmitted {
+    Invalid(ApiError),
+    /// Because of its producer's state, which a newer leader may know better.
+    OutOfOrder(ApiError),
+    Unverified(ProducerIdAndEpoch),
+}
+
+/// An admitted produce that has not changed the log yet.
+pub(super) struct WaitingAppend {
+    command: ProduceCommand<Batches>,
+    reply: ProduceTicket,
+    admitted: Admitted,
+}
+
+impl WaitingAppend {
+    pub(super) fn bytes(&self) -> usize {
+        self.command.batches.len()
+    }
+}
+
+/// What the log was asked to append.
+struct Attempt {
+    base_offset: Offset,
+    bytes: u64,
+    /// The leading batches, which an earlier attempt has appended.
+    duplicate_prefix: Option<Produced>,
+    acks: Acks,
+    deadline: Instant,
+}
+
+/// Appends, rejects or parks a produce, or returns it if it has to wait. Below acks=all, the caller has
+/// checked the lease.
+#[inline]
+pub(super) fn append(
+    inner: &Rc<PartitionInner>,
+    produce: QueuedProduce<BatchesRef<'_>>,
+) -> Option<WaitingAppend> {
+    let admitted = match admit(inner, &produce) {
+        Ok(admitted) => admitted,
+        Err(not_admitted) => {
+            reject_or_park(inner, produce, not_admitted);
+            return None;
+        }
+    };
+    let (command, checked) = (&produce.command, &admitted.checked);
+    let is_ready = admitted.duplicates == Duplicates::Nothing
+        && !checked.needs_scan
+        && !checked.needs_recompression
+        && !matches!(command.batches, BatchesRef::Owned(Batches::Reserved(_)));
+    if is_ready {
+        let attempt = Attempt {
+            base_offset: inner.log.log_end_offset(),
+            bytes: command.batches.len() as u64,
+            duplicate_prefix: None,
+            acks: command.acks,
+            deadline: command.deadline,
+        };
+        let (epoch, now_ms) = (admitted.leader_epoch, admitted.time.get());
+        let appended = inner
+            .log
+            .try_append(&command.batches, epoch, checked.append_time, now_ms);
+        if !matches!(appended, Ok(false)) {
+            record_append(
+                inner,
+                &attempt,
+                checked,
+                appended.map(drop),
+                Some(produce.reply),
+            );
+            return None;
+        }
+    }
+    Some(WaitingAppend {
+        command: produce.command.map(BatchesRef::into_owned),
+        reply: produce.reply,
+        admitted,
+    })
+}
+
+#[inline]
+fn admit(
+    inner: &Rc<PartitionInner>,
+    produce: &QueuedProduce<BatchesRef<'_>>,
+) -> Result<Admitted, NotAdmitted> {
+    use NotAdmitted::{Invalid, OutOfOrder, Unverified};
+    let (command, batches) = (&produce.command, &*produce.command.batches);
     let origin = match (&produce.origin, produce.protocol) {
         (Origin::Coordinator, _) => AppendOrigin::Coordinator,
         (_, ProduceProtocol::Native) => AppendOrigin::Client,
@@ -38,55 +134,85 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
             validates_compressed,
         },
     };
-    // acks=all does not wait for the lease: a deposed leader cannot get the ISR's acknowledgements.
-    // It fails below only if the lease has expired and the metadata is outdated too.
-    if command.acks != Acks::All
-        && let Err(rejection) = inner.wait_for_lease().await
-    {
-        return inner.reject(produce.reply, rejection);
+    if command.deadline <= turn_time() {
+        return Err(Invalid(not_appended_in_time()));
     }
+    if let Some(failure) = inner.shard_log.failure() {
+        return Err(Invalid(reject_failed(&failure)));
+    }
+    // acks=all fails here only if the lease has expired and the metadata is outdated too.
+    inner.check_not_deposed().map_err(Invalid)?;
     let time = Timestamp::new(unix_millis());
-    let checked = if command.deadline <= now() {
-        Err(not_appended_in_time())
-    } else if let Some(failure) = inner.shard_log.failure() {
-        Err(reject_failed(&failure))
-    } else if let Err(rejection) = inner.check_not_deposed() {
-        Err(rejection)
-    } else {
-        let replica = inner.replica.borrow();
-        let (epoch, acks) = (command.leader_epoch, command.acks);
-        replica.check_append(epoch, origin, acks, &command.batches, time)
+    let (epoch, acks) = (command.leader_epoch, command.acks);
+    let checked = inner
+        .replica
+        .borrow()
+        .check_append(epoch, origin, acks, batches, time);
+    let checked = checked.map_err(Invalid)?;
+    if checked.has_transactional {
+        let unverified = unverified_producer(inner, &produce.origin, acks, batches);
+        if let Some(producer) = unverified.map_err(OutOfOrder)? {
+            return Err(Unverified(producer));
+        }
+    } else if checked.has_sequences {
+        check_unknown_producer(inner, batches).map_err(OutOfOrder)?;
+    }
+    let check_sequences = |producers: &mut Producers| check_sequences(producers, batches);
+    let duplicates = match checked.has_sequences {
+        true => inner
+            .log
+            .with_producers(check_sequences)
+            .map_err(OutOfOrder)?,
+        false => Duplicates::Nothing,
     };
-    let checked = match checked {
-        Ok(checked) => checked,
-        Err(rejection) => return reject_invalid(inner, produce.reply, rejection),
-    };
+    let (leader_epoch, role_generation) = inner.leadership();
+    Ok(Admitted {
+        checked,
+        duplicates,
+        origin,
+        time,
+        leader_epoch,
+        role_generation,
+    })
+}
+
+#[cold]
+fn reject_or_park(
+    inner: &Rc<PartitionInner>,
+    produce: QueuedProduce<BatchesRef<'_>>,
+    why: NotAdmitted,
+) {
+    match why {
+        NotAdmitted::Invalid(rejection) => reject_invalid(inner, produce.reply, rejection),
+        NotAdmitted::OutOfOrder(rejection) => inner.reject_with_proof(produce.reply, rejection),
+        NotAdmitted::Unverified(producer) => inner.mailbox.park(producer, produce.into_owned()),
+    }
+}
+
+pub(super) async fn finish_append(inner: &Rc<PartitionInner>, waiting: WaitingAppend) {
+    let WaitingAppend {
+        command,
+        reply,
+        admitted,
+    } = waiting;
+    let Admitted {
+        checked,
+        duplicates,
+        origin,
+        time,
+        leader_epoch,
+        role_generation,
+    } = admitted;
     let is_transactional = checked.has_transactional;
-    let admitted = match is_transactional {
-        true => verify_or_park(inner, produce),
-        false => Some(produce),
-    };
-    let Some(QueuedProduce { command, reply, .. }) = admitted else {
-        return;
-    };
-    let duplicates = if checked.has_sequences {
-        if !is_transactional && let Err(rejection) = check_unknown_producer(inner, &command.batches)
-        {
-            return inner.reject_with_proof(reply, rejection);
-        }
-        let check_sequences =
-            |producers: &mut Producers| check_sequences(producers, &command.batches);
-        match inner.log.with_producers(check_sequences) {
-            Ok(duplicates) => duplicates,
-            Err(rejection) => return inner.reject_with_proof(reply, rejection),
-        }
-    } else {
-        Duplicates::Nothing
-    };
+    // The writer may have started after a role change, or after the topic's deletion.
+    let closed = inner.replica.borrow().closed().cloned();
+    if let Some(rejection) = closed.or_else(|| inner.deposed_since(role_generation)) {
+        return inner.reject(reply, rejection);
+    }
     if let Some(duplicates) = duplicates.among(&command.batches)
         && matches!(origin, AppendOrigin::KafkaClient { .. })
     {
-        // Boxed, so that this rare path does not enlarge every partition's task.
+        // Boxed, so that this rare path does not enlarge the future.
         let check = Box::pin(check_recent_batches(inner, duplicates, command.deadline));
         if let Err(rejection) = check.await {
             return inner.reject_with_proof(reply, rejection);
@@ -105,7 +231,6 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
             return respond_to_retry(inner, &command, original, is_transactional, reply);
         }
     };
-    let (leader_epoch, role_generation) = inner.leadership();
     let _rewriting;
     if checked.needs_scan || checked.needs_recompression {
         let preparation = Preparation {
@@ -116,14 +241,20 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
             acks: command.acks,
             deadline: command.deadline,
         };
-        // Boxed, so that this future does not enlarge every partition's task.
+        // Boxed, so that this path does not enlarge the future.
         (_rewriting, batches) = match Box::pin(preparation.run(&checked, batches)).await {
             Ok(prepared) => prepared,
             Err(rejection) => return reject_invalid(inner, reply, rejection),
         };
     }
-    let bytes = batches.len() as u64;
     let base_offset = inner.log.log_end_offset();
+    let attempt = Attempt {
+        base_offset,
+        bytes: batches.len() as u64,
+        duplicate_prefix,
+        acks: command.acks,
+        deadline: command.deadline,
+    };
     let received = RevocableBatches::default();
     let mut appending = pin!(async {
         let log = &inner.log;
@@ -167,71 +298,66 @@ pub(super) async fn append(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
             }
         },
     };
-    let reject = |reply: Option<ProduceReply>, rejection| {
-        if let Some(reply) = reply {
-            inner.reject(reply, rejection);
-        }
-    };
-    if let Some(rejection) = inner.deposed_since(role_generation) {
-        return reject(reply, rejection);
+    match (inner.deposed_since(role_generation), reply) {
+        (None, reply) => record_append(inner, &attempt, &checked, appended, reply),
+        (Some(rejection), Some(reply)) => inner.reject(reply, rejection),
+        (Some(_), None) => {}
     }
-    let end_offset = inner.log.log_end_offset();
-    let produced = (end_offset > base_offset).then(|| Produced {
-        base_offset,
-        last_offset: Offset::new(end_offset.get() - 1),
-        log_append_time: checked.append_time,
-    });
-    let appended = match (appended, produced) {
-        (Ok(_), Some(produced)) => {
-            let records = (end_offset.get() - base_offset.get()).unsigned_abs();
-            metrics.produce_records.add(records);
-            inner.traffic.produce_records.add(records);
+}
+
+/// Tells the replica what the log has taken, which after an error may be a part of the batches.
+#[inline]
+fn record_append(
+    inner: &PartitionInner,
+    attempt: &Attempt,
+    checked: &CheckedBatches,
+    result: Result<(), AppendError>,
+    reply: Option<ProduceTicket>,
+) {
+    let (end_offset, bytes) = (inner.log.log_end_offset(), attempt.bytes);
+    let records = (end_offset.get() - attempt.base_offset.get()).unsigned_abs();
+    let appended = || Appended {
+        produced: Produced {
+            last_offset: Offset::new(end_offset.get() - 1),
             // The response starts at the batches that an earlier attempt already appended.
-            let produced = match duplicate_prefix {
-                Some(duplicate_prefix) => Produced {
-                    last_offset: produced.last_offset,
-                    ..duplicate_prefix
-                },
-                None => produced,
-            };
-            Appended {
-                produced,
-                bytes,
-                is_transactional,
-            }
-        }
-        (Ok(_), None) => unreachable!("a checked produce holds records"),
-        (Err(error), partial_append) => {
-            if let Some(produced) = partial_append {
-                let partial_append = Appended {
-                    produced,
-                    bytes,
-                    is_transactional,
-                };
-                inner
-                    .replica
-                    .borrow_mut()
-                    .appended_without_reply(partial_append);
-                inner.advance();
-            }
-            return reject(reply, reject_append(&error));
-        }
+            ..attempt.duplicate_prefix.unwrap_or(Produced {
+                base_offset: attempt.base_offset,
+                last_offset: attempt.base_offset,
+                log_append_time: checked.append_time,
+            })
+        },
+        bytes,
+        is_transactional: checked.has_transactional,
     };
-    metrics.produce_bytes.add(bytes);
-    inner.traffic.produce_bytes.add(bytes);
-    let Some(reply) = reply else {
-        inner.replica.borrow_mut().appended_without_reply(appended);
-        return inner.advance();
-    };
-    let mut completions = PartitionCompletions::default();
-    inner.replica.borrow_mut().appended(
-        appended,
-        command.acks,
-        command.deadline,
-        reply,
-        &mut completions,
-    );
-    send_completions(&mut completions);
+    if result.is_ok() {
+        assert!(records > 0, "a checked produce holds records");
+        inner.metrics.produce_records.add(records);
+        inner.traffic.produce_records.add(records);
+        inner.metrics.produce_bytes.add(bytes);
+        inner.traffic.produce_bytes.add(bytes);
+        if let Some(reply) = reply {
+            return inner.with_completions(|completions| {
+                let (acks, deadline) = (attempt.acks, attempt.deadline);
+                (inner.replica.borrow_mut()).appended(
+                    appended(),
+                    acks,
+                    deadline,
+                    reply,
+                    completions,
+                );
+            });
+        }
+    }
+    if records > 0 {
+        inner
+            .replica
+            .borrow_mut()
+            .appended_without_reply(appended());
+        inner.advance();
+    }
+    if let (Err(error), Some(reply)) = (result, reply) {
+        inner.reject(reply, reject_append(&error));
+    }
 }
 
 /// Appends a transaction marker, unless there is no transaction for it to end. The topic's
@@ -240,7 +366,7 @@ pub(super) async fn append_marker(
     inner: &PartitionInner,
     marker: &Marker,
     command: ProduceCommand<Batches>,
-    reply: ProduceReply,
+    reply: ProduceTicket,
 ) {
     if let Some(failure) = inner.shard_log.failure() {
         return inner.reject(reply, reject_failed(&failure));
@@ -293,7 +419,7 @@ fn respond_to_retry(
     command: &ProduceCommand<Batches>,
     original: Produced,
     is_transactional: bool,
-    reply: ProduceReply,
+    reply: ProduceTicket,
 ) {
     inner.metrics.produce_retries.add(1);
     let mut completions = PartitionCompletions::default();
@@ -317,8 +443,6 @@ fn respond_to_retry(
         replica.acknowledge_duplicate(retry, reply, &mut completions);
     }
     send_completions(&mut completions);
-    // Wake the task so that it rearms its timer for this deadline.
-    inner.waker.wake();
 }
 
 impl PartitionInner {
@@ -368,7 +492,7 @@ pub(super) fn reject_append(error: &AppendError) -> ApiError {
 
 /// All clocks of a frozen virtual machine stand still. When it resumes, new timestamps seem to lie
 /// in the future and the lease seems valid, so the leader first proves that it still leads.
-fn reject_invalid(inner: &Rc<PartitionInner>, reply: ProduceReply, rejection: ApiError) {
+fn reject_invalid(inner: &Rc<PartitionInner>, reply: ProduceTicket, rejection: ApiError) {
     match rejection.code {
         ErrorCode::InvalidTimestamp => inner.reject_with_proof(reply, rejection),
         // The topic's settings may have changed.

@@ -40,3 +40,39 @@ impl Deref for Batches {
         }
     }
 }
+
+/// Batches that are copied or shared only if their append has to wait.
+#[derive(Debug)]
+pub enum BatchesRef<'a> {
+    /// A part of a request, and that request if it can be shared.
+    InRequest(&'a [u8], Option<&'a Bytes>),
+    Owned(Batches),
+}
+
+impl BatchesRef<'_> {
+    pub fn into_owned(self) -> Batches {
+        match self {
+            Self::InRequest(bytes, Some(request)) => request.slice_ref(bytes).into(),
+            Self::InRequest(bytes, None) => Bytes::copy_from_slice(bytes).into(),
+            Self::Owned(batches) => batches,
+        }
+    }
+}
+
+impl From<Bytes> for BatchesRef<'_> {
+    fn from(bytes: Bytes) -> Self {
+        Self::Owned(bytes.into())
+    }
+}
+
+impl Deref for BatchesRef<'_> {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::InRequest(bytes, _) => bytes,
+            Self::Owned(batches) => batches,
+        }
+    }
+}

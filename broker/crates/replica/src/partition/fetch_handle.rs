@@ -31,8 +31,6 @@ pub trait FetchListener {
 #[non_exhaustive]
 pub enum ListenerState {
     Listening,
-    /// The change completes a waiting fetch.
-    Woken,
     /// It needs no reports until its next read.
     Suspended,
 }
@@ -282,9 +280,9 @@ impl Partition {
 }
 
 impl PartitionInner {
-    /// Must follow every change of the replica's offsets or role. Returns whether it woke a fetch.
-    pub(super) fn report_to_fetch_listeners(&self) -> bool {
-        self.report(false)
+    /// Must follow every change of the replica's offsets or role.
+    pub(super) fn report_to_fetch_listeners(&self) {
+        self.report(false);
     }
 
     fn add_fetch_listener(&self, registration: &Rc<Registration>) {
@@ -300,16 +298,16 @@ impl PartitionInner {
         registered.push(Rc::clone(registration));
     }
 
-    fn report(&self, is_lease_expired: bool) -> bool {
+    fn report(&self, is_lease_expired: bool) {
         let mut registered = self.fetch_listeners.registered.borrow_mut();
         if registered.is_empty() {
-            return false;
+            return;
         }
         let after = self.replica.borrow().readable_state();
         let before = self.fetch_listeners.reported.replace(Some(after));
         let before = before.expect("set for the first listener");
         if before == after && !is_lease_expired {
-            return false;
+            return;
         }
         let change_at = |isolation| PartitionChange {
             partition: self,
@@ -323,7 +321,6 @@ impl PartitionInner {
         };
         let uncommitted = change_at(IsolationLevel::ReadUncommitted);
         let committed = change_at(IsolationLevel::ReadCommitted);
-        let mut has_woken = false;
         for index in (0..registered.len()).rev() {
             let registration = &registered[index];
             let change = match registration.isolation.get() {
@@ -334,12 +331,9 @@ impl PartitionInner {
             if change.is_read.take() {
                 registration.record_read(self, change.start_offset(), change.end_offset());
             }
-            match listener_state {
-                ListenerState::Listening => {}
-                ListenerState::Woken => has_woken = true,
-                ListenerState::Suspended => unregister(&mut registered, index),
+            if listener_state == ListenerState::Suspended {
+                unregister(&mut registered, index);
             }
         }
-        has_woken
     }
 }

@@ -21,7 +21,7 @@ use corelog_runtime::{now, spawn, timeout};
 use corelog_types::ApiError;
 
 use super::replica::RoleGeneration;
-use super::reply::ProduceReply;
+use super::reply::ProduceTicket;
 use super::request::Outcome;
 use super::{Partition, PartitionInner, SLOW_IO_INTERVAL};
 
@@ -78,7 +78,7 @@ impl Partition {
 impl PartitionInner {
     /// Rejects a produce because of its producer state or timestamps. A separate task waits for the
     /// proof, so that later produces are not delayed.
-    pub(super) fn reject_with_proof(self: &Rc<Self>, reply: ProduceReply, rejection: ApiError) {
+    pub(super) fn reject_with_proof(self: &Rc<Self>, reply: ProduceTicket, rejection: ApiError) {
         if rejection.code.is_retriable() || self.has_led_at(now()) {
             return self.reject(reply, rejection);
         }

@@ -1,4 +1,4 @@
-//! The follower's side of replication. Commands go through the mailbox to the partition's task,
+//! The follower's side of replication. Commands go through the mailbox to the partition's writer,
 //! which executes the decisions of [`follower`](super::follower).
 
 use corelog_log::{AppendError, AppendReservation, RearrangeError};
@@ -65,7 +65,7 @@ impl Partition {
                 charge,
                 reply,
             });
-            inner.waker.wake();
+            inner.resume();
         }
         response
     }

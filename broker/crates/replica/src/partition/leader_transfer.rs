@@ -120,6 +120,6 @@ impl Drop for TransferGuard {
         self.inner
             .produce_pauses
             .set(self.inner.produce_pauses.get() - 1);
-        self.inner.waker.wake();
+        self.inner.resume();
     }
 }

@@ -1,5 +1,5 @@
-//! The FIFO queue of work for a partition's task: produces on a leader, replication commands on a
-//! follower.
+//! The FIFO queue of work for a partition's writer: on a leader the produces that cannot be appended
+//! at once, on a follower replication commands.
 //!
 //! [`Mailbox::push`] never waits, so it fixes the order. A full mailbox still accepts a produce,
 //! but the caller must then stop reading its connection until [`Mailbox::wait_for_capacity`] resolves. The
@@ -17,9 +17,9 @@ use std::collections::{BTreeMap, VecDeque};
 use corelog_runtime::{Instant, Notify, oneshot};
 use corelog_types::{ApiError, Marker, ProducerIdAndEpoch};
 
-use super::batches::Batches;
+use super::batches::{Batches, BatchesRef};
 use super::replication::{FollowerCommand, FollowerPosition};
-use super::reply::ProduceReply;
+use super::reply::ProduceTicket;
 use super::request::ProduceCommand;
 use super::verification::TransactionContext;
 
@@ -30,11 +30,28 @@ pub(super) const MAILBOX_BYTES: usize = 8 << 20;
 /// Queue capacity that an empty mailbox retains for the next burst.
 const KEPT_COMMANDS: usize = 16;
 
-pub(crate) struct QueuedProduce {
-    pub(crate) command: ProduceCommand<Batches>,
-    pub(crate) reply: ProduceReply,
+pub(crate) struct QueuedProduce<B = Batches> {
+    pub(crate) command: ProduceCommand<B>,
+    pub(crate) reply: ProduceTicket,
     pub(crate) origin: Origin,
     pub(crate) protocol: ProduceProtocol,
+}
+
+impl<B> QueuedProduce<B> {
+    pub(super) fn map<C>(self, change: impl FnOnce(B) -> C) -> QueuedProduce<C> {
+        QueuedProduce {
+            command: self.command.map(change),
+            reply: self.reply,
+            origin: self.origin,
+            protocol: self.protocol,
+        }
+    }
+}
+
+impl QueuedProduce<BatchesRef<'_>> {
+    pub(super) fn into_owned(self) -> QueuedProduce {
+        self.map(BatchesRef::into_owned)
+    }
 }
 
 pub(crate) struct QueuedFollowerCommand {
@@ -92,6 +109,20 @@ impl Mailbox {
             earliest_deadline: Cell::new(None),
             capacity_freed: Notify::new(),
         }
+    }
+
+    /// Whether it has nothing but parked produces.
+    #[inline]
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.has_produces() && !self.has_follower_commands()
+    }
+
+    pub(crate) fn has_produces(&self) -> bool {
+        !self.produces.borrow().is_empty()
+    }
+
+    pub(crate) fn has_follower_commands(&self) -> bool {
+        !self.steps.borrow().is_empty()
     }
 
     pub(crate) fn push(&self, produce: QueuedProduce) {

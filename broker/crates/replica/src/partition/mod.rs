@@ -1,8 +1,8 @@
 //! One partition replica, on the shard that owns it.
 //!
-//! `replica::Replica` is a state machine without I/O; `Partition` executes its decisions. Appends
-//! go through a mailbox to the partition's single task, so offsets are assigned in submission
-//! order. Reads bypass the mailbox: they get their upper bound from the replica and read the log
+//! `replica::Replica` is a state machine without I/O; `Partition` executes its decisions. A produce
+//! is appended at once, or else goes through a mailbox to the partition's one writer. Nothing overtakes
+//! the mailbox, so offsets are assigned in submission order. Reads bypass the mailbox: they get their upper bound from the replica and read the log
 //! directly, so a blocked or failed append never delays a fetch.
 //!
 //! A partition exists here because this broker is one of its replicas, whether leader or follower.
@@ -20,7 +20,7 @@
 //! The transport between replicas is in the broker's `replication` module. The methods it calls are
 //! internal, hidden from the documentation, and may change.
 //!
-//! An idle partition costs a parked task: no buffer and no timer. No borrow of the replica is held
+//! An idle partition has no buffer, and no task once its last deadline has passed. No borrow of the replica is held
 //! across an `.await`.
 
 mod appending;
@@ -68,7 +68,7 @@ pub use assignment::not_leader;
 pub use assignment::{Assignment, Leader};
 pub(crate) use batch_end::batch_end_of;
 pub use batch_end::{batch_end, next_offset};
-pub use batches::Batches;
+pub use batches::{Batches, BatchesRef};
 pub(crate) use change_notifier::{ChangeQueue, ChangeSubscription};
 pub use fetch_handle::{FetchHandle, FetchListener, ListenerState, PartitionChange};
 pub(crate) use following::{FollowerResponse, ReceivePermits};
@@ -83,7 +83,7 @@ pub use replication::{
     Divergence, DivergenceCheck, FollowerCommand, FollowerOffsets, FollowerPosition, IsrChange,
     ReplicaBatch,
 };
-use reply::ProduceReply;
+pub use reply::{ProduceOutcomes, ProduceTicket};
 pub use request::{
     CopiedData, DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome,
     DescribeProducersOutcome, FetchCommand, FetchOutcome, Fetched, FetchedData, ListOffsetsCommand,
@@ -94,7 +94,7 @@ pub use submitted::{FullMailbox, SubmittedProduce};
 pub use verification::{TransactionContext, Verification, VerificationQueue};
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use corelog_config::TopicConfig;
@@ -105,7 +105,7 @@ use corelog_protocol::record::EndMarker;
 use corelog_protocol::{
     Acks, BrokerId, Durability, ErrorCode, LeaderEpoch, PartitionIndex, RouteHint, Timestamp,
 };
-use corelog_runtime::{Event, Instant, Task, now, oneshot, spawn, unix_millis};
+use corelog_runtime::{Event, Instant, now, unix_millis};
 use corelog_telemetry::metrics::{Counter, PartitionStats, Sent, ShardMetrics};
 use corelog_types::{ApiError, Marker};
 
@@ -115,13 +115,13 @@ use leader_epochs::LeaderEpochs;
 use leader_lease::LeaderLease;
 use mailbox::{Mailbox, QueuedProduce};
 use replica::{Completions, LogOffsets, Replica, ReplicaConfig};
-use task::TaskWaker;
+use task::PartitionTasks;
 use transactions::VerificationStates;
 
 use crate::observer::{self, ObservedEvent};
 
-type PartitionReplica = Replica<ProduceReply>;
-type PartitionCompletions = Completions<ProduceReply>;
+type PartitionReplica = Replica<ProduceTicket>;
+type PartitionCompletions = Completions<ProduceTicket>;
 
 /// How often a read or an append that waits for the disk or for memory checks whether its request
 /// should end.
@@ -130,12 +130,17 @@ const SLOW_IO_INTERVAL: Duration = Duration::from_secs(1);
 /// This broker's replica of a partition, on the shard that owns it.
 pub struct Partition {
     inner: Rc<PartitionInner>,
-    /// Dropping it cancels the partition's task.
-    _task: Task<()>,
 }
 
-/// State shared between the partition's task and its callers.
+impl Drop for Partition {
+    fn drop(&mut self) {
+        self.inner.tasks.cancel();
+    }
+}
+
+/// State shared between the partition's tasks and its callers.
 struct PartitionInner {
+    this: Weak<PartitionInner>,
     replica: RefCell<PartitionReplica>,
     log: Rc<PartitionLog>,
     shard_log: ShardLog,
@@ -144,7 +149,7 @@ struct PartitionInner {
     verifications: RefCell<VerificationStates<verification::VerificationWaiter>>,
     /// Bytes of the produce that has left the mailbox and is not in the log yet.
     appending_bytes: Cell<usize>,
-    /// The task is executing a produce or a follower command.
+    /// The writer is executing a produce or a follower command.
     is_writing: Cell<bool>,
     /// A new leader epoch is waiting for that write to finish.
     epoch_start_pending: Cell<bool>,
@@ -155,11 +160,9 @@ struct PartitionInner {
     /// Notified when the log, an offset or the role changes.
     change_notifier: ChangeNotifier,
     fetch_listeners: FetchListeners,
-    waker: TaskWaker,
-    /// New requests are rejected; the task ends once the accepted ones have completed.
+    tasks: PartitionTasks,
+    /// New requests are rejected; the partition is `finished` once the accepted ones have completed.
     closing: Cell<bool>,
-    /// The task has made its last append.
-    appends_ended: Cell<bool>,
     has_rejected_truncation: Cell<bool>,
     /// See [`Partition::set_unproven_before`].
     unproven_before: Cell<Option<LeaderEpoch>>,
@@ -203,7 +206,7 @@ impl Partition {
         )
     }
 
-    /// Starts the task of a partition whose log is open, in the role that `assignment` gives it.
+    /// Starts a partition whose log is open, in the role that `assignment` gives it.
     #[doc(hidden)]
     pub fn open(
         assignment: &Assignment<'_>,
@@ -217,7 +220,8 @@ impl Partition {
         let config = ReplicaConfig::from(config);
         let marks = log_offsets(&log, config.durability);
         let replica = Replica::new(assignment, config, marks, log.high_watermark());
-        let inner = Rc::new(PartitionInner {
+        let inner = Rc::new_cyclic(|this| PartitionInner {
+            this: Weak::clone(this),
             replica: RefCell::new(replica),
             log,
             shard_log,
@@ -231,9 +235,8 @@ impl Partition {
             fetch_listeners: FetchListeners::default(),
             leader_lease: RefCell::default(),
             produce_pauses: Cell::new(0),
-            waker: TaskWaker::default(),
+            tasks: PartitionTasks::default(),
             closing: Cell::new(false),
-            appends_ended: Cell::new(false),
             has_rejected_truncation: Cell::new(false),
             unproven_before: Cell::new(None),
             copied_from: Cell::new(None),
@@ -244,13 +247,11 @@ impl Partition {
             metrics,
         });
         inner.begin_epoch();
-        Self {
-            _task: spawn(task::run(Rc::clone(&inner))),
-            inner,
-        }
+        inner.log.on_change(inner.this.clone());
+        Self { inner }
     }
 
-    /// Enqueues a produce. Its order is fixed when this returns.
+    /// Submits a produce. Its order is fixed when this returns.
     #[inline]
     pub fn produce(&self, command: ProduceCommand) -> SubmittedProduce {
         self.produce_batches(
@@ -317,21 +318,23 @@ impl Partition {
         origin: Origin,
         protocol: ProduceProtocol,
     ) -> SubmittedProduce {
-        let (sender, receiver) = oneshot::channel();
-        self.submit(command, origin, protocol, ProduceReply(sender));
-        SubmittedProduce {
-            inner: Rc::clone(&self.inner),
-            response: receiver,
-        }
+        let command = command.map(BatchesRef::Owned);
+        let mut submitted =
+            SubmittedProduce::of(|ticket| self.submit(command, origin, protocol, ticket, true));
+        submitted.partition = Rc::downgrade(&self.inner);
+        submitted
     }
 
-    /// Enqueues a produce whose response goes to `reply`.
-    fn submit(
+    /// Submits a produce whose outcome goes to `reply`. A caller that has done enough work for one turn
+    /// clears `may_append`, and the partition's writer appends it.
+    #[doc(hidden)]
+    pub fn submit(
         &self,
-        command: ProduceCommand<Batches>,
+        command: ProduceCommand<BatchesRef<'_>>,
         origin: Origin,
         protocol: ProduceProtocol,
-        reply: ProduceReply,
+        reply: ProduceTicket,
+        may_append: bool,
     ) {
         if let Err(rejection) = self.inner.check_accepts_produces() {
             return self.inner.reject(reply, rejection);
@@ -343,13 +346,13 @@ impl Partition {
             return self.inner.reject(reply, rejection);
         }
         self.inner.metrics.produce_requests.add(1);
-        self.inner.mailbox.push(QueuedProduce {
+        let produce = QueuedProduce {
             command,
             reply,
             origin,
             protocol,
-        });
-        self.inner.waker.wake();
+        };
+        self.inner.append_or_enqueue(produce, may_append);
     }
 
     #[doc(hidden)]
@@ -425,7 +428,7 @@ impl Partition {
     pub async fn close(&self) {
         self.inner.closing.set(true);
         self.stop_waiting_for_others();
-        self.inner.waker.wake();
+        self.inner.resume();
         self.inner.finished.wait().await;
         self.inner.reject_all_requests(stopping());
     }
@@ -447,7 +450,6 @@ impl Partition {
             ErrorCode::UnknownTopicOrPartition,
             "the topic was deleted",
         ));
-        self.inner.waker.wake();
     }
 
     /// Rejects pending and future requests because the replica was reassigned to another broker.
@@ -456,7 +458,6 @@ impl Partition {
         self.inner.closing.set(true);
         self.inner.replica.borrow_mut().step_down(leader);
         self.inner.reject_all_requests(not_leader(leader));
-        self.inner.waker.wake();
     }
 
     #[doc(hidden)]
@@ -465,7 +466,7 @@ impl Partition {
         self.inner.replica.borrow().offsets()
     }
 
-    /// Whether the partition's task is appending or truncating. A failed simulation prints it.
+    /// Whether the partition's writer is appending or truncating. A failed simulation prints it.
     #[doc(hidden)]
     pub fn is_writing(&self) -> bool {
         self.inner.is_writing.get()
@@ -503,18 +504,13 @@ impl PartitionInner {
 
     /// Updates the replica with the log's current offsets and sends the resulting responses.
     fn advance(&self) {
-        let mut completions = PartitionCompletions::default();
-        self.advance_with(&mut completions);
-        send_completions(&mut completions);
+        self.with_completions(|completions| self.advance_with(completions));
+        self.resume();
     }
 
-    /// Returns whether it woke a fetch.
-    fn advance_with(&self, completions: &mut PartitionCompletions) -> bool {
+    fn advance_with(&self, completions: &mut PartitionCompletions) {
         let mut replica = self.replica.borrow_mut();
         let marks = log_offsets(&self.log, replica.durability());
-        if replica.waits_for_followers() {
-            self.waker.wake();
-        }
         replica.advance(marks, completions);
         self.log
             .set_high_watermark(replica.offsets().high_watermark);
@@ -529,7 +525,7 @@ impl PartitionInner {
             replica.reject_waiting_produces(&reject_failed(&failure), completions);
         }
         drop(replica);
-        self.report_to_fetch_listeners()
+        self.report_to_fetch_listeners();
     }
 
     fn reject_all_requests(&self, rejection: ApiError) {
@@ -539,6 +535,7 @@ impl PartitionInner {
             .close(rejection.clone(), &mut completions);
         send_completions(&mut completions);
         self.reject_queued_commands(&rejection);
+        self.resume();
     }
 
     /// Rejects the queued produces and follower commands, and cancels pending verifications.
@@ -557,7 +554,7 @@ impl PartitionInner {
 
 fn send_completions(completions: &mut PartitionCompletions) {
     for (reply, outcome) in completions.produces.drain(..) {
-        reply.send(outcome);
+        reply.complete(outcome);
     }
 }
 

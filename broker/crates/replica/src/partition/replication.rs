@@ -142,7 +142,7 @@ impl<B> ReplicaBatch<B> {
     }
 }
 
-/// A command for a follower's partition task.
+/// A command for a follower's writer.
 #[derive(Clone, Debug)]
 pub enum FollowerCommand<B = Bytes> {
     /// Restarts replication in this leader epoch. Leaves the log unchanged and returns its

@@ -1,15 +1,194 @@
-//! The response channel of a produce.
+//! Where the outcomes of a produce request's partitions go.
+//!
+//! Each partition holds a ticket for one slot of its request's outcomes. A ticket keeps them alive,
+//! and they are reused only once none is left. So a stale ticket cannot complete another request.
 
-use corelog_runtime::oneshot;
+use std::cell::{Cell, Ref, RefCell};
+use std::fmt;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll, Waker};
 
-use super::request::ProduceOutcome;
+use corelog_protocol::ErrorCode;
+use corelog_runtime::{Phase, TurnHook, at_end_of_turn};
+use corelog_types::ApiError;
 
-#[derive(Debug)]
-pub(crate) struct ProduceReply(pub(super) oneshot::Sender<ProduceOutcome>);
+use super::request::{Outcome, ProduceOutcome};
 
-impl ProduceReply {
-    /// Sends the response, or drops it if the connection has closed.
-    pub(crate) fn send(self, outcome: ProduceOutcome) {
-        let _ = self.0.send(outcome);
+/// The outcomes of one request, in the order in which their tickets were issued.
+#[derive(Default)]
+pub struct ProduceOutcomes {
+    slots: RefCell<Vec<Option<ProduceOutcome>>>,
+    /// The tickets that have not been used yet.
+    open: Cell<usize>,
+    waiter: Cell<Option<Waiter>>,
+}
+
+enum Waiter {
+    Task(Waker),
+    Hook(Rc<dyn TurnHook>),
+    /// A connection refers to its shard's partitions, and they to their tickets.
+    Connection(Weak<dyn TurnHook>),
+}
+
+/// The right to set one outcome. If it is dropped unused, that is an error for the client to retry.
+pub struct ProduceTicket {
+    outcomes: Option<Rc<ProduceOutcomes>>,
+    slot: usize,
+}
+
+impl ProduceOutcomes {
+    #[inline]
+    pub fn ticket(self: &Rc<Self>) -> ProduceTicket {
+        let mut slots = self.slots.borrow_mut();
+        slots.push(None);
+        self.open.set(self.open.get() + 1);
+        ProduceTicket {
+            outcomes: Some(Rc::clone(self)),
+            slot: slots.len() - 1,
+        }
+    }
+
+    #[inline]
+    pub fn is_complete(&self) -> bool {
+        self.open.get() == 0
+    }
+
+    /// Schedules `hook` once all tickets are used. None may be issued afterwards.
+    #[inline]
+    pub fn on_complete(&self, hook: Rc<dyn TurnHook>) {
+        match self.is_complete() {
+            true => at_end_of_turn(Phase::SendResponses, hook),
+            false => self.waiter.set(Some(Waiter::Hook(hook))),
+        }
+    }
+
+    /// Like [`ProduceOutcomes::on_complete`], but does not keep `connection` alive.
+    #[inline]
+    pub fn notify(&self, connection: &Rc<impl TurnHook + 'static>) {
+        let weak = Rc::downgrade(connection);
+        match self.is_complete() {
+            true => at_end_of_turn(Phase::SendResponses, connection.clone()),
+            false => self.waiter.set(Some(Waiter::Connection(weak))),
+        }
+    }
+
+    /// Like [`ProduceOutcomes::on_complete`], for a task.
+    pub fn poll_complete(&self, context: &Context<'_>) -> Poll<()> {
+        if self.is_complete() {
+            return Poll::Ready(());
+        }
+        self.waiter.set(Some(Waiter::Task(context.waker().clone())));
+        Poll::Pending
+    }
+
+    /// # Panics
+    /// If that ticket is not used yet.
+    #[inline]
+    pub fn get(&self, slot: usize) -> Ref<'_, ProduceOutcome> {
+        Ref::map(self.slots.borrow(), |slots| {
+            slots[slot].as_ref().expect("the ticket was used")
+        })
+    }
+
+    /// Like [`ProduceOutcomes::get`], but only once.
+    #[inline]
+    pub fn take(&self, slot: usize) -> ProduceOutcome {
+        let outcome = self.slots.borrow_mut()[slot].take();
+        outcome.expect("the ticket was used")
+    }
+
+    /// The number of tickets issued.
+    pub fn slots(&self) -> usize {
+        self.slots.borrow().len()
+    }
+
+    /// Empties these outcomes for another request, and returns the bytes that they keep. `None` if a
+    /// ticket or anything else still refers to them.
+    #[inline]
+    pub fn recycle(self: &mut Rc<Self>) -> Option<usize> {
+        let slots = Rc::get_mut(self)?.slots.get_mut();
+        slots.clear();
+        Some(size_of::<Self>() + slots.capacity() * size_of::<Option<ProduceOutcome>>())
+    }
+
+    #[inline]
+    fn set(&self, slot: usize, outcome: ProduceOutcome) {
+        let slot = &mut self.slots.borrow_mut()[slot];
+        assert!(slot.is_none(), "a slot has one ticket");
+        *slot = Some(outcome);
+        self.open.set(self.open.get() - 1);
+        if self.is_complete() {
+            match self.waiter.take() {
+                Some(Waiter::Task(waker)) => waker.wake(),
+                Some(Waiter::Hook(hook)) => at_end_of_turn(Phase::SendResponses, hook),
+                Some(Waiter::Connection(connection)) => {
+                    if let Some(connection) = connection.upgrade() {
+                        at_end_of_turn(Phase::SendResponses, connection);
+                    }
+                }
+                None => {}
+            }
+        }
+    }
+}
+
+impl ProduceTicket {
+    /// Runs no code of the request's owner, so the caller may hold borrows.
+    #[inline]
+    pub fn complete(mut self, outcome: ProduceOutcome) {
+        if let Some(outcomes) = self.outcomes.take() {
+            outcomes.set(self.slot, outcome);
+        }
+    }
+
+    #[inline]
+    pub fn reject(self, rejection: ApiError) {
+        self.complete(Outcome::rejected(rejection, None));
+    }
+}
+
+impl Drop for ProduceTicket {
+    #[inline]
+    fn drop(&mut self) {
+        if let Some(outcomes) = self.outcomes.take() {
+            outcomes.set(self.slot, gone());
+        }
+    }
+}
+
+impl fmt::Debug for ProduceTicket {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "ProduceTicket({})", self.slot)
+    }
+}
+
+/// The outcome of a produce whose partition was dropped, by topic deletion or shutdown.
+#[cold]
+fn gone() -> ProduceOutcome {
+    let reason = "the partition was closed before it responded; the records may have been appended";
+    Outcome::rejected(ApiError::new(ErrorCode::NotLeaderOrFollower, reason), None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outcomes_are_reused_only_after_their_last_ticket() {
+        let mut outcomes = Rc::<ProduceOutcomes>::default();
+        let (first, second) = (outcomes.ticket(), outcomes.ticket());
+        second.reject(ApiError::new(ErrorCode::InvalidRecord, "invalid"));
+        assert!(!outcomes.is_complete());
+        assert_eq!(outcomes.recycle(), None);
+
+        drop(first);
+        assert!(outcomes.is_complete());
+        let errors = [0, 1].map(|slot| outcomes.get(slot).error_code());
+        assert_eq!(
+            errors,
+            [ErrorCode::NotLeaderOrFollower, ErrorCode::InvalidRecord]
+        );
+        assert!(outcomes.recycle().is_some());
+        assert_eq!(outcomes.slots(), 0);
     }
 }

@@ -228,12 +228,18 @@ impl CopiedData {
 }
 
 impl FetchedData {
+    #[inline]
     pub fn len(&self) -> usize {
-        self.slices().map(<[u8]>::len).sum()
+        match self {
+            Self::Empty => 0,
+            Self::Local(read) => read.bytes,
+            Self::Forwarded(copied) => copied.bytes.len(),
+        }
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
-        self.slices().all(<[u8]>::is_empty)
+        self.len() == 0
     }
 
     /// The bytes in order, as contiguous slices.

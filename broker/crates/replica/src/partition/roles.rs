@@ -1,6 +1,6 @@
 //! Executes role changes, following the rules in `replica::role`.
 //!
-//! The role changes immediately, whatever the partition's task is doing. A leader's epoch starts at
+//! The role changes immediately, whatever the partition's writer is doing. A leader's epoch starts at
 //! the log end offset, so it begins only once any append or truncation in progress has finished.
 
 use corelog_config::TopicConfig;
@@ -22,7 +22,7 @@ impl Partition {
     pub fn assign(&self, assignment: &Assignment<'_>, config: &TopicConfig) {
         let inner = &self.inner;
         let log_config = LogConfig::from(config);
-        // `set_config` requests an fsync and wakes the task, which is too slow to do for every
+        // `set_config` requests an fsync and schedules a hook, which is too slow to do for every
         // partition at startup.
         if *inner.log.state().config() != log_config {
             inner.fsync_before_config_change();
@@ -38,10 +38,6 @@ impl Partition {
         send_completions(&mut completions);
         if let RoleChange::Role(rejection) = &change {
             inner.reject_queued_commands(rejection);
-        }
-        // Queued produces may have been blocked by followers that are now gone.
-        if change == RoleChange::Epoch && inner.mailbox.bytes() > 0 {
-            inner.waker.wake();
         }
         match change {
             RoleChange::None => inner.advance(),

@@ -1,24 +1,56 @@
-//! A produce that was put in a partition's mailbox.
+//! The future of a single produce, and the back-pressure of a full mailbox.
 
 use std::future::Future;
 use std::pin::Pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::task::{Context, Poll};
 
-use corelog_protocol::ErrorCode;
-use corelog_runtime::oneshot;
-use corelog_types::ApiError;
-
-use super::PartitionInner;
-use super::request::{Outcome, ProduceOutcome};
+use super::reply::{ProduceOutcomes, ProduceTicket};
+use super::request::ProduceOutcome;
+use super::{Partition, PartitionInner};
 
 /// Resolves to the produce's response. Dropping it does not cancel the append.
 pub struct SubmittedProduce {
-    pub(super) inner: Rc<PartitionInner>,
-    pub(super) response: oneshot::Receiver<ProduceOutcome>,
+    outcomes: Rc<ProduceOutcomes>,
+    /// Unset if the produce was routed.
+    pub(super) partition: Weak<PartitionInner>,
 }
 
 impl SubmittedProduce {
+    /// The future of the ticket that `submit` gets.
+    #[doc(hidden)]
+    pub fn of(submit: impl FnOnce(ProduceTicket)) -> Self {
+        let outcomes = Rc::<ProduceOutcomes>::default();
+        submit(outcomes.ticket());
+        Self {
+            outcomes,
+            partition: Weak::new(),
+        }
+    }
+
+    /// Set while the mailbox holds as much as it should: see `mailbox`.
+    #[doc(hidden)]
+    #[deprecated = "use `Partition::backpressure`"]
+    pub fn backpressure(&self) -> Option<FullMailbox> {
+        let inner = self.partition.upgrade()?;
+        inner.mailbox.is_full().then_some(FullMailbox(inner))
+    }
+}
+
+impl Future for SubmittedProduce {
+    type Output = ProduceOutcome;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ProduceOutcome> {
+        self.outcomes
+            .poll_complete(context)
+            .map(|()| self.outcomes.take(0))
+    }
+}
+
+/// A partition whose mailbox was full.
+pub struct FullMailbox(Rc<PartitionInner>);
+
+impl Partition {
     /// Set while the mailbox holds as much as it should: see `mailbox`.
     #[doc(hidden)]
     #[inline]
@@ -28,30 +60,9 @@ impl SubmittedProduce {
     }
 }
 
-/// A partition whose mailbox was full.
-pub struct FullMailbox(Rc<PartitionInner>);
-
 impl FullMailbox {
     /// Waits until the mailbox has capacity again.
     pub async fn wait_for_capacity(&self) {
         self.0.mailbox.wait_for_capacity().await;
     }
-}
-
-impl Future for SubmittedProduce {
-    type Output = ProduceOutcome;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ProduceOutcome> {
-        Pin::new(&mut self.response)
-            .poll(context)
-            .map(|response| response.unwrap_or_else(|_closed| Outcome::rejected(gone(), None)))
-    }
-}
-
-/// The error for a produce whose partition was dropped, by topic deletion or shutdown.
-fn gone() -> ApiError {
-    ApiError::new(
-        ErrorCode::NotLeaderOrFollower,
-        "the partition was closed before it responded; the records may have been appended",
-    )
 }

@@ -1,22 +1,21 @@
-//! The partition's task: one loop appends in order, and another completes pending requests.
+//! What a partition does later: appends that wait, completions, and timeouts.
 //!
-//! Both loops run in the same task, so one wake-up serves both, and a blocked append does not delay
-//! the responses to earlier ones.
+//! A produce is appended by its caller unless it has to wait. A task exists only while the mailbox
+//! has work, and another until the deadlines have passed. Responses follow the log at the end of the
+//! turn in which it advances, so a blocked append does not delay those to earlier ones.
 
-use std::cell::RefCell;
-use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::cell::Cell;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
 
-use corelog_runtime::{Alarm, Instant, now, yield_now, yield_to_ready_tasks};
+use corelog_protocol::Acks;
+use corelog_runtime::{Instant, Task, TurnHook, now, sleep_until, spawn, yield_now};
 use corelog_types::ApiError;
-use futures_util::future::join;
 
-use super::appending::{append, append_marker, not_appended_in_time};
+use super::appending::{WaitingAppend, append, append_marker, finish_append, not_appended_in_time};
+use super::batches::BatchesRef;
 use super::following::run_follower_command;
 use super::mailbox::{Origin, QueuedFollowerCommand, QueuedProduce};
-use super::reply::ProduceReply;
+use super::reply::ProduceTicket;
 use super::request::Outcome;
 use super::{PartitionCompletions, PartitionInner, send_completions};
 
@@ -26,53 +25,205 @@ const YIELD_BYTES: usize = 1 << 20;
 /// Capacity of the completion list to retain; a larger list is freed.
 const RETAINED_COMPLETIONS: usize = 64;
 
-/// Wakes the partition's task for new work, an earlier deadline, or shutdown.
 #[derive(Default)]
-pub(super) struct TaskWaker(RefCell<Option<Waker>>);
+pub(super) struct PartitionTasks {
+    writer: Cell<Option<Task<()>>>,
+    has_writer: Cell<bool>,
+    /// The writer has made the partition's last append.
+    appends_ended: Cell<bool>,
+    timer: Cell<Option<Task<()>>>,
+    timer_deadline: Cell<Option<Instant>>,
+    is_cancelled: Cell<bool>,
+    is_hook_scheduled: Cell<bool>,
+    completions: Cell<PartitionCompletions>,
+}
 
-impl TaskWaker {
-    pub(super) fn wake(&self) {
-        let waker = self.0.borrow_mut().take();
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+impl PartitionTasks {
+    pub(super) fn cancel(&self) {
+        self.is_cancelled.set(true);
+        self.appends_ended.set(true);
+        drop((self.writer.take(), self.timer.take()));
+    }
+}
+
+/// An operation that modifies the log.
+enum Work {
+    Append(WaitingAppend),
+    Produce(QueuedProduce),
+    FollowerCommand(QueuedFollowerCommand),
+}
+
+impl TurnHook for PartitionInner {
+    fn is_scheduled(&self) -> &Cell<bool> {
+        &self.tasks.is_hook_scheduled
     }
 
-    fn register(&self, context: &Context<'_>) {
-        let mut waker = self.0.borrow_mut();
-        match &mut *waker {
-            Some(waker) => waker.clone_from(context.waker()),
-            None => *waker = Some(context.waker().clone()),
+    /// The log has changed.
+    fn run(self: Rc<Self>) {
+        if !self.finished.is_set() && !self.tasks.is_cancelled.get() {
+            self.advance();
         }
     }
 }
 
-pub(super) async fn run(inner: Rc<PartitionInner>) {
-    join(append_in_order(&inner), complete_delayed_operations(&inner)).await;
-    inner.finished.set();
-}
-
-/// Empties the mailbox, one append after the other. Ends when the partition is closing.
-async fn append_in_order(inner: &Rc<PartitionInner>) {
-    let mut bytes_since_yield = 0;
-    while let Some(work) = next_work(inner).await {
-        inner.is_writing.set(true);
-        match work {
-            Work::Produce(produce) => {
-                inner.appending_bytes.set(produce.command.batches.len());
-                match produce.origin {
-                    Origin::Marker(marker) => {
-                        append_marker(inner, &marker, produce.command, produce.reply).await;
-                    }
-                    _ => append(inner, produce).await,
-                }
+impl PartitionInner {
+    /// Appends the produce at once if `may_append` and nothing is ahead of it. Otherwise it joins the
+    /// mailbox.
+    pub(super) fn append_or_enqueue(
+        self: &Rc<Self>,
+        produce: QueuedProduce<BatchesRef<'_>>,
+        may_append: bool,
+    ) {
+        let is_next =
+            !self.tasks.has_writer.get() && self.mailbox.is_idle() && self.takes_produces();
+        if may_append && is_next && !self.must_wait(&produce) {
+            match append(self, produce) {
                 // Notify now, so that replication starts before the local fsync.
-                inner.change_notifier.notify_waiters();
+                None => self.change_notifier.notify_waiters(),
+                Some(waiting) => self.start_writer(Work::Append(waiting)),
             }
-            // Boxed, so that this future does not enlarge every partition's task.
-            Work::FollowerCommand(command) => Box::pin(run_follower_command(inner, *command)).await,
+        } else {
+            self.mailbox.push(produce.into_owned());
+            self.resume();
         }
+        self.arm_timer();
+    }
+
+    fn must_wait<B>(&self, produce: &QueuedProduce<B>) -> bool {
+        matches!(produce.origin, Origin::Marker(_))
+            || produce.command.acks != Acks::All && self.check_lease().is_err()
+    }
+
+    fn takes_produces(&self) -> bool {
+        self.produce_pauses.get() == 0 && !self.replica.borrow().waits_for_followers()
+    }
+
+    /// Must follow whatever may give the mailbox work, or let a closing partition finish.
+    #[inline]
+    pub(super) fn resume(&self) {
+        if !self.tasks.has_writer.get() && (!self.mailbox.is_idle() || self.closing.get()) {
+            self.start_writer_or_finish();
+        }
+    }
+
+    fn start_writer_or_finish(&self) {
+        let tasks = &self.tasks;
+        let has_work = self.mailbox.has_follower_commands()
+            || self.mailbox.has_produces() && self.takes_produces();
+        if has_work && !tasks.appends_ended.get() {
+            return self.spawn_writer(None);
+        }
+        if self.closing.get() {
+            tasks.appends_ended.set(true);
+            if !self.replica.borrow().has_waiting_produces() {
+                self.finished.set();
+            }
+        }
+    }
+
+    /// Continues an append that was admitted.
+    fn start_writer(&self, first: Work) {
+        self.begin_writing(&first);
+        self.spawn_writer(Some(first));
+    }
+
+    fn spawn_writer(&self, first: Option<Work>) {
+        let inner = self.this.upgrade().expect("a method runs");
+        self.tasks.has_writer.set(true);
+        self.tasks
+            .writer
+            .set(Some(spawn(write_in_order(inner, first))));
+    }
+
+    fn begin_writing(&self, work: &Work) {
+        self.is_writing.set(true);
+        self.appending_bytes.set(match work {
+            Work::Append(waiting) => waiting.bytes(),
+            Work::Produce(produce) => produce.command.batches.len(),
+            Work::FollowerCommand(_) => 0,
+        });
+    }
+
+    fn next_work(&self) -> Option<Work> {
+        let produce = self.takes_produces().then(|| self.mailbox.pop()).flatten();
+        let command = || {
+            self.mailbox
+                .pop_follower_command()
+                .map(Work::FollowerCommand)
+        };
+        produce.map(Work::Produce).or_else(command)
+    }
+
+    /// Lends `act` an empty list, and then completes the tickets in it.
+    #[inline]
+    pub(super) fn with_completions(&self, act: impl FnOnce(&mut PartitionCompletions)) {
+        let mut completions = self.tasks.completions.take();
+        act(&mut completions);
+        send_completions(&mut completions);
+        if completions.produces.capacity() <= RETAINED_COMPLETIONS {
+            self.tasks.completions.set(completions);
+        }
+    }
+
+    pub(super) fn reject(&self, ticket: ProduceTicket, rejection: ApiError) {
+        ticket.complete(self.rejected(rejection));
+    }
+
+    /// Must follow whatever may add a deadline. A stream of requests with increasing deadlines starts
+    /// the timer once.
+    #[inline]
+    fn arm_timer(self: &Rc<Self>) {
+        let tasks = &self.tasks;
+        if let Some(deadline) = self.earliest_deadline()
+            && tasks
+                .timer_deadline
+                .get()
+                .is_none_or(|armed| deadline < armed)
+            && !tasks.is_cancelled.get()
+        {
+            tasks.timer_deadline.set(Some(deadline));
+            tasks
+                .timer
+                .set(Some(spawn(expire_when_due(Rc::clone(self)))));
+        }
+    }
+
+    #[inline]
+    fn earliest_deadline(&self) -> Option<Instant> {
+        let waiting = self.replica.borrow().earliest_deadline();
+        match (waiting, self.mailbox.earliest_deadline()) {
+            (Some(a), Some(b)) => Some(a.min(b)),
+            (deadline, None) | (None, deadline) => deadline,
+        }
+    }
+
+    fn expire(&self) {
+        let now = now();
+        self.with_completions(|it| self.replica.borrow_mut().expire(now, it));
+        let offsets = Some(self.replica.borrow().offsets());
+        for produce in self.mailbox.take_expired(now) {
+            let outcome = Outcome::rejected(not_appended_in_time(), offsets);
+            produce.reply.complete(outcome);
+        }
+        self.resume();
+    }
+}
+
+/// Empties the mailbox, one append after the other.
+async fn write_in_order(inner: Rc<PartitionInner>, mut first: Option<Work>) {
+    let mut bytes_since_yield = 0;
+    while let Some(work) = first.take().or_else(|| inner.next_work()) {
+        inner.begin_writing(&work);
+        // Boxed, so that each kind of work takes only the memory of its own future.
+        match work {
+            Work::Append(waiting) => Box::pin(finish_append(&inner, waiting)).await,
+            Work::Produce(produce) => Box::pin(append_queued(&inner, produce)).await,
+            Work::FollowerCommand(command) => Box::pin(run_follower_command(&inner, command)).await,
+        }
+        // Notify now, so that replication starts before the local fsync.
+        inner.change_notifier.notify_waiters();
         inner.is_writing.set(false);
+        inner.arm_timer();
         if inner.epoch_start_pending.get() {
             inner.begin_epoch();
         }
@@ -82,117 +233,37 @@ async fn append_in_order(inner: &Rc<PartitionInner>) {
             yield_now().await;
         }
     }
-    inner.appends_ended.set(true);
+    inner.tasks.has_writer.set(false);
+    if let Some(this_task) = inner.tasks.writer.take() {
+        this_task.detach();
+    }
+    inner.resume();
 }
 
-/// An operation that modifies the log.
-enum Work {
-    Produce(QueuedProduce),
-    FollowerCommand(Box<QueuedFollowerCommand>),
-}
-
-fn next_work(inner: &PartitionInner) -> impl Future<Output = Option<Work>> + '_ {
-    poll_fn(|context| {
-        if inner.produce_pauses.get() == 0
-            && !inner.replica.borrow().waits_for_followers()
-            && let Some(produce) = inner.mailbox.pop()
-        {
-            return Poll::Ready(Some(Work::Produce(produce)));
-        }
-        if let Some(command) = inner.mailbox.pop_follower_command() {
-            return Poll::Ready(Some(Work::FollowerCommand(Box::new(command))));
-        }
-        if inner.closing.get() {
-            return Poll::Ready(None);
-        }
-        inner.waker.register(context);
-        Poll::Pending
-    })
-}
-
-/// Completes produces and wakes fetches as the log advances or they time out. Ends when the
-/// partition is closing and no produce is pending.
-async fn complete_delayed_operations(inner: &PartitionInner) {
-    let mut completions = PartitionCompletions::default();
-    let mut alarm = Alarm::default();
-    // On a failed log `changed` is always ready, so polling it would spin.
-    let mut failed = false;
-    loop {
-        let event = {
-            let mut changed = pin!(inner.log.changed());
-            poll_fn(|context| {
-                if !failed && changed.as_mut().poll(context).is_ready() {
-                    return Poll::Ready(Event::LogChanged);
-                }
-                if alarm
-                    .poll_until(context, inner.earliest_deadline())
-                    .is_ready()
-                {
-                    return Poll::Ready(Event::DeadlineReached);
-                }
-                if inner.can_task_exit() {
-                    return Poll::Ready(Event::Closed);
-                }
-                inner.waker.register(context);
-                Poll::Pending
-            })
-            .await
-        };
-        match event {
-            Event::LogChanged => {
-                failed = inner.shard_log.failure().is_some();
-                let has_woken_fetch = inner.advance_with(&mut completions);
-                if has_woken_fetch && !completions.produces.is_empty() {
-                    // Send records to consumers before the acknowledgements. Fetches need one more
-                    // task hop, hence the yield.
-                    yield_to_ready_tasks().await;
-                }
-                send_completions(&mut completions);
-            }
-            Event::DeadlineReached => inner.expire(&mut completions),
-            Event::Closed => return,
-        }
-        if completions.produces.capacity() > RETAINED_COMPLETIONS {
-            completions = PartitionCompletions::default();
-        }
+async fn append_queued(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
+    if let Origin::Marker(marker) = &produce.origin {
+        return append_marker(inner, marker, produce.command, produce.reply).await;
+    }
+    // acks=all does not wait for the lease: a deposed leader cannot get the ISR's acknowledgements.
+    if produce.command.acks != Acks::All
+        && let Err(rejection) = inner.wait_for_lease().await
+    {
+        return inner.reject(produce.reply, rejection);
+    }
+    if let Some(waiting) = append(inner, produce.map(BatchesRef::Owned)) {
+        finish_append(inner, waiting).await;
     }
 }
 
-enum Event {
-    LogChanged,
-    DeadlineReached,
-    Closed,
-}
-
-impl PartitionInner {
-    pub(super) fn reject(&self, reply: ProduceReply, rejection: ApiError) {
-        reply.send(self.rejected(rejection));
+/// Fails the requests that time out. Ends when none has a deadline.
+async fn expire_when_due(inner: Rc<PartitionInner>) {
+    let tasks = &inner.tasks;
+    while let Some(deadline) = tasks.timer_deadline.get() {
+        sleep_until(deadline).await;
+        inner.expire();
+        tasks.timer_deadline.set(inner.earliest_deadline());
     }
-
-    fn earliest_deadline(&self) -> Option<Instant> {
-        let waiting = self.replica.borrow().earliest_deadline();
-        match (waiting, self.mailbox.earliest_deadline()) {
-            (Some(a), Some(b)) => Some(a.min(b)),
-            (deadline, None) | (None, deadline) => deadline,
-        }
-    }
-
-    fn expire(&self, completions: &mut PartitionCompletions) {
-        let now = now();
-        let offsets = {
-            let mut replica = self.replica.borrow_mut();
-            replica.expire(now, completions);
-            replica.offsets()
-        };
-        send_completions(completions);
-        for produce in self.mailbox.take_expired(now) {
-            produce
-                .reply
-                .send(Outcome::rejected(not_appended_in_time(), Some(offsets)));
-        }
-    }
-
-    fn can_task_exit(&self) -> bool {
-        self.appends_ended.get() && !self.replica.borrow().has_waiting_produces()
+    if let Some(this_task) = tasks.timer.take() {
+        this_task.detach();
     }
 }

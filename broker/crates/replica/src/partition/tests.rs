@@ -289,17 +289,38 @@ fn a_fetch_does_not_wait_for_what_would_not_fit() {
 #[test]
 fn a_full_mailbox_applies_backpressure_until_it_drains() {
     simulate("sync", |rig| async move {
-        let produces: Vec<_> = (0..MAILBOX)
-            .map(|_| rig.partition.produce(produce(1)))
-            .collect();
-        assert!(
-            produces[MAILBOX - 1].backpressure().is_some(),
-            "at its bound"
-        );
+        // The first waits for disk space, outside the mailbox.
+        for _ in 0..=MAILBOX {
+            assert!(rig.partition.backpressure().is_none());
+            drop(rig.partition.produce(produce(1)));
+        }
+        assert!(rig.partition.backpressure().is_some(), "at its bound");
         let one_more = rig.partition.produce(produce(1));
-        one_more.backpressure().unwrap().wait_for_capacity().await;
-        assert!(one_more.backpressure().is_none());
-        assert_eq!(one_more.await.result.unwrap().base_offset.get(), 4);
+        rig.partition
+            .backpressure()
+            .unwrap()
+            .wait_for_capacity()
+            .await;
+        assert!(rig.partition.backpressure().is_none());
+        assert_eq!(one_more.await.result.unwrap().base_offset.get(), 5);
+    });
+}
+
+#[test]
+fn a_produce_is_appended_at_once_unless_an_earlier_one_waits() {
+    simulate("written", |rig| async move {
+        let log_end = || rig.partition.inner.log.log_end_offset().get();
+        rig.partition.produce(produce(1)).await.result.unwrap();
+        let at_once = rig.partition.produce(produce(1));
+        assert_eq!(log_end(), 2);
+
+        // More than the segment has allocated.
+        let waiting = rig.partition.produce(produce_bytes(batch(1, 200_000)));
+        let behind = rig.partition.produce(produce(1));
+        assert_eq!(log_end(), 2);
+        for (offset, submitted) in (1..).zip([at_once, waiting, behind]) {
+            assert_eq!(submitted.await.result.unwrap().base_offset.get(), offset);
+        }
     });
 }
 
@@ -311,11 +332,15 @@ fn few_large_requests_fill_a_mailbox_too() {
         config.max_message_bytes = corelog_config::ByteSize::mib(16);
         rig.partition.update(LeaderEpoch::new(3), &config);
         let first = rig.partition.produce(produce_bytes(large.clone()));
-        assert!(first.backpressure().is_none());
+        assert!(rig.partition.backpressure().is_none());
         let huge = rig
             .partition
             .produce(produce_bytes(batch(1, MAILBOX_BYTES)));
-        huge.backpressure().unwrap().wait_for_capacity().await;
+        rig.partition
+            .backpressure()
+            .unwrap()
+            .wait_for_capacity()
+            .await;
         assert!(first.await.result.is_ok());
         assert!(huge.await.result.is_ok());
     });

@@ -17,7 +17,7 @@ use corelog_types::{
 };
 
 use super::canary::{Canary, is_planted};
-use super::mailbox::{Origin, QueuedProduce};
+use super::mailbox::Origin;
 use super::producers::{Duplicates, check_sequences};
 use super::request::Outcome;
 use super::{Partition, PartitionInner, stopping};
@@ -85,11 +85,11 @@ impl Verification {
                 for produce in inner.mailbox.take_parked(self.producer) {
                     produce
                         .reply
-                        .send(Outcome::rejected(rejection.clone(), offsets));
+                        .complete(Outcome::rejected(rejection.clone(), offsets));
                 }
             }
         }
-        inner.waker.wake();
+        inner.resume();
     }
 }
 
@@ -200,26 +200,22 @@ impl PartitionInner {
     }
 }
 
-/// Admits a validated transactional produce. Returns it if it can be appended now or is a
-/// duplicate. Otherwise parks it until verification, or rejects it.
-pub(super) fn verify_or_park(
+/// Admits validated transactional batches. Returns the producer whose verification they must wait for,
+/// or `None` if they can be appended now or are duplicates.
+pub(super) fn unverified_producer(
     inner: &Rc<PartitionInner>,
-    produce: QueuedProduce,
-) -> Option<QueuedProduce> {
-    let unverified_producer = match &produce.origin {
-        Origin::Transaction(context) => maybe_start_verification(inner, &produce, context),
-        Origin::Coordinator => check_all_verified(inner, &produce.command.batches).map(|()| None),
+    origin: &Origin,
+    acks: Acks,
+    batches: &[u8],
+) -> Result<Option<ProducerIdAndEpoch>, ApiError> {
+    match origin {
+        Origin::Transaction(context) => maybe_start_verification(inner, acks, batches, context),
+        Origin::Coordinator => check_all_verified(inner, batches).map(|()| None),
         Origin::Client | Origin::Marker(_) => Err(ApiError::new(
             ErrorCode::InvalidTxnState,
             "the batch belongs to a transaction, and its request names no transactional id",
         )),
-    };
-    match unverified_producer {
-        Ok(None) => return Some(produce),
-        Ok(Some(producer)) => inner.mailbox.park(producer, produce),
-        Err(rejection) => inner.reject_with_proof(produce.reply, rejection),
     }
-    None
 }
 
 /// Checks a non-transactional produce from a producer that the log does not know.
@@ -267,11 +263,11 @@ pub(super) fn check_unknown_producer(
 /// verification.
 fn maybe_start_verification(
     inner: &Rc<PartitionInner>,
-    produce: &QueuedProduce,
+    acks: Acks,
+    batches: &[u8],
     context: &TransactionContext,
 ) -> Result<Option<ProducerIdAndEpoch>, ApiError> {
-    let batches = &produce.command.batches;
-    if produce.command.acks == Acks::None {
+    if acks == Acks::None {
         return Err(ApiError::new(
             ErrorCode::InvalidRequiredAcks,
             "transactional records must be acknowledged: set acks=all",

@@ -4,6 +4,7 @@ use std::cell::{OnceCell, RefCell};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
+use std::task::{Context, Poll};
 
 use bytes::BufMut;
 
@@ -42,6 +43,15 @@ impl Stream {
         match self.tls() {
             None => self.transport.read_buf(buffer).await,
             Some(tls) => poll_fn(|context| tls.poll_read(context, buffer)).await,
+        }
+    }
+
+    #[inline]
+    pub(super) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match (&self.transport, self.session.get()) {
+            (Transport::Real(stream, _), None) => stream.poll_readable(context),
+            // A session may have plaintext left.
+            _ => Poll::Ready(Ok(())),
         }
     }
 

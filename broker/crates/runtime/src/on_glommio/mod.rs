@@ -8,8 +8,10 @@ mod interrupt;
 mod socket;
 mod watchdog;
 
+use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 pub(super) use blocking::blocking;
@@ -21,7 +23,12 @@ pub(super) use interrupt::interrupt_until;
 pub(super) use socket::{Acceptor, Socket};
 
 use super::task::yield_to_ready_tasks;
+use super::turn::{Phase, TurnHook, TurnHooks};
 use super::{ExecutorOptions, IoEngine};
+
+thread_local! {
+    static IS_RUNNING: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Runs a future, and the tasks that it spawns, on this thread until it ends.
 pub(super) fn run<T>(
@@ -45,7 +52,9 @@ pub(super) fn run<T>(
         .make()?;
     Ok(executor.run(async move {
         let _watchdog = glommio::spawn_local(watchdog::keep_awake());
+        IS_RUNNING.set(true);
         let output = root.await;
+        IS_RUNNING.set(false);
         blocking::drain().await;
         output
     }))
@@ -61,6 +70,18 @@ pub(super) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Ta
         yield_to_ready_tasks().await;
         future.await
     })
+}
+
+pub(super) fn schedule(phase: Phase, hook: Rc<dyn TurnHook>) {
+    thread_local! {
+        static RUNNING: RefCell<Weak<TurnHooks>> = const { RefCell::new(Weak::new()) };
+    }
+    // Tasks that are dropped with the executor may still schedule hooks.
+    if IS_RUNNING.get() {
+        RUNNING
+            .with_borrow_mut(TurnHooks::of_task)
+            .push(phase, hook);
+    }
 }
 
 pub(super) async fn yield_now() {

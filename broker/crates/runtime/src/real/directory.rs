@@ -411,10 +411,10 @@ fn read_part(path: &Path, position: u64, len: usize) -> PartRead {
 /// would be slow.
 fn sync_file_system(paths: &[PathBuf]) -> io::Result<bool> {
     // Errors can be ignored here: the per-file fsyncs will report them.
-    let Ok(Some((first, device))) = syncfs_target(paths) else {
+    let Ok(Some((first, metadata))) = syncfs_target(paths) else {
         return Ok(false);
     };
-    FILE_SYSTEM_SYNCS.share(device, || {
+    let sync = || {
         match rustix::fs::syncfs(&first) {
             // The error is another program's, since our files' space was reserved before writing.
             Err(Errno::NOSPC | Errno::DQUOT) => return Ok(false),
@@ -424,7 +424,12 @@ fn sync_file_system(paths: &[PathBuf]) -> io::Result<bool> {
         // journal writes metadata after its flush.
         first.sync_data()?;
         Ok(true)
-    })
+    };
+    // The fsync of a directory may flush nothing, so other threads' files must not depend on it.
+    match metadata.is_file() {
+        true => FILE_SYSTEM_SYNCS.share(metadata.dev(), sync),
+        false => sync(),
+    }
 }
 
 /// Overwrites a file from position 0, reusing its blocks so that this works on a full disk.
@@ -459,22 +464,22 @@ fn write_end(path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Opens one of the files, provided that syncfs(2) on it covers them all and is expected to be
-/// fast. Returns it with its device.
-fn syncfs_target(paths: &[PathBuf]) -> io::Result<Option<(fs::File, u64)>> {
+/// fast.
+fn syncfs_target(paths: &[PathBuf]) -> io::Result<Option<(fs::File, fs::Metadata)>> {
     let Some(first) = paths.first() else {
         return Ok(None);
     };
     let first = fs::File::open(first)?;
-    let device = first.metadata()?.dev();
+    let metadata = first.metadata()?;
     for path in paths {
-        if fs::metadata(path)?.dev() != device {
+        if fs::metadata(path)?.dev() != metadata.dev() {
             return Ok(None);
         }
     }
     let commits_everything = SYNCFS_FILE_SYSTEMS.contains(&rustix::fs::fstatfs(&first)?.f_type);
     let most = DIRTY_BYTES_MAX.max(paths.len() as u64 * DIRTY_BYTES_PER_FILE);
     let is_quick = dirty_bytes()? <= most;
-    Ok((commits_everything && is_quick).then_some((first, device)))
+    Ok((commits_everything && is_quick).then_some((first, metadata)))
 }
 
 /// Dirty and writeback bytes in the page cache, across all devices.

@@ -5,6 +5,7 @@ use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bytes::BufMut;
 use socket2::SockRef;
@@ -39,6 +40,17 @@ impl TcpStream {
         // SAFETY: recv(2) has initialised this many bytes of the spare capacity.
         unsafe { buffer.advance_mut(received) };
         Ok(received)
+    }
+
+    #[cfg(not(feature = "glommio"))]
+    #[inline]
+    pub(crate) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.poll_readable(context)
+    }
+
+    #[cfg(feature = "glommio")]
+    pub(crate) fn poll_readable(&self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
     }
 
     pub(crate) async fn write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {

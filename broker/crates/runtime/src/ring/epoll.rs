@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{io, iter, mem};
 
 use rustix::buffer::spare_capacity;
@@ -22,6 +22,7 @@ use rustix::time::{
 use super::file_call::FileCall;
 use super::file_threads::FileThreads;
 use super::operations::{Completion, Interest, Wait};
+use crate::time::{Instant, real_now};
 
 /// The data of events that belong to no socket.
 const WAKE_FD: u64 = u64::MAX;
@@ -133,7 +134,7 @@ impl Epoll {
 
     /// Makes the timer expire by `deadline`. Returns false if that has passed.
     fn set_timer(&mut self, deadline: Instant) -> bool {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = deadline.duration_since(real_now());
         if left == Duration::ZERO {
             return false;
         }

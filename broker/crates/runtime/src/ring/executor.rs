@@ -1,4 +1,4 @@
-//! The event loop, which alternates between running tasks and polling for I/O.
+//! The event loop. A turn runs the ready tasks and then their [hooks](crate::turn), and polls for I/O.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{io, mem, thread};
 
 use async_task::{Runnable, Task};
@@ -20,10 +20,13 @@ use slab::Slab;
 use super::blocking::BlockingThread;
 use super::operations::{Operations, Wait};
 use super::timers::Timers;
+use crate::testing::counting::TASK_POLLS;
+use crate::time::{Instant, real_now, set_turn_time, turn_time};
+use crate::turn::{PHASES, Phase, TurnHook, TurnHooks};
 use crate::{ExecutorOptions, IoEngine};
 
 /// How long tasks may run before I/O is polled again, so that a busy shard does not leave the disk
-/// idle.
+/// idle. Each phase that sends has as long again.
 const TASK_QUOTA: Duration = Duration::from_micros(200);
 /// Socket calls per poll of a task before it must yield, so that a peer that sends continuously
 /// cannot starve other tasks.
@@ -38,6 +41,7 @@ pub(super) struct Executor {
     pub(super) timers: Timers,
     pub(super) blocking: BlockingThread,
     ready: RefCell<VecDeque<Runnable>>,
+    hooks: TurnHooks,
     /// Tasks to resume after the next I/O poll.
     yielded: RefCell<Vec<Waker>>,
     /// All unfinished tasks, so that shutdown can drop them.
@@ -67,6 +71,7 @@ pub(crate) fn run<T: 'static>(
         timers: Timers::default(),
         blocking: BlockingThread::start()?,
         ready: RefCell::default(),
+        hooks: TurnHooks::default(),
         yielded: RefCell::default(),
         alive: RefCell::default(),
         inbox: Arc::new(Inbox {
@@ -84,17 +89,31 @@ pub(crate) fn run<T: 'static>(
     CURRENT.set(Some(Rc::clone(&executor)));
     let _running = ShutdownGuard(&executor);
     let root = spawn(root);
-    let mut last_activity = Instant::now();
+    let mut last_activity = read_clock();
     loop {
-        executor.run_tasks();
+        executor.run_turn();
         if root.is_finished() {
             return Ok(root.now_or_never().expect("it has finished"));
         }
         // Timers do not count as activity, or an idle shard would spin.
         if executor.poll_io(last_activity + executor.spin) {
-            last_activity = Instant::now();
+            last_activity = turn_time();
         }
     }
+}
+
+fn read_clock() -> Instant {
+    let now = real_now();
+    set_turn_time(Some(now));
+    now
+}
+
+pub(crate) fn schedule(phase: Phase, hook: Rc<dyn TurnHook>) {
+    CURRENT.with_borrow(|current| {
+        if let Some(executor) = current {
+            executor.hooks.push(phase, hook);
+        }
+    });
 }
 
 /// The executor of this thread.
@@ -149,12 +168,47 @@ impl Executor {
         self.ready.borrow_mut().pop_front()
     }
 
-    fn run_tasks(&self) {
-        let end = Instant::now() + TASK_QUOTA;
-        while let Some(task) = self.next_ready() {
+    fn has_work(&self) -> bool {
+        !self.ready.borrow().is_empty() || self.hooks.first_phase().is_some()
+    }
+
+    fn run_turn(&self) {
+        let end = turn_time() + TASK_QUOTA;
+        loop {
+            self.run_tasks(end);
+            let mut unvisited = &PHASES[..];
+            while let Some(at) = unvisited.iter().position(|it| self.hooks.has(*it)) {
+                self.run_hooks(unvisited[at]);
+                self.run_tasks(end);
+                unvisited = &unvisited[at + 1..];
+            }
+            if turn_time() >= end || !self.has_work() {
+                return;
+            }
+        }
+    }
+
+    #[inline]
+    fn run_tasks(&self, end: Instant) {
+        while turn_time() < end
+            && let Some(task) = self.next_ready()
+        {
             self.calls_left.set(SOCKET_CALL_BUDGET);
+            TASK_POLLS.set(TASK_POLLS.get() + 1);
             task.run();
-            if Instant::now() >= end {
+            read_clock();
+        }
+    }
+
+    /// The phases that make no socket calls run to their end, so that a consumer gets all that one
+    /// commit covers in one response.
+    fn run_hooks(&self, phase: Phase) {
+        let sends = matches!(phase, Phase::SendRecords | Phase::SendResponses);
+        let end = turn_time() + TASK_QUOTA;
+        while let Some(hook) = self.hooks.pop(phase) {
+            self.calls_left.set(SOCKET_CALL_BUDGET);
+            hook.run();
+            if sends && read_clock() >= end {
                 return;
             }
         }
@@ -163,10 +217,9 @@ impl Executor {
     /// Submits queued operations, and wakes tasks for completions and timers. Parks if idle past
     /// `spin_until`. Returns whether an operation completed or another thread woke a task.
     fn poll_io(&self, spin_until: Instant) -> bool {
-        let is_idle = self.ready.borrow().is_empty() && self.yielded.borrow().is_empty();
-        if !is_idle {
+        if self.has_work() || !self.yielded.borrow().is_empty() {
             self.operations.enter(Wait::No);
-        } else if Instant::now() < spin_until {
+        } else if turn_time() < spin_until {
             // The kernel workers that complete writes and fsyncs may need this core.
             thread::yield_now();
             self.operations.enter(Wait::No);
@@ -178,7 +231,7 @@ impl Executor {
             self.ready.borrow_mut().push_back(task);
             has_activity = true;
         }
-        self.timers.wake_due();
+        self.timers.wake_due(read_clock());
         self.yielded.borrow_mut().drain(..).for_each(Waker::wake);
         has_activity
     }
@@ -242,17 +295,21 @@ impl Drop for ShutdownGuard<'_> {
         let executor = self.0;
         // Wake each task to get its `Runnable`, and drop that. Loop, because another thread may be
         // waking it concurrently.
-        while !executor.alive.borrow().is_empty() {
+        while !executor.alive.borrow().is_empty() || executor.has_work() {
             for (_, task) in executor.alive.borrow().iter() {
                 task.wake_by_ref();
             }
             while let Some(task) = executor.next_ready().or_else(|| executor.inbox.tasks.pop()) {
                 drop(task);
             }
+            for phase in PHASES {
+                while executor.hooks.pop(phase).is_some() {}
+            }
             thread::yield_now();
         }
         executor.operations.finish();
         executor.blocking.finish();
+        set_turn_time(None);
         CURRENT.set(None);
     }
 }

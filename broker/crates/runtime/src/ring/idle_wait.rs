@@ -6,10 +6,12 @@
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{Ordering, fence};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use io_uring::IoUring;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
+
+use crate::time::{Instant, real_now};
 
 /// An executor is busy if it waits this often within `WINDOW`.
 const BUSY_WAITS: u32 = 64;
@@ -31,7 +33,7 @@ impl IdleWait {
         ring.submitter().register_eventfd(completions.as_raw_fd())?;
         Ok(Self {
             completions,
-            window_start: Instant::now(),
+            window_start: real_now(),
             waits: 0,
             is_idle: true,
         })
@@ -61,7 +63,7 @@ impl IdleWait {
             // The ring polls it too, but one eventfd signals another only after an RCU grace period.
             PollFd::new(wake_fd, PollFlags::IN),
         ];
-        let left = deadline.map(|it| it.saturating_duration_since(Instant::now()));
+        let left = deadline.map(|it| it.duration_since(real_now()));
         let left = left.and_then(|it| Timespec::try_from(it).ok());
         // After a signal, the executor waits again.
         let _ = poll(&mut polled, left.as_ref());

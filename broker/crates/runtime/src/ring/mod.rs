@@ -23,7 +23,7 @@ mod uring;
 
 pub(super) use async_task::Task;
 pub(super) use blocking::blocking;
-pub(super) use executor::{io_engine, run, spawn, yield_now};
+pub(super) use executor::{io_engine, run, schedule, spawn, yield_now};
 pub(super) use file::{File, ReadBytes};
 pub(super) use socket::{Acceptor, Socket};
 pub(super) use timers::sleep;

@@ -10,7 +10,6 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::Instant;
 use std::{io, mem};
 
 use slab::Slab;
@@ -20,6 +19,7 @@ use super::executor::{Executor, current};
 use super::file_call::FileCall;
 use super::uring::Uring;
 use crate::io_engine::explain_ring_error;
+use crate::time::Instant;
 use crate::{ExecutorOptions, IoEngine};
 
 /// How long [`Operations::enter`] may block.

@@ -67,6 +67,15 @@ impl Socket {
         Ok(count)
     }
 
+    /// Pending while a receive is known to block.
+    #[inline]
+    pub(crate) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.incoming.would_block.get() {
+            true => self.incoming.poll_ready(context),
+            false => Poll::Ready(Ok(())),
+        }
+    }
+
     pub(crate) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         loop {
             let send = |socket: SockRef<'_>| match send_now(&socket, parts) {

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::future::{pending, poll_fn};
 use std::rc::Rc;
 use std::task::{Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::executor::{Executor, current};
+use crate::time::{Instant, real_now};
 
 /// The deadline, and a sequence number to break ties.
 type Key = (Instant, u64);
@@ -23,8 +24,7 @@ impl Timers {
         self.set.borrow().keys().next().map(|(due, _)| *due)
     }
 
-    pub(super) fn wake_due(&self) {
-        let now = Instant::now();
+    pub(super) fn wake_due(&self, now: Instant) {
         let mut set = self.set.borrow_mut();
         while let Some(timer) = set.first_entry().filter(|it| it.key().0 <= now) {
             timer.remove().wake();
@@ -33,9 +33,10 @@ impl Timers {
 }
 
 pub(crate) async fn sleep(duration: Duration) {
-    let Some(due) = Instant::now().checked_add(duration) else {
+    let due = real_now() + duration;
+    if due.as_nanos() == u64::MAX {
         return pending().await;
-    };
+    }
     let executor = current();
     let Timers { set, count } = &executor.timers;
     let key = (due, count.replace(count.get() + 1));

@@ -8,7 +8,6 @@
 use std::collections::VecDeque;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::sync::Arc;
-use std::time::Instant;
 use std::{io, mem};
 
 use io_uring::squeue::Entry;
@@ -19,6 +18,7 @@ use super::file_call::FileCall;
 use super::idle_wait::IdleWait;
 use super::operations::{Completion, Interest, Wait};
 use crate::io_engine::create_ring;
+use crate::time::real_now;
 
 /// The `user_data` of completions that belong to no operation.
 const WAKE_FD: u64 = u64::MAX;
@@ -101,7 +101,7 @@ impl Uring {
         let is_idle = self
             .idle
             .as_mut()
-            .is_some_and(|it| it.count_wait(Instant::now()));
+            .is_some_and(|it| it.count_wait(real_now()));
         if !is_idle || self.calls_in_flight > 0 {
             return self.enter_ring(wait);
         }
@@ -139,7 +139,7 @@ impl Uring {
             Wait::No => (0, SubmitArgs::new()),
             Wait::ForCompletion => (1, SubmitArgs::new()),
             Wait::Until(deadline) => {
-                left = Timespec::from(deadline.saturating_duration_since(Instant::now()));
+                left = Timespec::from(deadline.duration_since(real_now()));
                 (1, SubmitArgs::new().timespec(&left))
             }
         };
@@ -227,12 +227,12 @@ mod tests {
         let Some(mut uring) = old_ring() else { return };
         let (mut socket, mut peer) = UnixStream::pair().unwrap();
         let wake_fd = Arc::clone(&uring.wake_fd);
-        let limit = Instant::now() + Duration::from_secs(30);
+        let limit = real_now() + Duration::from_secs(30);
         for key in 0..8 {
             // SAFETY: the socket stays open until the completion has been taken.
             unsafe { uring.start_poll(key, socket.as_raw_fd(), Interest::Readable) };
-            let (soon, mut waits) = (Instant::now() + Duration::from_millis(5), 0);
-            while Instant::now() < soon {
+            let (soon, mut waits) = (real_now() + Duration::from_millis(5), 0);
+            while real_now() < soon {
                 uring.enter(Wait::Until(soon));
                 uring.take_completions(|_| panic!("nothing was sent"));
                 waits += 1;
@@ -246,7 +246,7 @@ mod tests {
                 let mut completed = None;
                 while completed != Some(key) {
                     uring.enter(Wait::Until(limit));
-                    assert!(Instant::now() < limit, "a wake-up was lost");
+                    assert!(real_now() < limit, "a wake-up was lost");
                     uring.take_completions(|it| completed = Some(it.key));
                 }
             });
@@ -259,7 +259,7 @@ mod tests {
         let Some(mut idle) = old_ring().and_then(|it| it.idle) else {
             return;
         };
-        let mut now = Instant::now();
+        let mut now = real_now();
         for (micros, waits, expected) in [(100, 128, false), (100_000, 1, true), (5_000, 99, true)]
         {
             let mut is_idle = !expected;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
 use std::net::IpAddr;
 use std::pin::pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -15,6 +15,7 @@ use rand::{RngCore, SeedableRng};
 
 use super::super::backend::{self, Backend};
 use super::super::time::Instant;
+use super::super::turn::TurnHooks;
 use super::super::wall_clock::WallClock;
 use super::host::{Host, NOMINAL_RATE};
 use super::network::Network;
@@ -63,6 +64,8 @@ pub(crate) struct Core {
     /// `None` while the task is polled.
     tasks: RefCell<BTreeMap<u64, Option<Spawned>>>,
     ready: Arc<Ready>,
+    /// By machine and thread.
+    turn_hooks: RefCell<BTreeMap<(usize, Option<u64>), Weak<TurnHooks>>>,
     events: RefCell<BTreeMap<(u64, u64), Event>>,
     next_id: Cell<u64>,
     steps: Cell<u64>,
@@ -81,6 +84,7 @@ impl Core {
             thread: Cell::new(None),
             tasks: RefCell::default(),
             ready: Arc::default(),
+            turn_hooks: RefCell::default(),
             events: RefCell::default(),
             next_id: Cell::new(1),
             steps: Cell::new(0),
@@ -133,6 +137,12 @@ impl Core {
         self.host.replace(before);
         self.thread.set(thread);
         output
+    }
+
+    /// The hooks of the running task's thread.
+    pub(crate) fn turn_hooks(&self) -> Rc<TurnHooks> {
+        let thread = (self.host.borrow().number, self.thread.get());
+        TurnHooks::of_task(self.turn_hooks.borrow_mut().entry(thread).or_default())
     }
 
     /// The global time, free of any machine's drift.

@@ -53,6 +53,12 @@ impl Notify {
     #[inline]
     pub fn notify_waiters(&self) {
         self.generation.set(self.generation.get() + 1);
+        if !self.waiters.borrow().slots.is_empty() {
+            self.wake_all();
+        }
+    }
+
+    fn wake_all(&self) {
         let mut woken = {
             let mut waiters = self.waiters.borrow_mut();
             waiters.free.clear();

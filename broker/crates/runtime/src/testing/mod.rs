@@ -1,8 +1,10 @@
 //! Fixtures for the tests of this crate and of the crates above it.
 
+pub(crate) mod counting;
 mod seeds;
 mod tls;
 
+pub use counting::{CountingAllocator, allocations, task_polls};
 pub use seeds::{seeds, seeds_for_steps};
 pub use tls::tls_credentials;
 

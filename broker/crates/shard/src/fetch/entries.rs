@@ -11,7 +11,7 @@ use super::reports::Report;
 use crate::follower_fetch::PreferredReplica;
 
 /// A slot and its generation, so that a late report cannot reach the slot's next partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct EntryKey(pub(super) u64);
 
 impl EntryKey {

@@ -143,7 +143,9 @@ impl Handles {
         for key in &read.removed {
             self.by_entry.borrow_mut().remove(key);
         }
-        let mut results = Vec::with_capacity(read.entries.len());
+        let spares = &shard.fetch_sessions.spares;
+        let mut results = spares.results.take();
+        results.reserve(read.entries.len());
         let mut waiting = Vec::new();
         // A waiting read counts with its limit.
         let (mut bytes, mut waiting_bytes) = (0, 0);
@@ -186,6 +188,7 @@ impl Handles {
                 waiting_bytes = 0;
             }
         }
+        spares.entries.put(read.entries);
         results
     }
 

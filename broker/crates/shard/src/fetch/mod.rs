@@ -21,6 +21,7 @@ mod plan;
 mod reports;
 mod response;
 mod session;
+mod spares;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ pub use session::{FetchParams, FetchSession, Reservation};
 
 use crate::state::ShardState;
 use handles::Handles;
+use spares::FetchSpares;
 
 /// About the memory that a session takes for a partition, on both shards together. A shard's
 /// sessions may take as much as its fetch memory.
@@ -48,6 +50,7 @@ type SessionId = (ShardId, u64);
 
 /// What one shard keeps for all fetch sessions.
 pub(crate) struct FetchSessions {
+    spares: FetchSpares,
     last_number: Cell<u64>,
     /// One permit a byte, for the sessions of this shard's connections.
     memory: Semaphore,
@@ -61,6 +64,7 @@ pub(crate) struct FetchSessions {
 impl FetchSessions {
     pub(crate) fn new(fetch_memory_bytes: usize) -> Self {
         Self {
+            spares: FetchSpares::default(),
             last_number: Cell::new(0),
             memory: Semaphore::new(fetch_memory_bytes),
             kept_memory: Semaphore::new(fetch_memory_bytes / 4 * 3),

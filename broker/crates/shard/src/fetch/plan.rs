@@ -8,6 +8,7 @@ use corelog_replica::partition::ReadFrom;
 
 use super::entries::Entry;
 use super::handles::{EntryRead, ReadOptions, ShardRead};
+use super::spares::FetchSpares;
 use crate::follower_fetch::PreferredReplica;
 
 /// A shard may return twice the reported bytes of a partition, and this much more.
@@ -20,6 +21,8 @@ pub(super) struct Plan {
     has_records: bool,
     /// By ascending shard.
     reads: Vec<PlannedRead>,
+    /// For the first of them.
+    spare_entries: Vec<EntryRead>,
 }
 
 pub(super) struct PlannedRead {
@@ -30,12 +33,18 @@ pub(super) struct PlannedRead {
 }
 
 impl Plan {
-    pub(super) fn new(options: ReadOptions, max_bytes: usize, has_records: bool) -> Self {
+    pub(super) fn new(
+        options: ReadOptions,
+        max_bytes: usize,
+        has_records: bool,
+        spares: &FetchSpares,
+    ) -> Self {
         Self {
             options,
             remaining_bytes: max_bytes,
             has_records,
-            reads: Vec::new(),
+            reads: spares.reads.take(),
+            spare_entries: spares.entries.take(),
         }
     }
 
@@ -75,7 +84,8 @@ impl Plan {
     pub(super) fn read_of(&mut self, shard: ShardId) -> &mut PlannedRead {
         let found = self.reads.binary_search_by_key(&shard, |it| it.shard);
         let index = found.unwrap_or_else(|index| {
-            let read = ShardRead::new(self.options);
+            let mut read = ShardRead::new(self.options);
+            read.entries = std::mem::take(&mut self.spare_entries);
             self.reads.insert(
                 index,
                 PlannedRead {
@@ -89,7 +99,8 @@ impl Plan {
         &mut self.reads[index]
     }
 
-    pub(super) fn finish(mut self) -> Vec<PlannedRead> {
+    pub(super) fn finish(mut self, spares: &FetchSpares) -> Vec<PlannedRead> {
+        spares.entries.put(self.spare_entries);
         self.reads.sort_by_key(|it| it.wanted_bytes);
         let shards = self.reads.len();
         for (

@@ -3,7 +3,6 @@
 //! It keeps one report for each partition, so it is bounded and a sender never waits. It wakes the
 //! session only when a waiting fetch has its `min_bytes`.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -13,6 +12,7 @@ use corelog_protocol::Offset;
 use corelog_replica::partition::{FetchListener, ListenerState, PartitionChange, PartitionOffsets};
 use corelog_runtime::spawn;
 use corelog_telemetry::metrics::ShardMetrics;
+use indexmap::IndexMap;
 
 use super::entries::EntryKey;
 use crate::canary::{Canary, is_planted};
@@ -43,7 +43,7 @@ pub(super) struct Reports(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    by_entry: BTreeMap<EntryKey, Report>,
+    by_entry: IndexMap<EntryKey, Report, foldhash::fast::FixedState>,
     waiter: Option<Waiter>,
 }
 
@@ -59,7 +59,7 @@ impl Reports {
     pub(super) fn take(&self, mut each: impl FnMut(EntryKey, Report)) {
         let mut state = self.lock();
         state.waiter = None;
-        while let Some((key, report)) = state.by_entry.pop_first() {
+        for (key, report) in state.by_entry.drain(..) {
             each(key, report);
         }
     }
@@ -99,7 +99,7 @@ pub(super) struct Reporter {
 impl Reporter {
     /// Withdraws a partition's report, because a read is about to supersede it.
     pub(super) fn withdraw(&self, key: EntryKey) {
-        self.reports.lock().by_entry.remove(&key);
+        self.reports.lock().by_entry.swap_remove(&key);
     }
 
     fn wake(&self, waker: Waker) {
@@ -110,7 +110,7 @@ impl Reporter {
         if is_planted(Canary::LostFetchWakeUp) {
             return;
         }
-        // One fsync advances many partitions. Their tasks are ready, and report before this one runs.
+        // One fsync advances many partitions. They all report before this task runs.
         spawn(async move { waker.wake() }).detach();
     }
 }
@@ -150,14 +150,12 @@ impl FetchListener for Reporter {
             waiter.waker.take()
         });
         drop(state);
-        let listener_state = match (is_last, &waker) {
-            (true, _) => ListenerState::Suspended,
-            (false, Some(_)) => ListenerState::Woken,
-            (false, None) => ListenerState::Listening,
-        };
         if let Some(waker) = waker {
             self.wake(waker);
         }
-        listener_state
+        match is_last {
+            true => ListenerState::Suspended,
+            false => ListenerState::Listening,
+        }
     }
 }

@@ -16,8 +16,8 @@ use super::entries::Entry;
 use super::handles::{EntryResult, ReadOptions, ShardRead};
 use super::plan::{Plan, PlannedRead};
 use super::session::FetchSession;
+use crate::backpressure::with_route_hint;
 use crate::follower_fetch::PreferredReplica;
-use crate::pending_produce::with_route_hint;
 use crate::router::{PartitionLocation, not_leader_outcome};
 
 pub(super) struct Response {
@@ -53,8 +53,10 @@ impl FetchSession {
     ) -> Response {
         self.entries.sort();
         let unchanged = |entry: &Entry| (entry.key.slot(), self.without_records(entry));
+        let mut outcomes = self.spares().outcomes.take();
+        outcomes.extend(self.entries.listed().map(unchanged));
         let mut response = Response {
-            outcomes: self.entries.listed().map(unchanged).collect(),
+            outcomes,
             bytes: 0,
             max_bytes,
             is_urgent: false,
@@ -71,7 +73,12 @@ impl FetchSession {
             }
             None => self.add_attached(&mut response, attached),
         }
-        let mut plan = Plan::new(options, response.remaining_bytes(), response.bytes > 0);
+        let mut plan = Plan::new(
+            options,
+            response.remaining_bytes(),
+            response.bytes > 0,
+            self.spares(),
+        );
         for place in 0..response.outcomes.len() {
             if !response.has_records_at(place) {
                 self.plan(&mut plan, &mut response, place);
@@ -80,15 +87,16 @@ impl FetchSession {
         for (shard, key) in self.entries.removed.drain(..) {
             plan.read_of(shard).read.removed.push(key);
         }
-        let mut results = self.read_shards(plan.finish()).await;
+        let mut results = self.read_shards(plan.finish(self.spares())).await;
         if results.is_empty() {
             // Partitions count their reads, and this request read none.
             self.router.metrics().fetch_requests.add(1);
         }
         results.sort_unstable_by_key(|it| it.place);
-        for result in results {
+        for result in results.drain(..) {
             self.add(&mut response, result, options);
         }
+        self.spares().results.put(results);
         response
     }
 
@@ -174,11 +182,11 @@ impl FetchSession {
     }
 
     /// Sends the other shards their reads, and executes this shard's meanwhile.
-    async fn read_shards(&mut self, reads: Vec<PlannedRead>) -> Vec<EntryResult> {
+    async fn read_shards(&mut self, mut reads: Vec<PlannedRead>) -> Vec<EntryResult> {
         let (mut local, mut forwarded) = (None, Vec::new());
         for PlannedRead {
             shard, mut read, ..
-        } in reads
+        } in reads.drain(..)
         {
             if shard == self.router.shard_id() {
                 local = Some(read);
@@ -190,6 +198,7 @@ impl FetchSession {
             }
             forwarded.push((self.forward(shard, read), permit.unwrap_or_default()));
         }
+        self.spares().reads.put(reads);
         let mut results = match local {
             Some(read) => self.handles.read(&self.router.shard, read).await,
             None => Vec::new(),
@@ -226,9 +235,10 @@ impl FetchSession {
                 },
                 max_bytes,
                 false,
+                self.spares(),
             );
             self.plan(&mut plan, response, place);
-            let Some(PlannedRead { shard, read, .. }) = plan.finish().pop() else {
+            let Some(PlannedRead { shard, read, .. }) = plan.finish(self.spares()).pop() else {
                 return;
             };
             if shard == self.router.shard_id() {

@@ -17,6 +17,7 @@ use super::entries::Entries;
 use super::handles::{EntryResult, ForwardedRead, Handles, ReadOptions, ShardRead};
 use super::reports::Reports;
 use super::response::Response;
+use super::spares::FetchSpares;
 use super::{BYTES_PER_PARTITION, SessionId};
 use crate::forwarder::Forwarded;
 use crate::{Reader, Router, ShardMessage};
@@ -192,12 +193,21 @@ impl FetchSession {
             if is_complete || response.is_urgent {
                 return self.finish(response);
             }
-            drop(response);
+            self.recycle(response.outcomes);
             if lacks_memory && was_starved {
                 Box::pin(sleep_until(deadline.min(now() + MEMORY_BACKOFF))).await;
             }
             time = now();
         }
+    }
+
+    /// Takes back the list that a fetch has returned.
+    pub fn recycle(&self, outcomes: Vec<(usize, FetchOutcome)>) {
+        self.spares().outcomes.put(outcomes);
+    }
+
+    pub(super) fn spares(&self) -> &FetchSpares {
+        &self.router.shard.fetch_sessions.spares
     }
 
     /// The outcome of a slot that the last fetch did not return.

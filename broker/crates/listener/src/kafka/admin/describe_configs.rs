@@ -44,11 +44,9 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
     let request: DescribeConfigsRequest<'_> = context.decode()?;
     let mut charge = context.server().shared.response_budget.begin();
     let written = encode(context, &request, &mut charge).await;
-    let mut response = context.finish_reply(written, Vec::new());
-    if let Response::Reply(reply) = &mut response
-        && let Some(last) = reply.pieces.pop()
-    {
-        reply.pieces.push(charge.attach(last));
+    let mut response = context.finish_reply(written);
+    if let Response::Reply(reply) = &mut response {
+        *reply = charge.attach(std::mem::take(reply));
     }
     Ok(response)
 }

@@ -12,7 +12,7 @@ pub(in crate::kafka) fn error_code_for_version(context: &RequestContext, error: 
     context.record_error(in_version(context.api, context.version, error))
 }
 
-fn in_version(api: KafkaApi, version: i16, error: ErrorCode) -> ErrorCode {
+pub(in crate::kafka) fn in_version(api: KafkaApi, version: i16, error: ErrorCode) -> ErrorCode {
     use ErrorCode as Code;
     use KafkaApi::{
         AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit,

@@ -17,7 +17,7 @@ pub(super) use add_offsets_to_txn::handle as add_offsets;
 pub(super) use add_partitions_to_txn::handle as add_partitions;
 pub(super) use describe_transactions::handle as describe;
 pub(super) use end_txn::handle as end;
-pub(super) use errors::error_code_for_version;
+pub(super) use errors::{error_code_for_version, in_version};
 pub(super) use init_producer_id::handle as init_producer_id;
 pub(super) use list_transactions::handle as list;
 pub(super) use txn_offset_commit::handle as commit_offsets;

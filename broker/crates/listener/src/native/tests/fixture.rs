@@ -73,24 +73,7 @@ impl Broker {
             .await
             .unwrap();
         let metrics = Rc::<ShardMetrics>::default();
-        let mesh = Mesh::new(1, 16).pop().unwrap();
-        let shard = Shard::new(ShardParts {
-            id: SHARD,
-            shards: 1,
-            broker_id: BROKER,
-            incarnation: INCARNATION,
-            mesh,
-            log: log.clone(),
-            pool: pool.clone(),
-            data_dir: std::path::PathBuf::from("simulated"),
-            metrics: Rc::clone(&metrics),
-            defaults: BrokerDefaults::default(),
-            mailbox_capacity: 4,
-            mesh_messages: 16,
-            coordinators: CoordinatorConfig::default(),
-            offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
-            transactions: Default::default(),
-        });
+        let shard = only_shard(&log, &pool, &metrics, 4);
         let progress = Progress::default();
         shard
             .open_partitions(Arc::new(ONLY.image()), &recovered, &progress)
@@ -175,6 +158,32 @@ impl Broker {
             .await
             .unwrap_or_else(|_| panic!("{context}: {} bytes never come back", pool.in_use()));
     }
+}
+
+pub(crate) fn only_shard(
+    log: &ShardLog,
+    pool: &BufferPool,
+    metrics: &Rc<ShardMetrics>,
+    mailbox_capacity: usize,
+) -> Shard {
+    let mesh = Mesh::new(1, 16).pop().unwrap();
+    Shard::new(ShardParts {
+        id: SHARD,
+        shards: 1,
+        broker_id: BROKER,
+        incarnation: INCARNATION,
+        mesh,
+        log: log.clone(),
+        pool: pool.clone(),
+        data_dir: std::path::PathBuf::from("simulated"),
+        metrics: Rc::clone(metrics),
+        defaults: BrokerDefaults::default(),
+        mailbox_capacity,
+        mesh_messages: 16,
+        coordinators: CoordinatorConfig::default(),
+        offsets_topic: OffsetsTopicOptions::from(&BrokerConfig::default()),
+        transactions: Default::default(),
+    })
 }
 
 fn log_options() -> LogOptions {

@@ -74,6 +74,10 @@ impl LogState {
             .take_if(|it| it.base_offset() != next.base_offset())
     }
 
+    pub(crate) fn has_unused_segment(&self) -> bool {
+        self.unused_segment.is_some()
+    }
+
     /// Whether a closed segment waits for a checkpoint.
     pub(crate) fn has_unfinished_segments(&self) -> bool {
         !self.unfinished.is_empty()

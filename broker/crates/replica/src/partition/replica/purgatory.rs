@@ -14,7 +14,7 @@ use crate::partition::request::{Outcome, ProduceOutcome, Produced};
 /// get REQUEST_TIMED_OUT, as they would after a long wait.
 pub(crate) const MAX_WAITING_RETRIES: usize = 16_384;
 
-/// Limits on appends above the high watermark. At either limit the task stops taking produces from
+/// Limits on appends above the high watermark. At either limit the writer stops taking produces from
 /// the mailbox.
 pub(super) const MAX_UNREPLICATED_APPENDS: usize = 65_536;
 pub(super) const MAX_UNREPLICATED_BYTES: u64 = 64 << 20;
@@ -238,7 +238,7 @@ impl<P> Replica<P> {
             .push((reply, Outcome::ok(nothing, self.offsets())));
     }
 
-    /// Whether followers lag so far that the task must stop taking produces from the mailbox.
+    /// Whether followers lag so far that the writer must stop taking produces from the mailbox.
     pub(crate) fn waits_for_followers(&self) -> bool {
         !self.is_single_replica
             && (self.pending_appends.len() >= MAX_UNREPLICATED_APPENDS

@@ -151,7 +151,7 @@ fn batches_that_wait_count_for_the_mailbox_and_keep_their_deadlines() {
             .collect();
         let _pending = it.request().await;
         sleep(LONG).await;
-        let backpressure = waiting[0].backpressure().unwrap();
+        let backpressure = it.rig.partition.backpressure().unwrap();
         for sent in waiting {
             assert_eq!(sent.await.error_code(), ErrorCode::RequestTimedOut);
         }

@@ -1,0 +1,216 @@
+//! A connection's requests in flight, and their responses in request order.
+//!
+//! All requests in flight have the same API. A produce is data, which waits in the queue of responses
+//! for its outcomes. Any other request is a future, and joins that queue when it has finished.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use corelog_protocol::kafka::KafkaApi;
+use corelog_runtime::TurnHook;
+use futures_util::StreamExt;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::FuturesOrdered;
+
+use super::connection::Connection;
+use super::context::Response;
+use super::fetch::BegunFetch;
+use super::request::Started;
+use super::server::Server;
+use crate::flow::InFlight;
+use crate::send_buffer::{SendBuffer, Unsent};
+use crate::sender::{self, Requests, Responder, Sender};
+use crate::server::ProtocolConnection;
+
+/// A request with its response.
+pub(super) struct Answered {
+    pub(super) response: Response,
+    /// Released once the response is sent.
+    pub(super) in_flight: InFlight,
+}
+
+#[derive(Default)]
+pub(super) struct Responses {
+    queue: RefCell<VecDeque<Answered>>,
+    /// The requests whose responses are not encoded yet, and their API.
+    unanswered: Cell<usize>,
+    api: Cell<Option<KafkaApi>>,
+    /// A request closed the connection, so later ones get no response.
+    is_broken: Cell<bool>,
+}
+
+impl Responses {
+    /// Whether a request may start before the responses to those in flight are sent.
+    pub(super) fn can_pipeline(&self, api: KafkaApi) -> bool {
+        matches!(api, KafkaApi::Produce | KafkaApi::OffsetCommit)
+            && (self.api.get() == Some(api) || self.unanswered.get() == 0)
+    }
+
+    /// Adds a request that needs no future.
+    #[inline]
+    pub(super) fn add(&self, api: KafkaApi, answered: Answered) {
+        self.begin(api);
+        self.queue.borrow_mut().push_back(answered);
+    }
+
+    fn begin(&self, api: KafkaApi) {
+        let is_in_order = self.unanswered.get() == 0 || self.can_pipeline(api);
+        assert!(is_in_order, "other requests run alone");
+        self.api.set(Some(api));
+        self.unanswered.set(self.unanswered.get() + 1);
+    }
+
+    #[inline]
+    fn has_ready(&self) -> bool {
+        let is_ready = |oldest: &Answered| match &oldest.response {
+            Response::Produce(produce) => produce.is_complete(),
+            _ => true,
+        };
+        !self.is_broken.get() && self.queue.borrow().front().is_some_and(is_ready)
+    }
+
+    #[inline]
+    fn pop_ready(&self) -> Option<Answered> {
+        self.has_ready().then(|| {
+            self.unanswered.set(self.unanswered.get() - 1);
+            self.queue.borrow_mut().pop_front()
+        })?
+    }
+
+    /// Completed produces must not hold the receive budget while they wait for an earlier one.
+    fn release_charges(&self) {
+        for later in &mut *self.queue.borrow_mut() {
+            if let Response::Produce(produce) = &mut later.response {
+                produce.release_charge_if_complete();
+            }
+        }
+    }
+}
+
+/// The futures of a connection's requests.
+pub(super) struct Running<'a, F> {
+    responses: &'a Responses,
+    run_fetch: fn(BegunFetch) -> F,
+    /// Each fetch reuses the first one's allocation.
+    fetch: RefCell<Option<Pin<Box<Option<F>>>>>,
+    others: RefCell<FuturesOrdered<LocalBoxFuture<'static, Answered>>>,
+}
+
+impl<'a, F: Future<Output = Answered>> Running<'a, F> {
+    pub(super) fn new(responses: &'a Responses, run_fetch: fn(BegunFetch) -> F) -> Self {
+        Self {
+            responses,
+            run_fetch,
+            fetch: RefCell::default(),
+            others: RefCell::default(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn add(&self, api: KafkaApi, request: Started) {
+        match request {
+            Started::Answered(answered) => return self.responses.add(api, answered),
+            Started::Fetch(begun) => {
+                let mut fetch = self.fetch.borrow_mut();
+                let fetch = fetch.get_or_insert_with(|| Box::pin(None));
+                fetch.set(Some((self.run_fetch)(begun)));
+            }
+            Started::Running(future) => self.others.borrow_mut().push_back(future),
+        }
+        self.responses.begin(api);
+    }
+}
+
+impl<F: Future<Output = Answered>> Requests for Running<'_, F> {
+    #[inline]
+    fn poll(&self, context: &mut Context<'_>) -> bool {
+        let push = |answered| self.responses.queue.borrow_mut().push_back(answered);
+        if let Some(slot) = &mut *self.fetch.borrow_mut()
+            && let Some(fetch) = slot.as_mut().as_pin_mut()
+            && let Poll::Ready(answered) = fetch.poll(context)
+        {
+            slot.set(None);
+            push(answered);
+        }
+        let mut others = self.others.borrow_mut();
+        while !others.is_empty()
+            && let Poll::Ready(Some(answered)) = others.poll_next_unpin(context)
+        {
+            push(answered);
+        }
+        self.responses.has_ready()
+    }
+
+    fn unanswered(&self) -> usize {
+        self.responses.unanswered.get()
+    }
+}
+
+impl TurnHook for Connection {
+    fn is_scheduled(&self) -> &Cell<bool> {
+        &self.sender.is_scheduled
+    }
+
+    fn run(self: Rc<Self>) {
+        sender::send_at_end_of_turn(&self);
+    }
+}
+
+impl Responder for Connection {
+    fn server(&self) -> &Server {
+        &self.server
+    }
+
+    fn sender(&self) -> &Sender {
+        &self.sender
+    }
+
+    fn fill(self: &Rc<Self>, buffer: &mut SendBuffer) {
+        while !buffer.is_full()
+            && let Some(Answered {
+                response,
+                in_flight,
+            }) = self.responses.pop_ready()
+        {
+            let mut holds_records = false;
+            let result = match response {
+                Response::Produce(produce) => produce.encode(self, buffer),
+                Response::Fetch(fetched) => {
+                    holds_records = fetched.has_records();
+                    fetched.encode(self, buffer)
+                }
+                Response::Reply(reply) => {
+                    buffer.push_encoded(reply);
+                    Ok(())
+                }
+                Response::Close(close) => Err(close),
+                Response::Last(reply, close) => {
+                    buffer.push_encoded(reply);
+                    Err(*close)
+                }
+            };
+            if holds_records {
+                self.flow.record_held();
+            }
+            buffer.responses.push(Unsent {
+                in_flight: Some(in_flight),
+                holds_records,
+                push_bytes: 0,
+            });
+            if let Err(close) = result {
+                self.responses.is_broken.set(true);
+                self.close(close);
+            }
+        }
+        if self.responses.unanswered.get() > 1 && !buffer.is_full() {
+            self.responses.release_charges();
+        }
+    }
+
+    fn abandon(&self) {
+        drop(self.responses.queue.take());
+    }
+}

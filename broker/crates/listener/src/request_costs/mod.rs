@@ -1,0 +1,241 @@
+//! Bounds on the allocations and task polls of a request at `written`, on a real executor.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod clients;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelog_config::BrokerConfig;
+use corelog_log::{LogOptions, ShardLog, recover};
+use corelog_protocol::{ShardId, TopicId};
+use corelog_runtime::testing::{allocations, launch_for_test, task_polls};
+use corelog_runtime::{BufferPool, Listener, Progress, Storage, beside, spawn};
+use corelog_shard::testing::one_topic::{BROKER, OneTopic};
+
+use crate::kafka::{KafkaListener, Nodes};
+use crate::native::NativeListener;
+use crate::native::tests::fixture::only_shard;
+use crate::{Acceptor, ListenerOptions, ReceiveBudget};
+use clients::{KafkaClient, NativeClient};
+
+const PARTITIONS: i32 = 100;
+const TOPIC: OneTopic = OneTopic {
+    id: TopicId::from_bytes([7; 16]),
+    name: "topic",
+    partitions: PARTITIONS,
+    configs: &[("durability", "written")],
+};
+/// A busy machine adds background work to a round, and a slow one sends appends through the journal.
+/// Neither ever lowers a count, so one round within the bounds is enough.
+const ROUNDS: usize = 30;
+
+#[derive(Clone, Copy)]
+struct Ports {
+    kafka: SocketAddr,
+    native: SocketAddr,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Costs {
+    allocations: f64,
+    polls: f64,
+}
+
+/// Runs the load that `connect` returns, which makes `requests` in each round, on another thread.
+fn assert_within<L: FnMut() + Send + 'static>(
+    budget: Costs,
+    requests: u32,
+    connect: impl FnOnce(Ports) -> L + Send + 'static,
+) {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().to_owned();
+    let rounds = with_broker(root, async move |ports| {
+        let (mut load, mut rounds) = (beside(move || connect(ports)).await.unwrap(), Vec::new());
+        let is_within =
+            |it: &Costs| it.allocations <= budget.allocations && it.polls <= budget.polls;
+        while rounds.len() < ROUNDS {
+            let before = (allocations(), task_polls());
+            let round = beside(move || {
+                load();
+                load
+            });
+            load = round.await.unwrap();
+            let costs = Costs {
+                allocations: (allocations() - before.0) as f64 / f64::from(requests),
+                polls: (task_polls() - before.1) as f64 / f64::from(requests),
+            };
+            if is_within(&costs) {
+                return Ok(());
+            }
+            rounds.push(costs);
+        }
+        Err(rounds)
+    });
+    rounds.unwrap_or_else(|rounds| panic!("no round is within {budget:?}: {rounds:.2?}"));
+}
+
+fn with_broker<T: Send + 'static>(
+    root: std::path::PathBuf,
+    test: impl AsyncFnOnce(Ports) -> T + Send + 'static,
+) -> T {
+    let broker = launch_for_test(move || async move {
+        let storage = Storage::real(root).await.unwrap();
+        let recovered = recover(&storage, &TOPIC.known()).await.unwrap();
+        let (pool, mut options) = (BufferPool::new(64 << 20), LogOptions::default());
+        options.journal.file_bytes = 8 << 20;
+        let log = ShardLog::start(
+            storage,
+            pool.clone(),
+            options,
+            ShardId::new(0),
+            recovered.generation,
+        );
+        let log = log.await.unwrap();
+        log.use_cache_ring();
+        let shard = only_shard(&log, &pool, &Rc::default(), 256);
+        shard
+            .open_partitions(Arc::new(TOPIC.image()), &recovered, &Progress::default())
+            .await;
+
+        let (options, config) = (
+            ListenerOptions::default(),
+            Arc::new(BrokerConfig::default()),
+        );
+        let budget =
+            ReceiveBudget::new(options.receive_budget, Rc::clone(shard.router().metrics()));
+        let [kafka_socket, native_socket] =
+            [(); 2].map(|()| Listener::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap());
+        let ports = Ports {
+            kafka: kafka_socket.local_addr(),
+            native: native_socket.local_addr(),
+        };
+        let peers = corelog_peer::peer_acceptor(1).0;
+        let acceptor = Acceptor::open([native_socket], peers, &options, Progress::default());
+        let native = NativeListener::start(
+            shard.router(),
+            options.clone(),
+            config.clone(),
+            budget.clone(),
+        );
+        native.admit(&acceptor, Rc::default());
+        let nodes = Arc::new(Nodes::new(BROKER, None));
+        let kafka = KafkaListener::start(shard.router(), options, config, budget, nodes);
+        let _accepting = spawn(async move { kafka.accept(0, kafka_socket, Rc::default()).await });
+        test(ports).await
+    });
+    broker.join().unwrap()
+}
+
+const LONE: Costs = Costs {
+    allocations: 1.0,
+    polls: 2.0,
+};
+const MANY_CONNECTIONS: Costs = Costs {
+    allocations: 0.5,
+    polls: 1.2,
+};
+
+#[test]
+fn a_lone_kafka_produce() {
+    assert_within(LONE, 300, |ports| {
+        let mut producer = KafkaClient::connect(ports.kafka);
+        move || {
+            for _ in 0..300 {
+                producer.produce(0..1);
+                producer.acknowledged();
+            }
+        }
+    });
+}
+
+#[test]
+fn a_lone_native_produce() {
+    assert_within(LONE, 300, |ports| {
+        let mut producer = NativeClient::connect(ports.native);
+        move || {
+            for _ in 0..300 {
+                producer.produce(0);
+                producer.acknowledged();
+            }
+        }
+    });
+}
+
+#[test]
+fn kafka_produces_on_64_connections() {
+    assert_within(MANY_CONNECTIONS, 640, |ports| {
+        let mut producers = [(); 64].map(|()| KafkaClient::connect(ports.kafka));
+        move || {
+            for _ in 0..10 {
+                (0..)
+                    .zip(&mut producers)
+                    .for_each(|(at, it)| it.produce(at % 16..at % 16 + 1));
+                producers.iter_mut().for_each(KafkaClient::acknowledged);
+            }
+        }
+    });
+}
+
+#[test]
+fn native_produces_on_64_connections() {
+    assert_within(MANY_CONNECTIONS, 640, |ports| {
+        let mut producers = [(); 64].map(|()| NativeClient::connect(ports.native));
+        move || {
+            for _ in 0..10 {
+                (0..)
+                    .zip(&mut producers)
+                    .for_each(|(at, it)| it.produce(at % 16));
+                producers.iter_mut().for_each(NativeClient::acknowledged);
+            }
+        }
+    });
+}
+
+/// Produces to the first `produced` partitions, for a consumer that waits on the first `fetched`.
+fn produce_and_fetch(ports: Ports, requests: u32, produced: i32, fetched: i32) -> impl FnMut() {
+    let [mut producer, mut consumer] = [(); 2].map(|()| KafkaClient::connect(ports.kafka));
+    let mut offset = 0;
+    move || {
+        for _ in 0..requests {
+            consumer.fetch((0..fetched).map(|at| (at, if at < produced { offset } else { 0 })));
+            producer.produce(0..produced);
+            producer.acknowledged();
+            assert!((1..=produced as usize).contains(&consumer.partitions_with_records()));
+            offset += 1;
+        }
+    }
+}
+
+#[test]
+fn a_kafka_produce_with_its_woken_fetch() {
+    let budget = Costs {
+        allocations: 2.0,
+        polls: 4.0,
+    };
+    assert_within(budget, 300, |ports| produce_and_fetch(ports, 300, 1, 1));
+}
+
+#[test]
+fn silent_partitions_add_nothing_to_a_kafka_fetch() {
+    let budget = Costs {
+        allocations: 2.0,
+        polls: 4.0,
+    };
+    assert_within(budget, 100, |ports| {
+        produce_and_fetch(ports, 100, 1, PARTITIONS)
+    });
+}
+
+#[test]
+fn each_of_100_partitions_that_are_produced_and_fetched() {
+    let budget = Costs {
+        allocations: 0.1,
+        polls: 0.1,
+    };
+    assert_within(budget, 20 * 100, |ports| {
+        produce_and_fetch(ports, 20, PARTITIONS, PARTITIONS)
+    });
+}

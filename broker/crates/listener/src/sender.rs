@@ -1,0 +1,259 @@
+//! Sends a connection's responses, for both protocols.
+//!
+//! [`send`] encodes all that is ready and writes it at once. It runs at the end of a turn in which a
+//! produce has completed, or in the connection's task when a request's future has. Only a full socket
+//! makes that task wait. It polls no request meanwhile, so a peer that does not read stops them.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use corelog_runtime::{WriteHalf, timeout};
+use futures_util::FutureExt;
+use futures_util::future::MaybeDone;
+
+use super::close::{CloseMode, CloseReason};
+use super::flow::FlowControl;
+use super::send_buffer::{BATCH_BYTES, SendBuffer};
+use super::server::{CLOSE_TIMEOUT, ProtocolConnection, Server};
+
+/// How often a blocked write checks whether the peer reads.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A connection as the source of responses.
+pub(super) trait Responder: ProtocolConnection {
+    fn server(&self) -> &Server<Self>;
+
+    fn sender(&self) -> &Sender;
+
+    /// Encodes the responses that are ready, until `buffer` is full.
+    fn fill(self: &Rc<Self>, buffer: &mut SendBuffer);
+
+    fn record_pushed(&self, _bytes: usize) {}
+
+    /// Drops the responses that will never be sent.
+    fn abandon(&self);
+}
+
+/// The futures of a connection's requests. Its task owns them.
+pub(super) trait Requests {
+    /// Passes on the results of those that have finished. Returns whether there is something to send.
+    fn poll(&self, context: &mut Context<'_>) -> bool;
+
+    /// The requests whose responses are not ready, also those without a future.
+    fn unanswered(&self) -> usize;
+}
+
+#[derive(Default)]
+pub(super) struct Sender {
+    /// `None` during a write, and once the connection has ended.
+    socket: Cell<Option<WriteHalf>>,
+    /// A write for the connection's task to continue.
+    blocked: Cell<Option<(WriteHalf, Box<SendBuffer>)>>,
+    pub(super) is_scheduled: Cell<bool>,
+}
+
+impl Sender {
+    /// Takes the socket of a connection with nothing in flight.
+    pub(super) fn detach(&self) -> Option<WriteHalf> {
+        self.socket.take()
+    }
+}
+
+/// Lends a connection its socket for as long as its task runs. A hook may outlive that.
+pub(super) struct Attached<'a, C: Responder>(&'a C);
+
+impl<'a, C: Responder> Attached<'a, C> {
+    pub(super) fn new(connection: &'a C, socket: WriteHalf) -> Self {
+        connection.sender().socket.set(Some(socket));
+        Self(connection)
+    }
+}
+
+impl<C: Responder> Drop for Attached<'_, C> {
+    fn drop(&mut self) {
+        let sender = self.0.sender();
+        drop((sender.socket.take(), sender.blocked.take()));
+        self.0.abandon();
+    }
+}
+
+/// The connection's hook.
+pub(super) fn send_at_end_of_turn(connection: &Rc<impl Responder>) {
+    let flow = connection.flow();
+    if send(connection) == Sent::Blocked || flow.is_closing() {
+        flow.task.wake();
+    }
+}
+
+#[derive(PartialEq, Eq)]
+enum Sent {
+    /// Or the connection's task is writing, and sends the rest after that.
+    All,
+    Blocked,
+}
+
+fn send(connection: &Rc<impl Responder>) -> Sent {
+    let (sender, spares) = (connection.sender(), &connection.server().send_buffers);
+    let Some(mut socket) = sender.socket.take() else {
+        return Sent::All;
+    };
+    let is_abandoned = || connection.flow().close_mode() == Some(CloseMode::Abandon);
+    let mut has_more = true;
+    while has_more && !is_abandoned() {
+        let mut buffer = spares.take();
+        connection.fill(&mut buffer);
+        has_more = buffer.is_full();
+        let result = match buffer.is_sent() || is_abandoned() {
+            true => Some(Ok(())),
+            false => write_all(&mut buffer, &mut socket).now_or_never(),
+        };
+        let Some(result) = result else {
+            sender.blocked.set(Some((socket, buffer)));
+            return Sent::Blocked;
+        };
+        end_write(&**connection, buffer, result);
+    }
+    sender.socket.set(Some(socket));
+    Sent::All
+}
+
+/// Cancel safe.
+async fn write_all(buffer: &mut SendBuffer, socket: &mut WriteHalf) -> io::Result<()> {
+    while !buffer.is_sent() {
+        buffer.write(socket).await?;
+    }
+    socket.flush().await
+}
+
+fn end_write(connection: &impl Responder, mut buffer: Box<SendBuffer>, result: io::Result<()>) {
+    let flow = connection.flow();
+    for response in buffer.responses.drain(..) {
+        connection.record_pushed(response.push_bytes);
+        match response.holds_records {
+            true => flow.record_released(),
+            false => flow.record_progress(),
+        }
+    }
+    connection.server().send_buffers.put(buffer);
+    if let Err(error) = result {
+        connection.close(CloseReason::SocketFailed(error));
+    }
+}
+
+/// Runs `receiving` to its end, and `responding` beside it. That comes second, so it finds the requests
+/// that were just read.
+pub(super) async fn receive_and_respond<T>(
+    receiving: impl Future<Output = T>,
+    mut responding: Pin<&mut MaybeDone<impl Future<Output = ()>>>,
+) -> T {
+    let mut receiving = pin!(receiving);
+    poll_fn(|context| {
+        let received = receiving.as_mut().poll(context);
+        if received.is_pending() {
+            let _ = responding.as_mut().poll(context);
+        }
+        received
+    })
+    .await
+}
+
+/// Polls requests and sends, until the connection closes and has drained as its [`CloseMode`] requires.
+pub(super) async fn respond(connection: &Rc<impl Responder>, requests: &impl Requests) {
+    let (flow, sender) = (connection.flow(), connection.sender());
+    let mut has_written = false;
+    loop {
+        let blocked = poll_fn(|context| {
+            flow.task.park(context);
+            if let Some(blocked) = sender.blocked.take() {
+                return Poll::Ready(Some(blocked));
+            }
+            let has_responses = requests.poll(context) | std::mem::take(&mut has_written);
+            if (has_responses || flow.is_closing()) && send(connection) == Sent::Blocked {
+                return Poll::Ready(sender.blocked.take());
+            }
+            let is_drained = match flow.close_mode() {
+                None => false,
+                Some(CloseMode::Drain) => requests.unanswered() == 0,
+                Some(CloseMode::DrainWrites) => requests.unanswered() == flow.reads_in_flight(),
+                Some(CloseMode::Flush | CloseMode::Abandon) => true,
+            };
+            if is_drained {
+                Poll::Ready(None)
+            } else {
+                Poll::Pending
+            }
+        });
+        let Some((mut socket, mut buffer)) = blocked.await else {
+            return;
+        };
+        // Boxed, so that this path does not enlarge every connection's task.
+        let result = Box::pin(write_blocked(flow, &mut buffer, &mut socket)).await;
+        flow.record_sending(false);
+        sender.socket.set(Some(socket));
+        end_write(&**connection, buffer, result);
+        has_written = true;
+    }
+}
+
+/// How long a closing connection may take to send the rest. `None` if it sends nothing more.
+pub(super) fn drain_timeout(connection: &impl Responder) -> Option<Duration> {
+    match connection.flow().close_mode()? {
+        CloseMode::Drain | CloseMode::DrainWrites => {
+            Some(connection.server().options.drain_timeout.max(CLOSE_TIMEOUT))
+        }
+        CloseMode::Flush => Some(CLOSE_TIMEOUT),
+        CloseMode::Abandon => None,
+    }
+}
+
+/// Sends FIN, and nothing after it.
+pub(super) fn shut_down(connection: &impl Responder) {
+    if let Some(socket) = connection.sender().detach() {
+        // An error only means that the peer has already disconnected.
+        let _ = socket.shutdown_write();
+    }
+}
+
+/// Continues a write on a full socket. The send timeout restarts after each [`BATCH_BYTES`].
+async fn write_blocked(
+    flow: &FlowControl,
+    buffer: &mut SendBuffer,
+    socket: &mut WriteHalf,
+) -> io::Result<()> {
+    let (mut queued, mut in_batch) = (None, 0);
+    flow.record_sending(true);
+    while !buffer.is_sent() {
+        match timeout(PROGRESS_INTERVAL, buffer.write(socket)).await {
+            Ok(sent) => {
+                in_batch += sent?;
+                if in_batch >= BATCH_BYTES {
+                    in_batch -= BATCH_BYTES;
+                    flow.record_sending(true);
+                }
+                flow.record_progress();
+                queued = None;
+            }
+            Err(_) => check_progress(flow, socket, &mut queued),
+        }
+    }
+    loop {
+        match timeout(PROGRESS_INTERVAL, socket.flush()).await {
+            Ok(flushed) => return flushed,
+            Err(_) => check_progress(flow, socket, &mut queued),
+        }
+    }
+}
+
+/// Linux reports a socket as writable only once a third of its buffer is free, which takes a slow
+/// reader seconds. The length of the send queue shows that it reads meanwhile.
+fn check_progress(flow: &FlowControl, socket: &WriteHalf, queued: &mut Option<usize>) {
+    let before = std::mem::replace(queued, socket.unacknowledged_bytes());
+    if before.is_some() && before != *queued {
+        flow.record_progress();
+    }
+}

@@ -1,0 +1,53 @@
+//! The back-pressure on a routed produce, and the outcome of a forwarded request.
+
+use std::rc::Rc;
+
+use corelog_protocol::ErrorCode;
+use corelog_protocol::RouteHint;
+use corelog_replica::partition::{FullMailbox, Outcome};
+use corelog_types::ApiError;
+
+use super::forwarder::Forwarder;
+
+/// A full queue that a connection must wait for before reading more requests.
+pub struct Backpressure(Full);
+
+enum Full {
+    Partition(FullMailbox),
+    Forwarder(Rc<Forwarder>),
+}
+
+impl Backpressure {
+    pub(super) fn of_mailbox(mailbox: FullMailbox) -> Self {
+        Self(Full::Partition(mailbox))
+    }
+
+    pub(super) fn of_forwarder(forwarder: Rc<Forwarder>) -> Self {
+        Self(Full::Forwarder(forwarder))
+    }
+
+    /// Waits until the queue has capacity again.
+    pub async fn wait_for_capacity(&self) {
+        match &self.0 {
+            Full::Partition(partition) => partition.wait_for_capacity().await,
+            Full::Forwarder(forwarder) => forwarder.wait_for_capacity().await,
+        }
+    }
+}
+
+/// Adds a routing hint for the owning shard to a forwarded response.
+pub(super) fn with_route_hint<T>(outcome: Option<Outcome<T>>, hint: RouteHint) -> Outcome<T> {
+    let mut outcome = outcome.unwrap_or_else(|| Outcome::rejected(shard_gone(), None));
+    // With this error the other shard has already set a leader hint, if there is a leader.
+    if outcome.error_code() != ErrorCode::NotLeaderOrFollower {
+        outcome.hint = Some(hint);
+    }
+    outcome
+}
+
+fn shard_gone() -> ApiError {
+    ApiError::new(
+        ErrorCode::NotLeaderOrFollower,
+        "the shard that owns the partition is stopping",
+    )
+}
