@@ -36,8 +36,8 @@ pub(super) struct Latencies {
 
 impl Default for Latencies {
     fn default() -> Self {
-        let histogram = Histogram::new_with_bounds(1, LONGEST_MICROS, DIGITS)
-            .expect("these bounds are a histogram's");
+        // It grows with the longest latency. The range up to an hour takes 26 KiB.
+        let histogram = Histogram::new(DIGITS).expect("a histogram has up to five digits");
         Self {
             histogram: Mutex::new(histogram),
         }
@@ -51,7 +51,9 @@ impl Latencies {
             .histogram
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        histogram.saturating_record_n(micros, records);
+        histogram
+            .record_n(micros.min(LONGEST_MICROS), records)
+            .expect("the histogram grows to any value");
     }
 
     pub(super) fn summary(&self) -> DeliveryLatency {
