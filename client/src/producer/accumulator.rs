@@ -39,8 +39,8 @@ pub(super) struct Accumulator {
 struct AccumulatorState {
     open: Option<OpenBatch>,
     sealed: VecDeque<SealedBatch>,
-    /// The batches of each in-flight request, oldest first.
-    in_flight: Vec<Vec<Arc<BatchOutcome>>>,
+    /// The in-flight batches, oldest first, each with the number of its request.
+    in_flight: Vec<(u64, Arc<BatchOutcome>)>,
     next_number: u64,
     /// The size of the last batch, uncompressed.
     last_batch_bytes: usize,
@@ -263,8 +263,8 @@ impl Accumulator {
     }
 
     /// Compresses and checksums a sealed batch outside the lock.
-    pub(super) fn finish(&self, unfinished: UnfinishedBatch) {
-        let (number, bytes) = unfinished.finish();
+    pub(super) fn finish(&self, unfinished: UnfinishedBatch, memory: &Memory) {
+        let (number, bytes) = unfinished.finish(memory);
         let mut state = self.state();
         // The batch may have been failed meanwhile, for example by a close.
         if let Some(batch) = state.sealed.iter_mut().rfind(|batch| batch.is(number)) {
@@ -314,7 +314,7 @@ impl Accumulator {
             .sequences
             .as_ref()
             .map(Sequences::max_in_flight_requests);
-        if most.is_some_and(|most| state.in_flight.len() >= most) {
+        if most.is_some_and(|most| state.in_flight_requests() >= most) {
             return DrainResult::Nothing;
         }
         state.recovering = false;
@@ -338,10 +338,11 @@ impl Accumulator {
             return DrainResult::TooLarge;
         }
         let batches = state.take_together(room.min(share));
+        let request = state.in_flight.last().map_or(0, |(last, _)| last + 1);
         let outcomes = batches
             .iter()
-            .map(|batch| Arc::clone(batch.completion.outcome()));
-        state.in_flight.push(outcomes.collect());
+            .map(|batch| (request, Arc::clone(batch.completion.outcome())));
+        state.in_flight.extend(outcomes);
         state.in_flight_node = Arc::downgrade(by);
         let more = state.has_work();
         state.listed = more;
@@ -387,8 +388,7 @@ impl Accumulator {
         let is_first_in_flight = state
             .in_flight
             .first()
-            .and_then(|request| request.first())
-            .is_none_or(|first| Arc::ptr_eq(first, batch.completion.outcome()));
+            .is_none_or(|(_, first)| Arc::ptr_eq(first, batch.completion.outcome()));
         let comes_first = state
             .sealed
             .front()
@@ -488,7 +488,7 @@ impl Accumulator {
         if let Some(open) = &mut state.open {
             open.due = true;
         }
-        outcomes.extend(state.in_flight.iter().flatten().cloned());
+        outcomes.extend(state.in_flight.iter().map(|(_, it)| Arc::clone(it)));
         outcomes.extend(
             state
                 .sealed
@@ -673,11 +673,12 @@ impl AccumulatorState {
         !self.sealed.is_empty() || self.open.as_ref().is_some_and(|open| open.due)
     }
 
+    fn in_flight_requests(&self) -> usize {
+        self.in_flight.chunk_by(|a, b| a.0 == b.0).count()
+    }
+
     fn forget(&mut self, outcome: &Arc<BatchOutcome>) {
-        for request in &mut self.in_flight {
-            request.retain(|other| !Arc::ptr_eq(other, outcome));
-        }
-        self.in_flight.retain(|request| !request.is_empty());
+        self.in_flight.retain(|(_, it)| !Arc::ptr_eq(it, outcome));
     }
 }
 

@@ -1,16 +1,14 @@
 //! Producer batches: open while they fill, then sealed, and split if they turn out too large.
 
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
-use corelog_protocol::Timestamp;
 use corelog_protocol::record::{
     BatchBuilder, BatchView, Header, MAX_BATCH_BYTES, ProducerStamp, patch_producer,
 };
+use corelog_protocol::{Compression, Timestamp};
 use tokio::time::Instant;
 
 use super::delivery::{Completion, Delivery, Written};
-use super::memory::{Memory, Reservation};
+use super::memory::{Memory, Reservation, STEP_BYTES};
 use super::sequences::after;
 use crate::config::ProducerSettings;
 use crate::error::ProduceError;
@@ -85,8 +83,7 @@ pub(super) struct SealedBatch {
     pub(super) is_suspect: bool,
     /// The last attempt's error.
     pub(super) last_failure: Option<String>,
-    /// Shared by the parts of one batch.
-    reservation: Arc<Reservation>,
+    reservation: Reservation,
 }
 
 /// A sealed batch that still needs compression and its CRC. Both happen outside the accumulator's
@@ -106,13 +103,18 @@ impl OpenBatch {
         settings: &ProducerSettings,
         source: MemorySource<'_>,
     ) -> Result<(Self, Delivery), OpenError> {
-        let mut builder = Box::new(BatchBuilder::new(settings.compression, 0));
+        let mut builder = source.memory.builder(settings.compression);
         let size = size_after(&builder, timestamp, record);
         check_size(size, settings, source.memory).map_err(OpenError::Refused)?;
         let reservation = source
             .take(size, settings)
             .map_err(OpenError::WantsMemory)?;
-        builder.make_room(allocated(&reservation, size, settings));
+        let capacity = allocated(&reservation, size, settings);
+        if capacity > STEP_BYTES {
+            // A reused buffer would grow beyond the reservation.
+            *builder = BatchBuilder::new(settings.compression, 0);
+        }
+        builder.make_room(capacity);
         let mut open = Self {
             number,
             builder,
@@ -220,7 +222,7 @@ impl OpenBatch {
             may_be_written: false,
             is_suspect: false,
             last_failure: None,
-            reservation: Arc::new(self.reservation),
+            reservation: self.reservation,
         };
         let unfinished = UnfinishedBatch {
             number: self.number,
@@ -233,8 +235,15 @@ impl OpenBatch {
 
 impl UnfinishedBatch {
     /// Compresses the records and computes the CRC.
-    pub(super) fn finish(mut self) -> (u64, Bytes) {
-        (self.number, self.builder.finish(self.stamp))
+    pub(super) fn finish(mut self, memory: &Memory) -> (u64, Bytes) {
+        // A codec's state is too large to keep.
+        let is_small = self.builder.compression() == Compression::None
+            && self.builder.capacity() <= STEP_BYTES;
+        let bytes = self.builder.finish(self.stamp);
+        if is_small {
+            memory.keep_builder(self.builder);
+        }
+        (self.number, bytes)
     }
 }
 
@@ -256,9 +265,7 @@ impl SealedBatch {
 
     /// Stores the finished bytes. Tries to grow the reservation if compression enlarged them.
     pub(super) fn set_bytes(&mut self, bytes: Bytes) {
-        if let Some(reservation) = Arc::get_mut(&mut self.reservation) {
-            reservation.cover(bytes.len());
-        }
+        self.reservation.cover(bytes.len());
         self.bytes = Some(bytes);
     }
 
@@ -284,7 +291,7 @@ impl SealedBatch {
     }
 
     /// Splits a multi-record batch in half. Each delivery follows its record.
-    pub(super) fn split(self) -> Vec<Self> {
+    pub(super) fn split(mut self) -> Vec<Self> {
         let bytes = self.finished();
         let (batch, _) = BatchView::parse(bytes).expect("this producer built it");
         let compression = batch.compression().expect("this producer built it");
@@ -312,6 +319,7 @@ impl SealedBatch {
                 ..stamp
             })
         });
+        let share = self.reservation.bytes().div_ceil(2);
         let parts: Vec<Self> = builders
             .iter_mut()
             .zip([0, half])
@@ -329,7 +337,7 @@ impl SealedBatch {
                 may_be_written: false,
                 is_suspect: false,
                 last_failure: None,
-                reservation: Arc::clone(&self.reservation),
+                reservation: self.reservation.split_off(share),
             })
             .collect();
         let first = self.first;
@@ -375,7 +383,6 @@ mod tests {
 
     use super::*;
     use crate::config::ClientConfig;
-    use crate::producer::memory::STEP_BYTES;
 
     const BATCH_BYTES: usize = 1 << 20;
 
@@ -426,6 +433,26 @@ mod tests {
         }
         let doubling: Vec<usize> = (0..7).map(|step| STEP_BYTES << step).collect();
         assert_eq!(capacities, doubling);
+    }
+
+    #[test]
+    fn only_a_small_buffer_is_kept_and_only_for_a_small_batch() {
+        let memory = Memory::new(4 << 20);
+        let finish = |batch: OpenBatch| batch.seal(None).1.finish(&memory).1;
+        let first = finish(open(&memory, 0, "first"));
+        let address = first.as_ptr();
+        drop(first);
+        let second = finish(open(&memory, 0, "second"));
+        assert_eq!(second.as_ptr(), address);
+
+        let copy = second.to_vec();
+        drop(finish(open(&memory, 0, "third")));
+        assert_eq!(second, copy, "a buffer in use is not reused");
+
+        let large = open(&memory, BATCH_BYTES, "v");
+        assert_eq!(large.builder.capacity(), BATCH_BYTES);
+        drop(finish(large));
+        assert_eq!(memory.builder(Compression::None).capacity(), 0);
     }
 
     #[test]

@@ -45,7 +45,29 @@ pub(super) struct Part {
 pub(super) struct BatchOutcome {
     pub(super) partition: TopicPartition,
     batch_result: OnceLock<BatchResult>,
-    wakers: Mutex<Vec<Waker>>,
+    wakers: Mutex<Wakers>,
+}
+
+/// The tasks that wait for a batch. Most batches have one, which needs no allocation.
+#[derive(Default)]
+struct Wakers {
+    first: Option<Waker>,
+    others: Vec<Waker>,
+}
+
+impl Wakers {
+    /// Adds a waker and sets its `place`, or replaces the one at `place`.
+    fn register(&mut self, place: &mut Option<usize>, waker: &Waker) {
+        match (*place, &mut self.first) {
+            (_, None) => (*place, self.first) = (Some(0), Some(waker.clone())),
+            (None, Some(_)) => {
+                self.others.push(waker.clone());
+                *place = Some(self.others.len());
+            }
+            (Some(0), Some(first)) => first.clone_from(waker),
+            (Some(place), Some(_)) => self.others[place - 1].clone_from(waker),
+        }
+    }
 }
 
 impl BatchOutcome {
@@ -54,7 +76,7 @@ impl BatchOutcome {
             return;
         }
         let wakers = std::mem::take(&mut *self.wakers());
-        for waker in wakers {
+        for waker in wakers.first.into_iter().chain(wakers.others) {
             waker.wake();
         }
     }
@@ -81,7 +103,7 @@ impl BatchOutcome {
         }
     }
 
-    fn wakers(&self) -> std::sync::MutexGuard<'_, Vec<Waker>> {
+    fn wakers(&self) -> std::sync::MutexGuard<'_, Wakers> {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -103,13 +125,7 @@ impl BatchOutcome {
         if let Some(batch_result) = self.batch_result.get() {
             return Poll::Ready(batch_result);
         }
-        match place {
-            Some(place) => wakers[*place].clone_from(context.waker()),
-            None => {
-                *place = Some(wakers.len());
-                wakers.push(context.waker().clone());
-            }
-        }
+        wakers.register(place, context.waker());
         Poll::Pending
     }
 }
@@ -126,7 +142,7 @@ impl Completion {
             outcome: Arc::new(BatchOutcome {
                 partition,
                 batch_result: OnceLock::new(),
-                wakers: Mutex::new(Vec::new()),
+                wakers: Mutex::default(),
             }),
         }
     }
@@ -344,10 +360,11 @@ mod tests {
     #[tokio::test]
     async fn a_delivery_polled_again_keeps_one_place_in_the_list() {
         let completion = completion();
-        let mut delivery = Delivery::new(completion.outcome(), 0, Timestamp::new(7));
-        for _ in 0..3 {
-            assert!(futures_util::poll!(&mut delivery).is_pending());
+        let mut deliveries =
+            [0, 1].map(|index| Delivery::new(completion.outcome(), index, Timestamp::new(7)));
+        for index in [0, 0, 1, 0, 1] {
+            assert!(futures_util::poll!(&mut deliveries[index]).is_pending());
         }
-        assert_eq!(completion.outcome().wakers().len(), 1);
+        assert_eq!(completion.outcome().wakers().others.len(), 1);
     }
 }

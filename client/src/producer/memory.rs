@@ -1,19 +1,23 @@
 //! Enforces `buffer.memory`, the limit on unacknowledged records. Batches reserve memory in steps
-//! as they fill, so that many half-empty batches do not exhaust it. Two transient allocations are
-//! not counted: the copy when a batch grows, and the raw records during compression.
+//! as they fill, so that many half-empty batches do not exhaust it. Three allocations are not
+//! counted: the copy when a batch grows, the raw records during compression, and the buffer of one
+//! small batch that is kept for the next.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use corelog_protocol::Compression;
+use corelog_protocol::record::BatchBuilder;
 use tokio::sync::Semaphore;
 
 /// The granularity of reservations.
 pub(super) const STEP_BYTES: usize = 16 << 10;
 
-#[derive(Clone)]
 pub(super) struct Memory {
     free: Arc<Semaphore>,
     limit: usize,
+    /// The builder of the last small batch. It reclaims its buffer once that batch is settled.
+    spare_builder: Mutex<Option<Box<BatchBuilder>>>,
 }
 
 /// Bytes held; dropping it gives them back.
@@ -27,7 +31,25 @@ impl Memory {
         Self {
             free: Arc::new(Semaphore::new(limit)),
             limit,
+            spare_builder: Mutex::new(None),
         }
+    }
+
+    /// An empty builder. `compression` is the same in every call.
+    pub(super) fn builder(&self, compression: Compression) -> Box<BatchBuilder> {
+        let spare = self.spare_builder().take();
+        spare.unwrap_or_else(|| Box::new(BatchBuilder::new(compression, 0)))
+    }
+
+    /// Keeps an empty builder, whose buffer has at most one step, for the next batch.
+    pub(super) fn keep_builder(&self, builder: Box<BatchBuilder>) {
+        *self.spare_builder() = Some(builder);
+    }
+
+    fn spare_builder(&self) -> MutexGuard<'_, Option<Box<BatchBuilder>>> {
+        self.spare_builder
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn limit(&self) -> usize {
@@ -85,6 +107,16 @@ impl Reservation {
         }
     }
 
+    /// Moves up to `bytes` into a reservation of their own.
+    pub(super) fn split_off(&mut self, bytes: usize) -> Self {
+        let bytes = bytes.min(self.bytes);
+        self.bytes -= bytes;
+        Self {
+            free: Arc::clone(&self.free),
+            bytes,
+        }
+    }
+
     /// Merges another reservation into this one.
     pub(super) fn absorb(&mut self, mut other: Self) {
         self.bytes += std::mem::take(&mut other.bytes);
@@ -105,12 +137,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_full_memory_makes_the_next_one_wait_until_bytes_come_back() {
-        let memory = Memory::new(3 * STEP_BYTES);
+        let memory = Arc::new(Memory::new(3 * STEP_BYTES));
         let held = memory.try_reserve(3 * STEP_BYTES).unwrap();
         assert!(memory.try_reserve(1).is_none());
         assert!(memory.reserve(1, Duration::from_millis(50)).await.is_none());
         let waiting = {
-            let memory = memory.clone();
+            let memory = Arc::clone(&memory);
             tokio::spawn(async move { memory.reserve(STEP_BYTES, Duration::from_secs(5)).await })
         };
         tokio::task::yield_now().await;

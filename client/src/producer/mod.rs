@@ -595,7 +595,7 @@ fn append(
         let (appended, full) =
             accumulator.append(record, timestamp, settings, memory, granted, may_open);
         for full in full.into_iter().flatten() {
-            accumulator.finish(full);
+            accumulator.finish(full, memory);
             // Set before scheduling, because the sender task clears it when it drains.
             shared.yield_due.store(true, Ordering::Relaxed);
             shared.list(accumulator);

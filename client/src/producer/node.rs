@@ -278,7 +278,7 @@ fn collect(
                 sent.push(part);
             }
             DrainResult::UnfinishedBatch(unfinished) => {
-                accumulator.finish(unfinished);
+                accumulator.finish(unfinished, &shared.memory);
                 shared.list(&accumulator);
             }
             DrainResult::TooLarge => {
