@@ -8,11 +8,15 @@ use corelog_protocol::{Compression, Timestamp};
 use tokio::time::Instant;
 
 use super::delivery::{Completion, Delivery, Written};
-use super::memory::{Memory, Reservation, STEP_BYTES};
+use super::memory::{Memory, Reservation};
 use super::sequences::after;
 use crate::config::ProducerSettings;
 use crate::error::ProduceError;
 use crate::record::{ProducerRecord, TopicPartition};
+
+/// A batch begins with a buffer of this size, if that holds its first record and would have held
+/// its partition's last batch. Only such a buffer is reused.
+const SMALL_BATCH_BYTES: usize = 4 << 10;
 
 pub(super) struct OpenBatch {
     pub(super) number: u64,
@@ -106,11 +110,14 @@ impl OpenBatch {
         let mut builder = source.memory.builder(settings.compression);
         let size = size_after(&builder, timestamp, record);
         check_size(size, settings, source.memory).map_err(OpenError::Refused)?;
+        let is_small = size.max(source.last_batch_bytes) <= SMALL_BATCH_BYTES;
         let reservation = source
             .take(size, settings)
             .map_err(OpenError::WantsMemory)?;
-        let capacity = allocated(&reservation, size, settings);
-        if capacity > STEP_BYTES {
+        let mut capacity = allocated(&reservation, size, settings);
+        if is_small {
+            capacity = capacity.min(SMALL_BATCH_BYTES);
+        } else {
             // A reused buffer would grow beyond the reservation.
             *builder = BatchBuilder::new(settings.compression, 0);
         }
@@ -136,8 +143,8 @@ impl OpenBatch {
         size_after(&self.builder, timestamp, record)
     }
 
-    /// Grows the reservation to at least `size`, doubling where possible to amortize copies. `Err`
-    /// has the bytes to wait for.
+    /// Grows the reservation and the buffer to at least `size`, doubling where possible to amortize
+    /// copies. `Err` has the bytes to wait for.
     pub(super) fn ensure_capacity(
         &mut self,
         size: usize,
@@ -145,22 +152,23 @@ impl OpenBatch {
         memory: &Memory,
         granted: &mut Option<Reservation>,
     ) -> Result<(), usize> {
-        if size <= self.reservation.bytes() {
-            return Ok(());
+        if size > self.reservation.bytes() {
+            if let Some(granted) = granted.take() {
+                self.reservation.absorb(granted);
+            }
+            let held = self.reservation.bytes();
+            let doubled = (2 * held).min(settings.batch_bytes).max(size);
+            let wanted = memory.rounded(size).saturating_sub(held);
+            let more = memory
+                .try_reserve(memory.rounded(doubled).saturating_sub(held))
+                .or_else(|| memory.try_reserve(wanted))
+                .ok_or(wanted)?;
+            self.reservation.absorb(more);
         }
-        if let Some(granted) = granted.take() {
-            self.reservation.absorb(granted);
+        if size > self.builder.capacity() {
+            self.builder
+                .make_room(allocated(&self.reservation, size, settings));
         }
-        let held = self.reservation.bytes();
-        let doubled = (2 * held).min(settings.batch_bytes).max(size);
-        let wanted = memory.rounded(size).saturating_sub(held);
-        let more = memory
-            .try_reserve(memory.rounded(doubled).saturating_sub(held))
-            .or_else(|| memory.try_reserve(wanted))
-            .ok_or(wanted)?;
-        self.reservation.absorb(more);
-        self.builder
-            .make_room(allocated(&self.reservation, size, settings));
         Ok(())
     }
 
@@ -178,7 +186,7 @@ impl OpenBatch {
         Ok(self.delivery(index, timestamp))
     }
 
-    /// Appends a record if `fits` accepts the new size and the reservation covers it. Returns the
+    /// Appends a record if `fits` accepts the new size and the buffer holds it. Returns the
     /// record's index. Leaves error reporting to [`append`](Self::append).
     #[inline]
     pub(super) fn append_if(
@@ -187,7 +195,7 @@ impl OpenBatch {
         timestamp: Timestamp,
         fits: impl FnOnce(usize) -> bool,
     ) -> Option<i32> {
-        let held = self.reservation.bytes();
+        let held = self.reservation.bytes().min(self.builder.capacity());
         let ProducerRecord {
             key,
             value,
@@ -238,7 +246,7 @@ impl UnfinishedBatch {
     pub(super) fn finish(mut self, memory: &Memory) -> (u64, Bytes) {
         // A codec's state is too large to keep.
         let is_small = self.builder.compression() == Compression::None
-            && self.builder.capacity() <= STEP_BYTES;
+            && self.builder.capacity() <= SMALL_BATCH_BYTES;
         let bytes = self.builder.finish(self.stamp);
         if is_small {
             memory.keep_builder(self.builder);
@@ -383,6 +391,7 @@ mod tests {
 
     use super::*;
     use crate::config::ClientConfig;
+    use crate::producer::memory::STEP_BYTES;
 
     const BATCH_BYTES: usize = 1 << 20;
 
@@ -432,7 +441,8 @@ mod tests {
             }
         }
         let doubling: Vec<usize> = (0..7).map(|step| STEP_BYTES << step).collect();
-        assert_eq!(capacities, doubling);
+        assert_eq!(capacities[0], SMALL_BATCH_BYTES);
+        assert_eq!(capacities[1..], doubling);
     }
 
     #[test]

@@ -41,7 +41,7 @@ impl Memory {
         spare.unwrap_or_else(|| Box::new(BatchBuilder::new(compression, 0)))
     }
 
-    /// Keeps an empty builder, whose buffer has at most one step, for the next batch.
+    /// Keeps an empty builder, whose buffer is small, for the next batch.
     pub(super) fn keep_builder(&self, builder: Box<BatchBuilder>) {
         *self.spare_builder() = Some(builder);
     }
