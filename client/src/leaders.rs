@@ -244,7 +244,7 @@ async fn ask_leader<I: LeaderOperation>(
     let request = operation.request(asked);
     let asking = async {
         let (connection, api) = (cluster.node(node).await?, I::Request::API);
-        let reply = connection.send(&request, Vec::new())?.wait().await?;
+        let reply = connection.send(&request)?.wait().await?;
         I::partition_results(connection.decode(api, &reply.metadata)?, &reply.payload)
             .map_err(|error| connection.malformed(api, error).into())
     };

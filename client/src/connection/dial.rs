@@ -104,13 +104,9 @@ async fn start(
     #[cfg(feature = "tls")]
     if let Some(settings) = &settings.security.tls {
         let stream = tls::handshake(socket, &address, settings).await?;
-        return Ok(Connection::start(
-            tokio::io::split(stream),
-            address,
-            timeout,
-        ));
+        return Ok(Connection::start(stream, address, timeout));
     }
-    Ok(Connection::start(socket.into_split(), address, timeout))
+    Ok(Connection::start(socket, address, timeout))
 }
 
 /// Improves the error of a Hello that got no response.

@@ -15,9 +15,10 @@ use corelog_protocol::kafka::messages::{
     MetadataRequest, MetadataResponse,
 };
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage, RequestHeader, Writer};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::dial::connect;
+use super::driver::Socket;
 use crate::config::ConnectionSettings;
 use crate::error::ConnectionError;
 
@@ -59,10 +60,6 @@ enum NativePort {
     /// It is not a Corelog broker.
     None,
 }
-
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 async fn open(
     address: &str,

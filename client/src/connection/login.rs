@@ -135,8 +135,8 @@ fn renew_after(delay: Duration, connection: &Connection, settings: &Arc<SaslSett
             }
             // Requests in flight may have been executed, so they fail as after any lost
             // connection. The next connection reports a lasting failure.
-            Ok(Err(error)) => shared.close(&error.to_string()),
-            Err(_elapsed) => shared.close("re-authentication timed out"),
+            Ok(Err(error)) => drop(shared.close(&error.to_string())),
+            Err(_elapsed) => drop(shared.close("re-authentication timed out")),
         }
     });
 }

@@ -1,4 +1,4 @@
-//! Handles for in-flight requests.
+//! Waiting for a response, and the timeouts and checks that apply to every request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,99 +6,117 @@ use std::time::Duration;
 use corelog_protocol::native::{ApiKey, ErrorResponse, Frame, FrameKind};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tokio::time::error::Elapsed;
 
-use super::Shared;
+use super::{Connection, Shared};
 use crate::error::{ConnectionError, RequestError};
 
 /// The longest that a broker delays a request for a quota.
 const THROTTLE_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// An in-flight request's pending response.
+/// The pending response to a handle's request.
 pub(crate) struct PendingReply {
-    pub(super) shared: Arc<Shared>,
-    pub(super) reply: oneshot::Receiver<Result<Frame, ConnectionError>>,
-    pub(super) timeout: Duration,
-    pub(super) deadline: Instant,
-    pub(super) request: ApiKey,
+    shared: Arc<Shared>,
+    request: ApiKey,
+    sent_at: Instant,
+    timeout: Duration,
+    reply: oneshot::Receiver<Frame>,
 }
 
-/// A queued one-way request.
-pub(crate) struct PendingWrite {
-    pub(super) shared: Arc<Shared>,
-    pub(super) written: oneshot::Receiver<()>,
-    pub(super) deadline: Instant,
-    pub(super) request: ApiKey,
-}
+impl PendingReply {
+    pub(super) fn new(
+        connection: &Connection,
+        request: ApiKey,
+        timeout: Duration,
+        reply: oneshot::Receiver<Frame>,
+    ) -> Self {
+        Self {
+            shared: Arc::clone(connection.shared()),
+            request,
+            sent_at: Instant::now(),
+            timeout,
+            reply,
+        }
+    }
 
-impl PendingWrite {
-    /// Waits until the request is written to the socket. Closes the connection on timeout.
-    pub(crate) async fn wait(self) -> Result<(), ConnectionError> {
-        let timeout = self.shared.request_timeout;
-        let written = self
-            .shared
-            .within(self.request, self.deadline, timeout, self.written);
-        match written.await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_sender_dropped)) => Err(self.shared.closed_error()),
-            Err(_elapsed) => Err(self.shared.time_out(self.request, timeout)),
+    /// Waits for the response. Closes the connection on timeout.
+    pub(crate) async fn wait(mut self) -> Result<Frame, RequestError> {
+        let shared = &self.shared;
+        let mut deadline = self.sent_at + self.timeout;
+        loop {
+            deadline = match tokio::time::timeout_at(deadline, &mut self.reply).await {
+                Ok(Ok(frame)) => return shared.check_response(self.request, frame),
+                Ok(Err(_sender_dropped)) => return Err(shared.closed_error().into()),
+                Err(_elapsed) => {
+                    shared.check_deadline(self.request, self.sent_at, self.timeout, deadline)?
+                }
+            };
         }
     }
 }
 
-impl PendingReply {
-    /// Waits for the response. Closes the connection on timeout.
-    pub(crate) async fn wait(self) -> Result<Frame, RequestError> {
-        let reply = self
-            .shared
-            .within(self.request, self.deadline, self.timeout, self.reply);
-        let frame = match reply.await {
-            Ok(Ok(reply)) => reply?,
-            Ok(Err(_sender_dropped)) => return Err(self.shared.closed_error().into()),
-            Err(_elapsed) => {
-                return Err(self.shared.time_out(self.request, self.timeout).into());
-            }
-        };
-        match frame.header.kind {
-            FrameKind::Response if frame.header.api == self.request.code() => Ok(frame),
-            FrameKind::Error => match ErrorResponse::decode(&frame.metadata) {
-                Ok(error) => Err(RequestError::Broker {
-                    request: self.request.name(),
-                    code: error.code,
-                    message: error.message,
-                }),
-                Err(reason) => Err(self.shared.malformed("an error response", reason).into()),
-            },
-            kind => Err(self
-                .shared
-                .malformed(
-                    "an unexpected reply",
-                    format!("{kind:?} of API {} to {}", frame.header.api, self.request),
-                )
-                .into()),
-        }
+impl Connection {
+    /// Returns the deadline of a request, or closes the connection if that is not after `now`. A
+    /// throttle notice restarts the timeout of a produce or a fetch.
+    pub(crate) fn check_deadline(
+        &self,
+        request: ApiKey,
+        sent_at: Instant,
+        now: Instant,
+    ) -> Result<Instant, ConnectionError> {
+        let shared = self.shared();
+        shared.check_deadline(request, sent_at, shared.request_timeout, now)
+    }
+
+    /// Turns an error frame into an error. Closes the connection if `frame` is no reply to
+    /// `request`.
+    pub(crate) fn check_response(
+        &self,
+        request: ApiKey,
+        frame: Frame,
+    ) -> Result<Frame, RequestError> {
+        self.shared().check_response(request, frame)
     }
 }
 
 impl Shared {
-    /// Waits until `deadline`. A throttle notice restarts the `timeout` of a produce or a fetch.
-    async fn within<T>(
+    fn check_deadline(
         &self,
         request: ApiKey,
-        mut deadline: Instant,
+        sent_at: Instant,
         timeout: Duration,
-        mut done: impl Future<Output = T> + Unpin,
-    ) -> Result<T, Elapsed> {
-        let latest = deadline + THROTTLE_MAX;
-        loop {
-            let result = tokio::time::timeout_at(deadline, &mut done).await;
-            if result.is_ok() || !matches!(request, ApiKey::Produce | ApiKey::Fetch) {
-                return result;
+        now: Instant,
+    ) -> Result<Instant, ConnectionError> {
+        let throttled_at = self.state().throttled_at;
+        let start = match (request, throttled_at) {
+            (ApiKey::Produce | ApiKey::Fetch, Some(at)) => {
+                at.clamp(sent_at, sent_at + THROTTLE_MAX)
             }
-            let throttled_at = self.waiting().throttled_at;
-            match throttled_at.map(|at| latest.min(at + timeout)) {
-                Some(later) if later > deadline => deadline = later,
-                _ => return result,
+            _ => sent_at,
+        };
+        if start + timeout > now {
+            return Ok(start + timeout);
+        }
+        Err(self.fail(ConnectionError::RequestTimeout {
+            address: self.address.clone(),
+            request: request.name(),
+            waited: timeout,
+        }))
+    }
+
+    fn check_response(&self, request: ApiKey, frame: Frame) -> Result<Frame, RequestError> {
+        match frame.header.kind {
+            FrameKind::Response if frame.header.api == request.code() => Ok(frame),
+            FrameKind::Error => match ErrorResponse::decode(&frame.metadata) {
+                Ok(error) => Err(RequestError::Broker {
+                    request: request.name(),
+                    code: error.code,
+                    message: error.message,
+                }),
+                Err(reason) => Err(self.malformed("an error response", reason).into()),
+            },
+            kind => {
+                let reason = format!("{kind:?} of API {} to {request}", frame.header.api);
+                Err(self.malformed("an unexpected reply", reason).into())
             }
         }
     }
@@ -110,10 +128,9 @@ mod tests {
 
     use corelog_protocol::Acks;
     use corelog_protocol::native::{ProduceRequest, ProduceResponse, encode_frame};
-    use tokio::io::{AsyncWriteExt, duplex, split};
+    use tokio::io::{AsyncWriteExt, duplex};
 
     use super::*;
-    use crate::connection::Connection;
 
     #[tokio::test(start_paused = true)]
     async fn throttle_notices_postpone_a_timeout_by_up_to_five_minutes() {
@@ -128,11 +145,8 @@ mod tests {
         };
         for (notices, expected) in [(0, 30), (100, 130), (320, 330)] {
             let (socket, mut broker) = duplex(4096);
-            let connection = Connection::start(split(socket), String::new(), 30 * SECOND);
-            let (start, pending) = (
-                Instant::now(),
-                connection.send(&request, Vec::new()).unwrap(),
-            );
+            let connection = Connection::start(socket, String::new(), 30 * SECOND);
+            let (start, pending) = (Instant::now(), connection.send(&request).unwrap());
             let notify = async {
                 for _ in 0..notices {
                     tokio::time::sleep(SECOND).await;

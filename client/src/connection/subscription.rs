@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use super::{Connection, PendingReply, Shared};
 use crate::error::{ConnectionError, RequestError};
 
-/// The reader's side of a subscription.
+/// The driver's side of a subscription.
 pub(super) struct SubscriptionSender {
     frames: mpsc::UnboundedSender<Frame>,
     credit: Arc<AtomicI64>,
@@ -32,13 +32,12 @@ impl Connection {
         &self,
         request: &SubscribeRequest,
     ) -> Result<(Subscription, PendingReply), ConnectionError> {
-        let shared = self.shared();
         let (inlet, frames) = mpsc::unbounded_channel();
         let credit = Arc::new(AtomicI64::new(as_signed(request.credit_bytes)));
         let (sender, reply) = tokio::sync::oneshot::channel();
-        let correlation_id = shared.register(|waiting, id| {
-            waiting.replies.insert(id, sender);
-            waiting.subscriptions.insert(
+        let correlation_id = self.queue(request, |state, id| {
+            state.replies.insert(id, sender);
+            state.subscriptions.insert(
                 id,
                 SubscriptionSender {
                     frames: inlet,
@@ -46,20 +45,14 @@ impl Connection {
                 },
             );
         })?;
-        let pending = PendingReply {
-            shared: Arc::clone(shared),
-            reply,
-            timeout: shared.request_timeout,
-            deadline: tokio::time::Instant::now() + shared.request_timeout,
-            request: ApiKey::Subscribe,
-        };
+        let timeout = self.shared().request_timeout;
+        let pending = PendingReply::new(self, ApiKey::Subscribe, timeout, reply);
         let subscription = Subscription {
             connection: self.clone(),
             correlation_id,
             frames,
             credit,
         };
-        shared.queue(request, correlation_id, Vec::new(), None)?;
         Ok((subscription, pending))
     }
 }
@@ -80,10 +73,11 @@ impl Subscription {
             subscription: self.correlation_id,
             bytes,
         };
-        self.connection.send_one_way(&request, Vec::new()).map(drop)
+        // It has no response.
+        self.connection.queue(&request, |_, _| ()).map(drop)
     }
 
-    /// Ends the subscription. Frames pushed meanwhile are dropped by the reader.
+    /// Ends the subscription. Frames pushed meanwhile are dropped by the driver.
     pub(crate) async fn end(self) -> Result<(), RequestError> {
         let request = UnsubscribeRequest {
             subscription: self.correlation_id,
@@ -98,7 +92,7 @@ impl Drop for Subscription {
     fn drop(&mut self) {
         self.connection
             .shared()
-            .waiting()
+            .state()
             .subscriptions
             .remove(&self.correlation_id);
     }
@@ -108,8 +102,8 @@ impl Shared {
     /// Hands a pushed frame to its subscription. A broker that pushes beyond its credit would grow
     /// this client's memory without bound, so that is an error.
     pub(super) fn dispatch_push(&self, frame: Frame) -> Result<(), ConnectionError> {
-        let waiting = self.waiting();
-        let Some(inlet) = waiting.subscriptions.get(&frame.header.correlation_id) else {
+        let state = self.state();
+        let Some(inlet) = state.subscriptions.get(&frame.header.correlation_id) else {
             // The subscription ended while this frame was in flight.
             return Ok(());
         };
@@ -117,11 +111,9 @@ impl Shared {
         let before = inlet.credit.fetch_sub(bytes, Ordering::AcqRel);
         // Batches are never split, so the last push may overshoot the remaining credit.
         if before <= 0 && bytes > 0 {
-            return Err(ConnectionError::Malformed {
-                address: self.address.clone(),
-                what: ApiKey::Subscribe.name(),
-                reason: format!("a push of {bytes} bytes beyond the credit granted"),
-            });
+            drop(state);
+            let reason = format!("a push of {bytes} bytes beyond the credit granted");
+            return Err(self.malformed(ApiKey::Subscribe.name(), reason));
         }
         // The subscription may be going away at this moment.
         let _ = inlet.frames.send(frame);

@@ -166,7 +166,7 @@ impl Fetcher<'_> {
                 partitions: self.partitions(),
             };
             let timeout = settings.connection.request_timeout + settings.fetch_max_wait;
-            let pending = match connection.send_within(&request, Vec::new(), timeout) {
+            let pending = match connection.send_within(&request, timeout) {
                 Ok(pending) => pending,
                 Err(error) => return StopReason::Failed(error.into()),
             };

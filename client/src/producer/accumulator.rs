@@ -95,14 +95,8 @@ impl FailedBatches {
 
 /// The result of draining a partition for a request.
 pub(super) enum DrainResult {
-    /// One or more consecutive, finished batches.
-    Batches {
-        batches: Vec<SealedBatch>,
-        route: Route,
-        more: bool,
-    },
-    /// The caller must finish this batch and try again.
-    UnfinishedBatch(UnfinishedBatch),
+    /// One or more consecutive, finished batches were drained.
+    Batches { route: Route, more: bool },
     /// The next batch does not fit the request.
     TooLarge,
     /// Nothing can be sent now.
@@ -284,16 +278,17 @@ impl Accumulator {
         }
     }
 
-    /// Drains sendable batches for one request. The first must fit in `room` bytes, unless the
-    /// request `is_empty`. Further batches are added up to `share` bytes in total. Clears `listed`
+    /// Drains sendable batches for one request into the empty `batches`. The first must fit in
+    /// `first_room` bytes. Further batches are added up to `room` bytes in total. Clears `listed`
     /// unless there is `more`.
     pub(super) fn take(
         &self,
         by: &Arc<NodeQueue>,
+        first_room: usize,
         room: usize,
-        share: usize,
-        is_empty: bool,
         identity: Option<ProducerIdAndEpoch>,
+        memory: &Memory,
+        batches: &mut Vec<SealedBatch>,
     ) -> DrainResult {
         let mut guard = self.state();
         let state = &mut *guard;
@@ -325,19 +320,22 @@ impl Accumulator {
         if let Some(waits) = state.close_gap(identity) {
             return waits;
         }
-        if state.sealed.is_empty() && state.open.as_ref().is_some_and(|open| open.due) {
-            return state
-                .seal()
-                .map_or(DrainResult::Nothing, DrainResult::UnfinishedBatch);
+        if state.sealed.is_empty()
+            && state.has_work()
+            && let Some(unfinished) = state.seal()
+        {
+            drop(guard);
+            self.finish(unfinished, memory);
+            return self.take(by, first_room, room, identity, memory, batches);
         }
         let Some(first) = state.sealed.front().and_then(|first| first.bytes.as_ref()) else {
             return DrainResult::Nothing;
         };
-        if first.len() > room && !is_empty {
+        if first.len() > first_room {
             state.listed = true;
             return DrainResult::TooLarge;
         }
-        let batches = state.take_together(room.min(share));
+        state.take_together(room, batches);
         let request = state.in_flight.last().map_or(0, |(last, _)| last + 1);
         let outcomes = batches
             .iter()
@@ -346,11 +344,7 @@ impl Accumulator {
         state.in_flight_node = Arc::downgrade(by);
         let more = state.has_work();
         state.listed = more;
-        DrainResult::Batches {
-            batches,
-            route,
-            more,
-        }
+        DrainResult::Batches { route, more }
     }
 
     /// Completes an in-flight batch that was acknowledged for `topic_id`.
@@ -603,8 +597,7 @@ impl AccumulatorState {
 
     /// Takes the first sealed batch, and any that follow it, may share its request, and fit in
     /// `room` bytes in total.
-    fn take_together(&mut self, mut room: usize) -> Vec<SealedBatch> {
-        let mut together: Vec<SealedBatch> = Vec::new();
+    fn take_together(&mut self, mut room: usize, together: &mut Vec<SealedBatch>) {
         while let Some(next) = self.sealed.front()
             && let Some(bytes) = &next.bytes
         {
@@ -617,10 +610,9 @@ impl AccumulatorState {
             room = room.saturating_sub(bytes.len());
             together.extend(self.sealed.pop_front());
         }
-        for batch in &mut together {
+        for batch in together {
             batch.attempts += 1;
         }
-        together
     }
 
     /// Inserts a batch into `sealed` in order.

@@ -1,9 +1,10 @@
 //! The producer.
 //!
 //! `send` copies a record into the open batch of its partition's accumulator and returns. A batch
-//! is ready when it is full or `linger.ms` has elapsed. One sender task per (broker, shard) drains
-//! ready batches from its partitions into pipelined Produce requests. A timer task enforces linger
-//! and delivery timeouts, and a router task refreshes metadata and updates the routes.
+//! is ready when it is full or `linger.ms` has elapsed. One sender task per (broker, shard) owns
+//! that connection's socket: it drains ready batches into pipelined Produce requests, and settles
+//! the responses. A timer task enforces linger and delivery timeouts, and a router task refreshes
+//! metadata and updates the routes.
 
 mod accumulator;
 mod batch;
@@ -16,6 +17,7 @@ mod memory;
 mod node;
 mod partitioner;
 mod router;
+mod sender;
 mod sequences;
 mod settle;
 mod shared;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_protocol::ErrorCode;
 use corelog_protocol::native::{ProducePartitionResponse, ProduceResponse};
-use corelog_protocol::{Acks, ErrorCode};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::accumulator::{Accumulator, FailedBatches, Route};
 use super::batch::SealedBatch;
 use super::delivery::{BatchOutcome, Written};
-use super::node::{CompletedRequest, InFlightBatches, NodeQueue};
+use super::node::NodeQueue;
 use super::shared::Shared;
 use crate::backoff::wait_after;
 use crate::cluster::Node;
@@ -23,129 +23,129 @@ const QUICK_RETRIES: u32 = 5;
 /// Quick retries are disabled below this `retries` value, so that they do not exhaust it.
 const MIN_RETRIES_FOR_QUICK_RETRY: u32 = 100;
 
+/// A batch whose offset is unknown.
+const WITHOUT_OFFSET: Written = Written {
+    base_offset: None,
+    log_append_time: None,
+};
+
 /// One batch of a request.
-struct Part {
-    accumulator: Arc<Accumulator>,
-    batch: SealedBatch,
-    route: Route,
+pub(super) struct InFlightBatch {
+    pub(super) accumulator: Arc<Accumulator>,
+    pub(super) batch: SealedBatch,
+    pub(super) route: Route,
+    /// The index of its partition in the request.
+    pub(super) position: usize,
+    /// The records of its partition that precede it in the request.
+    pub(super) records_before: i64,
+    /// It was sent as its partition's only batch.
+    pub(super) is_alone: bool,
 }
 
-impl InFlightBatches {
-    fn parts(self) -> impl Iterator<Item = Part> {
-        let Self {
-            accumulator,
-            batches,
-            route,
-            ..
-        } = self;
-        batches.into_iter().map(move |batch| Part {
-            accumulator: Arc::clone(&accumulator),
-            batch,
-            route: route.clone(),
-        })
-    }
-}
-
-/// Handles the result for every batch of a request.
-pub(super) fn settle(reply: CompletedRequest, queue: &Arc<NodeQueue>, shared: &Arc<Shared>) {
-    let CompletedRequest { sent, result } = reply;
+/// Handles the result for every batch of a request, and leaves `sent` empty.
+pub(super) fn settle(
+    sent: &mut Vec<InFlightBatch>,
+    result: Result<ProduceResponse, RequestError>,
+    queue: &Arc<NodeQueue>,
+    shared: &Arc<Shared>,
+) {
+    let sent = sent.drain(..);
     match result {
-        Ok(response) if shared.settings.acks == Acks::None => {
-            debug_assert!(response.partitions.is_empty(), "acks=0 has no response");
-            for part in sent.into_iter().flat_map(InFlightBatches::parts) {
-                let written = Written {
-                    base_offset: None,
-                    log_append_time: None,
-                };
-                acknowledge(part, written, shared);
-            }
-        }
         Ok(response) => settle_each(sent, response, queue, shared),
         // The request was never sent, and a retry would fail too: `collect` already respects the
         // broker's limits where it can.
         Err(RequestError::Connection(error)) if !error.is_retriable() => {
-            for part in sent.into_iter().flat_map(InFlightBatches::parts) {
-                fail_unsendable(part, error.to_string(), shared);
+            for part in sent {
+                fail_unsendable(part.accumulator, part.batch, error.to_string(), shared);
             }
         }
         Err(RequestError::Connection(error)) => {
-            for part in sent.into_iter().flat_map(InFlightBatches::parts) {
+            for part in sent {
                 retry(part, error.to_string(), None, shared);
             }
             shared.want_metadata();
         }
         Err(RequestError::Broker { code, message, .. }) => {
-            for sent in sent {
-                handle_partition_error(sent, code, &message, queue, shared);
+            for part in sent {
+                handle_partition_error(part, code, message.clone(), queue, shared);
             }
         }
+    }
+}
+
+/// Like [`settle`], for a request with `acks=0` that the socket has taken.
+pub(super) fn settle_written(sent: &mut Vec<InFlightBatch>, shared: &Arc<Shared>) {
+    for part in sent.drain(..) {
+        acknowledge(part, WITHOUT_OFFSET, shared);
     }
 }
 
 fn settle_each(
-    sent: Vec<InFlightBatches>,
+    sent: impl Iterator<Item = InFlightBatch>,
     response: ProduceResponse,
     queue: &Arc<NodeQueue>,
     shared: &Arc<Shared>,
 ) {
-    let mut responses: Vec<Option<ProducePartitionResponse>> =
-        response.partitions.into_iter().map(Some).collect();
-    for (position, sent) in sent.into_iter().enumerate() {
-        let wanted = (sent.route.topic_id, sent.accumulator.partition().partition);
-        let is_mine = |reply: &Option<ProducePartitionResponse>| {
-            reply
-                .as_ref()
-                .is_some_and(|reply| (reply.topic_id, reply.partition) == wanted)
-        };
-        // Responses are normally in request order, but the protocol does not guarantee it.
-        let place = if responses.get(position).is_some_and(is_mine) {
-            Some(position)
-        } else {
-            responses.iter().position(is_mine)
-        };
-        let Some(reply) = place.and_then(|place| responses[place].take()) else {
-            for part in sent.parts() {
-                let failure = "the broker's response omits it".to_owned();
-                retry(part, failure, None, shared);
+    let mut responses = response
+        .partitions
+        .into_iter()
+        .map(Some)
+        .collect::<Vec<_>>();
+    let (mut position, mut reply) = (None, None);
+    for part in sent {
+        if position.replace(part.position) != Some(part.position) {
+            reply = take_response(&mut responses, &part);
+            if let Some(hint) = reply.as_ref().and_then(|reply| reply.hint) {
+                let node = Node {
+                    broker: hint.broker,
+                    shard: hint.shard,
+                };
+                shared.reroute(&part.accumulator, node, &part.route);
             }
-            continue;
-        };
-        if let Some(hint) = reply.hint {
-            let node = Node {
-                broker: hint.broker,
-                shard: hint.shard,
-            };
-            shared.reroute(&sent.accumulator, node, &sent.route);
         }
-        if reply.error == ErrorCode::None {
-            acknowledge_all(sent, &reply, shared);
-        } else {
-            let message = message_or_default(reply.error, reply.error_message);
-            handle_partition_error(sent, reply.error, &message, queue, shared);
+        match &reply {
+            // Offsets are consecutive, because possible duplicates are always sent alone.
+            Some(reply) if reply.error == ErrorCode::None => {
+                let written = Written {
+                    base_offset: reply.base_offset.checked_add(part.records_before),
+                    log_append_time: reply.log_append_time,
+                };
+                acknowledge(part, written, shared);
+            }
+            Some(reply) => {
+                let message = message_or_default(reply.error, reply.error_message.clone());
+                handle_partition_error(part, reply.error, message, queue, shared);
+            }
+            None => retry(
+                part,
+                "the broker's response omits it".to_owned(),
+                None,
+                shared,
+            ),
         }
     }
 }
 
-/// Assigns consecutive offsets from `base_offset`. This is valid because possible duplicates are
-/// always sent alone.
-fn acknowledge_all(
-    sent: InFlightBatches,
-    response: &ProducePartitionResponse,
-    shared: &Arc<Shared>,
-) {
-    let mut base_offset = response.base_offset.checked_add(sent.expired_records);
-    for part in sent.parts() {
-        let records = i64::from(part.batch.records);
-        let written = Written {
-            base_offset,
-            log_append_time: response.log_append_time,
-        };
-        acknowledge(part, written, shared);
-        base_offset = base_offset.and_then(|offset| offset.checked_add(records));
-    }
+/// Takes the result for the partition of `part`.
+fn take_response(
+    responses: &mut [Option<ProducePartitionResponse>],
+    part: &InFlightBatch,
+) -> Option<ProducePartitionResponse> {
+    let wanted = (part.route.topic_id, part.accumulator.partition().partition);
+    let is_mine = |reply: &Option<ProducePartitionResponse>| {
+        reply
+            .as_ref()
+            .is_some_and(|reply| (reply.topic_id, reply.partition) == wanted)
+    };
+    // Responses are normally in request order, but the protocol does not guarantee it.
+    let place = match responses.get(part.position).is_some_and(is_mine) {
+        true => part.position,
+        false => responses.iter().position(is_mine)?,
+    };
+    responses[place].take()
 }
 
-fn acknowledge(part: Part, written: Written, shared: &Arc<Shared>) {
+fn acknowledge(part: InFlightBatch, written: Written, shared: &Arc<Shared>) {
     shared.metrics.batches.add(1);
     shared.metrics.records.add(u64::from(part.batch.records));
     shared.metrics.bytes.add(part.batch.finished().len() as u64);
@@ -164,31 +164,27 @@ fn acknowledge(part: Part, written: Written, shared: &Arc<Shared>) {
 /// Handles an error that covers all of a partition's batches. Any one of them may have caused it,
 /// so each is retried alone before an error counts as fatal.
 fn handle_partition_error(
-    sent: InFlightBatches,
+    mut part: InFlightBatch,
     code: ErrorCode,
-    message: &str,
+    message: String,
     queue: &Arc<NodeQueue>,
     shared: &Arc<Shared>,
 ) {
-    let were_together = sent.batches.len() > 1 || sent.expired_records > 0;
-    let is_final = !code.is_retriable() && !is_sequence_error(code);
-    for mut part in sent.parts() {
-        part.batch.is_suspect |= were_together;
-        if were_together && is_final {
-            part.batch.may_be_written |= !was_not_appended(code);
-            part.batch.attempts -= 1;
-            shared.metrics.retries.add(1);
-            let outcome = Arc::clone(part.batch.completion.outcome());
-            put_back(&part.accumulator, &outcome, vec![part.batch], shared);
-        } else {
-            handle_batch_error(part, code, message.to_owned(), queue, shared);
-        }
+    part.batch.is_suspect |= !part.is_alone;
+    if !part.is_alone && !code.is_retriable() && !is_sequence_error(code) {
+        part.batch.may_be_written |= !was_not_appended(code);
+        part.batch.attempts -= 1;
+        shared.metrics.retries.add(1);
+        let outcome = Arc::clone(part.batch.completion.outcome());
+        put_back(&part.accumulator, &outcome, vec![part.batch], shared);
+    } else {
+        handle_batch_error(part, code, message, queue, shared);
     }
 }
 
 /// Retries, splits or fails a batch, depending on the error code.
 fn handle_batch_error(
-    part: Part,
+    part: InFlightBatch,
     code: ErrorCode,
     message: String,
     queue: &Arc<NodeQueue>,
@@ -202,7 +198,7 @@ fn handle_batch_error(
         part.accumulator
             .lower_batch_limit(part.batch.finished().len());
         if may_be_split(&part.batch) {
-            split(part, shared);
+            split(&part.accumulator, part.batch, shared);
             return;
         }
     }
@@ -210,11 +206,7 @@ fn handle_batch_error(
         match code {
             // The batch is in the log, but too old for the broker to know its offset.
             ErrorCode::DuplicateSequenceNumber => {
-                let written = Written {
-                    base_offset: None,
-                    log_append_time: None,
-                };
-                acknowledge(part, written, shared);
+                acknowledge(part, WITHOUT_OFFSET, shared);
                 return;
             }
             code if is_sequence_error(code) => {
@@ -247,29 +239,36 @@ fn handle_batch_error(
 }
 
 /// Splits a batch that exceeds the broker's frame limit, or fails it if it cannot be split.
-pub(super) fn handle_oversized(sent: InFlightBatches, max_payload: usize, shared: &Arc<Shared>) {
-    for part in sent.parts() {
-        let size = part.batch.finished().len();
-        if part.batch.records > 1 {
-            part.accumulator.lower_batch_limit(size);
-        }
-        if may_be_split(&part.batch) {
-            split(part, shared);
-            continue;
-        }
-        let reason =
-            format!("it takes {size} bytes, the broker accepts {max_payload} in a request");
-        fail_unsendable(part, reason, shared);
+pub(super) fn handle_oversized(
+    accumulator: &Arc<Accumulator>,
+    batch: SealedBatch,
+    max_payload: usize,
+    shared: &Arc<Shared>,
+) {
+    let size = batch.finished().len();
+    if batch.records > 1 {
+        accumulator.lower_batch_limit(size);
     }
+    if may_be_split(&batch) {
+        split(accumulator, batch, shared);
+        return;
+    }
+    let reason = format!("it takes {size} bytes, the broker accepts {max_payload} in a request");
+    fail_unsendable(Arc::clone(accumulator), batch, reason, shared);
 }
 
-fn fail_unsendable(part: Part, reason: String, shared: &Arc<Shared>) {
-    warn!(partition = %part.accumulator.partition(), reason, "a batch cannot be sent");
+fn fail_unsendable(
+    accumulator: Arc<Accumulator>,
+    batch: SealedBatch,
+    reason: String,
+    shared: &Arc<Shared>,
+) {
+    warn!(partition = %accumulator.partition(), reason, "a batch cannot be sent");
     let error = ProduceError::Unsendable {
-        partition: part.accumulator.partition().clone(),
+        partition: accumulator.partition().clone(),
         reason,
     };
-    give_up(part.accumulator, part.batch, error, shared);
+    give_up(accumulator, batch, error, shared);
 }
 
 /// The broker deduplicates whole batches, so splitting a possibly written batch would duplicate its
@@ -280,10 +279,7 @@ fn may_be_split(batch: &SealedBatch) -> bool {
 }
 
 /// Splits a batch that exceeds the topic's or the frame's limit, and requeues the halves.
-fn split(part: Part, shared: &Arc<Shared>) {
-    let Part {
-        accumulator, batch, ..
-    } = part;
+fn split(accumulator: &Arc<Accumulator>, batch: SealedBatch, shared: &Arc<Shared>) {
     debug!(
         partition = %accumulator.partition(),
         bytes = batch.finished().len(),
@@ -292,7 +288,7 @@ fn split(part: Part, shared: &Arc<Shared>) {
     );
     shared.metrics.retries.add(1);
     let outcome = Arc::clone(batch.completion.outcome());
-    put_back(&accumulator, &outcome, batch.split(), shared);
+    put_back(accumulator, &outcome, batch.split(), shared);
 }
 
 /// Requeues `batches` without backoff, in place of the batch with this `outcome`.
@@ -342,7 +338,7 @@ fn needs_metadata_refresh(code: ErrorCode) -> bool {
 }
 
 /// Puts a batch back for another attempt, as long as `retries` and `delivery.timeout.ms` allow.
-fn retry(mut part: Part, failure: String, code: Option<ErrorCode>, shared: &Arc<Shared>) {
+fn retry(mut part: InFlightBatch, failure: String, code: Option<ErrorCode>, shared: &Arc<Shared>) {
     let settings = &shared.settings;
     let age = part.batch.opened.elapsed();
     part.batch.may_be_written |= !code.is_some_and(was_not_appended);
@@ -377,7 +373,7 @@ fn retry(mut part: Part, failure: String, code: Option<ErrorCode>, shared: &Arc<
     }
     let wait = wait_after(backoff, part.batch.attempts.saturating_sub(1));
     part.batch.last_failure = Some(failure);
-    let Part {
+    let InFlightBatch {
         accumulator, batch, ..
     } = part;
     match accumulator.requeue(batch, wait) {
@@ -386,28 +382,14 @@ fn retry(mut part: Part, failure: String, code: Option<ErrorCode>, shared: &Arc<
     }
 }
 
-/// Fails the batches of an unanswered request that were opened at or before `opened`.
-pub(super) fn expire_in_flight(
-    sent: &mut [InFlightBatches],
-    opened: Instant,
-    shared: &Arc<Shared>,
-) {
-    for part in sent {
-        let expired = part
-            .batches
-            .iter()
-            .take_while(|it| it.opened <= opened)
-            .count();
-        for mut batch in part.batches.drain(..expired) {
-            part.expired_records += i64::from(batch.records);
-            batch.may_be_written = true;
-            let reason = batch.last_failure.take().unwrap_or_else(|| {
-                "the broker has not responded, or a quota delays its response".to_owned()
-            });
-            let error = timeout(&part.accumulator, &batch, Some(reason));
-            give_up(Arc::clone(&part.accumulator), batch, error, shared);
-        }
-    }
+/// Fails a batch of an unanswered request.
+pub(super) fn expire_in_flight(mut part: InFlightBatch, shared: &Arc<Shared>) {
+    part.batch.may_be_written = true;
+    let reason = part.batch.last_failure.take().unwrap_or_else(|| {
+        "the broker has not responded, or a quota delays its response".to_owned()
+    });
+    let error = timeout(&part.accumulator, &part.batch, Some(reason));
+    give_up(part.accumulator, part.batch, error, shared);
 }
 
 /// Fails the batches of a deleted partition or an aborted transaction.

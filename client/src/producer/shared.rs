@@ -352,7 +352,7 @@ impl Shared {
             .filter_map(|accumulator| accumulator.blocking_old_leader())
         {
             if !image.brokers.contains_key(&queue.node.broker) {
-                queue.given_up.notify_one();
+                queue.abandon();
             }
         }
         // A separate statement: in the `for` expression, the guard would live until the loop ends.

@@ -70,6 +70,10 @@ pub(crate) struct Script {
     pub(crate) lose_after_change: usize,
     /// Produce requests wait unanswered and unappended.
     pub(crate) hold_produce: bool,
+    /// The next produce requests are neither appended nor answered.
+    pub(crate) ignore_produce: usize,
+    /// Each produce request causes a throttle notice.
+    pub(crate) throttle: bool,
     /// Hellos are refused with this.
     pub(crate) reject_hello: Option<ErrorCode>,
     /// Answers of fetches and pushes, one for each, for all of their partitions.

@@ -23,6 +23,19 @@ pub(crate) fn produce(
         let mut state = shared.state();
         state.seen.produce_requests += 1;
         state.seen.largest_produce = state.seen.largest_produce.max(frame.payload.len());
+        if state.script.throttle {
+            let partitions = Vec::new();
+            outlet.send(
+                FrameKind::Push,
+                0,
+                &ProduceResponse { partitions },
+                Bytes::new(),
+            );
+        }
+        if state.script.ignore_produce > 0 {
+            state.script.ignore_produce -= 1;
+            return Ok(());
+        }
         if state.script.hold_produce {
             // Later requests of this connection are read meanwhile, so that a test sees how many come.
             state.seen.produce_waiting += 1;

@@ -197,3 +197,51 @@ async fn a_silent_broker_is_given_up_after_the_requests_time() {
     try_join_all(deliveries).await.unwrap();
     assert!(producer.metrics().retries >= 1);
 }
+
+#[tokio::test]
+async fn throttle_notices_keep_a_request_in_flight_while_its_batch_expires() {
+    let broker = FakeBroker::start(&[("orders", 3)]).await;
+    let config = broker
+        .config()
+        .set("linger.ms", 0)
+        .set("retries", 0)
+        .set("request.timeout.ms", 30_000)
+        .set("delivery.timeout.ms", 110_000);
+    let producer = Producer::new(&config).await.unwrap();
+    // Partitions 0 and 2 share a connection.
+    let overtake = async || {
+        let record = ProducerRecord::to("orders").partition(PartitionIndex::new(2));
+        producer.send(record).await.unwrap().await.unwrap();
+    };
+    overtake().await;
+    let hellos = broker.state().seen.hellos.len();
+    // While a blocking task runs, the paused clock moves only in `advance`.
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || released.recv());
+    tokio::time::pause();
+
+    broker.change(|state| (state.script.ignore_produce, state.script.throttle) = (1, true));
+    let ignored = send_all(&producer, "orders", &numbered(1)).await;
+    broker.until(|state| state.script.ignore_produce == 0).await;
+    for _ in 0..6 {
+        tokio::time::advance(Duration::from_secs(20)).await;
+        overtake().await;
+    }
+    let error = try_join_all(ignored).await.unwrap_err();
+    assert!(
+        matches!(error, ProduceError::DeliveryTimeout { attempts: 1, .. }),
+        "{error}"
+    );
+    assert_eq!(broker.state().seen.hellos.len(), hellos);
+
+    // Without notices the request times out, although it has no batch left.
+    let refreshes = broker.state().seen.metadata_requests;
+    tokio::time::advance(Duration::from_secs(31)).await;
+    tokio::time::resume();
+    drop(release);
+    broker
+        .until(|state| state.seen.metadata_requests > refreshes)
+        .await;
+    overtake().await;
+    assert_eq!(broker.state().seen.hellos.len(), hellos + 1);
+}
