@@ -19,6 +19,7 @@ mod offsets_in_transactions;
 mod producing;
 mod responses;
 mod retrying;
+mod small_requests;
 mod struct_literals;
 mod topics;
 mod transaction_coordinator;
