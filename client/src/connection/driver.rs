@@ -4,6 +4,7 @@
 //! and writes are polled separately, so a blocked write never stops responses from being read.
 
 use std::io;
+use std::ops::{Deref, DerefMut};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll, ready};
@@ -13,6 +14,7 @@ use corelog_protocol::native::{
     EncodeMessage, FRAME_HEADER_BYTES, Frame, FrameHeader, FrameLimits, decode_frame,
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::runtime::Handle;
 use tracing::debug;
 
 use super::{Connection, Shared};
@@ -44,6 +46,36 @@ pub(crate) struct Driver {
 /// Where the connection's own task keeps the driver, until it is taken over.
 pub(super) type DriverSlot = Mutex<Option<Driver>>;
 
+/// A driver that returns to a task of its own when it is dropped. A socket that closed at once would
+/// answer the broker's next frame with a reset, which discards what the kernel has yet to send.
+pub(crate) struct TakenDriver(Option<Driver>);
+
+impl Deref for TakenDriver {
+    type Target = Driver;
+
+    fn deref(&self) -> &Driver {
+        self.0.as_ref().expect("only the drop takes it")
+    }
+}
+
+impl DerefMut for TakenDriver {
+    fn deref_mut(&mut self) -> &mut Driver {
+        self.0.as_mut().expect("only the drop takes it")
+    }
+}
+
+impl Drop for TakenDriver {
+    fn drop(&mut self) {
+        let open = self
+            .0
+            .take()
+            .filter(|it| it.shared.state().closed.is_none());
+        if let (Some(driver), Ok(runtime)) = (open, Handle::try_current()) {
+            driver.serve_on(&runtime);
+        }
+    }
+}
+
 /// A request that the driver's owner has queued.
 #[derive(Clone, Copy)]
 pub(crate) struct Queued {
@@ -55,26 +87,31 @@ pub(crate) struct Queued {
 impl Connection {
     /// Ends the connection's own task. The caller must poll the driver from now on, also for the
     /// requests of other handles. `None` if the task has already ended.
-    pub(crate) fn take_driver(&self) -> Option<Driver> {
+    pub(crate) fn take_driver(&self) -> Option<TakenDriver> {
         let slot = self.guard.driver.upgrade()?;
         let driver = slot.lock().unwrap_or_else(PoisonError::into_inner).take();
         self.shared().state().wake_driver();
-        driver
+        driver.map(|driver| TakenDriver(Some(driver)))
     }
 }
 
 impl Driver {
     /// Spawns the connection's own task.
     pub(super) fn spawn(socket: Box<dyn Socket>, shared: Arc<Shared>) -> Weak<DriverSlot> {
-        let slot = Arc::new(Mutex::new(Some(Self {
+        let driver = Self {
             shared,
             socket,
             received: BytesMut::new(),
             read_bytes: FIRST_READ_BYTES,
             flushed: 0,
-        })));
+        };
+        driver.serve_on(&Handle::current())
+    }
+
+    fn serve_on(self, runtime: &Handle) -> Weak<DriverSlot> {
+        let slot = Arc::new(Mutex::new(Some(self)));
         let weak = Arc::downgrade(&slot);
-        tokio::spawn(std::future::poll_fn(move |context| {
+        runtime.spawn(std::future::poll_fn(move |context| {
             let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
             match slot.as_mut().map(|driver| driver.serve_handles(context)) {
                 Some(Ok(())) => Poll::Pending,
@@ -108,7 +145,7 @@ impl Driver {
         state.closed.clone().map_or(Ok(()), Err)
     }
 
-    /// Queues a request for the next [`write`](Self::write). Its response comes from
+    /// Queues a request for the next [`poll_write`](Self::poll_write). Its response comes from
     /// [`poll_response`](Self::poll_response), and its timeout is the caller's to enforce.
     pub(crate) fn queue<'a>(
         &mut self,
@@ -118,23 +155,20 @@ impl Driver {
         self.shared.state().queue(&self.shared, message, payload)
     }
 
-    /// Writes as much as the socket takes. The task is woken when it takes more.
-    pub(crate) fn write(&mut self, context: &mut Context<'_>) -> Result<(), ConnectionError> {
-        let written = self.poll_write(context);
-        self.check_write(written)
-    }
-
     /// Whether the socket has taken all of a request.
     pub(crate) fn has_written(&self, request: Queued) -> bool {
         request.end <= self.flushed
     }
 
-    fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// Writes as much as the socket takes. The task is woken when it takes more. The result goes to
+    /// [`check_write`](Self::check_write).
+    pub(crate) fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let outgoing = &mut self.shared.state().outgoing;
         outgoing.poll_write(&mut *self.socket, &mut self.flushed, context)
     }
 
-    fn check_write(&self, written: Poll<io::Result<()>>) -> Result<(), ConnectionError> {
+    /// Closes the connection if the write failed.
+    pub(crate) fn check_write(&self, written: Poll<io::Result<()>>) -> Result<(), ConnectionError> {
         match written {
             Poll::Ready(Err(error)) => Err(self.fail("write", error)),
             Poll::Ready(Ok(())) | Poll::Pending => Ok(()),

@@ -35,7 +35,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 pub(crate) use dial::{Dial, dial};
-pub(crate) use driver::{Driver, Queued};
+pub(crate) use driver::{Driver, Queued, TakenDriver};
 pub(crate) use reply::PendingReply;
 
 use crate::error::{ConnectionError, RequestError};

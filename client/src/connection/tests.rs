@@ -46,7 +46,8 @@ fn connect() -> (Connection, Peer) {
 async fn next_response(driver: &mut Driver) -> Result<Frame, ConnectionError> {
     poll_fn(|context| {
         driver.check_open(context)?;
-        driver.write(context)?;
+        let written = driver.poll_write(context);
+        driver.check_write(written)?;
         driver.poll_response(context)
     })
     .await
@@ -104,7 +105,7 @@ async fn responses_are_read_while_a_write_is_blocked() {
 }
 
 #[tokio::test]
-async fn a_driver_that_was_taken_over_serves_the_handles_until_it_is_dropped() {
+async fn a_driver_that_was_taken_over_serves_the_handles_also_after_its_owner_has_ended() {
     let (connection, mut peer) = connect();
     let request = UnsubscribeRequest { subscription: 7 };
     let before = connection.send(&request).unwrap();
@@ -119,13 +120,12 @@ async fn a_driver_that_was_taken_over_serves_the_handles_until_it_is_dropped() {
     peer.respond(second.header.correlation_id).await;
     after.wait().await.unwrap();
 
-    let unanswered = connection.send(&request).unwrap();
     owner.abort();
-    let error = unanswered.wait().await.unwrap_err();
-    assert!(
-        error.to_string().contains("closed by this client"),
-        "{error}"
-    );
+    assert!(owner.await.unwrap_err().is_cancelled());
+    let last = connection.send(&request).unwrap();
+    let third = peer.receive().await;
+    peer.respond(third.header.correlation_id).await;
+    last.wait().await.unwrap();
 }
 
 #[tokio::test]

@@ -324,6 +324,8 @@ impl Accumulator {
             && state.has_work()
             && let Some(unfinished) = state.seal()
         {
+            // A record that arrives meanwhile must not list the partition a second time.
+            state.listed = true;
             drop(guard);
             self.finish(unfinished, memory);
             return self.take(by, first_room, room, identity, memory, batches);

@@ -327,8 +327,7 @@ impl SealedBatch {
                 ..stamp
             })
         });
-        let share = self.reservation.bytes().div_ceil(2);
-        let parts: Vec<Self> = builders
+        let mut parts: Vec<Self> = builders
             .iter_mut()
             .zip([0, half])
             .zip(stamps)
@@ -345,9 +344,18 @@ impl SealedBatch {
                 may_be_written: false,
                 is_suspect: false,
                 last_failure: None,
-                reservation: self.reservation.split_off(share),
+                reservation: self.reservation.split_off(0),
             })
             .collect();
+        // Each part keeps as much of the reservation as it has of the bytes.
+        let total: usize = parts.iter().map(|part| part.finished().len()).sum();
+        let reserved = self.reservation.bytes();
+        for part in &mut parts {
+            let share = reserved
+                .saturating_mul(part.finished().len())
+                .div_ceil(total);
+            part.reservation = self.reservation.split_off(share);
+        }
         let first = self.first;
         self.completion.split(
             parts

@@ -25,7 +25,7 @@ use super::settle::{
     InFlightBatch, expire_in_flight, fail, handle_oversized, settle, settle_written, timeout,
 };
 use super::shared::Shared;
-use crate::connection::{Connection, Driver, Queued};
+use crate::connection::{Connection, Queued, TakenDriver};
 use crate::error::{ConnectionError, RequestError};
 
 /// An upper bound on a Produce request's metadata, excluding partitions and the transactional id.
@@ -42,7 +42,7 @@ pub(super) struct Sender<'a> {
     queue: &'a Arc<NodeQueue>,
     shared: &'a Arc<Shared>,
     connection: Connection,
-    driver: Driver,
+    driver: TakenDriver,
     limits: FrameLimits,
     /// Oldest first.
     in_flight: VecDeque<InFlightRequest>,
@@ -113,7 +113,14 @@ impl Sender<'_> {
             {
                 self.send(ready, context)?;
             }
-            self.driver.write(context)?;
+            let written = self.driver.poll_write(context);
+            if matches!(written, Poll::Ready(Err(_))) {
+                // The broker's last responses and its Goodbye may have arrived since the reads above.
+                while let Poll::Ready(frame) = self.driver.poll_response(context)? {
+                    self.complete(frame)?;
+                }
+            }
+            self.driver.check_write(written)?;
             if self.complete_written() {
                 continue;
             }
@@ -227,7 +234,8 @@ impl Sender<'_> {
         let share = capacity / ready;
         // Partitions with more to send go to the back of the list.
         let mut again = Vec::new();
-        loop {
+        // One that is listed anew meanwhile waits too: a request names a partition only once.
+        for _ in 0..ready {
             let Some(accumulator) = queue.ready().partitions.pop_front() else {
                 break;
             };

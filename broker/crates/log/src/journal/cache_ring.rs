@@ -55,6 +55,8 @@ pub(crate) struct CacheRing {
     /// The logs in `builder`.
     logs: Vec<Rc<PartitionLog>>,
     buffer: Vec<u8>,
+    /// The buffer holds zeros from here on.
+    zeros_from: usize,
 }
 
 struct CopyHook {
@@ -99,6 +101,7 @@ impl CacheRing {
             builder: GroupBuilder::new(),
             logs: Vec::new(),
             buffer: Vec::new(),
+            zeros_from: 0,
         }
     }
 
@@ -250,8 +253,15 @@ impl CacheRing {
         if self.buffer.len() < padded_end - self.used {
             self.buffer.resize(padded_end - self.used, 0);
         }
-        let bytes = &mut self.buffer[..padded_end - self.used];
-        self.builder.encode_as(COPY_MAGIC, &metadata, bytes);
+        let length = end - self.used;
+        self.builder
+            .encode_as(COPY_MAGIC, &metadata, &mut self.buffer[..length]);
+        self.zeros_from = self.zeros_from.max(length);
+        if padded_end > end {
+            self.buffer[length..self.zeros_from].fill(0);
+            self.zeros_from = length;
+        }
+        let bytes = &self.buffer[..padded_end - self.used];
         let Some(file) = &self.file else {
             return false;
         };

@@ -462,6 +462,11 @@ impl Tail {
     /// Copies `bytes` after the last byte, into chunks that were planned and added before.
     pub(crate) fn write(&mut self, mut bytes: &[u8]) {
         self.end += bytes.len() as u64;
+        // Once the last chunk has bytes, the others are full.
+        if let Some(last) = self.chunks.back_mut().filter(|last| last.len() > 0) {
+            let taken = last.append(bytes);
+            return assert_eq!(taken, bytes.len(), "its memory was added before");
+        }
         let mut index = self
             .chunks
             .iter()
