@@ -9,9 +9,10 @@ use std::time::Duration;
 /// at `sync` are this part of its bandwidth. Both are averages.
 const MIN_OVERLOAD: f64 = 0.1;
 const MIN_SMALL_APPENDS: f64 = 0.35;
-/// Their period before and during gathering. Gathered commits are few, so windows differ more.
-const AVERAGED_BEFORE: Duration = Duration::from_millis(400);
-const AVERAGED_DURING: Duration = Duration::from_millis(1500);
+const AVERAGED: Duration = Duration::from_millis(400);
+/// Gathering goes on for this long afterwards. Gathered commits are few, so windows differ much, and
+/// producers pause now and then.
+const HOLD: Duration = Duration::from_secs(2);
 /// Gathering pauses if less than this part of the small appends has bypassed for [`TRIAL`].
 const MIN_BYPASSED: f64 = 0.3;
 const TRIAL: Duration = Duration::from_millis(800);
@@ -33,7 +34,8 @@ pub(super) struct GatherSample {
 
 #[derive(Debug, Default)]
 pub(super) struct GatherRule {
-    gathers: bool,
+    /// For how long commits are still gathered.
+    hold_left: Duration,
     overload: f64,
     small_appends: f64,
     /// For how long gathering has been in vain.
@@ -45,16 +47,13 @@ pub(super) struct GatherRule {
 impl GatherRule {
     /// Returns whether commits are gathered in the next window.
     pub(super) fn update(&mut self, sample: GatherSample) -> bool {
-        let period = if self.gathers {
-            AVERAGED_DURING
-        } else {
-            AVERAGED_BEFORE
-        };
-        let weight = sample.span.div_duration_f64(period).min(1.0);
+        let gathered = !self.hold_left.is_zero();
+        let weight = sample.span.div_duration_f64(AVERAGED).min(1.0);
         self.overload += weight * (sample.overload - self.overload);
         self.small_appends += weight * (sample.small_appends - self.small_appends);
+        self.hold_left = self.hold_left.saturating_sub(sample.span);
         self.pause_left = self.pause_left.saturating_sub(sample.span);
-        if self.gathers && weight < 0.5 {
+        if gathered && sample.span < TRIAL && sample.small_appends >= MIN_SMALL_APPENDS {
             match sample.bypassed <= MIN_BYPASSED * sample.small_appends {
                 true => self.in_vain += sample.span,
                 false => (self.in_vain, self.pause) = (Duration::ZERO, Duration::ZERO),
@@ -63,12 +62,16 @@ impl GatherRule {
         if self.in_vain >= TRIAL {
             self.pause = (2 * self.pause).clamp(FIRST_PAUSE, LONGEST_PAUSE);
             (self.in_vain, self.pause_left) = (Duration::ZERO, self.pause);
+            self.hold_left = Duration::ZERO;
         }
-        self.gathers = (self.gathers || sample.is_saturated)
+        if (gathered || sample.is_saturated)
             && self.pause_left.is_zero()
             && self.overload >= MIN_OVERLOAD
-            && self.small_appends >= MIN_SMALL_APPENDS;
-        self.gathers
+            && self.small_appends >= MIN_SMALL_APPENDS
+        {
+            self.hold_left = HOLD;
+        }
+        !self.hold_left.is_zero()
     }
 }
 
@@ -107,6 +110,20 @@ mod tests {
                 }
             ) < 15
         );
+    }
+
+    #[test]
+    fn gathering_outlasts_a_pause_of_the_producers() {
+        let mut rule = GatherRule::default();
+        gathered(&mut rule, OVERLOADED);
+        let paused = GatherSample {
+            overload: 0.0,
+            small_appends: 0.01,
+            bypassed: 0.0,
+            ..OVERLOADED
+        };
+        assert!((0..6).all(|_| rule.update(paused)));
+        assert_eq!(gathered(&mut rule, OVERLOADED), 100);
     }
 
     #[test]

@@ -310,14 +310,21 @@ impl DiskScheduler {
         self.is_saturated.store(model.is_saturated(), Relaxed);
         let bandwidth_of = |bytes: u64| part_of(self.cost(bytes, 0));
         let is_full = model.is_saturated() && bandwidth_of(all.bytes) >= MAX_UTILIZATION;
-        let gathers = planner.gather_rule.update(GatherSample {
+        let sample = GatherSample {
             span,
             is_saturated: model.is_saturated(),
             overload: if is_full { 1.0 } else { part_of(all.late) },
             small_appends: bandwidth_of(self.window.small_sync_bytes.swap(0, Relaxed)),
             bypassed: bandwidth_of(self.window.small_bypassed_bytes.swap(0, Relaxed)),
-        });
+        };
+        let gathers = planner.gather_rule.update(sample);
         self.gathers_commits.store(gathers, Relaxed);
+        tracing::trace!(
+            bandwidth = model.bandwidth().round(),
+            iops = model.iops().round(),
+            gathers,
+            ?sample
+        );
         let parts = divide(unused.min(planner.background_limit), &usage);
         for (class, part) in self.classes.iter().zip(parts) {
             class.part.set(part);
