@@ -9,10 +9,12 @@ use super::api::FrameKind;
 use super::frame::{FrameError, FrameHeader, FrameLimits};
 use super::message::EncodeMessage;
 use super::messages::ErrorResponse;
+use super::plain::PlainBuilder;
 
 /// Writes frames, one after the other, with one reused table builder.
 pub struct Encoder {
     builder: FlatBufferBuilder<'static>,
+    plain: PlainBuilder,
     limits: FrameLimits,
 }
 
@@ -21,6 +23,7 @@ impl Encoder {
     pub fn new(limits: FrameLimits) -> Self {
         Self {
             builder: FlatBufferBuilder::new(),
+            plain: PlainBuilder::default(),
             limits,
         }
     }
@@ -48,15 +51,24 @@ impl Encoder {
         payload_length: usize,
         out: &mut BytesMut,
     ) -> Result<(), FrameError> {
-        self.builder.reset();
-        message.encode(&mut self.builder);
-        self.append(
+        let metadata = if message.encode_plain(&mut self.plain) {
+            self.plain.bytes()
+        } else {
+            self.builder.reset();
+            message.encode(&mut self.builder);
+            self.builder.finished_data()
+        };
+        let api = M::api(kind).code();
+        let header = FrameHeader::for_frame(
             kind,
-            M::api(kind).code(),
+            api,
             correlation_id,
+            metadata,
             payload_length,
-            out,
-        )
+            &self.limits,
+        )?;
+        append(&header, metadata, out);
+        Ok(())
     }
 
     /// Appends an error frame: the reply to a request of any API, also one that is unknown.
@@ -72,30 +84,17 @@ impl Encoder {
     ) -> Result<(), FrameError> {
         self.builder.reset();
         error.encode(&mut self.builder);
-        self.append(FrameKind::Error, api, correlation_id, 0, out)
-    }
-
-    fn append(
-        &self,
-        kind: FrameKind,
-        api: u16,
-        correlation_id: u32,
-        payload_length: usize,
-        out: &mut BytesMut,
-    ) -> Result<(), FrameError> {
-        let metadata = self.builder.finished_data();
-        let header = FrameHeader::for_frame(
-            kind,
-            api,
-            correlation_id,
-            metadata,
-            payload_length,
-            &self.limits,
-        )?;
-        out.extend_from_slice(&header.encode());
-        out.extend_from_slice(metadata);
+        let (kind, metadata) = (FrameKind::Error, self.builder.finished_data());
+        let header = FrameHeader::for_frame(kind, api, correlation_id, metadata, 0, &self.limits)?;
+        append(&header, metadata, out);
         Ok(())
     }
+}
+
+#[inline]
+fn append(header: &FrameHeader, metadata: &[u8], out: &mut BytesMut) {
+    out.extend_from_slice(&header.encode());
+    out.extend_from_slice(metadata);
 }
 
 impl fmt::Debug for Encoder {

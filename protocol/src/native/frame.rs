@@ -4,7 +4,7 @@
 //! Invariant: no byte of a body is awaited, and nothing is allocated for it, before its header
 //! has passed [`FrameHeader::decode`]; even then memory grows with the bytes that arrive.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use zerocopy::byteorder::little_endian::{U16, U32};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
@@ -285,8 +285,15 @@ impl FrameHeader {
     }
 
     fn compute_crc(&self, metadata: &[u8]) -> u32 {
-        let head = crc32c::crc32c(&self.encode()[..CRC_POSITION]);
-        crc32c::crc32c_append(head, metadata)
+        let head = &self.encode()[..CRC_POSITION];
+        // For a short table, a copy costs less than a second call.
+        let mut joined = [0; 256];
+        let Some(joined) = joined.get_mut(..CRC_POSITION + metadata.len()) else {
+            return crc32c::crc32c_append(crc32c::crc32c(head), metadata);
+        };
+        joined[..CRC_POSITION].copy_from_slice(head);
+        joined[CRC_POSITION..].copy_from_slice(metadata);
+        crc32c::crc32c(joined)
     }
 
     /// The API, if this crate knows it.
@@ -340,10 +347,10 @@ pub fn decode_frame(
         .split_to(FRAME_HEADER_BYTES + header.body_length())
         .freeze();
     let payload = frame.split_off(FRAME_HEADER_BYTES + header.metadata_length as usize);
-    let metadata = frame.split_off(FRAME_HEADER_BYTES);
+    frame.advance(FRAME_HEADER_BYTES);
     Ok(Some(Frame {
         header,
-        metadata,
+        metadata: frame,
         payload,
     }))
 }

@@ -3,6 +3,7 @@
 use flatbuffers::{FlatBufferBuilder, Follow, InvalidFlatbuffer, Verifiable, VerifierOptions};
 
 use super::api::{ApiKey, FrameKind};
+use super::plain::PlainBuilder;
 use crate::NegativeNumber;
 
 /// The maximum table nesting. Four levels are used (response, topic, partition, hint); the rest is
@@ -23,6 +24,13 @@ pub trait EncodeMessage {
 
     /// Writes the table and finishes the buffer with it.
     fn encode(&self, builder: &mut FlatBufferBuilder<'_>);
+
+    /// Writes the same bytes as [`EncodeMessage::encode`] faster, or returns `false`.
+    #[doc(hidden)]
+    #[inline]
+    fn encode_plain(&self, _: &mut PlainBuilder) -> bool {
+        false
+    }
 
     /// The API key for a frame of this kind.
     fn api(kind: FrameKind) -> ApiKey {

@@ -21,6 +21,7 @@ mod generated;
 mod message;
 pub mod messages;
 pub mod peers;
+mod plain;
 mod table;
 
 pub use api::{ApiKey, FrameKind};
@@ -31,5 +32,7 @@ pub use frame::{
 };
 pub use message::{DecodeError, EncodeMessage, Message};
 pub use messages::*;
+#[doc(hidden)]
+pub use plain::PlainBuilder;
 
 use generated::corelog as tables;

@@ -5,8 +5,8 @@ use flatbuffers::{FlatBufferBuilder, Vector, WIPOffset};
 
 use super::parts::split_payload;
 use crate::native::message::non_negative;
-use crate::native::table::{self, Element, FieldPath, Table, fields};
-use crate::native::{ApiKey, DecodeError, EncodeMessage, Message, tables};
+use crate::native::table::{Element, FieldPath, Table, fields};
+use crate::native::{DecodeError, tables};
 use crate::{
     BrokerId, ErrorCode, FetchPartition, IsolationLevel, LeaderEpoch, Offset, PartitionIndex,
     ProducerId, RouteHint, TopicId,
@@ -69,21 +69,6 @@ fields! {
         pub length: u32,
         /// Where the next request should go.
         pub hint: Option<RouteHint>,
-    }
-}
-
-impl EncodeMessage for FetchResponse {
-    const API: ApiKey = ApiKey::Fetch;
-    const PUSH_API: ApiKey = ApiKey::Subscribe;
-
-    fn encode(&self, builder: &mut FlatBufferBuilder<'_>) {
-        table::encode(self, builder);
-    }
-}
-
-impl Message for FetchResponse {
-    fn decode(metadata: &[u8]) -> Result<Self, DecodeError> {
-        table::decode(metadata)
     }
 }
 

@@ -96,10 +96,15 @@ pub use users::*;
 
 pub use crate::{DeleteUntil, FetchPartition, OffsetQuery, RouteHint};
 
-use super::table::messages;
+use super::table::{messages, plain_messages};
 
-// Produce's request is read in place, and Fetch's response is also pushed to subscribers: their
-// files say how.
+// Produce's request is read in place: see its file.
+plain_messages! {
+    ProduceResponse: Produce, pushed as Produce;
+    FetchRequest: Fetch, pushed as Fetch;
+    FetchResponse: Fetch, pushed as Subscribe;
+}
+
 messages! {
     Hello: HelloRequest, HelloFromRack, HelloResponse, HelloWithToken;
     Authenticate: AuthenticateRequest, AuthenticateResponse;
@@ -121,8 +126,6 @@ messages! {
     DrainBroker: DrainBrokerRequest, DrainBrokerResponse;
     FinalizeUpgrade: FinalizeUpgradeRequest, FinalizeUpgradeResponse;
     AlterBrokerConfigs: AlterBrokerConfigsRequest, AlterBrokerConfigsResponse;
-    Produce: ProduceResponse;
-    Fetch: FetchRequest;
     Subscribe: SubscribeRequest, SubscribeResponse;
     SubscribeCredit: SubscribeCreditRequest;
     Unsubscribe: UnsubscribeRequest, UnsubscribeResponse;

@@ -1,10 +1,13 @@
 //! Produce. The request is decoded in place, without copying or allocating.
 
 use bytes::Bytes;
-use flatbuffers::{FlatBufferBuilder, ForwardsUOffset, Vector};
+use flatbuffers::FlatBufferBuilder;
 
 use super::parts::split_payload;
 use crate::native::message::root;
+use crate::native::plain::{
+    PlainBuilder, PlainPartition, PlainTable, TableVector, write_produce_request,
+};
 use crate::native::table::{Element, Table, fields};
 use crate::native::{ApiKey, DecodeError, EncodeMessage, tables};
 use crate::{
@@ -93,6 +96,11 @@ impl EncodeMessage for ProduceRequest<'_> {
         );
         builder.finish_minimal(table);
     }
+
+    #[inline]
+    fn encode_plain(&self, builder: &mut PlainBuilder) -> bool {
+        write_produce_request(self, builder).is_some()
+    }
 }
 
 impl ProduceRequest<'_> {
@@ -102,24 +110,25 @@ impl ProduceRequest<'_> {
     /// Any [`DecodeError`], also of a single partition: the whole request is then rejected.
     #[inline]
     pub fn decode(metadata: &[u8]) -> Result<ProduceRequestView<'_>, DecodeError> {
+        ProduceRequestView::read(metadata).ok_or_else(|| why_malformed(metadata))
+    }
+}
+
+#[cold]
+fn why_malformed(metadata: &[u8]) -> DecodeError {
+    let check = || {
         let table = root::<tables::ProduceRequest<'_>>(metadata)?;
-        let acks = Acks::from_id(table.acks()).ok_or_else(|| DecodeError::UnknownValue {
+        Acks::from_id(table.acks()).ok_or_else(|| DecodeError::UnknownValue {
             field: "acks",
             value: table.acks().into(),
         })?;
-        let partitions = table.partitions();
-        let mut payload_length = 0;
-        for partition in partitions {
-            payload_length += u64::from(<ProducePartition as Table>::read(partition)?.length);
-        }
-        Ok(ProduceRequestView {
-            acks,
-            timeout_ms: table.timeout_ms(),
-            transactional_id: table.transactional_id(),
-            partitions,
-            payload_length,
-        })
-    }
+        let mut partitions = table.partitions().iter();
+        partitions.try_for_each(|it| <ProducePartition as Table>::read(it).map(drop))
+    };
+    check().err().unwrap_or(DecodeError::Inconsistent {
+        table: "ProduceRequest",
+        rule: "each partition has a table of its own",
+    })
 }
 
 /// A verified produce request, still in the frame's bytes.
@@ -131,14 +140,32 @@ pub struct ProduceRequestView<'a> {
     pub timeout_ms: u32,
     /// The transactional id, if any.
     pub transactional_id: Option<&'a str>,
-    partitions: Vector<'a, ForwardsUOffset<tables::ProducePartition<'a>>>,
+    partitions: TableVector<'a>,
     payload_length: u64,
 }
 
 impl<'a> ProduceRequestView<'a> {
+    #[inline]
+    fn read(metadata: &'a [u8]) -> Option<Self> {
+        type T = tables::ProduceRequest<'static>;
+        let table = PlainTable::root(metadata)?;
+        let (partitions, mut payload_length) = (table.partitions(T::VT_PARTITIONS)?, 0);
+        for partition in partitions.iter() {
+            payload_length +=
+                u64::from(<ProducePartition as PlainPartition>::read(partition?)?.length);
+        }
+        Some(Self {
+            acks: Acks::from_id(table.get(T::VT_ACKS)?)?,
+            timeout_ms: table.get(T::VT_TIMEOUT_MS)?,
+            transactional_id: table.optional_text(T::VT_TRANSACTIONAL_ID)?,
+            partitions,
+            payload_length,
+        })
+    }
+
     /// How many partitions the request names.
     pub fn partition_count(&self) -> usize {
-        self.partitions.len()
+        self.partitions.iter().len()
     }
 
     /// The sum of the partitions' lengths, which must be the payload's length.
@@ -149,9 +176,11 @@ impl<'a> ProduceRequestView<'a> {
     /// The partitions, in the payload's order.
     #[inline]
     pub fn partitions(&self) -> impl ExactSizeIterator<Item = ProducePartition> + 'a {
-        self.partitions
-            .iter()
-            .map(|table| Table::read(table).expect("decode has read every partition"))
+        self.partitions.iter().map(|table| {
+            table
+                .and_then(PlainPartition::read)
+                .expect("decode has read every partition")
+        })
     }
 
     /// The partitions, each with its part of the payload, shared and not copied.

@@ -289,7 +289,11 @@ impl<T: Element> Field for Vec<T> {
 
     #[inline]
     fn read(found: Self::Found<'_>, place: &'static FieldPath) -> Result<Self, DecodeError> {
-        found.iter().map(|found| T::read(found, place)).collect()
+        let mut elements = Self::with_capacity(found.len());
+        for found in found {
+            elements.push(T::read(found, place)?);
+        }
+        Ok(elements)
     }
 }
 
@@ -323,11 +327,6 @@ fn write_offsets<'a, T, S: 'a>(
 where
     T: Field<Written<'a> = WIPOffset<S>>,
 {
-    // The usual Produce or Fetch names one partition, and then needs no allocation.
-    if let [only] = elements {
-        let written = only.write(builder);
-        return builder.create_vector(&[written]);
-    }
     let written: Vec<_> = elements.iter().map(|it| it.write(builder)).collect();
     builder.create_vector(&written)
 }

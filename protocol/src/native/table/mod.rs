@@ -193,4 +193,31 @@ macro_rules! messages {
     )+)*};
 }
 
-pub(super) use {choices, fields, messages, same_tables};
+/// Like [`messages!`], for messages that are mostly [plain](super::plain).
+macro_rules! plain_messages {
+    ($($name:ident: $api:ident, pushed as $push:ident;)*) => {$(
+        impl $crate::native::EncodeMessage for $name {
+            const API: $crate::native::ApiKey = $crate::native::ApiKey::$api;
+            const PUSH_API: $crate::native::ApiKey = $crate::native::ApiKey::$push;
+
+            fn encode(&self, builder: &mut flatbuffers::FlatBufferBuilder<'_>) {
+                $crate::native::table::encode(self, builder);
+            }
+
+            #[inline]
+            fn encode_plain(&self, builder: &mut $crate::native::PlainBuilder) -> bool {
+                $crate::native::plain::PlainMessage::write(self, builder).is_some()
+            }
+        }
+
+        impl $crate::native::Message for $name {
+            #[inline]
+            fn decode(metadata: &[u8]) -> Result<Self, $crate::native::DecodeError> {
+                let plain = $crate::native::plain::PlainMessage::read(metadata);
+                plain.map_or_else(|| $crate::native::table::decode(metadata), Ok)
+            }
+        }
+    )*};
+}
+
+pub(super) use {choices, fields, messages, plain_messages, same_tables};
