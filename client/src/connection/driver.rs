@@ -40,6 +40,8 @@ pub(crate) struct Driver {
     received: BytesMut,
     /// The capacity to reserve for a read. Grows when a read fills the buffer.
     read_bytes: usize,
+    /// The bytes queued as far as this driver knows, and those that the socket has taken.
+    queued: u64,
     flushed: u64,
 }
 
@@ -103,6 +105,7 @@ impl Driver {
             socket,
             received: BytesMut::new(),
             read_bytes: FIRST_READ_BYTES,
+            queued: 0,
             flushed: 0,
         };
         driver.serve_on(&Handle::current())
@@ -139,10 +142,11 @@ impl Driver {
 
     /// Fails if the connection is closed. Otherwise the task is woken when it closes, or when a
     /// handle queues a request.
-    pub(crate) fn check_open(&self, context: &Context<'_>) -> Result<(), ConnectionError> {
+    pub(crate) fn check_open(&mut self, context: &Context<'_>) -> Result<(), ConnectionError> {
         let mut state = self.shared.state();
+        self.queued = state.outgoing.queued();
         state.driver_waker.clone_from(context.waker());
-        state.closed.clone().map_or(Ok(()), Err)
+        state.closed.as_ref().map_or(Ok(()), |it| Err(it.clone()))
     }
 
     /// Queues a request for the next [`poll_write`](Self::poll_write). Its response comes from
@@ -152,7 +156,9 @@ impl Driver {
         message: &impl EncodeMessage,
         payload: impl Iterator<Item = &'a Bytes> + Clone,
     ) -> Result<Queued, ConnectionError> {
-        self.shared.state().queue(&self.shared, message, payload)
+        let queued = self.shared.state().queue(&self.shared, message, payload)?;
+        self.queued = queued.end;
+        Ok(queued)
     }
 
     /// Whether the socket has taken all of a request.
@@ -162,7 +168,11 @@ impl Driver {
 
     /// Writes as much as the socket takes. The task is woken when it takes more. The result goes to
     /// [`check_write`](Self::check_write).
+    #[inline]
     pub(crate) fn poll_write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.flushed >= self.queued {
+            return Poll::Ready(Ok(()));
+        }
         let outgoing = &mut self.shared.state().outgoing;
         outgoing.poll_write(&mut *self.socket, &mut self.flushed, context)
     }
@@ -182,6 +192,9 @@ impl Driver {
     ) -> Poll<Result<Frame, ConnectionError>> {
         let limits = FrameLimits::default().for_replies();
         loop {
+            if self.received.is_empty() {
+                ready!(self.poll_read(&limits, context))?;
+            }
             let decoded = decode_frame(&mut self.received, &limits);
             match decoded.map_err(|error| self.shared.malformed("a frame", error))? {
                 Some(frame) => {

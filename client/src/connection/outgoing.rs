@@ -51,6 +51,10 @@ impl Outgoing {
         Ok(self.queued)
     }
 
+    pub(super) fn queued(&self) -> u64 {
+        self.queued
+    }
+
     /// Writes everything. Advances `flushed`, the bytes that the operating system has accepted.
     pub(super) fn poll_write(
         &mut self,

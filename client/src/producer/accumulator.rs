@@ -350,7 +350,8 @@ impl Accumulator {
     }
 
     /// Completes an in-flight batch that was acknowledged for `topic_id`.
-    pub(super) fn acknowledged(&self, batch: &SealedBatch, topic_id: TopicId) {
+    /// Returns whether the partition has more to send.
+    pub(super) fn acknowledged(&self, batch: &SealedBatch, topic_id: TopicId) -> bool {
         let mut guard = self.state();
         let state = &mut *guard;
         state.forget(batch.completion.outcome());
@@ -359,6 +360,7 @@ impl Accumulator {
         {
             sequences.acknowledge(stamp);
         }
+        state.has_work()
     }
 
     /// Limits future batches to half the size of an oversized one.

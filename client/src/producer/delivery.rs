@@ -174,7 +174,9 @@ impl Completion {
 
 impl Drop for Completion {
     fn drop(&mut self) {
-        self.outcome.set(BatchResult::Failed(ProduceError::Closed));
+        if self.outcome.batch_result.get().is_none() {
+            self.outcome.set(BatchResult::Failed(ProduceError::Closed));
+        }
     }
 }
 

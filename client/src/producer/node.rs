@@ -60,6 +60,7 @@ impl NodeQueue {
     }
 
     /// The length of the ready list, once it is not empty.
+    #[inline]
     pub(super) fn poll_ready(&self, context: &Context<'_>) -> Poll<usize> {
         let mut ready = self.ready();
         if !ready.partitions.is_empty() {

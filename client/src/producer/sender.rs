@@ -44,6 +44,7 @@ pub(super) struct Sender<'a> {
     connection: Connection,
     driver: TakenDriver,
     limits: FrameLimits,
+    max_partitions: usize,
     /// Oldest first.
     in_flight: VecDeque<InFlightRequest>,
     timer: Pin<&'a mut Sleep>,
@@ -78,6 +79,7 @@ impl Sender<'_> {
             queue,
             shared,
             limits: connection.send_limits(),
+            max_partitions: max_partitions(&connection.send_limits(), shared.transactional_id()),
             connection,
             driver,
             in_flight: VecDeque::new(),
@@ -121,7 +123,7 @@ impl Sender<'_> {
                 }
             }
             self.driver.check_write(written)?;
-            if self.complete_written() {
+            if self.shared.settings.acks == Acks::None && self.complete_written() {
                 continue;
             }
             if self.is_timer_set && self.timer.is_elapsed() {
@@ -177,7 +179,10 @@ impl Sender<'_> {
 
     fn remove(&mut self, index: usize) -> Vec<InFlightBatch> {
         self.queue.waited();
-        let request = self.in_flight.remove(index);
+        let request = match index {
+            0 => self.in_flight.pop_front(),
+            _ => self.in_flight.remove(index),
+        };
         request.expect("the request is in flight").batches
     }
 
@@ -229,7 +234,6 @@ impl Sender<'_> {
         self.partitions.clear();
         let max_payload = usize::try_from(self.limits.max_payload).unwrap_or(usize::MAX);
         let mut capacity = shared.settings.max_request_bytes.min(max_payload);
-        let max_partitions = max_partitions(&self.limits, shared.transactional_id());
         // A partition may add several batches, up to its fair share of the request.
         let share = capacity / ready;
         // Partitions with more to send go to the back of the list.
@@ -286,7 +290,7 @@ impl Sender<'_> {
                 }
                 DrainResult::Elsewhere => shared.list(&accumulator),
             }
-            if capacity == 0 || self.partitions.len() >= max_partitions {
+            if capacity == 0 || self.partitions.len() >= self.max_partitions {
                 break;
             }
         }

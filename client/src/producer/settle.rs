@@ -155,10 +155,13 @@ fn acknowledge(part: InFlightBatch, written: Written, shared: &Arc<Shared>) {
         .metrics
         .latencies
         .record(latency, u64::from(part.batch.records));
-    part.accumulator
+    let has_more = part
+        .accumulator
         .acknowledged(&part.batch, part.route.topic_id);
     part.batch.settle(Ok(written));
-    shared.list(&part.accumulator);
+    if has_more {
+        shared.list(&part.accumulator);
+    }
 }
 
 /// Handles an error that covers all of a partition's batches. Any one of them may have caused it,

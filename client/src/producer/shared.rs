@@ -1,7 +1,7 @@
 //! State shared by a producer's handles and background tasks.
 
 use std::cell::Cell;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
@@ -50,7 +50,7 @@ pub(super) struct Shared {
     /// Set when a batch fills. The next `send` yields, so that a sender task on the same thread can
     /// send it while the next batch fills.
     pub(super) yield_due: AtomicBool,
-    topics: RwLock<HashMap<Arc<str>, Arc<TopicAccumulators>>>,
+    topics: RwLock<BTreeMap<Arc<str>, Arc<TopicAccumulators>>>,
     nodes: Mutex<HashMap<Node, Arc<NodeQueue>>>,
     /// Partitions with batches to send but no known leader.
     leaderless: Mutex<Vec<Arc<Accumulator>>>,
@@ -191,7 +191,7 @@ impl Shared {
             identity: ProducerIdState::default(),
             closed: AtomicBool::new(false),
             yield_due: AtomicBool::new(false),
-            topics: RwLock::new(HashMap::new()),
+            topics: RwLock::default(),
             nodes: Mutex::new(HashMap::new()),
             leaderless: Mutex::new(Vec::new()),
             metadata_wanted: Notify::new(),

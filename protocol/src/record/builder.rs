@@ -330,7 +330,7 @@ impl fmt::Debug for BatchBuilder {
 }
 
 /// The size of a record, excluding its length prefix. Saturates on overflow.
-#[inline]
+#[inline(always)]
 fn body_length(
     timestamp_delta: i64,
     offset_delta: i32,

@@ -123,7 +123,13 @@ fn split_longer_varint(mut bytes: &[u8]) -> Result<(u32, &[u8]), VarintError> {
 /// Takes a 64-bit varint off the front of `bytes`.
 #[inline]
 pub(super) fn take_varlong(bytes: &mut &[u8]) -> Result<i64, VarintError> {
-    let value = take_unsigned(bytes, MAX_VARLONG_BYTES)?;
+    let value = match *bytes {
+        [only @ ..0x80, rest @ ..] => {
+            *bytes = rest;
+            u64::from(*only)
+        }
+        _ => take_unsigned(bytes, MAX_VARLONG_BYTES)?,
+    };
     Ok((value >> 1) as i64 ^ -((value & 1) as i64))
 }
 
