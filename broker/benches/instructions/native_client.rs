@@ -8,8 +8,8 @@ use anyhow::{Result, ensure};
 use bytes::BytesMut;
 use corelog_protocol::native::{
     CreateTopicsRequest, CreateTopicsResponse, EncodeMessage, FetchPartition, FetchRequest, Frame,
-    FrameKind, FrameLimits, HelloRequest, Message, NewTopic, ProducePartition, ProduceRequest,
-    ProduceResponse, decode_frame, encode_frame,
+    FrameKind, FrameLimits, HelloRequest, Message, NewTopic, ProducePartition,
+    ProducePartitionResponse, ProduceRequest, ProduceResponse, decode_frame, encode_frame,
 };
 use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicId};
 
@@ -35,14 +35,14 @@ impl NativeClient {
         Ok(client)
     }
 
-    /// With one partition, at durability `written`.
-    pub(crate) fn create_topic(&mut self, name: &str) -> Result<TopicId> {
+    /// At durability `written`, with a partition for each broker and a replica on each.
+    pub(crate) fn create_topic(&mut self, name: &str, brokers: i32) -> Result<TopicId> {
         let request = CreateTopicsRequest {
             timeout_ms: 30_000,
             validate_only: false,
             topics: vec![NewTopic {
                 name: name.to_owned(),
-                partitions: Some(1),
+                partitions: Some(brokers),
                 replication_factor: None,
                 configs: vec![("durability".to_owned(), "written".to_owned())],
             }],
@@ -53,10 +53,15 @@ impl NativeClient {
         Ok(topic.id)
     }
 
-    pub(crate) fn produce(&mut self, topic_id: TopicId, batch: &[u8]) -> Result<ErrorCode> {
+    pub(crate) fn produce(
+        &mut self,
+        topic_id: TopicId,
+        partition: i32,
+        batch: &[u8],
+    ) -> Result<ProducePartitionResponse> {
         let partitions = [ProducePartition {
             topic_id,
-            partition: PartitionIndex::ZERO,
+            partition: PartitionIndex::new(partition),
             leader_epoch: None,
             length: u32::try_from(batch.len())?,
         }];
@@ -66,14 +71,14 @@ impl NativeClient {
             transactional_id: None,
             partitions: &partitions,
         };
-        let response = ProduceResponse::decode(&self.exchange(&request, batch)?.metadata)?;
-        Ok(response.partitions[0].error)
+        let mut response = ProduceResponse::decode(&self.exchange(&request, batch)?.metadata)?;
+        Ok(response.partitions.remove(0))
     }
 
-    /// Returns the bytes of batches fetched.
-    pub(crate) fn fetch(&mut self, topic_id: TopicId, offset: i64) -> Result<usize> {
+    /// Fetches partition 0, as soon as it has a record at `offset`.
+    pub(crate) fn send_fetch(&mut self, topic_id: TopicId, offset: i64) -> Result<()> {
         let request = FetchRequest {
-            max_wait_ms: 0,
+            max_wait_ms: 30_000,
             min_bytes: 1,
             max_bytes: 1 << 20,
             isolation: IsolationLevel::ReadUncommitted,
@@ -86,14 +91,23 @@ impl NativeClient {
                 max_bytes: 1 << 20,
             }],
         };
-        Ok(self.exchange(&request, &[])?.payload.len())
+        self.send(&request, &[])
     }
 
     fn exchange(&mut self, request: &impl EncodeMessage, payload: &[u8]) -> Result<Frame> {
+        self.send(request, payload)?;
+        self.receive()
+    }
+
+    fn send(&mut self, request: &impl EncodeMessage, payload: &[u8]) -> Result<()> {
         self.correlation_id += 1;
         let id = self.correlation_id;
         let head = encode_frame(FrameKind::Request, id, request, payload.len())?;
-        self.stream.write_all(&[&head[..], payload].concat())?;
+        Ok(self.stream.write_all(&[&head[..], payload].concat())?)
+    }
+
+    pub(crate) fn receive(&mut self) -> Result<Frame> {
+        let id = self.correlation_id;
         let (mut received, mut buffer) = (BytesMut::new(), [0; 4096]);
         loop {
             let count = self.stream.read(&mut buffer)?;
