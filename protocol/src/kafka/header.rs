@@ -27,21 +27,34 @@ impl<'a> RequestHeader<'a> {
     ///
     /// # Errors
     /// The header is malformed.
+    #[inline]
     pub fn decode(bytes: &'a [u8]) -> Result<(Self, &'a [u8]), ReadError> {
+        let (header, body) = Self::decode_expecting(bytes, "")?;
+        Ok((header, &bytes[body..]))
+    }
+
+    /// Like [`RequestHeader::decode`], but returns the body's position. A connection repeats its
+    /// `client_id`, which is then not validated again.
+    #[doc(hidden)]
+    #[inline]
+    pub fn decode_expecting(
+        bytes: &'a [u8],
+        client_id: &'a str,
+    ) -> Result<(Self, usize), ReadError> {
         let mut reader = Reader::new(bytes);
         let header = Self {
             api_key: reader.int16("request_api_key")?,
             api_version: reader.int16("request_api_version")?,
             correlation_id: reader.int32("correlation_id")?,
             // The client id is never a compact string, even in a flexible header.
-            client_id: reader.nullable_text("client_id")?,
+            client_id: reader.nullable_text_expecting("client_id", client_id)?,
         };
         let api = KafkaApi::from_key(header.api_key);
         if api.is_some_and(|api| api.is_flexible(header.api_version)) {
             reader.set_flexible(true);
             reader.skip_tagged_fields()?;
         }
-        Ok((header, &bytes[reader.position()..]))
+        Ok((header, reader.position()))
     }
 
     /// Writes a header.
@@ -64,6 +77,7 @@ impl<'a> RequestHeader<'a> {
 ///
 /// The `ApiVersions` response header never has tagged fields, because the client does not yet know
 /// which versions the broker supports (KIP-511).
+#[inline]
 pub fn encode_response_header(
     writer: &mut Writer,
     api: KafkaApi,

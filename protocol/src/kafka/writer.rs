@@ -125,7 +125,9 @@ impl Writer {
         };
         writer.int32(0);
         let written = write(&mut writer).and_then(|()| writer.end_frame(start));
-        (*out, *gaps) = (writer.out, writer.gaps);
+        // What `take` left there owns no memory.
+        std::mem::forget(std::mem::replace(out, writer.out));
+        *gaps = writer.gaps;
         if written.is_err() {
             out.truncate(start);
             gaps.truncate(first_gap);
@@ -134,6 +136,7 @@ impl Writer {
     }
 
     /// Fills in the length of the frame that begins at `start`.
+    #[inline]
     fn end_frame(&mut self, start: usize) -> Result<(), WriteError> {
         let length = self.out.len() - start - FRAME_LENGTH_BYTES + self.gap_bytes;
         if length > LENGTH_MAX {
@@ -151,6 +154,7 @@ impl Writer {
     ///
     /// # Errors
     /// `length` is too large.
+    #[inline]
     pub fn gap(&mut self, field: &'static str, length: usize) -> Result<(), WriteError> {
         self.length(field, Some(length), LENGTH_MAX, Self::int32)?;
         self.gaps.push(self.out.len());
@@ -230,6 +234,7 @@ impl Writer {
     }
 
     /// A nullable string, at most 32,767 bytes.
+    #[inline]
     pub fn nullable_string(
         &mut self,
         field: &'static str,
@@ -237,11 +242,14 @@ impl Writer {
     ) -> Result<(), WriteError> {
         let length = value.map(str::len);
         self.length(field, length, STRING_BYTES_MAX, |w, n| w.int16(n as i16))?;
-        self.out.put_slice(value.unwrap_or_default().as_bytes());
+        if let Some(value) = value {
+            self.out.extend_from_slice(value.as_bytes());
+        }
         Ok(())
     }
 
     /// A string, at most 32,767 bytes.
+    #[inline]
     pub fn string(&mut self, field: &'static str, value: &str) -> Result<(), WriteError> {
         self.nullable_string(field, Some(value))
     }
@@ -263,6 +271,7 @@ impl Writer {
     }
 
     /// The length of an array, whose elements the caller writes.
+    #[inline]
     pub(crate) fn array_length(
         &mut self,
         field: &'static str,
@@ -272,6 +281,7 @@ impl Writer {
     }
 
     /// An array that may be null; `element` writes one of its elements.
+    #[inline]
     pub fn nullable_array<T>(
         &mut self,
         field: &'static str,
@@ -286,6 +296,7 @@ impl Writer {
     }
 
     /// An array; `element` writes one of its elements.
+    #[inline]
     pub fn array<T>(
         &mut self,
         field: &'static str,

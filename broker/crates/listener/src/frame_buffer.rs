@@ -8,7 +8,7 @@
 //! - a frame may be read [in parts](FrameBuffer::begin_parts) only if it is at most twice as long
 //!   as the previous one.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -28,7 +28,7 @@ const MAX_PREALLOCATION: usize = 2 * 1024 * 1024;
 thread_local! {
     /// An empty buffer of `READ_STEP` bytes. A connection with small requests needs one only during
     /// each read, so a shard's connections share it.
-    static SPARE_BUFFER: Cell<Option<BytesMut>> = const { Cell::new(None) };
+    static SPARE_BUFFER: RefCell<BytesMut> = RefCell::default();
 }
 
 /// How much of the current frame to charge to the shard's receive budget.
@@ -128,7 +128,7 @@ impl<F: Framing> FrameBuffer<F> {
         self.framing.skip();
         (self.last_frame, self.expects_parts) = (length, false);
         match length == self.buffer.len() {
-            true => Self::give_back(std::mem::take(&mut self.buffer)),
+            true => Self::give_back(&mut self.buffer),
             false => self.buffer.advance(length),
         }
     }
@@ -259,22 +259,31 @@ impl<F: Framing> FrameBuffer<F> {
 
     fn shrink_to_fit(&mut self) {
         let fitted = BytesMut::from(&self.buffer[..]);
-        Self::give_back(std::mem::replace(&mut self.buffer, fitted));
+        Self::give_back(&mut std::mem::replace(&mut self.buffer, fitted));
     }
 
+    /// Leaves `buffer` without memory.
     #[inline]
-    fn give_back(mut spare: BytesMut) {
-        spare.clear();
-        if spare.try_reclaim(READ_STEP) && spare.capacity() == READ_STEP {
-            SPARE_BUFFER.set(Some(spare));
+    fn give_back(buffer: &mut BytesMut) {
+        buffer.clear();
+        if buffer.try_reclaim(READ_STEP) && buffer.capacity() == READ_STEP {
+            SPARE_BUFFER.with_borrow_mut(|spare| std::mem::swap(spare, buffer));
+            if buffer.capacity() == 0 {
+                return;
+            }
         }
+        *buffer = BytesMut::new();
     }
 
     /// Makes space for a read of up to `read_size` bytes. `BytesMut` doubles, which could allocate twice
     /// a frame's length. So a long frame's buffer grows through a quarter and a half to its length.
     fn reserve(&mut self, read_size: usize) {
         if read_size == READ_STEP && self.buffer.capacity() == 0 {
-            self.buffer = SPARE_BUFFER.take().unwrap_or_default();
+            SPARE_BUFFER.with_borrow_mut(|spare| {
+                if spare.capacity() > 0 {
+                    std::mem::swap(spare, &mut self.buffer);
+                }
+            });
         }
         let Some(mut capacity) = self
             .frame_length

@@ -15,6 +15,7 @@ mod duplicates;
 mod fetch_limits;
 mod flow;
 mod frame_buffer;
+mod future_slot;
 mod groups;
 pub mod kafka;
 mod local_address;

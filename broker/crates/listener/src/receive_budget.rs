@@ -176,6 +176,7 @@ impl ReceiveCharge {
         }
     }
 
+    #[inline]
     fn set_bytes(&mut self, bytes: usize) {
         let in_use = self.budget.in_use.get() + bytes - std::mem::replace(&mut self.bytes, bytes);
         self.budget.in_use.set(in_use);

@@ -2,7 +2,7 @@
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::pin::pin;
+use std::mem::MaybeUninit;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -310,8 +310,7 @@ impl<F: Framing> Receiver<F> {
             let mut spare = self
                 .frames
                 .spare_capacity(charged, self.budget.is_exhausted());
-            // The read is cancel-safe.
-            read = pin!(self.socket.read_buf(&mut spare)).poll(context);
+            read = self.socket.poll_read(context, &mut spare);
         }
         if read.is_pending() {
             self.bytes_since_yield = 0;
@@ -351,7 +350,10 @@ pub(super) async fn discard_input(socket: &mut ReadHalf, limit: Duration) {
         let mut total = 0;
         while total < MAX_DISCARDED_BYTES {
             // On the stack: thousands of connections may wait here during a shutdown.
-            let read = poll_fn(|context| pin!(socket.read(&mut [0; DISCARD_CHUNK])).poll(context));
+            let read = poll_fn(|context| {
+                let mut discarded = [MaybeUninit::<u8>::uninit(); DISCARD_CHUNK];
+                socket.poll_read(context, &mut &mut discarded[..])
+            });
             match read.await {
                 Ok(0) | Err(_) => return,
                 Ok(count) => total += count,

@@ -2,6 +2,7 @@
 //! copy, and each is released once the socket has taken it.
 
 use std::io::{self, IoSlice};
+use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use corelog_protocol::kafka::{WriteError, Writer};
@@ -100,18 +101,23 @@ impl SendBuffer {
         self.parts.push(part);
     }
 
-    /// Makes one write, and returns its length. Something must be unsent. Cancel safe.
-    pub(super) async fn write(&mut self, socket: &mut WriteHalf) -> io::Result<usize> {
+    /// Makes one write, and returns its length. Something must be unsent.
+    #[inline]
+    pub(super) fn poll_write(
+        &mut self,
+        context: &mut Context<'_>,
+        socket: &mut WriteHalf,
+    ) -> Poll<io::Result<usize>> {
         let count = match self.parts.is_empty() {
             true => {
                 let rest = &self.bytes[self.sent.position..];
                 let slice = IoSlice::new(&rest[..rest.len().min(BATCH_BYTES)]);
-                socket.write_vectored(&[slice]).await?
+                ready!(socket.poll_write(context, &[slice]))?
             }
-            false => socket.write_vectored(&self.next_slices()).await?,
+            false => ready!(socket.poll_write(context, &self.next_slices()))?,
         };
         self.advance(count);
-        Ok(count)
+        Poll::Ready(Ok(count))
     }
 
     /// The start of what is unsent, within the limits of one write.
@@ -148,6 +154,7 @@ impl SendBuffer {
         slices
     }
 
+    #[inline]
     fn advance(&mut self, mut count: usize) {
         let sent = &mut self.sent;
         while let Some(&gap) = self.gaps.get(sent.part) {
@@ -171,10 +178,11 @@ impl SendBuffer {
 }
 
 impl Reusable for SendBuffer {
+    #[inline]
     fn recycle(&mut self) -> Option<usize> {
         self.bytes.clear();
         (self.part_bytes, self.sent) = Default::default();
-        let lists = clear(&mut self.gaps) + clear(&mut self.parts) + clear(&mut self.responses);
+        let lists = clear(&mut self.responses) + clear(&mut self.gaps) + clear(&mut self.parts);
         Some(self.bytes.capacity() + lists)
     }
 }

@@ -9,11 +9,10 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use corelog_runtime::{WriteHalf, timeout};
-use futures_util::FutureExt;
 use futures_util::future::MaybeDone;
 
 use super::close::{CloseMode, CloseReason};
@@ -109,10 +108,10 @@ fn send(connection: &Rc<impl Responder>) -> Sent {
         connection.fill(&mut buffer);
         has_more = buffer.is_full();
         let result = match buffer.is_sent() || is_abandoned() {
-            true => Some(Ok(())),
-            false => write_all(&mut buffer, &mut socket).now_or_never(),
+            true => Poll::Ready(Ok(())),
+            false => write_now(&mut buffer, &mut socket),
         };
-        let Some(result) = result else {
+        let Poll::Ready(result) = result else {
             sender.blocked.set(Some((socket, buffer)));
             return Sent::Blocked;
         };
@@ -122,17 +121,19 @@ fn send(connection: &Rc<impl Responder>) -> Sent {
     Sent::All
 }
 
-/// Cancel safe.
-async fn write_all(buffer: &mut SendBuffer, socket: &mut WriteHalf) -> io::Result<()> {
+/// Writes what the socket takes without waiting. Nothing is woken when it takes more.
+#[inline]
+fn write_now(buffer: &mut SendBuffer, socket: &mut WriteHalf) -> Poll<io::Result<()>> {
+    let context = &mut Context::from_waker(Waker::noop());
     while !buffer.is_sent() {
-        buffer.write(socket).await?;
+        ready!(buffer.poll_write(context, socket))?;
     }
-    socket.flush().await
+    socket.poll_flush(context)
 }
 
-fn end_write(connection: &impl Responder, mut buffer: Box<SendBuffer>, result: io::Result<()>) {
+fn end_write(connection: &impl Responder, buffer: Box<SendBuffer>, result: io::Result<()>) {
     let flow = connection.flow();
-    for response in buffer.responses.drain(..) {
+    for response in &buffer.responses {
         connection.record_pushed(response.push_bytes);
         match response.holds_records {
             true => flow.record_released(),
@@ -228,7 +229,8 @@ async fn write_blocked(
     let (mut queued, mut in_batch) = (None, 0);
     flow.record_sending(true);
     while !buffer.is_sent() {
-        match timeout(PROGRESS_INTERVAL, buffer.write(socket)).await {
+        let write = poll_fn(|context| buffer.poll_write(context, socket));
+        match timeout(PROGRESS_INTERVAL, write).await {
             Ok(sent) => {
                 in_batch += sent?;
                 if in_batch >= BATCH_BYTES {

@@ -1,6 +1,7 @@
 //! Entry points for the microbenchmarks in `benches/parts.rs`. Not used otherwise.
 
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
+use corelog_runtime::AppendBuffer;
 use corelog_types::TopicPartition;
 
 use super::Generation;
@@ -34,7 +35,7 @@ impl Index {
 pub struct JournalGroup<'a> {
     builder: GroupBuilder<&'a [u8]>,
     stamp: GroupMetadata,
-    out: Vec<u8>,
+    out: AppendBuffer,
 }
 
 impl<'a> JournalGroup<'a> {
@@ -49,7 +50,7 @@ impl<'a> JournalGroup<'a> {
                 flushed_sequence: 0,
                 written_sequence: 0,
             },
-            out: Vec::new(),
+            out: AppendBuffer::unpooled(1),
         }
     }
 
@@ -66,9 +67,9 @@ impl<'a> JournalGroup<'a> {
             };
             self.builder.push(header, [*append]);
         }
-        self.out.resize(self.builder.encoded_bytes(), 0);
+        self.out = AppendBuffer::unpooled(self.builder.encoded_bytes());
         self.builder.encode(&self.stamp, &mut self.out);
-        &self.out
+        self.out.as_slice()
     }
 }
 

@@ -4,7 +4,7 @@
 //! [`super::spawn`] need no handle. A thread without an executor (a test, the HTTP thread) reads
 //! the real clock and allocates from the heap, but cannot spawn or sleep through this module.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use super::sim::Core;
@@ -17,24 +17,39 @@ pub(super) enum Backend {
 
 thread_local! {
     static CURRENT: RefCell<Option<Backend>> = const { RefCell::new(None) };
+    /// Whether `CURRENT` is the real back end. It has no destructor, which makes it cheaper to read.
+    static IS_REAL: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Restores the previous back end when the executor stops or panics.
 pub(super) struct Entered(Option<Backend>);
 
 pub(super) fn enter(backend: Backend) -> Entered {
-    Entered(CURRENT.with(|current| current.borrow_mut().replace(backend)))
+    Entered(replace(Some(backend)))
 }
 
 impl Drop for Entered {
     fn drop(&mut self) {
-        let previous = self.0.take();
-        CURRENT.with(|current| *current.borrow_mut() = previous);
+        replace(self.0.take());
     }
 }
 
+fn replace(backend: Option<Backend>) -> Option<Backend> {
+    IS_REAL.set(matches!(backend, Some(Backend::Real)));
+    CURRENT.replace(backend)
+}
+
+#[inline]
 pub(super) fn current() -> Option<Backend> {
-    CURRENT.with(|current| current.borrow().clone())
+    match IS_REAL.get() {
+        true => Some(Backend::Real),
+        false => unless_real(),
+    }
+}
+
+#[inline(never)]
+fn unless_real() -> Option<Backend> {
+    CURRENT.with_borrow(Clone::clone)
 }
 
 /// Returns this thread's back end. Panics outside an executor.

@@ -152,6 +152,15 @@ impl BufferPool {
         self.make_aligned(self.permit_wait(len).await)
     }
 
+    /// Like [`BufferPool::append_buffer`], but waits for the budget in FIFO order.
+    ///
+    /// # Panics
+    /// If `capacity` exceeds the whole budget, since the wait would never end.
+    #[doc(hidden)]
+    pub async fn append_buffer_wait(&self, capacity: usize) -> AppendBuffer {
+        self.make_append(self.permit_wait(capacity).await)
+    }
+
     /// Converts a charge against this pool into a buffer of the same size.
     #[doc(hidden)]
     pub fn aligned_from(&self, charge: Charge) -> AlignedBuffer {
@@ -339,6 +348,7 @@ struct PooledMemory {
 }
 
 impl PooledMemory {
+    #[inline]
     fn memory(&self) -> &Memory {
         self.memory
             .as_ref()

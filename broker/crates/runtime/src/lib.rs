@@ -17,6 +17,7 @@ mod buffer;
 mod canary;
 mod executor;
 mod fs;
+mod header_crc;
 mod io_engine;
 mod memory;
 pub mod mesh;
@@ -55,6 +56,8 @@ pub use fs::{
     PartRead, SmallFile, Storage, TrailingBytes, first_reserve_file, is_full, is_media_error,
     is_out_of_descriptors, reserve_owner,
 };
+#[doc(hidden)]
+pub use header_crc::header_crc32c;
 pub use io_engine::IoEngine;
 pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
 pub use net::{

@@ -61,6 +61,7 @@ impl HeapBlock {
         self.start
     }
 
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.layout.size()
     }
@@ -207,6 +208,7 @@ impl Memory {
     ///
     /// # Safety
     /// Every byte below `end` was written through [`Memory::fill`] and none is written again.
+    #[inline]
     pub(super) unsafe fn filled(&self, start: usize, end: usize) -> &[u8] {
         assert!(
             start <= end && end <= self.len,
@@ -220,6 +222,7 @@ impl Memory {
     ///
     /// # Safety
     /// No slice lent out covers any byte of `position..position + bytes.len()`.
+    #[inline]
     pub(super) unsafe fn fill(&self, position: usize, bytes: &[u8]) {
         let end = position
             .checked_add(bytes.len())

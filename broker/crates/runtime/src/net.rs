@@ -387,6 +387,17 @@ impl ReadHalf {
         self.0.read_buf(buffer).await
     }
 
+    /// One poll of [`ReadHalf::read_buf`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut impl BufMut,
+    ) -> Poll<io::Result<usize>> {
+        self.0.poll_read(context, buffer)
+    }
+
     /// Pending while a read is known to block, so that the caller need not prepare a buffer.
     #[doc(hidden)]
     #[inline]
@@ -422,12 +433,30 @@ impl WriteHalf {
     /// Waits until the socket is writable, and writes as much as it accepts. At least one part must
     /// be non-empty. With TLS, [`WriteHalf::flush`] must follow the last write. Cancel safe.
     pub async fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.0.write_vectored(parts).await
+        poll_fn(|context| self.poll_write(context, parts)).await
+    }
+
+    /// One poll of [`WriteHalf::write_vectored`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn poll_write(
+        &mut self,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.0.poll_write(context, parts)
     }
 
     /// Waits until the socket has taken all that was encrypted. Cancel safe.
     pub async fn flush(&mut self) -> io::Result<()> {
-        self.0.flush().await
+        poll_fn(|context| self.poll_flush(context)).await
+    }
+
+    /// One poll of [`WriteHalf::flush`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.poll_flush(context)
     }
 
     pub async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {

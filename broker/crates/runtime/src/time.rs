@@ -102,20 +102,29 @@ pub(crate) fn set_turn_time(time: Option<Instant>) {
 }
 
 /// The time since this process first read the clock.
-#[expect(
-    unsafe_code,
-    reason = "`std::time::Instant` takes three times the instructions"
-)]
 pub(crate) fn real_now() -> Instant {
     static START: OnceLock<u64> = OnceLock::new();
+    let time = read_clock(libc::CLOCK_MONOTONIC);
+    let nanos = time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64;
+    Instant::from_nanos(nanos.saturating_sub(*START.get_or_init(|| nanos)))
+}
+
+/// Milliseconds since the Unix epoch, by the system clock.
+pub(crate) fn real_unix_millis() -> i64 {
+    let time = read_clock(libc::CLOCK_REALTIME);
+    time.tv_sec * 1000 + time.tv_nsec / 1_000_000
+}
+
+#[expect(unsafe_code, reason = "`std::time` takes three times the instructions")]
+#[inline]
+fn read_clock(clock: libc::clockid_t) -> libc::timespec {
     let mut time = libc::timespec {
         tv_sec: 0,
         tv_nsec: 0,
     };
-    // SAFETY: `time` is valid for writes. The call cannot fail for this clock.
-    unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) };
-    let nanos = time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64;
-    Instant::from_nanos(nanos.saturating_sub(*START.get_or_init(|| nanos)))
+    // SAFETY: `time` is valid for writes. The call cannot fail for a clock that always exists.
+    unsafe { libc::clock_gettime(clock, &raw mut time) };
+    time
 }
 
 /// This thread's CPU time. Zero in a simulation, to keep it deterministic.

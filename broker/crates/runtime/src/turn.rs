@@ -31,7 +31,7 @@ pub(crate) const PHASES: [Phase; 4] = [
 ];
 
 pub trait TurnHook {
-    /// Set while the hook is queued. Only the executor changes it.
+    /// Set while the hook is queued. Only the runtime changes it.
     fn is_scheduled(&self) -> &Cell<bool>;
 
     /// Runs with no task in progress, so nothing is borrowed.
@@ -41,7 +41,7 @@ pub trait TurnHook {
 /// Runs `hook` in `phase`, unless it is scheduled already. Does nothing outside an executor.
 #[inline]
 pub fn at_end_of_turn(phase: Phase, hook: Rc<dyn TurnHook>) {
-    if !hook.is_scheduled().get() {
+    if !hook.is_scheduled().replace(true) {
         schedule(phase, hook);
     }
 }
@@ -50,7 +50,7 @@ fn schedule(phase: Phase, hook: Rc<dyn TurnHook>) {
     match backend::current() {
         Some(Backend::Real) => engine::schedule(phase, hook),
         Some(Backend::Simulated(core)) => core.turn_hooks().push(phase, hook),
-        None => {}
+        None => hook.is_scheduled().set(false),
     }
 }
 
@@ -81,11 +81,12 @@ impl TurnHooks {
         }
     }
 
+    #[inline]
     pub(crate) fn push(&self, phase: Phase, hook: Rc<dyn TurnHook>) {
-        hook.is_scheduled().set(true);
         self.0[phase as usize].borrow_mut().push_back(hook);
     }
 
+    #[inline]
     pub(crate) fn pop(&self, phase: Phase) -> Option<Rc<dyn TurnHook>> {
         let hook = self.0[phase as usize].borrow_mut().pop_front()?;
         hook.is_scheduled().set(false);
@@ -97,6 +98,7 @@ impl TurnHooks {
         PHASES.into_iter().find(|phase| self.has(*phase))
     }
 
+    #[inline]
     pub(crate) fn has(&self, phase: Phase) -> bool {
         !self.0[phase as usize].borrow().is_empty()
     }
@@ -104,6 +106,8 @@ impl TurnHooks {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
     use super::*;
     use crate::testing::launch_for_test;
     use crate::{Notify, Simulator};

@@ -10,11 +10,11 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
 use super::backend::{self, Backend};
+use super::time::real_unix_millis;
 
 /// A system clock this close to the cluster's time is used as it is.
 pub const TOLERANCE_MS: i64 = 5_000;
@@ -143,10 +143,7 @@ fn with_clock<T>(read: impl FnOnce(&WallClock, i64) -> T) -> T {
     if let Some(Backend::Simulated(core)) = backend::current() {
         return core.with_wall_clock(read);
     }
-    let system = match SystemTime::now().duration_since(UNIX_EPOCH) {
-        Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
-        Err(before) => -i64::try_from(before.duration().as_millis()).unwrap_or(i64::MAX),
-    };
+    let system = real_unix_millis();
     CLOCK.with_borrow(|clock| read(clock, system))
 }
 

@@ -66,6 +66,14 @@ impl Replicas {
         self.slots.borrow().get(&id).cloned()
     }
 
+    #[inline]
+    pub(super) fn get_open(&self, id: TopicPartition) -> Option<Rc<Partition>> {
+        match self.slots.borrow().get(&id)? {
+            PartitionSlot::Open(partition) => Some(Rc::clone(partition)),
+            PartitionSlot::Offline(_) => None,
+        }
+    }
+
     /// The partition and its leader epoch, if it is open and is the leader.
     pub(super) fn led(&self, id: TopicPartition) -> Option<(Rc<Partition>, LeaderEpoch)> {
         match self.get(id)? {

@@ -169,22 +169,16 @@ impl Router {
         }
     }
 
+    #[inline]
     pub(super) fn find(&self, topic_partition: TopicPartition) -> PartitionLocation {
-        let offline = match self.shard.replicas.get(topic_partition) {
-            Some(PartitionSlot::Open(partition)) => return PartitionLocation::Local(partition),
-            Some(PartitionSlot::Offline(rejection)) => Some(rejection),
-            None => None,
-        };
-        self.with_image(|image| self.find_in(image, topic_partition, offline))
+        match self.shard.replicas.get_open(topic_partition) {
+            Some(partition) => PartitionLocation::Local(partition),
+            None => self.with_image(|image| self.find_in(image, topic_partition)),
+        }
     }
 
     /// Locates a partition that is not open on this shard.
-    fn find_in(
-        &self,
-        image: &MetadataImage,
-        topic_partition: TopicPartition,
-        offline: Option<ApiError>,
-    ) -> PartitionLocation {
+    fn find_in(&self, image: &MetadataImage, topic_partition: TopicPartition) -> PartitionLocation {
         let shard = &self.shard;
         let TopicPartition {
             topic_id,
@@ -205,6 +199,10 @@ impl Router {
                     topic.partitions.len()
                 ),
             ));
+        };
+        let offline = match shard.replicas.get(topic_partition) {
+            Some(PartitionSlot::Offline(rejection)) => Some(rejection),
+            Some(PartitionSlot::Open(_)) | None => None,
         };
         match (
             shard.ownership().leader(image, topic_partition, state),

@@ -35,6 +35,7 @@ pub trait Field<'a>: Sized {
 macro_rules! fixed {
     ($($type:ty, $bytes:literal, $method:ident;)*) => {$(
         impl Field<'_> for $type {
+            #[inline]
             fn min_encoded_bytes(_version: i16, _flexible: bool) -> usize {
                 $bytes
             }
@@ -83,14 +84,17 @@ impl Field<'_> for u16 {
 macro_rules! lengths {
     ($($type:ty, $bytes:literal, $read:ident, $write:ident $(, $is_null:path)?;)*) => {$(
         impl<'a> Field<'a> for $type {
+            #[inline]
             fn min_encoded_bytes(_version: i16, flexible: bool) -> usize {
                 if flexible { 1 } else { $bytes }
             }
 
+            #[inline]
             fn read(reader: &mut Reader<'a>, name: &'static str, _: i16) -> Result<Self, ReadError> {
                 reader.$read(name)
             }
 
+            #[inline]
             fn write(&self, writer: &mut Writer, name: &'static str, _: i16) -> Result<(), WriteError> {
                 writer.$write(name, *self)
             }

@@ -124,6 +124,7 @@ macro_rules! fields {
         $($field:ident: $type:ty [$($versions:tt)*] $(null [$($nullable:tt)*])? $(tag $tag:literal)?;)*
     }) => {
         impl<$life> $crate::kafka::message::Field<$life> for $name $($generics)* {
+            #[inline]
             fn min_encoded_bytes(version: i16, flexible: bool) -> usize {
                 // The tagged fields take at least their count.
                 usize::from(flexible) $(+ fields!(@least $type, version, flexible, [$($versions)*] $($tag)?))*
@@ -314,6 +315,7 @@ const MEMORY_MAX: usize = 64 * 1024 * 1024;
 
 /// Writes tagged fields in the order of their tags. Outside the macro, so that the sort is compiled
 /// once and not for every struct.
+#[inline]
 pub(super) fn write_tagged(
     writer: &mut Writer,
     fields: &mut [(u32, Bytes)],

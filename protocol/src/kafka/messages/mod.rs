@@ -87,6 +87,7 @@ macro_rules! apis {
 
             /// The API of a key, if it is one of these.
             #[must_use]
+            #[inline]
             pub const fn from_key(key: i16) -> Option<Self> {
                 match key {
                     $($key => Some(Self::$name),)*
@@ -110,6 +111,7 @@ macro_rules! apis {
 
             /// The versions that can be read and written here.
             #[must_use]
+            #[inline]
             pub fn versions(self) -> std::ops::RangeInclusive<i16> {
                 match self {
                     $(Self::$name => <$request as KafkaMessage<'_>>::VERSIONS,)*
@@ -132,6 +134,7 @@ macro_rules! apis {
 
             /// True for versions with tagged fields, and lengths as varints.
             #[must_use]
+            #[inline]
             pub const fn is_flexible(self, version: i16) -> bool {
                 version >= match self {
                     $(Self::$name => <$request as KafkaMessage<'_>>::FLEXIBLE_FROM,)*

@@ -150,7 +150,16 @@ impl<'a> Reader<'a> {
     }
 
     /// Seven bits a byte, low bits first, no zigzag, at most 32 bits.
+    #[inline]
     pub fn unsigned_varint(&mut self, field: &'static str) -> Result<u32, ReadError> {
+        let [only @ ..0x80, rest @ ..] = self.rest else {
+            return self.longer_varint(field);
+        };
+        self.rest = rest;
+        Ok(u32::from(*only))
+    }
+
+    fn longer_varint(&mut self, field: &'static str) -> Result<u32, ReadError> {
         let position = self.position();
         let available = self.rest.len();
         let problem = match take_unsigned(&mut self.rest, MAX_VARINT_BYTES) {
@@ -168,6 +177,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length, or null. `plain` reads it where it has a fixed width.
+    #[inline]
     fn length(
         &mut self,
         field: &'static str,
@@ -199,7 +209,18 @@ impl<'a> Reader<'a> {
     }
 
     /// A nullable string, borrowed.
+    #[inline]
     pub fn nullable_text(&mut self, field: &'static str) -> Result<Option<&'a str>, ReadError> {
+        self.nullable_text_expecting(field, "")
+    }
+
+    /// Returns `expected` itself if the bytes are the same.
+    #[inline(always)]
+    pub(crate) fn nullable_text_expecting(
+        &mut self,
+        field: &'static str,
+        expected: &'a str,
+    ) -> Result<Option<&'a str>, ReadError> {
         let position = self.position();
         let Some(length) = self.length(field, |r, f| r.int16(f).map(i32::from))? else {
             return Ok(None);
@@ -211,13 +232,18 @@ impl<'a> Reader<'a> {
                 ReadProblem::TooLong { length },
             ));
         }
-        match str::from_utf8(self.take(field, length)?) {
+        let bytes = self.take(field, length)?;
+        if bytes == expected.as_bytes() {
+            return Ok(Some(expected));
+        }
+        match str::from_utf8(bytes) {
             Ok(text) => Ok(Some(text)),
             Err(_) => Err(Self::error_at(position, field, ReadProblem::NotUtf8)),
         }
     }
 
     /// A string, borrowed.
+    #[inline]
     pub fn text(&mut self, field: &'static str) -> Result<&'a str, ReadError> {
         let position = self.position();
         self.nullable_text(field)?
@@ -225,6 +251,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Bytes that may be null, borrowed.
+    #[inline]
     pub fn nullable_slice(&mut self, field: &'static str) -> Result<Option<&'a [u8]>, ReadError> {
         match self.length(field, Self::int32)? {
             Some(length) => Ok(Some(self.take(field, length)?)),
@@ -270,6 +297,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The length of an array whose elements take `element_memory` each once they are read.
+    #[inline]
     pub(crate) fn array_length(
         &mut self,
         field: &'static str,
@@ -319,6 +347,7 @@ impl<'a> Reader<'a> {
     ///
     /// `known` gets each tag with a reader of just its bytes, and says whether it read them. Those
     /// it does not know are skipped; those it knows must be read to their end.
+    #[inline]
     pub fn tagged_fields(
         &mut self,
         mut known: impl FnMut(u32, &mut Self) -> Result<bool, ReadError>,
@@ -354,6 +383,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips all tagged fields.
+    #[inline]
     pub fn skip_tagged_fields(&mut self) -> Result<(), ReadError> {
         self.tagged_fields(|_, _| Ok(false))
     }

@@ -15,7 +15,7 @@ mod tests;
 mod throttle;
 mod topics;
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -134,10 +134,6 @@ impl Access {
         }
     }
 
-    pub(crate) fn client_id(&self) -> String {
-        self.client_id.borrow().clone()
-    }
-
     /// Takes the principal of a connection that logged in on another shard.
     pub(crate) fn resume(&self, requester: Arc<Requester>) {
         self.requester.get_or_init(|| requester);
@@ -182,6 +178,11 @@ impl Access {
             client_id.clone_into(&mut known);
             self.quotas.take();
         }
+    }
+
+    #[inline]
+    pub(crate) fn client_id(&self) -> Ref<'_, str> {
+        Ref::map(self.client_id.borrow(), String::as_str)
     }
 
     /// For a coordinator, which matches subscription patterns on the client's behalf.

@@ -21,12 +21,12 @@ use corelog_shard::{ConnectionPermit, ListenerKind};
 use corelog_telemetry::metrics::RequestKind;
 use futures_util::future::maybe_done;
 
-use super::context::RequestContext;
+use super::context::{RequestContext, RequestHead};
 use super::fetch;
 use super::framing::{KafkaFraming, LENGTH_BYTES};
 use super::large_produce;
 use super::nodes::NodeMap;
-use super::request::{self, Body};
+use super::request::{self, Admitted, Body};
 use super::responses::{Answered, Responses, Running};
 use super::sasl;
 use super::server::Server;
@@ -256,20 +256,23 @@ impl Connection {
         let Some((charge, mut in_flight)) = admitted.flatten() else {
             return Ok(false);
         };
-        let (mut context, bytes) = RequestContext::new(self, request)?;
+        let (head, bytes) = RequestHead::decode(self, request)?;
         sasl::admit(self, api)?;
         if !is_pipelined {
             *admission.arrived_at = turn_time();
         }
-        context.arrived_at = *admission.arrived_at;
-        context.hold_memory_permit(charge);
         in_flight.start_timer(RequestKind::Kafka(api));
         let body = Body {
             bytes,
             request: None,
             partition_batches: Vec::new(),
         };
-        running.add(api, request::start(context, body, in_flight));
+        let admitted = Admitted {
+            charge,
+            in_flight,
+            arrived_at: *admission.arrived_at,
+        };
+        request::start(self, &head, body, admitted, running);
         Ok(true)
     }
 
@@ -283,8 +286,8 @@ impl Connection {
             return Ok(());
         };
         let size = frame.size();
-        let (mut context, bytes) = RequestContext::new(self, &frame.request)?;
-        let api = context.api;
+        let (head, bytes) = RequestHead::decode(self, &frame.request)?;
+        let api = head.api;
         sasl::admit(self, api)?;
         let is_pipelined = self.responses.can_pipeline(api);
         if !is_pipelined && self.flow.unless_closing(self.flow.idle()).await.is_none() {
@@ -301,13 +304,13 @@ impl Connection {
         if !is_pipelined {
             receiver.restart_timeouts();
         }
-        context.arrived_at = receiver.arrived_at();
+        let arrived_at = receiver.arrived_at();
         let Some((charge, mut in_flight)) = receiver.admit(size).await else {
             return Ok(());
         };
-        context.hold_memory_permit(charge);
         in_flight.start_timer(RequestKind::Kafka(api));
         if sasl::is_sasl(api) {
+            let mut context = RequestContext::new(self, &head, charge);
             context.body = frame.request.slice_ref(bytes);
             drop(frame);
             let handled = Box::pin(sasl::handle(context, in_flight, receiver)).await;
@@ -318,7 +321,12 @@ impl Connection {
             request: Some(&frame.request),
             partition_batches: frame.partition_batches,
         };
-        running.add(api, request::start(context, body, in_flight));
+        let admitted = Admitted {
+            charge,
+            in_flight,
+            arrived_at,
+        };
+        request::start(self, &head, body, admitted, running);
         Ok(())
     }
 

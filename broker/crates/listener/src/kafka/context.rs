@@ -8,7 +8,6 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{
     KafkaApi, KafkaMessage, ReadError, RequestHeader, WriteError, Writer, encode_response_header,
 };
-use corelog_runtime::Instant;
 
 use super::connection::Connection;
 use super::fetch_reply::FetchReply;
@@ -28,13 +27,11 @@ pub(super) struct RequestContext {
     pub(super) connection: Rc<Connection>,
     pub(super) api: KafkaApi,
     pub(super) version: i16,
-    /// Empty if the client sent none, and in a produce or fetch, which have no use for a copy.
+    /// Empty if the client sent none, and in a fetch, which has no use for a copy.
     pub(super) client_id: String,
     correlation_id: i32,
-    /// Empty in a produce or fetch, which are decoded in place.
+    /// Empty in a fetch, which is decoded in place.
     pub(super) body: Bytes,
-    /// Where a produce's timeout starts. Set at admission.
-    pub(super) arrived_at: Instant,
     /// The body's share of the receive budget.
     charge: Option<ReceiveCharge>,
 }
@@ -46,9 +43,22 @@ pub(super) enum Response {
     /// Its outcomes may be incomplete.
     Produce(Box<PendingProduce>),
     Fetch(Box<FetchReply>),
-    Close(CloseReason),
+    Close(Box<CloseReason>),
     /// Send the response, then close the connection.
     Last(Bytes, Box<CloseReason>),
+}
+
+impl Response {
+    #[cold]
+    pub(super) fn close(reason: CloseReason) -> Self {
+        Self::Close(Box::new(reason))
+    }
+}
+
+/// A request's header, with an API and a version that are served.
+pub(super) struct RequestHead {
+    pub(super) api: KafkaApi,
+    pub(super) reply_to: ReplyTo,
 }
 
 /// What a response repeats of its request.
@@ -67,22 +77,30 @@ impl ReplyTo {
     }
 }
 
-impl RequestContext {
-    /// Decodes the request header. Returns the body too, which the context lacks so far.
+impl RequestHead {
+    /// Returns the body too.
     ///
     /// # Errors
     /// The header is malformed, or the API or version is unsupported. As in Kafka, the connection
     /// is then closed.
     #[inline]
-    pub(super) fn new<'a>(
-        connection: &Rc<Connection>,
+    pub(super) fn decode<'a>(
+        connection: &Connection,
         request: &'a [u8],
     ) -> Result<(Self, &'a [u8]), CloseReason> {
-        let (header, body) =
-            RequestHeader::decode(request).map_err(CloseReason::BadRequestHeader)?;
-        connection
-            .access
-            .set_client_id(header.client_id.unwrap_or_default());
+        let known = connection.access.client_id();
+        let (header, body) = RequestHeader::decode_expecting(request, &known)
+            .map_err(CloseReason::BadRequestHeader)?;
+        let client_id = header.client_id.unwrap_or_default();
+        let new_id = (!std::ptr::eq(client_id, &*known)).then(|| client_id.to_owned());
+        let header = RequestHeader {
+            client_id: None,
+            ..header
+        };
+        drop(known);
+        if let Some(client_id) = new_id {
+            connection.access.set_client_id(&client_id);
+        }
         let Some(api) = KafkaApi::from_key(header.api_key) else {
             return Err(CloseReason::UnknownApi {
                 key: header.api_key,
@@ -98,20 +116,34 @@ impl RequestContext {
                 version: header.api_version,
             });
         }
-        let client_id = header
-            .client_id
-            .filter(|_| !matches!(api, KafkaApi::Produce | KafkaApi::Fetch));
-        let context = Self {
-            connection: Rc::clone(connection),
-            api,
+        let reply_to = ReplyTo {
             version: header.api_version,
-            client_id: client_id.map(str::to_owned).unwrap_or_default(),
             correlation_id: header.correlation_id,
-            body: Bytes::new(),
-            arrived_at: connection.accepted_at,
-            charge: None,
         };
-        Ok((context, body))
+        Ok((Self { api, reply_to }, &request[body..]))
+    }
+}
+
+impl RequestContext {
+    /// The body is still empty.
+    #[inline]
+    pub(super) fn new(
+        connection: &Rc<Connection>,
+        head: &RequestHead,
+        charge: ReceiveCharge,
+    ) -> Self {
+        Self {
+            connection: Rc::clone(connection),
+            api: head.api,
+            version: head.reply_to.version,
+            client_id: match head.api {
+                KafkaApi::Fetch => String::new(),
+                _ => connection.access.client_id().to_owned(),
+            },
+            correlation_id: head.reply_to.correlation_id,
+            body: Bytes::new(),
+            charge: Some(charge),
+        }
     }
 
     pub(super) fn reply_to(&self) -> ReplyTo {
@@ -119,10 +151,6 @@ impl RequestContext {
             version: self.version,
             correlation_id: self.correlation_id,
         }
-    }
-
-    pub(super) fn hold_memory_permit(&mut self, charge: ReceiveCharge) {
-        self.charge = Some(charge);
     }
 
     /// Frees the body. For handlers that wait for a long time after decoding it.
@@ -229,7 +257,7 @@ impl RequestContext {
                 let [frame] = <[Bytes; 1]>::try_from(pieces).expect("only a fetch has gaps");
                 Response::Reply(frame)
             }
-            Err(error) => Response::Close(CloseReason::UnencodableResponse {
+            Err(error) => Response::close(CloseReason::UnencodableResponse {
                 api: self.api,
                 error,
             }),

@@ -70,8 +70,8 @@ fn resolve(
     topics: &mut TopicList<fetch::FetchPartition>,
 ) -> Result<Resolved, Response> {
     let request = decode(body, context.version, topics);
-    let request = request.map_err(|error| Response::Close(context.bad_request(error)))?;
-    let isolation = isolation_level(context, request.isolation_level).map_err(Response::Close)?;
+    let request = request.map_err(|error| Response::close(context.bad_request(error)))?;
+    let isolation = isolation_level(context, request.isolation_level).map_err(Response::close)?;
     if request.replica_id.max(request.replica_state.replica_id) >= 0
         && context
             .access()

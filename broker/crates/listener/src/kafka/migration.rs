@@ -67,7 +67,7 @@ impl Connection {
         };
         let state = MigratedState {
             login: self.authenticator.export_login(),
-            client_id: self.access.client_id(),
+            client_id: self.access.client_id().to_owned(),
             throttle: self.throttle.get(),
             affinity: *self.affinity.borrow(),
             fetch_session: self.sessions.take().export(),

@@ -17,12 +17,12 @@ use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::{
     BatchesRef, ProduceCommand, ProduceOutcome, ProduceOutcomes, ProduceProtocol,
 };
-use corelog_runtime::turn_time;
+use corelog_runtime::{Instant, turn_time};
 use corelog_security::Operation;
 use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 
 use super::connection::Connection;
-use super::context::{ReplyTo, RequestContext, Response};
+use super::context::{ReplyTo, Response};
 use super::deadlines::Deadlines;
 use super::new_leaders::{self, Leaders};
 use super::request::Body;
@@ -59,11 +59,15 @@ struct Partition {
     error_code: i16,
 }
 
-/// Submits each partition's batches. Offsets are assigned in call order.
-///
-/// # Errors
-/// The request is malformed. Nothing was submitted then.
-pub(super) fn start(context: &mut RequestContext, body: Body<'_>) -> Result<Response, CloseReason> {
+/// Submits each partition's batches. Offsets are assigned in call order. Nothing of a malformed request
+/// is submitted.
+pub(super) fn start(
+    connection: &Rc<Connection>,
+    reply_to: ReplyTo,
+    body: Body<'_>,
+    charge: ReceiveCharge,
+    arrived_at: Instant,
+) -> Response {
     let bytes = || {
         body.bytes.len()
             + body
@@ -72,20 +76,31 @@ pub(super) fn start(context: &mut RequestContext, body: Body<'_>) -> Result<Resp
                 .map(|it| it.len())
                 .sum::<usize>()
     };
-    let throttle = context.access().charge(Traffic::Produce, bytes);
-    context.connection.throttle.set(throttle);
-    let mut pending = context.server().shared.produces.take();
-    let request = decode(body.bytes, context.version, &mut pending.topics);
-    let request = request.map_err(|error| context.bad_request(error))?;
-    pending.is_unacknowledged = submit(context, &request, body, &pending) == Acks::None;
-    pending.reply_to = context.reply_to();
+    let throttle = connection.access.charge(Traffic::Produce, bytes);
+    connection.throttle.set(throttle);
+    let (mut pending, version) = (connection.server.shared.produces.take(), reply_to.version);
+    let request = match decode(body.bytes, version, &mut pending.topics) {
+        Ok(request) => request,
+        Err(error) => {
+            let api = KafkaApi::Produce;
+            return Response::close(CloseReason::BadRequest {
+                api,
+                version,
+                error,
+            });
+        }
+    };
+    pending.reply_to = reply_to;
+    let acks = submit(connection, &request, body, arrived_at, &pending);
+    pending.is_unacknowledged = acks == Acks::None;
     pending.throttle = throttle;
-    pending.charge = context.take_charge();
-    pending.outcomes.notify(&context.connection);
-    Ok(Response::Produce(pending))
+    pending.charge = Some(charge);
+    pending.outcomes.notify(connection);
+    Response::Produce(pending)
 }
 
 /// Decodes a request, whose topics go to `topics`.
+#[inline]
 fn decode<'a>(
     body: &'a [u8],
     version: i16,
@@ -111,21 +126,23 @@ fn decode<'a>(
 
 /// Returns the `acks` that apply.
 fn submit(
-    context: &RequestContext,
+    connection: &Connection,
     request: &ProduceRequest<'_>,
     body: Body<'_>,
+    arrived_at: Instant,
     pending: &PendingProduce,
 ) -> Acks {
     let acks = i8::try_from(request.acks).ok().and_then(Acks::from_id);
-    let router = &context.server().router;
-    let txn_producer = txn_producer(context, request, acks);
+    let router = &connection.server.router;
+    let txn_producer = txn_producer(connection, pending.reply_to.version, request, acks);
     // At acks=0 nobody waits for a response, and a timeout would lose the records.
     let start = match acks {
         Some(Acks::None) => turn_time(),
-        _ => context.arrived_at,
+        _ => arrived_at,
     };
     let produce_context = ProduceContext {
-        context,
+        connection,
+        version: pending.reply_to.version,
         // An invalid `acks` still gets a response.
         acks: acks.unwrap_or(Acks::All),
         deadlines: Deadlines::new(start, request.timeout_ms),
@@ -135,9 +152,9 @@ fn submit(
             .map_err(ApiError::clone),
     };
     let mut partition_batches = body.partition_batches.into_iter();
-    let mute = |backpressure| context.connection.flow.mute_until(backpressure);
+    let mute = |backpressure| connection.flow.mute_until(backpressure);
     let protocol = ProduceProtocol::Kafka {
-        validates_compressed: context.server().config.kafka_validate_compressed_batches,
+        validates_compressed: connection.server.config.kafka_validate_compressed_batches,
     };
     router.route_produce(protocol, txn_producer.ok().flatten(), mute, |routing| {
         router.with_image(|image| {
@@ -167,32 +184,36 @@ fn submit(
 ///
 /// # Errors
 /// `acks` or the transactional id is invalid, which fails every partition.
+#[inline]
 fn txn_producer(
-    context: &RequestContext,
+    connection: &Connection,
+    version: i16,
     request: &ProduceRequest<'_>,
     acks: Option<Acks>,
 ) -> Result<Option<TransactionalProducer>, ApiError> {
-    let Some(acks) = acks else {
-        return Err(ApiError::new(
-            ErrorCode::InvalidRequiredAcks,
-            format!("acks is {}, it must be 0, 1 or -1", request.acks),
-        ));
-    };
+    let acks = acks.ok_or_else(|| invalid_acks(request.acks))?;
     let Some(id) = request.transactional_id.filter(|id| !id.is_empty()) else {
         return Ok(None);
     };
-    let authorized = context
-        .access()
+    let authorized = connection
+        .access
         .check_transactional_id(Operation::Write, id);
     // The short message, because every partition repeats it.
     authorized.map_err(|denial| ApiError::new(denial.code, denial.code.message()))?;
     check_acks(acks)?;
-    transactions::txn_producer(context, id).map(Some)
+    transactions::txn_producer(connection, KafkaApi::Produce, version, id).map(Some)
+}
+
+#[cold]
+fn invalid_acks(acks: i16) -> ApiError {
+    let message = format!("acks is {acks}, it must be 0, 1 or -1");
+    ApiError::new(ErrorCode::InvalidRequiredAcks, message)
 }
 
 /// State shared by all partitions of a request.
 struct ProduceContext<'a> {
-    context: &'a RequestContext,
+    connection: &'a Connection,
+    version: i16,
     acks: Acks,
     deadlines: Deadlines,
     /// An error fails every partition.
@@ -206,8 +227,8 @@ impl ProduceContext<'_> {
         name: &str,
         id: TopicId,
     ) -> Result<&'a TopicImage, ErrorCode> {
-        let access = self.context.access();
-        match self.context.version {
+        let access = &self.connection.access;
+        match self.version {
             FIRST_WITH_IDS.. => access.topic_by_id(image, Operation::Write, id),
             _ => access.topic_by_name(image, Operation::Write, name),
         }
@@ -225,8 +246,7 @@ impl ProduceContext<'_> {
         let index = PartitionIndex::try_from(index).map_err(|error| {
             ApiError::new(ErrorCode::UnknownTopicOrPartition, error.to_string())
         })?;
-        self.context
-            .connection
+        self.connection
             .record_traffic(topic.id, index, batches.len());
         // In a transaction, acks=1 waits for the ISR too.
         let deadline = match self.acks == Acks::All || is_transactional {

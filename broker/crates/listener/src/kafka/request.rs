@@ -1,20 +1,25 @@
 //! Dispatches Kafka requests to their handlers.
 
+use std::rc::Rc;
+
 use bytes::Bytes;
 use corelog_protocol::kafka::KafkaApi;
 use corelog_replica::partition::Batches;
+use corelog_runtime::Instant;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
-use super::context::{RequestContext, Response};
+use super::connection::Connection;
+use super::context::{RequestContext, RequestHead, Response};
 use super::fetch::BegunFetch;
-use super::responses::Answered;
+use super::responses::{Answered, Running};
 use super::{
     admin, api_versions, features, fetch, groups, list_offsets, metadata, offset_for_leader_epoch,
     produce, transactions,
 };
 use crate::close::CloseReason;
 use crate::flow::InFlight;
+use crate::receive_budget::ReceiveCharge;
 
 /// A request after its header.
 pub(super) struct Body<'a> {
@@ -31,13 +36,44 @@ pub(super) enum Started {
     Running(LocalBoxFuture<'static, Answered>),
 }
 
+/// What a request holds once it may run.
+pub(super) struct Admitted {
+    pub(super) charge: ReceiveCharge,
+    pub(super) in_flight: InFlight,
+    /// Where a produce's timeout starts.
+    pub(super) arrived_at: Instant,
+}
+
 /// Starts a request. A produce is submitted to its partitions before this returns.
 #[inline]
-pub(super) fn start(mut context: RequestContext, body: Body<'_>, in_flight: InFlight) -> Started {
+pub(super) fn start(
+    connection: &Rc<Connection>,
+    head: &RequestHead,
+    body: Body<'_>,
+    Admitted {
+        charge,
+        in_flight,
+        arrived_at,
+    }: Admitted,
+    running: &Running<'_, impl Future<Output = Answered>>,
+) {
+    if head.api == KafkaApi::Produce {
+        let response = produce::start(connection, head.reply_to, body, charge, arrived_at);
+        return connection.responses.add(
+            head.api,
+            Answered {
+                response,
+                in_flight,
+            },
+        );
+    }
+    let context = RequestContext::new(connection, head, charge);
+    running.add(head.api, begin(context, body, in_flight));
+}
+
+#[inline]
+fn begin(mut context: RequestContext, body: Body<'_>, in_flight: InFlight) -> Started {
     match context.api {
-        KafkaApi::Produce => {
-            Started::Answered(answered(produce::start(&mut context, body), in_flight))
-        }
         KafkaApi::Fetch => fetch::begin(context, body.bytes, in_flight),
         _ => {
             context.body = match body.request {
@@ -55,7 +91,7 @@ fn run(context: RequestContext, in_flight: InFlight) -> LocalBoxFuture<'static, 
 
 pub(super) fn answered(response: Result<Response, CloseReason>, in_flight: InFlight) -> Answered {
     Answered {
-        response: response.unwrap_or_else(Response::Close),
+        response: response.unwrap_or_else(Response::close),
         in_flight,
     }
 }

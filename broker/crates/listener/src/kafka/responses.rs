@@ -5,7 +5,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
@@ -21,6 +20,7 @@ use super::fetch::BegunFetch;
 use super::request::Started;
 use super::server::Server;
 use crate::flow::InFlight;
+use crate::future_slot::FutureSlot;
 use crate::send_buffer::{SendBuffer, Unsent};
 use crate::sender::{self, Requests, Responder, Sender};
 use crate::server::ProtocolConnection;
@@ -65,19 +65,27 @@ impl Responses {
 
     #[inline]
     fn has_ready(&self) -> bool {
-        let is_ready = |oldest: &Answered| match &oldest.response {
-            Response::Produce(produce) => produce.is_complete(),
-            _ => true,
-        };
-        !self.is_broken.get() && self.queue.borrow().front().is_some_and(is_ready)
+        self.queue
+            .borrow()
+            .front()
+            .is_some_and(|it| self.is_ready(it))
+    }
+
+    #[inline]
+    fn is_ready(&self, oldest: &Answered) -> bool {
+        !self.is_broken.get()
+            && match &oldest.response {
+                Response::Produce(produce) => produce.is_complete(),
+                _ => true,
+            }
     }
 
     #[inline]
     fn pop_ready(&self) -> Option<Answered> {
-        self.has_ready().then(|| {
-            self.unanswered.set(self.unanswered.get() - 1);
-            self.queue.borrow_mut().pop_front()
-        })?
+        let mut queue = self.queue.borrow_mut();
+        queue.front().filter(|oldest| self.is_ready(oldest))?;
+        self.unanswered.set(self.unanswered.get() - 1);
+        queue.pop_front()
     }
 
     /// Completed produces must not hold the receive budget while they wait for an earlier one.
@@ -94,8 +102,7 @@ impl Responses {
 pub(super) struct Running<'a, F> {
     responses: &'a Responses,
     run_fetch: fn(BegunFetch) -> F,
-    /// Each fetch reuses the first one's allocation.
-    fetch: RefCell<Option<Pin<Box<Option<F>>>>>,
+    fetch: FutureSlot<F>,
     others: RefCell<FuturesOrdered<LocalBoxFuture<'static, Answered>>>,
 }
 
@@ -104,7 +111,7 @@ impl<'a, F: Future<Output = Answered>> Running<'a, F> {
         Self {
             responses,
             run_fetch,
-            fetch: RefCell::default(),
+            fetch: FutureSlot::new(),
             others: RefCell::default(),
         }
     }
@@ -113,11 +120,7 @@ impl<'a, F: Future<Output = Answered>> Running<'a, F> {
     pub(super) fn add(&self, api: KafkaApi, request: Started) {
         match request {
             Started::Answered(answered) => return self.responses.add(api, answered),
-            Started::Fetch(begun) => {
-                let mut fetch = self.fetch.borrow_mut();
-                let fetch = fetch.get_or_insert_with(|| Box::pin(None));
-                fetch.set(Some((self.run_fetch)(begun)));
-            }
+            Started::Fetch(begun) => self.fetch.fill(|| (self.run_fetch)(begun)),
             Started::Running(future) => self.others.borrow_mut().push_back(future),
         }
         self.responses.begin(api);
@@ -128,11 +131,7 @@ impl<F: Future<Output = Answered>> Requests for Running<'_, F> {
     #[inline]
     fn poll(&self, context: &mut Context<'_>) -> bool {
         let push = |answered| self.responses.queue.borrow_mut().push_back(answered);
-        if let Some(slot) = &mut *self.fetch.borrow_mut()
-            && let Some(fetch) = slot.as_mut().as_pin_mut()
-            && let Poll::Ready(answered) = fetch.poll(context)
-        {
-            slot.set(None);
+        if let Some(answered) = self.fetch.poll(context) {
             push(answered);
         }
         let mut others = self.others.borrow_mut();
@@ -186,7 +185,7 @@ impl Responder for Connection {
                     buffer.push_encoded(reply);
                     Ok(())
                 }
-                Response::Close(close) => Err(close),
+                Response::Close(close) => Err(*close),
                 Response::Last(reply, close) => {
                     buffer.push_encoded(reply);
                     Err(*close)

@@ -21,9 +21,10 @@ use corelog_protocol::native::{ApiKey, FRAME_HEADER_BYTES, FrameHeader, FrameKin
 use corelog_runtime::{AcceptedSocket, Connection as Socket, Instant, WriteHalf};
 use corelog_shard::{ConnectionPermit, FetchSession, ListenerKind, MigratedConnection, Reader};
 use corelog_telemetry::metrics::RequestKind;
-use futures_util::future::{Either, LocalBoxFuture, maybe_done};
+use futures_util::future::maybe_done;
 
 use super::authenticate;
+use super::fetch;
 use super::framing::{Frame, NativeFraming};
 use super::groups;
 use super::hello::{self, Handshake};
@@ -31,7 +32,7 @@ use super::outbox::{Outbox, Outgoing, Reply};
 use super::produce::{self, InFlightProduce, ProduceFrame};
 use super::receiver::{first_frame, next_request};
 use super::reply_order::ReplyOrder;
-use super::request::{self, Completion};
+use super::request::{self, Completion, Started};
 use super::responses::Running;
 use super::server::Server;
 use super::subscribe::Subscriptions;
@@ -250,20 +251,19 @@ impl Connection {
     /// frame.
     async fn serve(self: &Rc<Self>, mut receiver: Receiver<NativeFraming>, write_half: WriteHalf) {
         let _attached = Attached::new(&**self, write_half);
-        let running = Running::new(self);
+        let running = Running::new(self, fetch::run);
         let mut responding = pin!(maybe_done(sender::respond(self, &running)));
         let receiving = async {
             while !self.flow.is_closing() {
                 let served = receiver.serve_small_frames(|frame, framing, admission| {
-                    let add = |throttled| running.add(Either::Left(throttled));
-                    Ok(self.start_at_once(frame, framing.verified(), &admission, add))
+                    Ok(self.start_at_once(frame, framing.verified(), &admission, &running))
                 });
                 if let Err(close) = served.await {
                     self.close(close);
                 }
                 // Boxed, so that this path does not enlarge every connection's task.
                 if let Some(request) = Box::pin(self.start_next(&mut receiver)).await {
-                    running.add(Either::Right(request));
+                    running.add(request);
                 }
             }
         };
@@ -277,30 +277,42 @@ impl Connection {
         }
     }
 
-    /// Starts a produce in the receive buffer, unless it has to wait.
+    /// Starts a produce or fetch in the receive buffer, unless it has to wait.
     #[inline]
     fn start_at_once(
         self: &Rc<Self>,
         frame: &[u8],
         header: Option<FrameHeader>,
         admission: &Admission<'_>,
-        add_throttled: impl FnOnce(LocalBoxFuture<'static, Completion>),
+        running: &Running<'_, impl Future<Output = Completion> + 'static>,
     ) -> Served {
-        let is_produce =
-            |it: &FrameHeader| it.kind == FrameKind::Request && it.api == ApiKey::Produce.code();
-        let Some(header) = header.filter(is_produce) else {
+        let Some(header) = header.filter(|it| it.kind == FrameKind::Request) else {
             return Served::No;
+        };
+        let api = match header.api_key() {
+            Some(api @ ApiKey::Produce) => api,
+            Some(api @ ApiKey::Fetch) if header.payload_length == 0 => api,
+            _ => return Served::No,
         };
         let Some((charge, mut in_flight)) = admission.try_admit(frame.len()) else {
             return Served::No;
         };
-        in_flight.start_timer(RequestKind::Native(ApiKey::Produce));
+        in_flight.start_timer(RequestKind::Native(api));
         if let Err(reason) = self.authenticator.admit_request() {
             self.close_with_error(reason, header.api, header.correlation_id);
             return Served::Last;
         }
         let (metadata, payload) =
             frame[FRAME_HEADER_BYTES..].split_at(header.metadata_length as usize);
+        if api == ApiKey::Fetch {
+            running.add(fetch::begin(
+                self,
+                header.correlation_id,
+                metadata,
+                in_flight,
+            ));
+            return Served::Yes;
+        }
         let frame = ProduceFrame {
             correlation_id: header.correlation_id,
             metadata,
@@ -309,17 +321,15 @@ impl Connection {
             partition_batches: Vec::new(),
             arrived_at: *admission.arrived_at,
         };
-        if let Some(throttled) = produce::start(self, frame, Some(charge), in_flight) {
-            add_throttled(throttled);
-        }
+        running.add(produce::start(self, frame, Some(charge), in_flight));
         Served::Yes
     }
 
-    /// Reads the next request, waits until it may run, and starts it. Returns its future, if it has one.
+    /// Reads the next request, waits until it may run, and starts it.
     async fn start_next(
         self: &Rc<Self>,
         receiver: &mut Receiver<NativeFraming>,
-    ) -> Option<impl Future<Output = Completion> + use<>> {
+    ) -> Option<Started> {
         let request = next_request(self, receiver).await?;
         let header = request.header;
         let close = |reason| self.close_with_error(reason, header.api, header.correlation_id);
@@ -331,7 +341,7 @@ impl Connection {
             return None;
         }
         self.authenticator.admit_request().map_err(close).ok()?;
-        request::start(self, request)
+        Some(request::start(self, request))
     }
 
     /// The frame limit and the handshake timeout apply until the login is complete.

@@ -1,33 +1,60 @@
 //! Fetch. See [`FetchSession`], whose slots are the positions in the request.
 
-use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::native::messages::{
     FetchPartition, FetchPartitionResponse, FetchRequest, FetchResponse,
 };
+use corelog_protocol::native::{ApiKey, Message};
 use corelog_replica::partition::{FetchOutcome, FetchedData};
 use corelog_security::Operation;
 use corelog_shard::{FetchParams, FetchSession, Reservation, Router};
 use corelog_types::{ApiError, TopicPartition};
 
 use super::connection::Connection;
-use super::outbox::{Payload, Reply};
-use super::receiver::Request;
-use super::reply_order::TouchedPartitions;
-use super::request::{Order, Response, decode};
+use super::outbox::Reply;
+use super::reply_order::{ResponseSequence, TouchedPartitions};
+use super::request::{Completion, Order, Response, Started, reject, rejected};
 use super::throttling;
 use crate::access::{Access, Traffic};
 use crate::fetch_limits::{self, is_oversized};
+use crate::flow::{InFlight, ReadInFlight};
+use crate::spares::{Reusable, clear};
 
-pub(super) fn start(
+/// A fetch that has its place in the connection's order.
+pub(super) struct BegunFetch {
+    connection: Rc<Connection>,
+    correlation_id: u32,
+    in_flight: InFlight,
+    partitions: Vec<FetchPartition>,
+    denied: Vec<Denied>,
+    params: FetchParams,
+    sequence: ResponseSequence,
+    read_guard: ReadInFlight,
+}
+
+/// The table of a response or a push, and the record batches that follow it, one piece per partition.
+pub(super) struct FetchReply {
+    pub(super) response: FetchResponse,
+    pub(super) payload: Vec<FetchedData>,
+}
+
+pub(super) fn begin(
     connection: &Rc<Connection>,
-    request: &mut Request,
-) -> Result<impl Future<Output = Response> + use<>, ApiError> {
-    let mut fetch: FetchRequest = decode(request)?;
+    correlation_id: u32,
+    metadata: &[u8],
+    mut in_flight: InFlight,
+) -> Started {
+    let mut fetch = match FetchRequest::decode(metadata) {
+        Ok(fetch) => fetch,
+        Err(error) => {
+            let frame = (ApiKey::Fetch.code(), correlation_id);
+            return rejected(connection, frame, in_flight, reject(error));
+        }
+    };
     let Connection { server, access, .. } = &**connection;
-    let partitions = TouchedPartitions::new(fetch.partitions.iter().map(topic_partition));
+    let touched = TouchedPartitions::new(fetch.partitions.iter().map(topic_partition));
     let denied = remove_denied(access, &mut fetch.partitions);
     let params = FetchParams {
         isolation: fetch.isolation,
@@ -39,42 +66,46 @@ pub(super) fn start(
         },
         only_first_exceeds: false,
     };
-    let mut params = fetch_limits::limit(params, &server.router, &server.options);
-    request.in_flight.add_reply_bytes(params.max_bytes);
-    let response_sequence = connection.fetch_order.borrow_mut().admit(partitions);
-    let read_guard = connection.flow.read_in_flight();
-    let connection = Rc::clone(connection);
-    Ok(async move {
-        let Connection { server, access, .. } = &*connection;
-        if let Some(throttle) = access.throttle(Traffic::Fetch) {
-            Box::pin(throttling::delay(&connection, throttle)).await;
-        }
-        let mut session = session_for(&connection, &fetch.partitions);
-        let reservation = session.reserve(session.slots(), 0);
-        let poll_delay = fetch_limits::poll_delay(reservation, &mut params);
-        let changed = session.fetch(params).await;
-        let mut outcomes = all_outcomes(&session, changed);
-        connection
-            .last_fetch
-            .set((reservation == Reservation::Kept).then_some(session));
-        for (partition, outcome) in fetch.partitions.iter().zip(&mut outcomes) {
-            if let Err(denial) = access.recheck_read(partition.topic_id) {
-                *outcome = FetchOutcome::rejected(denial, None);
-            }
-            server.record_error(outcome.error_code());
-        }
-        for it in &denied {
-            server.record_error(it.denial.code);
-        }
-        let reply = reply(&server.router, &fetch.partitions, outcomes, denied);
-        let bytes = || reply.payload().iter().map(FetchedData::len).sum();
-        access.charge(Traffic::Fetch, bytes);
-        if let Some(delay) = poll_delay.filter(|_| bytes() == 0) {
-            Box::pin(corelog_runtime::sleep(delay)).await;
-        }
-        drop(read_guard);
-        Response::Ordered(Order::Fetch, response_sequence, reply)
+    let params = fetch_limits::limit(params, &server.router, &server.options);
+    in_flight.add_reply_bytes(params.max_bytes);
+    Started::Fetch(BegunFetch {
+        connection: Rc::clone(connection),
+        correlation_id,
+        in_flight,
+        partitions: fetch.partitions,
+        denied,
+        params,
+        sequence: connection.fetch_order.borrow_mut().admit(touched),
+        read_guard: connection.flow.read_in_flight(),
     })
+}
+
+pub(super) async fn run(mut begun: BegunFetch) -> Completion {
+    let connection = &*begun.connection;
+    if let Some(throttle) = connection.access.throttle(Traffic::Fetch) {
+        Box::pin(throttling::delay(&begun.connection, throttle)).await;
+    }
+    let mut session = session_for(connection, &begun.partitions);
+    let reservation = session.reserve(session.slots(), 0);
+    let poll_delay = fetch_limits::poll_delay(reservation, &mut begun.params);
+    let mut changed = session.fetch(begun.params).await;
+    let outcomes = all_outcomes(&session, &mut changed);
+    let reply = reply(connection, &begun.partitions, outcomes, begun.denied);
+    session.recycle(changed);
+    let kept = (reservation == Reservation::Kept).then_some(session);
+    connection.last_fetch.set(kept);
+    let bytes = || reply.payload.iter().map(FetchedData::len).sum();
+    connection.access.charge(Traffic::Fetch, bytes);
+    if let Some(delay) = poll_delay.filter(|_| bytes() == 0) {
+        Box::pin(corelog_runtime::sleep(delay)).await;
+    }
+    drop(begun.read_guard);
+    Completion {
+        api: ApiKey::Fetch.code(),
+        correlation_id: begun.correlation_id,
+        in_flight: begun.in_flight,
+        response: Response::Ordered(Order::Fetch, begun.sequence, Reply::Fetch(reply)),
+    }
 }
 
 fn session_for(connection: &Connection, partitions: &[FetchPartition]) -> Box<FetchSession> {
@@ -94,13 +125,16 @@ fn session_for(connection: &Connection, partitions: &[FetchPartition]) -> Box<Fe
 }
 
 /// One outcome for each partition, in order.
-fn all_outcomes(session: &FetchSession, changed: Vec<(usize, FetchOutcome)>) -> Vec<FetchOutcome> {
-    let mut changed = changed.into_iter().peekable();
-    let outcome = |slot| match changed.next_if(|it| it.0 == slot) {
+fn all_outcomes(
+    session: &FetchSession,
+    changed: &mut Vec<(usize, FetchOutcome)>,
+) -> impl Iterator<Item = FetchOutcome> {
+    let mut changed = changed.drain(..).peekable();
+    let outcome = move |slot| match changed.next_if(|it| it.0 == slot) {
         Some((_, outcome)) => Some(outcome),
         None => session.unchanged(slot),
     };
-    (0..session.slots()).map_while(outcome).collect()
+    (0..session.slots()).map_while(outcome)
 }
 
 pub(super) fn topic_partition(partition: &FetchPartition) -> TopicPartition {
@@ -136,31 +170,65 @@ fn remove_denied(access: &Access, partitions: &mut Vec<FetchPartition>) -> Vec<D
 }
 
 fn reply(
-    router: &Router,
+    connection: &Connection,
     partitions: &[FetchPartition],
-    outcomes: Vec<FetchOutcome>,
+    outcomes: impl Iterator<Item = FetchOutcome>,
     denied: Vec<Denied>,
-) -> Reply {
-    let count = outcomes.len() + denied.len();
-    let mut payload = Payload::with_capacity(count);
-    let mut read = partitions.iter().map(topic_partition).zip(outcomes);
+) -> Box<FetchReply> {
+    let Connection { server, access, .. } = connection;
+    let mut reply = server.shared.fetch_replies.take();
+    let mut read = partitions.iter().zip(outcomes).map(|(partition, outcome)| {
+        let outcome = match access.recheck_read(partition.topic_id) {
+            Ok(()) => outcome,
+            Err(denial) => FetchOutcome::rejected(denial, None),
+        };
+        (topic_partition(partition), outcome)
+    });
+    let count = partitions.len() + denied.len();
     let mut denied = denied.into_iter().peekable();
-    let partitions = (0..count)
-        .map(|position| {
-            let (partition, outcome) = match denied.next_if(|it| it.position == position) {
-                Some(it) => (it.partition, FetchOutcome::rejected(it.denial, None)),
-                None => read.next().expect("a partition is denied or read"),
-            };
-            let (response, data) = partition_response(router, partition, outcome);
-            payload.push(data);
-            response
-        })
-        .collect();
-    Reply::Fetch(FetchResponse { partitions }, payload)
+    for position in 0..count {
+        let (partition, outcome) = match denied.next_if(|it| it.position == position) {
+            Some(it) => (it.partition, FetchOutcome::rejected(it.denial, None)),
+            None => read.next().expect("a partition is denied or read"),
+        };
+        server.record_error(outcome.error_code());
+        reply.add(&server.router, partition, outcome);
+    }
+    reply
 }
 
-/// One partition's part of a reply or a push.
-pub(super) fn partition_response(
+impl FetchReply {
+    /// Adds a partition, and returns its batches.
+    pub(super) fn add(
+        &mut self,
+        router: &Router,
+        partition: TopicPartition,
+        outcome: FetchOutcome,
+    ) -> &FetchedData {
+        let (response, data) = partition_response(router, partition, outcome);
+        self.response.partitions.push(response);
+        self.payload.push(data);
+        &self.payload[self.payload.len() - 1]
+    }
+}
+
+impl Default for FetchReply {
+    fn default() -> Self {
+        let partitions = Vec::new();
+        Self {
+            response: FetchResponse { partitions },
+            payload: Vec::new(),
+        }
+    }
+}
+
+impl Reusable for FetchReply {
+    fn recycle(&mut self) -> Option<usize> {
+        Some(clear(&mut self.response.partitions) + clear(&mut self.payload))
+    }
+}
+
+fn partition_response(
     router: &Router,
     topic_partition: TopicPartition,
     outcome: FetchOutcome,

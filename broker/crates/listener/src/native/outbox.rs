@@ -13,19 +13,19 @@ use corelog_protocol::native::messages::{
     DescribeProducersResponse, DescribeQuotasResponse, DescribeShardResponse,
     DescribeTopicsResponse, DescribeTransactionsResponse, DescribeUsersResponse,
     DrainBrokerResponse, ElectLeadersResponse, EndTransactionResponse, ErrorResponse,
-    FetchResponse, FinalizeUpgradeResponse, FindCoordinatorResponse,
-    FindTransactionCoordinatorResponse, GoodbyePush, HelloWithToken, InitProducerIdResponse,
-    InitTransactionsResponse, ListGroupsResponse, ListOffsetsResponse, ListTransactionsResponse,
-    MetadataResponse, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse,
-    ProduceResponse, ReassignResponse, RemoveBrokerResponse, ReplicasWithDamage,
-    StableOffsetFetchResponse, SubscribeResponse, TransactionOffsetCommitResponse,
-    UnsubscribeResponse,
+    FinalizeUpgradeResponse, FindCoordinatorResponse, FindTransactionCoordinatorResponse,
+    GoodbyePush, HelloWithToken, InitProducerIdResponse, InitTransactionsResponse,
+    ListGroupsResponse, ListOffsetsResponse, ListTransactionsResponse, MetadataResponse,
+    OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse, ProduceResponse,
+    ReassignResponse, RemoveBrokerResponse, ReplicasWithDamage, StableOffsetFetchResponse,
+    SubscribeResponse, TransactionOffsetCommitResponse, UnsubscribeResponse,
 };
 use corelog_protocol::native::{Encoder, FrameError, FrameKind};
 use corelog_replica::partition::FetchedData;
 use corelog_runtime::Notify;
 use corelog_types::ApiError;
 
+use super::fetch::FetchReply;
 use super::produce::PendingProduce;
 use crate::flow::InFlight;
 
@@ -36,9 +36,6 @@ const MAX_WAITING_PUSH_BYTES: usize = 4 * 1024 * 1024;
 /// A connection may queue the shard's fetch memory divided by this, so that a few stalled consumers
 /// cannot starve the rest.
 const PUSH_SHARE: usize = 16;
-
-/// Record batches that follow a table, one piece per partition.
-pub(super) type Payload = Vec<FetchedData>;
 
 /// A frame's content.
 pub(super) enum Reply {
@@ -53,7 +50,7 @@ pub(super) enum Reply {
     CreatePartitions(CreatePartitionsResponse),
     DescribeConfigs(DescribeConfigsResponse),
     Produce(Box<PendingProduce>),
-    Fetch(FetchResponse, Payload),
+    Fetch(Box<FetchReply>),
     ListOffsets(ListOffsetsResponse),
     DeleteRecords(DeleteRecordsResponse),
     InitProducerId(InitProducerIdResponse),
@@ -93,7 +90,7 @@ pub(super) enum Reply {
     Subscribe(SubscribeResponse),
     Unsubscribe(UnsubscribeResponse),
     /// Records for a subscription.
-    Push(FetchResponse, Payload),
+    Push(Box<FetchReply>),
     /// A quota delays a produce or a fetch.
     ThrottleNotice,
     Goodbye(GoodbyePush),
@@ -111,7 +108,7 @@ impl Reply {
 
     pub(super) fn payload(&self) -> &[FetchedData] {
         match self {
-            Self::Fetch(_, payload) | Self::Push(_, payload) => payload,
+            Self::Fetch(it) | Self::Push(it) => &it.payload,
             _ => &[],
         }
     }
@@ -140,7 +137,7 @@ impl Reply {
             Self::CreatePartitions(message) => encoder.frame(Response, id, message, payload, out),
             Self::DescribeConfigs(message) => encoder.frame(Response, id, message, payload, out),
             Self::Produce(it) => encoder.frame(Response, id, &it.response, payload, out),
-            Self::Fetch(message, _) => encoder.frame(Response, id, message, payload, out),
+            Self::Fetch(it) => encoder.frame(Response, id, &it.response, payload, out),
             Self::ListOffsets(message) => encoder.frame(Response, id, message, payload, out),
             Self::DeleteRecords(message) => encoder.frame(Response, id, message, payload, out),
             Self::InitProducerId(message) => encoder.frame(Response, id, message, payload, out),
@@ -187,7 +184,7 @@ impl Reply {
             Self::AlterQuotas(message) => encoder.frame(Response, id, message, payload, out),
             Self::Subscribe(message) => encoder.frame(Response, id, message, payload, out),
             Self::Unsubscribe(message) => encoder.frame(Response, id, message, payload, out),
-            Self::Push(message, _) => encoder.frame(Push, id, message, payload, out),
+            Self::Push(it) => encoder.frame(Push, id, &it.response, payload, out),
             Self::ThrottleNotice => {
                 let partitions = Vec::new();
                 encoder.frame(Push, id, &ProduceResponse { partitions }, payload, out)
@@ -290,7 +287,7 @@ impl Outbox {
 
 fn push_bytes(reply: &Reply) -> usize {
     match reply {
-        Reply::Push(_, payload) => payload.iter().map(FetchedData::len).sum(),
+        Reply::Push(push) => push.payload.iter().map(FetchedData::len).sum(),
         _ => 0,
     }
 }

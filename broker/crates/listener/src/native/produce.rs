@@ -19,12 +19,11 @@ use corelog_replica::partition::{
 use corelog_runtime::{Instant, turn_time};
 use corelog_security::Operation;
 use corelog_types::{ApiError, TopicPartition};
-use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
 use super::outbox::Reply;
 use super::reply_order::{ResponseSequence, TouchedPartitions};
-use super::request::{Completion, Order, Response, reject};
+use super::request::{Completion, Order, Response, Started, reject, rejected};
 use super::server::Server;
 use super::{throttling, transactions};
 use crate::MAX_TIMEOUT;
@@ -56,7 +55,7 @@ pub(super) struct PendingProduce {
 
 /// A produce that waits for its partitions.
 pub(super) struct InFlightProduce {
-    pending: Box<PendingProduce>,
+    pub(super) pending: Box<PendingProduce>,
     correlation_id: u32,
     /// `None` at acks=0.
     sequence: Option<ResponseSequence>,
@@ -71,7 +70,7 @@ pub(super) fn start(
     mut frame: ProduceFrame<'_>,
     charge: Option<ReceiveCharge>,
     in_flight: InFlight,
-) -> Option<LocalBoxFuture<'static, Completion>> {
+) -> Started {
     let batches = frame.partition_batches.iter().map(|it| it.len());
     let bytes = || frame.payload.len() + batches.sum::<usize>();
     let throttle = connection.access.charge(Traffic::Produce, bytes);
@@ -86,10 +85,8 @@ pub(super) fn start(
     let sequence = match submit(connection, frame, &mut pending) {
         Ok(sequence) => sequence,
         Err(rejection) => {
-            connection.server.record_error(rejection.code);
-            let response = Response::Reply(Reply::error(rejection));
-            completion(correlation_id, in_flight, response).enqueue_reply(connection);
-            return None;
+            let frame = (ApiKey::Produce.code(), correlation_id);
+            return rejected(connection, frame, in_flight, rejection);
         }
     };
     let produce = InFlightProduce {
@@ -100,7 +97,7 @@ pub(super) fn start(
         in_flight,
     };
     if let Some(throttle) = throttle {
-        return Some(Box::pin(throttled(
+        return Started::Running(Box::pin(throttled(
             Rc::clone(connection),
             produce,
             throttle,
@@ -108,7 +105,7 @@ pub(super) fn start(
     }
     produce.pending.outcomes.notify(connection);
     connection.produces.borrow_mut().push_back(produce);
-    None
+    Started::Queued
 }
 
 /// Returns the response's place in the connection's order, unless there is no response.
@@ -257,16 +254,12 @@ impl InFlightProduce {
                 close.map_or(Response::Nothing, Response::Close)
             }
         };
-        completion(self.correlation_id, self.in_flight, response)
-    }
-}
-
-fn completion(correlation_id: u32, in_flight: InFlight, response: Response) -> Completion {
-    Completion {
-        api: ApiKey::Produce.code(),
-        correlation_id,
-        in_flight,
-        response,
+        Completion {
+            api: ApiKey::Produce.code(),
+            correlation_id: self.correlation_id,
+            in_flight: self.in_flight,
+            response,
+        }
     }
 }
 

@@ -12,9 +12,10 @@ use corelog_protocol::native::{ApiKey, DecodeError, Message};
 use corelog_shard::UnprovenLeaderships;
 use corelog_types::ApiError;
 use futures_util::FutureExt;
-use futures_util::future::{Either, LocalBoxFuture};
+use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
+use super::fetch::BegunFetch;
 use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
 use super::reply_order::ResponseSequence;
@@ -105,42 +106,62 @@ impl Request {
     }
 }
 
+/// What is left to do for a request.
+pub(super) enum Started {
+    /// Its response is queued, or will be when its partitions have answered.
+    Queued,
+    Fetch(BegunFetch),
+    Running(LocalBoxFuture<'static, Completion>),
+}
+
 /// Starts a request. Steps that depend on arrival order, such as queueing on a partition, happen
-/// before this returns; the future does the rest. `None` if the request is complete and any
-/// response is queued.
-pub(super) fn start(
-    connection: &Rc<Connection>,
-    mut request: Request,
-) -> Option<impl Future<Output = Completion> + use<>> {
-    if request.header.api_key() == Some(ApiKey::Produce) {
-        let frame = produce::ProduceFrame {
-            correlation_id: request.header.correlation_id,
-            metadata: &request.metadata,
-            payload: &request.payload,
-            shared_payload: Some(&request.payload),
-            partition_batches: request.partition_batches,
-            arrived_at: request.arrived_at,
-        };
-        return produce::start(connection, frame, request.charge, request.in_flight)
-            .map(Either::Left);
+/// before this returns.
+pub(super) fn start(connection: &Rc<Connection>, mut request: Request) -> Started {
+    let (api, id) = (request.header.api, request.header.correlation_id);
+    match request.header.api_key() {
+        Some(ApiKey::Produce) => {
+            let frame = produce::ProduceFrame {
+                correlation_id: id,
+                metadata: &request.metadata,
+                payload: &request.payload,
+                shared_payload: Some(&request.payload),
+                partition_batches: request.partition_batches,
+                arrived_at: request.arrived_at,
+            };
+            return produce::start(connection, frame, request.charge, request.in_flight);
+        }
+        Some(ApiKey::Fetch) if request.payload.is_empty() => {
+            return fetch::begin(connection, id, &request.metadata, request.in_flight);
+        }
+        _ => {}
     }
-    let response = match begin(connection, &mut request) {
+    match begin(connection, &mut request) {
         Ok(Dispatched::InProgress(work)) => {
             // The future keeps its own slices of the bytes that it needs.
             request.metadata.clear();
             request.payload.clear();
-            return Some(Either::Right(
-                work.map(move |response| request.complete(response)),
-            ));
+            Started::Running(Box::pin(work.map(move |it| request.complete(it))))
         }
-        Ok(Dispatched::Done(response)) => response,
-        Err(rejection) => {
-            connection.server.record_error(rejection.code);
-            Response::Reply(Reply::error(rejection))
+        Ok(Dispatched::Done(response)) => {
+            request.complete(response).enqueue_reply(connection);
+            Started::Queued
         }
-    };
-    request.complete(response).enqueue_reply(connection);
-    None
+        Err(rejection) => rejected(connection, (api, id), request.in_flight, rejection),
+    }
+}
+
+/// Queues the error frame for a request that fails as a whole.
+#[cold]
+pub(super) fn rejected(
+    connection: &Connection,
+    frame: (u16, u32),
+    in_flight: InFlight,
+    rejection: ApiError,
+) -> Started {
+    connection.server.record_error(rejection.code);
+    let error = Outgoing::new(frame, Reply::error(rejection), Some(in_flight));
+    connection.outbox.push(error);
+    Started::Queued
 }
 
 enum Dispatched {
@@ -148,7 +169,7 @@ enum Dispatched {
     InProgress(LocalBoxFuture<'static, Response>),
 }
 
-/// Dispatches all but produces by API key.
+/// Dispatches all but produces and fetches by API key.
 fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatched, ApiError> {
     let Some(api) = request.header.api_key() else {
         return Err(ApiError::new(
@@ -173,8 +194,7 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
     let server = &connection.server;
     let access = Rc::clone(&connection.access);
     let boxed: LocalBoxFuture<'static, Response> = match api {
-        ApiKey::Produce => unreachable!("dispatched by `start`"),
-        ApiKey::Fetch => fetch::start(connection, request)?.boxed_local(),
+        ApiKey::Produce | ApiKey::Fetch => unreachable!("dispatched by `start`"),
         ApiKey::Subscribe => {
             return subscribe::subscribe(connection, request).map(Dispatched::Done);
         }

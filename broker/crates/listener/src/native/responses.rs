@@ -14,41 +14,61 @@ use corelog_protocol::native::messages::ErrorResponse;
 use corelog_replica::partition::FetchedData;
 use corelog_runtime::TurnHook;
 use futures_util::StreamExt;
+use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 
 use super::connection::Connection;
+use super::fetch::BegunFetch;
 use super::outbox::{Outgoing, Reply};
 use super::produce;
-use super::request::Completion;
+use super::request::{Completion, Started};
 use super::server::Server;
+use crate::future_slot::FutureSlot;
 use crate::send_buffer::{SendBuffer, Unsent};
 use crate::sender::{self, Requests, Responder, Sender};
 
 /// The futures of a connection's requests.
 pub(super) struct Running<'a, F> {
     connection: &'a Connection,
-    futures: RefCell<FuturesUnordered<F>>,
+    run_fetch: fn(BegunFetch) -> F,
+    /// Most connections have one fetch at a time. Further ones join `others`.
+    fetch: FutureSlot<F>,
+    others: RefCell<FuturesUnordered<LocalBoxFuture<'static, Completion>>>,
 }
 
-impl<'a, F> Running<'a, F> {
-    pub(super) fn new(connection: &'a Connection) -> Self {
+impl<'a, F: Future<Output = Completion> + 'static> Running<'a, F> {
+    pub(super) fn new(connection: &'a Connection, run_fetch: fn(BegunFetch) -> F) -> Self {
         Self {
             connection,
-            futures: RefCell::new(FuturesUnordered::new()),
+            run_fetch,
+            fetch: FutureSlot::new(),
+            others: RefCell::default(),
         }
     }
 
-    pub(super) fn add(&self, request: F) {
-        self.futures.borrow().push(request);
+    #[inline]
+    pub(super) fn add(&self, request: Started) {
+        let future = match request {
+            Started::Queued => return,
+            Started::Fetch(begun) if !self.fetch.is_occupied() => {
+                return self.fetch.fill(|| (self.run_fetch)(begun));
+            }
+            Started::Fetch(begun) => Box::pin((self.run_fetch)(begun)),
+            Started::Running(future) => future,
+        };
+        self.others.borrow().push(future);
     }
 }
 
 impl<F: Future<Output = Completion>> Requests for Running<'_, F> {
     #[inline]
     fn poll(&self, context: &mut Context<'_>) -> bool {
-        let mut futures = self.futures.borrow_mut();
-        while !futures.is_empty()
-            && let Poll::Ready(Some(completion)) = futures.poll_next_unpin(context)
+        if let Some(completion) = self.fetch.poll(context) {
+            completion.enqueue_reply(self.connection);
+        }
+        let mut others = self.others.borrow_mut();
+        while !others.is_empty()
+            && let Poll::Ready(Some(completion)) = others.poll_next_unpin(context)
         {
             completion.enqueue_reply(self.connection);
         }
@@ -56,7 +76,8 @@ impl<F: Future<Output = Completion>> Requests for Running<'_, F> {
     }
 
     fn unanswered(&self) -> usize {
-        self.futures.borrow().len() + self.connection.produces.borrow().len()
+        let futures = usize::from(self.fetch.is_occupied()) + self.others.borrow().len();
+        futures + self.connection.produces.borrow().len()
     }
 }
 
@@ -89,8 +110,9 @@ impl Responder for Connection {
             encode(&mut outgoing, &mut encoder, &mut buffer.bytes);
             match outgoing.reply {
                 Reply::Produce(produce) => shared.produces.put(produce),
-                Reply::Fetch(_, payload) | Reply::Push(_, payload) => {
-                    payload.into_iter().for_each(|it| buffer.push_records(it));
+                Reply::Fetch(mut fetched) | Reply::Push(mut fetched) => {
+                    (fetched.payload.drain(..)).for_each(|it| buffer.push_records(it));
+                    shared.fetch_replies.put(fetched);
                 }
                 _ => {}
             }
@@ -107,8 +129,10 @@ impl Responder for Connection {
     }
 
     fn abandon(&self) {
+        for produce in self.produces.take() {
+            self.server.shared.produces.put(produce.pending);
+        }
         drop((
-            self.produces.take(),
             self.outbox.take(),
             self.produce_order.take(),
             self.fetch_order.take(),
@@ -138,9 +162,10 @@ fn encode(outgoing: &mut Outgoing, encoder: &mut Encoder, out: &mut BytesMut) {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use corelog_protocol::native::{ApiKey, FetchResponse, FrameLimits};
+    use corelog_protocol::native::{ApiKey, FrameLimits};
     use futures_util::FutureExt;
 
+    use super::super::fetch::FetchReply;
     use super::super::outbox::Outbox;
     use super::*;
     use corelog_log::FetchPermit;
@@ -149,10 +174,9 @@ mod tests {
     #[test]
     fn a_push_replaced_by_an_error_releases_its_bytes() {
         let data = CopiedData::new(Bytes::from_static(&[0; 100]), FetchPermit::default(), None);
-        let response = FetchResponse {
-            partitions: Vec::new(),
-        };
-        let push = Reply::Push(response, vec![FetchedData::Forwarded(data)]);
+        let mut push = Box::<FetchReply>::default();
+        push.payload.push(FetchedData::Forwarded(data));
+        let push = Reply::Push(push);
         let outbox = Outbox::new(100);
         outbox.push(Outgoing::new((ApiKey::Subscribe.code(), 1), push, None));
         assert!(outbox.wait_for_push_capacity().now_or_never().is_none());

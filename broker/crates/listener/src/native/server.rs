@@ -13,6 +13,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::acceptor::Acceptor;
 use super::connection::Connection;
+use super::fetch::FetchReply;
 use super::produce::PendingProduce;
 use crate::ReceiveBudget;
 use crate::options::ListenerOptions;
@@ -26,6 +27,7 @@ pub(super) struct Shared {
     /// Shared, so that idle connections hold no table builder.
     pub(super) encoder: RefCell<Encoder>,
     pub(super) produces: Spares<PendingProduce>,
+    pub(super) fetch_replies: Spares<FetchReply>,
     /// Takes inter-broker connections.
     pub(super) peer_acceptor: OnceCell<PeerAcceptor>,
 }
@@ -49,6 +51,7 @@ impl NativeListener {
         let shared = Shared {
             encoder: RefCell::new(Encoder::new(options.frame_limits.for_replies())),
             produces: Spares::default(),
+            fetch_replies: Spares::default(),
             peer_acceptor: OnceCell::new(),
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));

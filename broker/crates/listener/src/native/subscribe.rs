@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use corelog_protocol::native::ApiKey;
 use corelog_protocol::native::messages::{
-    FetchPartition, FetchResponse, SubscribeCreditRequest, SubscribeRequest, SubscribeResponse,
+    FetchPartition, SubscribeCreditRequest, SubscribeRequest, SubscribeResponse,
     UnsubscribeRequest, UnsubscribeResponse,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel};
@@ -30,7 +30,7 @@ use corelog_telemetry::metrics::ShardMetrics;
 use corelog_types::ApiError;
 
 use super::connection::Connection;
-use super::fetch::{partition_response, topic_partition};
+use super::fetch::topic_partition;
 use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
 use super::request::{Response, decode};
@@ -254,11 +254,13 @@ impl Pusher {
                     .map_or(FETCH_WAIT, |_| FOLLOWER_FETCH_WAIT),
                 only_first_exceeds: true,
             };
-            for (slot, outcome) in self.session.fetch(params).await {
+            let mut outcomes = self.session.fetch(params).await;
+            for (slot, outcome) in outcomes.drain(..) {
                 if self.has_news(&outcome) {
                     self.push(slot, outcome);
                 }
             }
+            self.session.recycle(outcomes);
         }
     }
 
@@ -310,12 +312,13 @@ impl Pusher {
             outcome =
                 FetchOutcome::rejected(ApiError::new(ErrorCode::MessageTooLarge, message), None);
         }
-        let (response, data) = partition_response(
+        let mut push = connection.server.shared.fetch_replies.take();
+        let data = push.add(
             &connection.server.router,
             topic_partition(&position),
             outcome,
         );
-        match batch_end(&data) {
+        match batch_end(data) {
             Some(end) => {
                 position.fetch_offset = end.next_offset;
                 // With the client's initial epoch, reading past that epoch's end would look like
@@ -327,14 +330,7 @@ impl Pusher {
         }
         self.credit.take(data.len());
         connection.access.charge(Traffic::Fetch, || data.len());
-        let push = FetchResponse {
-            partitions: vec![response],
-        };
-        let push = Outgoing::new(
-            (ApiKey::Subscribe.code(), self.id),
-            Reply::Push(push, vec![data]),
-            None,
-        );
+        let push = Outgoing::new((ApiKey::Subscribe.code(), self.id), Reply::Push(push), None);
         connection.record_held(&push);
         connection.outbox.push(push);
         at_end_of_turn(Phase::SendRecords, connection.clone());

@@ -11,10 +11,12 @@ use corelog_protocol::native::{
     self, EncodeMessage, Frame, FrameKind, FrameLimits, Message, decode_frame, encode_frame,
 };
 use corelog_protocol::record::BatchBuilder;
-use corelog_protocol::{Acks, Compression, ErrorCode, PartitionIndex, Timestamp};
+use corelog_protocol::{
+    Acks, Compression, ErrorCode, IsolationLevel, Offset, PartitionIndex, Timestamp,
+};
 use corelog_runtime::unix_millis;
 
-use super::TOPIC;
+use super::{Ports, TOPIC};
 
 /// Of Produce and Fetch.
 const VERSION: i16 = 12;
@@ -36,14 +38,28 @@ fn batch() -> Bytes {
     builder.finish(None)
 }
 
+pub(super) trait Client: Send + 'static {
+    fn connect(ports: Ports) -> Self;
+
+    fn produce(&mut self, partitions: Range<i32>);
+
+    fn acknowledged(&mut self);
+
+    /// A fetch without a session, from these partitions and offsets.
+    fn fetch(&mut self, positions: impl Iterator<Item = (i32, i64)>);
+
+    /// Of the next response to a fetch, or the next push.
+    fn partitions_with_records(&mut self) -> usize;
+}
+
 pub(super) struct KafkaClient(TcpStream);
 
-impl KafkaClient {
-    pub(super) fn connect(address: SocketAddr) -> Self {
-        Self(connect(address))
+impl Client for KafkaClient {
+    fn connect(ports: Ports) -> Self {
+        Self(connect(ports.kafka))
     }
 
-    pub(super) fn produce(&mut self, partitions: Range<i32>) {
+    fn produce(&mut self, partitions: Range<i32>) {
         let batch = batch();
         let records = Some(&batch[..]);
         let partitions = partitions.map(|index| produce::PartitionProduceData { index, records });
@@ -60,7 +76,7 @@ impl KafkaClient {
         self.send(KafkaApi::Produce, &request);
     }
 
-    pub(super) fn acknowledged(&mut self) {
+    fn acknowledged(&mut self) {
         let body = self.receive();
         let response = messages::ProduceResponse::decode(&body, VERSION).unwrap();
         let partitions = &response.responses[0].partition_responses;
@@ -70,8 +86,7 @@ impl KafkaClient {
         );
     }
 
-    /// A fetch without a session, from these partitions and offsets.
-    pub(super) fn fetch(&mut self, positions: impl Iterator<Item = (i32, i64)>) {
+    fn fetch(&mut self, positions: impl Iterator<Item = (i32, i64)>) {
         let partitions = positions.map(|(partition, fetch_offset)| fetch::FetchPartition {
             partition,
             fetch_offset,
@@ -91,7 +106,7 @@ impl KafkaClient {
         self.send(KafkaApi::Fetch, &request);
     }
 
-    pub(super) fn partitions_with_records(&mut self) -> usize {
+    fn partitions_with_records(&mut self) -> usize {
         let body = self.receive();
         let response = messages::FetchResponse::decode(&body, VERSION).unwrap();
         let partitions = response.responses[0].partitions.iter();
@@ -99,7 +114,9 @@ impl KafkaClient {
             .filter(|it| matches!(it.records, Records::Here([_, ..])))
             .count()
     }
+}
 
+impl KafkaClient {
     fn send<'a>(&mut self, api: KafkaApi, request: &impl KafkaMessage<'a>) {
         let header = RequestHeader {
             api_key: api.key(),
@@ -130,40 +147,15 @@ pub(super) struct NativeClient {
 }
 
 impl NativeClient {
-    pub(super) fn connect(address: SocketAddr) -> Self {
-        let mut client = Self {
-            socket: connect(address),
-            received: BytesMut::new(),
+    pub(super) fn subscribe(&mut self, partitions: Range<i32>) {
+        let request = native::SubscribeRequest {
+            credit_bytes: u64::MAX,
+            max_push_bytes: 1 << 20,
+            isolation: IsolationLevel::ReadUncommitted,
+            partitions: partitions.map(|at| native_position((at, 0))).collect(),
         };
-        let hello = native::HelloRequest {
-            min_version: 1,
-            max_version: 1,
-            ..Default::default()
-        };
-        client.send(&hello, &[]);
-        assert_eq!(client.receive().header.kind, FrameKind::Response);
-        client
-    }
-
-    pub(super) fn produce(&mut self, partition: i32) {
-        let batch = batch();
-        let request = native::ProduceRequest {
-            acks: Acks::All,
-            timeout_ms: 600_000,
-            transactional_id: None,
-            partitions: &[native::ProducePartition {
-                topic_id: TOPIC.id,
-                partition: PartitionIndex::new(partition),
-                leader_epoch: None,
-                length: batch.len() as u32,
-            }],
-        };
-        self.send(&request, &batch);
-    }
-
-    pub(super) fn acknowledged(&mut self) {
-        let response = native::ProduceResponse::decode(&self.receive().metadata).unwrap();
-        assert_eq!(response.partitions[0].error, ErrorCode::None);
+        self.send(&request, &[]);
+        assert_eq!(self.receive().header.kind, FrameKind::Response);
     }
 
     fn send(&mut self, request: &impl EncodeMessage, payload: &[u8]) {
@@ -184,5 +176,77 @@ impl NativeClient {
             assert!(count > 0, "the broker has closed the connection");
             self.received.extend_from_slice(&bytes[..count]);
         }
+    }
+}
+
+impl Client for NativeClient {
+    fn connect(ports: Ports) -> Self {
+        let mut client = Self {
+            socket: connect(ports.native),
+            received: BytesMut::new(),
+        };
+        let hello = native::HelloRequest {
+            min_version: 1,
+            max_version: 1,
+            ..Default::default()
+        };
+        client.send(&hello, &[]);
+        assert_eq!(client.receive().header.kind, FrameKind::Response);
+        client
+    }
+
+    fn produce(&mut self, partitions: Range<i32>) {
+        let batch = batch();
+        let partition = |index| native::ProducePartition {
+            topic_id: TOPIC.id,
+            partition: PartitionIndex::new(index),
+            leader_epoch: None,
+            length: batch.len() as u32,
+        };
+        let partitions: Vec<_> = partitions.map(partition).collect();
+        let request = native::ProduceRequest {
+            acks: Acks::All,
+            timeout_ms: 600_000,
+            transactional_id: None,
+            partitions: &partitions,
+        };
+        self.send(&request, &batch.repeat(partitions.len()));
+    }
+
+    fn acknowledged(&mut self) {
+        let response = native::ProduceResponse::decode(&self.receive().metadata).unwrap();
+        let mut partitions = response.partitions.iter();
+        assert!(
+            partitions.all(|it| it.error == ErrorCode::None),
+            "{response:?}"
+        );
+    }
+
+    fn fetch(&mut self, positions: impl Iterator<Item = (i32, i64)>) {
+        let request = native::FetchRequest {
+            max_wait_ms: 30_000,
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            isolation: IsolationLevel::ReadUncommitted,
+            partitions: positions.map(native_position).collect(),
+        };
+        self.send(&request, &[]);
+    }
+
+    fn partitions_with_records(&mut self) -> usize {
+        let response = native::FetchResponse::decode(&self.receive().metadata).unwrap();
+        let partitions = response.partitions.iter();
+        partitions.filter(|it| it.length > 0).count()
+    }
+}
+
+fn native_position((partition, offset): (i32, i64)) -> native::FetchPartition {
+    native::FetchPartition {
+        topic_id: TOPIC.id,
+        partition: PartitionIndex::new(partition),
+        leader_epoch: None,
+        last_fetched_epoch: None,
+        fetch_offset: Offset::new(offset),
+        max_bytes: 1 << 20,
     }
 }

@@ -19,7 +19,7 @@ use crate::kafka::{KafkaListener, Nodes};
 use crate::native::NativeListener;
 use crate::native::tests::fixture::only_shard;
 use crate::{Acceptor, ListenerOptions, ReceiveBudget};
-use clients::{KafkaClient, NativeClient};
+use clients::{Client, KafkaClient, NativeClient};
 
 const PARTITIONS: i32 = 100;
 const TOPIC: OneTopic = OneTopic {
@@ -137,11 +137,43 @@ const MANY_CONNECTIONS: Costs = Costs {
     allocations: 0.5,
     polls: 1.2,
 };
+const WITH_FETCH: Costs = Costs {
+    allocations: 2.0,
+    polls: 4.0,
+};
+const EACH_PARTITION: Costs = Costs {
+    allocations: 0.1,
+    polls: 0.1,
+};
 
-#[test]
-fn a_lone_kafka_produce() {
+/// Makes a test of each load for each protocol.
+macro_rules! through_both_protocols {
+    ($($load:ident),*) => {$(
+        mod $load {
+            #[test]
+            fn kafka() {
+                super::$load::<super::KafkaClient>();
+            }
+
+            #[test]
+            fn native() {
+                super::$load::<super::NativeClient>();
+            }
+        }
+    )*};
+}
+
+through_both_protocols!(
+    a_lone_produce,
+    produces_on_64_connections,
+    a_produce_with_its_woken_fetch,
+    silent_partitions_add_nothing_to_a_fetch,
+    each_of_100_partitions_that_are_produced_and_fetched
+);
+
+fn a_lone_produce<C: Client>() {
     assert_within(LONE, 300, |ports| {
-        let mut producer = KafkaClient::connect(ports.kafka);
+        let mut producer = C::connect(ports);
         move || {
             for _ in 0..300 {
                 producer.produce(0..1);
@@ -151,52 +183,28 @@ fn a_lone_kafka_produce() {
     });
 }
 
-#[test]
-fn a_lone_native_produce() {
-    assert_within(LONE, 300, |ports| {
-        let mut producer = NativeClient::connect(ports.native);
-        move || {
-            for _ in 0..300 {
-                producer.produce(0);
-                producer.acknowledged();
-            }
-        }
-    });
-}
-
-#[test]
-fn kafka_produces_on_64_connections() {
+fn produces_on_64_connections<C: Client>() {
     assert_within(MANY_CONNECTIONS, 640, |ports| {
-        let mut producers = [(); 64].map(|()| KafkaClient::connect(ports.kafka));
+        let mut producers = [(); 64].map(|()| C::connect(ports));
         move || {
             for _ in 0..10 {
                 (0..)
                     .zip(&mut producers)
                     .for_each(|(at, it)| it.produce(at % 16..at % 16 + 1));
-                producers.iter_mut().for_each(KafkaClient::acknowledged);
-            }
-        }
-    });
-}
-
-#[test]
-fn native_produces_on_64_connections() {
-    assert_within(MANY_CONNECTIONS, 640, |ports| {
-        let mut producers = [(); 64].map(|()| NativeClient::connect(ports.native));
-        move || {
-            for _ in 0..10 {
-                (0..)
-                    .zip(&mut producers)
-                    .for_each(|(at, it)| it.produce(at % 16));
-                producers.iter_mut().for_each(NativeClient::acknowledged);
+                producers.iter_mut().for_each(C::acknowledged);
             }
         }
     });
 }
 
 /// Produces to the first `produced` partitions, for a consumer that waits on the first `fetched`.
-fn produce_and_fetch(ports: Ports, requests: u32, produced: i32, fetched: i32) -> impl FnMut() {
-    let [mut producer, mut consumer] = [(); 2].map(|()| KafkaClient::connect(ports.kafka));
+fn produce_and_fetch<C: Client>(
+    ports: Ports,
+    requests: u32,
+    produced: i32,
+    fetched: i32,
+) -> impl FnMut() {
+    let [mut producer, mut consumer] = [(); 2].map(|()| C::connect(ports));
     let mut offset = 0;
     move || {
         for _ in 0..requests {
@@ -209,33 +217,47 @@ fn produce_and_fetch(ports: Ports, requests: u32, produced: i32, fetched: i32) -
     }
 }
 
-#[test]
-fn a_kafka_produce_with_its_woken_fetch() {
-    let budget = Costs {
-        allocations: 2.0,
-        polls: 4.0,
-    };
-    assert_within(budget, 300, |ports| produce_and_fetch(ports, 300, 1, 1));
-}
-
-#[test]
-fn silent_partitions_add_nothing_to_a_kafka_fetch() {
-    let budget = Costs {
-        allocations: 2.0,
-        polls: 4.0,
-    };
-    assert_within(budget, 100, |ports| {
-        produce_and_fetch(ports, 100, 1, PARTITIONS)
+fn a_produce_with_its_woken_fetch<C: Client>() {
+    assert_within(WITH_FETCH, 300, |ports| {
+        produce_and_fetch::<C>(ports, 300, 1, 1)
     });
 }
 
+fn silent_partitions_add_nothing_to_a_fetch<C: Client>() {
+    assert_within(WITH_FETCH, 100, |ports| {
+        produce_and_fetch::<C>(ports, 100, 1, PARTITIONS)
+    });
+}
+
+fn each_of_100_partitions_that_are_produced_and_fetched<C: Client>() {
+    assert_within(EACH_PARTITION, 20 * 100, |ports| {
+        produce_and_fetch::<C>(ports, 20, PARTITIONS, PARTITIONS)
+    });
+}
+
+/// Produces to the first `produced` partitions, for a subscription to all.
+fn produce_and_push(ports: Ports, requests: u32, produced: i32) -> impl FnMut() {
+    let [mut producer, mut consumer] = [(); 2].map(|()| NativeClient::connect(ports));
+    consumer.subscribe(0..PARTITIONS);
+    move || {
+        for _ in 0..requests {
+            producer.produce(0..produced);
+            producer.acknowledged();
+            for _ in 0..produced {
+                assert_eq!(consumer.partitions_with_records(), 1);
+            }
+        }
+    }
+}
+
 #[test]
-fn each_of_100_partitions_that_are_produced_and_fetched() {
-    let budget = Costs {
-        allocations: 0.1,
-        polls: 0.1,
-    };
-    assert_within(budget, 20 * 100, |ports| {
-        produce_and_fetch(ports, 20, PARTITIONS, PARTITIONS)
+fn a_produce_with_its_push() {
+    assert_within(WITH_FETCH, 300, |ports| produce_and_push(ports, 300, 1));
+}
+
+#[test]
+fn each_of_100_partitions_that_are_produced_and_pushed() {
+    assert_within(EACH_PARTITION, 20 * 100, |ports| {
+        produce_and_push(ports, 20, PARTITIONS)
     });
 }

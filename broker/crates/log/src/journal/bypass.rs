@@ -34,7 +34,7 @@ const CONTENDED_BYPASS_BYTES: u64 = 256 << 10;
 const OPERATIONS_PER_EXTENT: u64 = 2;
 /// This many times more logs bypass than make IOPS and bandwidth run out together. Throughput is flat
 /// around that point, because a journaled log's write-outs take operations too.
-const BYPASS_PREFERENCE: f64 = 4.0 / 3.0;
+const BYPASS_PREFERENCE: f64 = 1.5;
 /// A batch below the threshold goes into a group whatever its limit, and a group's memory is bounded.
 pub(super) const MAX_THRESHOLD: usize = 2 << 20;
 
@@ -313,11 +313,10 @@ fn next_slice(
         }
         (chosen, bypassed_by_chosen)
     };
-    let (mut end_index, bypassed) = choose(true);
-    let bypasses = bypassed >= threshold.bytes;
-    if !bypasses {
-        end_index = choose(false).0;
-    }
+    let may_reach_threshold = tail.end() - at >= threshold.bytes;
+    let bypassing = may_reach_threshold.then(|| choose(true));
+    let bypassing = bypassing.filter(|(_, bypassed)| *bypassed >= threshold.bytes);
+    let (end_index, _) = bypassing.unwrap_or_else(|| choose(false));
     let last = &tail.batches[end_index - 1];
     GroupSlice {
         segment,
@@ -327,7 +326,7 @@ fn next_slice(
         end: last.end(),
         first_chunk: first,
         next_hint: tail.hint(first, end_index, last.end()),
-        bypasses: bypasses.then_some(threshold),
+        bypasses: bypassing.map(|_| threshold),
     }
 }
 

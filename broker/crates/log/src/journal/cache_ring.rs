@@ -11,13 +11,12 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{BLOCK, BufferSlice, CachedFile, Instant, TurnHook, now, turn_time};
+use corelog_runtime::{BLOCK, CachedFile, Instant, TurnHook, now, turn_time};
 
 use super::bypass::epoch_at;
-use super::format::{
-    COPY_ALIGNMENT, COPY_MAGIC, ENTRY_HEADER_BYTES, EntryHeader, EntryKind, GROUP_HEADER_BYTES,
-};
-use super::group::{GroupBuilder, GroupMetadata};
+use super::copy_builder::{CopyBuilder, copy_bytes};
+use super::format::{ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, EntryKind};
+use super::group::GroupMetadata;
 use super::progress_file::ProgressFile;
 use crate::ShardFile;
 use crate::canary::{Canary, is_planted};
@@ -51,12 +50,9 @@ pub(crate) struct CacheRing {
     pins: VecDeque<RingPin>,
     /// When slow copies are within their fraction of the time again.
     slow_until: Instant,
-    builder: GroupBuilder<BufferSlice>,
+    builder: CopyBuilder,
     /// The logs in `builder`.
     logs: Vec<Rc<PartitionLog>>,
-    buffer: Vec<u8>,
-    /// The buffer holds zeros from here on.
-    zeros_from: usize,
 }
 
 struct CopyHook {
@@ -98,10 +94,8 @@ impl CacheRing {
             sequence: 0,
             pins: VecDeque::new(),
             slow_until: now(),
-            builder: GroupBuilder::new(),
+            builder: CopyBuilder::default(),
             logs: Vec::new(),
-            buffer: Vec::new(),
-            zeros_from: 0,
         }
     }
 
@@ -155,7 +149,9 @@ impl CacheRing {
                 if !self.may_copy(&log.state(), bytes) {
                     log.end_deferral();
                 } else if self.make_room(bytes) {
-                    self.push(&log);
+                    log.state_mut().set_awaits_copy(false);
+                    self.push(log);
+                    continue;
                 } else {
                     resources.copies.unpop(queued);
                     break;
@@ -194,7 +190,7 @@ impl CacheRing {
         true
     }
 
-    fn push(&mut self, log: &Rc<PartitionLog>) {
+    fn push(&mut self, log: Rc<PartitionLog>) {
         let state = log.state();
         let (tail, segment, cursors) = (state.tail(), state.active(), state.uncopied());
         let batches = tail.batches.iter().rev();
@@ -214,10 +210,12 @@ impl CacheRing {
             ..EntryHeader::of(EntryKind::Append, log.id())
         };
         self.builder.push(
-            header.into_copy(state.journaled().group() + 1),
+            &header.into_copy(state.journaled().group() + 1),
+            EntryCrcSeed::of(self.resources.generation, self.sequence + 1),
             tail.slices(cursors.start, cursors.end),
         );
-        self.logs.push(Rc::clone(log));
+        drop(state);
+        self.logs.push(log);
     }
 
     fn write_collected(&mut self) {
@@ -250,18 +248,7 @@ impl CacheRing {
             true => end.next_multiple_of(BLOCK),
             false => end,
         };
-        if self.buffer.len() < padded_end - self.used {
-            self.buffer.resize(padded_end - self.used, 0);
-        }
-        let length = end - self.used;
-        self.builder
-            .encode_as(COPY_MAGIC, &metadata, &mut self.buffer[..length]);
-        self.zeros_from = self.zeros_from.max(length);
-        if padded_end > end {
-            self.buffer[length..self.zeros_from].fill(0);
-            self.zeros_from = length;
-        }
-        let bytes = &self.buffer[..padded_end - self.used];
+        let bytes = self.builder.finish(&metadata, padded_end - self.used);
         let Some(file) = &self.file else {
             return false;
         };
@@ -290,10 +277,6 @@ impl CacheRing {
         }
         self.pins.front().map_or(self.sequence, |pin| **pin - 1)
     }
-}
-
-fn copy_bytes(body_length: usize) -> usize {
-    (GROUP_HEADER_BYTES + body_length).next_multiple_of(COPY_ALIGNMENT)
 }
 
 /// The space for a copy, and for the empty one that may end its part.

@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{AlignedBuffer, BufferSlice, Instant, now, timeout};
+use corelog_runtime::{AppendBuffer, BufferSlice, Instant, now, timeout};
 use corelog_types::DiskActivity;
 use futures_util::future::{join_all, select};
 
@@ -165,7 +165,7 @@ impl GroupCommitter {
             let length = group.builder.encoded_bytes();
             let slot = self.files.allocate_slot(length, group.sequence);
             let slot = slot.expect("there was room for the largest group");
-            let mut buffer = resources.memory.journal.aligned_wait(length).await;
+            let mut buffer = resources.memory.journal.append_buffer_wait(length).await;
             let metadata = GroupMetadata {
                 shard: resources.shard.get(),
                 generation: resources.generation,
@@ -263,7 +263,7 @@ impl GroupCommitter {
         group: FormingGroup,
         is_gathered: bool,
         slot: JournalSlot,
-        buffer: AlignedBuffer,
+        buffer: AppendBuffer,
     ) -> GroupBuilder<BufferSlice> {
         let segments = group.bypassing.iter().map(|write| &write.segment);
         let files = UnsyncedFiles::new(&slot.journal, segments);
@@ -302,14 +302,19 @@ impl GroupCommitter {
         &self,
         sequence: u64,
         slot: JournalSlot,
-        buffer: AlignedBuffer,
+        buffer: AppendBuffer,
         bypassing: Vec<BypassWrite>,
     ) {
         // Report a failure immediately, but wait for all writes, because their buffers are in use.
         let journal_write = async {
             let bytes = buffer.len() as u64;
-            let io = slot.journal.file.write_at(buffer, slot.position);
-            if let (Err(error), _) = self.resources.disk.run(IoKind::Commit, bytes, io).await {
+            let io = slot
+                .journal
+                .file
+                .write_append_buffer_at(&buffer, slot.position);
+            let written = self.resources.disk.run(IoKind::Commit, bytes, io).await;
+            drop(buffer);
+            if let Err(error) = written {
                 let failure = LogFailure::new("write", &slot.journal.path, &error);
                 self.resources.fail(failure);
             }

@@ -5,10 +5,12 @@
 //! only if its CRC, salt and generation match, and a body only if its CRC does.
 
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use corelog_runtime::header_crc32c;
 use corelog_types::TopicPartition;
-use crc32c::{crc32c, crc32c_append};
 use zerocopy::little_endian::{I32, I64, U16, U32, U64};
-use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
+use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned, transmute};
+
+use crate::Generation;
 
 /// "CLJG" as little-endian bytes.
 pub(crate) const GROUP_MAGIC: u32 = u32::from_le_bytes(*b"CLJG");
@@ -39,11 +41,16 @@ pub(crate) struct EntryCrcSeed(u32);
 impl EntryCrcSeed {
     pub(crate) fn new(generation: u64, salt: u64, sequence: u64) -> EntryCrcSeed {
         let fields = [generation, salt, sequence].map(u64::to_le_bytes);
-        EntryCrcSeed(crc32c(fields.as_flattened()))
+        EntryCrcSeed(header_crc32c::<24>(0, &transmute!(fields)))
+    }
+
+    pub(super) fn of(generation: Generation, sequence: u64) -> EntryCrcSeed {
+        Self::new(generation.number, generation.salt, sequence)
     }
 
     fn checksum(self, entry: &EntryHeaderBytes) -> u32 {
-        crc32c_append(self.0, &entry.as_bytes()[..ENTRY_CRC_TO])
+        let covered = entry.as_bytes().first_chunk::<ENTRY_CRC_TO>();
+        header_crc32c(self.0, covered.expect("the CRC is the last field"))
     }
 }
 
@@ -71,7 +78,7 @@ impl GroupHeaderBytes {
             header_crc: U32::new(0),
             ..*self
         };
-        crc32c(without.as_bytes())
+        header_crc32c::<GROUP_HEADER_BYTES>(0, &transmute!(without))
     }
 }
 

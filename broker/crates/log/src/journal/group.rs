@@ -3,12 +3,12 @@
 
 use std::ops::Deref;
 
-use corelog_runtime::BLOCK;
+use corelog_runtime::{AppendBuffer, BLOCK};
 
 use crc32c::crc32c;
 
 use super::format::{
-    ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, GROUP_HEADER_BYTES, GROUP_MAGIC, GroupHeader,
+    ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, GROUP_HEADER_BYTES, GroupHeader,
 };
 use crate::Generation;
 
@@ -20,6 +20,23 @@ pub(crate) struct GroupMetadata {
     pub(crate) sequence: u64,
     pub(crate) flushed_sequence: u64,
     pub(crate) written_sequence: u64,
+}
+
+impl GroupMetadata {
+    /// The header of a group whose `body` has this many `entries`.
+    pub(super) fn header(&self, body: &[u8], entries: usize) -> GroupHeader {
+        GroupHeader {
+            shard: self.shard,
+            generation: self.generation.number,
+            sequence: self.sequence,
+            flushed_sequence: self.flushed_sequence,
+            written_sequence: self.written_sequence,
+            salt: self.generation.salt,
+            body_length: u32::try_from(body.len()).expect("a group is bounded far below 4 GiB"),
+            entry_count: u32::try_from(entries).expect("bounded by the body"),
+            body_crc: crc32c(body),
+        }
+    }
 }
 
 /// Collects the entries of the next group. Reused to avoid allocations.
@@ -67,44 +84,25 @@ impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
         (GROUP_HEADER_BYTES + self.body_length).next_multiple_of(BLOCK)
     }
 
-    /// Fills `out`, which is exactly [`GroupBuilder::encoded_bytes`] long, and empties the builder.
-    pub(crate) fn encode(&mut self, stamp: &GroupMetadata, out: &mut [u8]) {
-        assert_eq!(out.len(), self.encoded_bytes());
-        self.encode_as(GROUP_MAGIC, stamp, out);
-    }
-
-    /// Like [`GroupBuilder::encode`], for any padding.
-    pub(crate) fn encode_as(&mut self, magic: u32, stamp: &GroupMetadata, out: &mut [u8]) {
-        let (head, body) = out.split_at_mut(GROUP_HEADER_BYTES);
-        let (body, padding) = body.split_at_mut(self.body_length);
-        padding.fill(0);
-        let seal = EntryCrcSeed::new(
-            stamp.generation.number,
-            stamp.generation.salt,
-            stamp.sequence,
-        );
-        let mut at = 0;
+    /// Fills `out`, whose capacity is [`GroupBuilder::encoded_bytes`], and empties the builder.
+    pub(crate) fn encode(&mut self, stamp: &GroupMetadata, out: &mut AppendBuffer) {
+        assert_eq!(out.remaining(), self.encoded_bytes());
+        out.pad_to(GROUP_HEADER_BYTES);
+        let seal = EntryCrcSeed::of(stamp.generation, stamp.sequence);
         let mut pieces = self.pieces.iter();
         for (header, piece_count) in &self.entries {
-            header.encode(seal, &mut body[at..]);
-            at += ENTRY_HEADER_BYTES;
+            let mut encoded = [0; ENTRY_HEADER_BYTES];
+            header.encode(seal, &mut encoded);
+            out.append(&encoded);
             for piece in pieces.by_ref().take(*piece_count) {
-                body[at..at + piece.len()].copy_from_slice(piece);
-                at += piece.len();
+                out.append(piece);
             }
         }
-        GroupHeader {
-            shard: stamp.shard,
-            generation: stamp.generation.number,
-            sequence: stamp.sequence,
-            flushed_sequence: stamp.flushed_sequence,
-            written_sequence: stamp.written_sequence,
-            salt: stamp.generation.salt,
-            body_length: u32::try_from(body.len()).expect("a group is bounded far below 4 GiB"),
-            entry_count: u32::try_from(self.entries.len()).expect("bounded by the body"),
-            body_crc: crc32c(body),
-        }
-        .encode_as(magic, head);
+        let filled = out.as_mut_slice().expect("a new buffer is not shared");
+        let (head, body) = filled.split_at_mut(GROUP_HEADER_BYTES);
+        assert_eq!(body.len(), self.body_length);
+        stamp.header(body, self.entries.len()).encode(head);
+        out.pad_to(out.capacity());
         self.entries.clear();
         self.pieces.clear();
         self.body_length = 0;

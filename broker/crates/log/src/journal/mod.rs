@@ -4,6 +4,7 @@
 mod bypass;
 mod cache_ring;
 mod commit;
+mod copy_builder;
 mod disk_times;
 mod extent_checksum;
 mod files;

@@ -80,7 +80,7 @@ impl PartitionLog {
     }
 
     /// Like [`PartitionLog::append`] at the log end offset, unless that would wait for a roll, disk
-    /// space or memory. Returns whether it appended, which is all or nothing.
+    /// space or memory. Returns whether it appended. The caller must have parsed all batches.
     #[doc(hidden)]
     pub fn try_append(
         &self,
@@ -90,39 +90,41 @@ impl PartitionLog {
         now_ms: i64,
     ) -> Result<bool, AppendError> {
         self.check_writable(batches.len())?;
-        self.check_sizes(batches)?;
-        let offset_assignment = OffsetAssignment::Next(leader_epoch);
-        if !self.has_disk_space_for(batches, offset_assignment, now_ms)? {
+        if !self.has_disk_space_for(batches.len(), now_ms) {
             return Ok(false);
         }
+        debug_assert!(self.check_sizes(batches).is_ok());
         let stamped = append_time.map(|time| stamp_append_time(batches, time));
         let stamped = stamped.transpose()?;
-        if !self.try_take_memory(batches.len())? {
-            return Ok(false);
-        }
-        self.copy_to_tail(
-            stamped.as_deref().unwrap_or(batches),
-            offset_assignment,
-            now_ms,
-        )?;
-        Ok(true)
+        let batches = stamped.as_deref().unwrap_or(batches);
+        self.try_copy_to_tail(batches, OffsetAssignment::Next(leader_epoch), now_ms)
     }
 
-    /// Whether all `batches` go to space that the active segment has.
-    fn has_disk_space_for(
+    /// Whether `bytes` more go to space that the active segment has.
+    #[inline]
+    pub(super) fn has_disk_space_for(&self, bytes: usize, now_ms: i64) -> bool {
+        let state = self.state();
+        let end = state.active().size() + bytes as u64;
+        end <= state.segment_limit()
+            && !state.is_roll_due(now_ms)
+            && (1..=self.resources.memory.max_append_bytes()).contains(&bytes)
+            && !state.has_unused_segment()
+            && state.active().has_preallocated(end)
+    }
+
+    /// Appends batches that have their disk space, unless memory is lacking. Returns whether it did.
+    #[inline]
+    pub(super) fn try_copy_to_tail(
         &self,
         batches: &[u8],
         offset_assignment: OffsetAssignment,
         now_ms: i64,
     ) -> Result<bool, AppendError> {
-        let (state, bytes) = (self.state(), batches.len());
-        let active = state.active();
-        Ok(
-            state.prefix_for_one_segment(batches, offset_assignment, now_ms)? == (bytes, false)
-                && (1..=self.resources.memory.max_append_bytes()).contains(&bytes)
-                && !state.has_unused_segment()
-                && active.has_preallocated(active.size() + bytes as u64),
-        )
+        let has_memory = self.try_take_memory(batches.len())?;
+        if has_memory {
+            self.copy_to_tail(batches, offset_assignment, now_ms)?;
+        }
+        Ok(has_memory)
     }
 
     /// Like [`PartitionLog::append`], at the log end offset.
@@ -212,7 +214,22 @@ impl PartitionLog {
     }
 
     /// Rejects an append after a failure, and while a checkpoint is blocked on a full disk.
+    #[inline]
     pub(super) fn check_writable(&self, bytes: usize) -> Result<(), AppendError> {
+        match self.is_writable() {
+            true => Ok(()),
+            false => self.reject_append(bytes),
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_writable(&self) -> bool {
+        let resources = &self.resources;
+        !resources.lifecycle.is_stopped() && !resources.disk_space.is_checkpoint_blocked()
+    }
+
+    #[cold]
+    fn reject_append(&self, bytes: usize) -> Result<(), AppendError> {
         self.resources.check_running()?;
         let disk_space = &self.resources.disk_space;
         if let Some(path) = disk_space.blocked_checkpoint_path() {
@@ -234,7 +251,6 @@ impl PartitionLog {
             if bytes as u64 > limit {
                 return Err(AppendError::TooLarge { bytes, limit });
             }
-            self.read_aheads.note_batch(bytes);
             rest = after;
         }
         Ok(())
@@ -392,7 +408,17 @@ impl PartitionLog {
     }
 
     /// Returns `false`, and takes nothing, unless all of the memory is free.
+    #[inline]
     fn try_take_memory(&self, bytes: usize) -> Result<bool, AppendError> {
+        let state = self.state();
+        if state.tail().has_space_for(bytes) && !state.is_deleted() {
+            return Ok(true);
+        }
+        drop(state);
+        self.try_add_chunks(bytes)
+    }
+
+    fn try_add_chunks(&self, bytes: usize) -> Result<bool, AppendError> {
         let memory = &self.resources.memory;
         memory.cache.make_room(MemoryPlan::max_bytes_for(bytes));
         let plan = self.plan_memory(bytes);
@@ -443,6 +469,7 @@ impl PartitionLog {
 
     /// Hands the log to the journal after batches were added to its tail.
     fn submit_to_journal(&self, appended: &Appended, bytes: usize) {
+        self.read_aheads.note_batch(appended.last_batch_bytes);
         let mut state = self.state_mut();
         let durability = state.config().durability;
         if durability != Durability::Sync

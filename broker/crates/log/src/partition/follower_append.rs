@@ -5,6 +5,7 @@
 
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
+use corelog_runtime::unix_millis;
 
 use super::revocable::AppendInput;
 use super::state::OffsetAssignment;
@@ -36,6 +37,25 @@ impl PartitionLog {
             last_offset: Offset::new(self.log_end_offset().get() - 1),
             bytes: batches.len(),
         })
+    }
+
+    /// Like [`PartitionLog::append_as_is`], unless that would wait or the disk is full. Returns whether it appended, which
+    /// is all or nothing.
+    #[doc(hidden)]
+    pub fn try_append_as_is(&self, batches: &[u8]) -> Result<bool, AppendError> {
+        let (now_ms, state) = (unix_millis(), self.state());
+        let is_ready = self.is_writable()
+            && self.has_disk_space_for(batches.len(), now_ms)
+            && !state.would_hide_dropped_tombstones()
+            && split_batches(batches)
+                .all(|it| it.is_ok_and(|it| state.is_within_reach_of_active(&it)));
+        drop(state);
+        if !is_ready {
+            return Ok(false);
+        }
+        self.check_as_is(batches)?;
+        self.set_high_watermark(Offset::ZERO);
+        self.try_copy_to_tail(batches, OffsetAssignment::AsIs, now_ms)
     }
 
     /// Like [`PartitionLog::append_as_is`], but without a copy if the reservation is aligned with
@@ -108,7 +128,6 @@ impl PartitionLog {
                 let limit = MAX_SEGMENT_BYTES;
                 return Err(AppendError::TooLarge { bytes, limit });
             }
-            self.read_aheads.note_batch(bytes);
             first.get_or_insert(batch.base_offset());
         }
         first.ok_or_else(|| AppendError::Malformed("no batch".to_owned()))

@@ -187,6 +187,7 @@ impl Chunk {
         self.limit = self.len().next_multiple_of(BLOCK).min(self.limit);
     }
 
+    #[inline]
     fn append(&mut self, bytes: &[u8]) -> usize {
         let take = bytes.len().min(self.spare_capacity());
         let taken = self.buffer.append(&bytes[..take]);
@@ -238,6 +239,13 @@ pub(crate) struct Tail {
 impl Tail {
     pub(crate) fn end(&self) -> u64 {
         self.end
+    }
+
+    /// Whether `length` more bytes go to the last chunk as it is.
+    #[inline]
+    pub(crate) fn has_space_for(&self, length: usize) -> bool {
+        let has_space = |last: &Chunk| !last.is_compact() && length <= last.spare_capacity();
+        length < LARGE_APPEND && self.chunks.back().is_some_and(has_space)
     }
 
     /// Plans the new chunks that `length` more bytes need.
@@ -460,13 +468,18 @@ impl Tail {
     }
 
     /// Copies `bytes` after the last byte, into chunks that were planned and added before.
-    pub(crate) fn write(&mut self, mut bytes: &[u8]) {
+    #[inline(always)]
+    pub(crate) fn write(&mut self, bytes: &[u8]) {
         self.end += bytes.len() as u64;
         // Once the last chunk has bytes, the others are full.
         if let Some(last) = self.chunks.back_mut().filter(|last| last.len() > 0) {
             let taken = last.append(bytes);
             return assert_eq!(taken, bytes.len(), "its memory was added before");
         }
+        self.write_to_new_chunks(bytes);
+    }
+
+    fn write_to_new_chunks(&mut self, mut bytes: &[u8]) {
         let mut index = self
             .chunks
             .iter()

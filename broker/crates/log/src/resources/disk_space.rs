@@ -100,6 +100,11 @@ impl DiskSpace {
         self.checkpoint_blocked_on.borrow().clone()
     }
 
+    #[inline]
+    pub(crate) fn is_checkpoint_blocked(&self) -> bool {
+        self.checkpoint_blocked_on.borrow().is_some()
+    }
+
     /// Appends rejected since startup because the disk was full.
     pub(crate) fn rejected(&self) -> u64 {
         self.rejected.get()

@@ -40,8 +40,13 @@ impl Lifecycle {
     pub(crate) fn check_running(&self) -> Result<(), LogFailure> {
         match self.is_stopped() {
             false => Ok(()),
-            true => Err(self.failure().unwrap_or_else(LogFailure::closed)),
+            true => Err(self.why_stopped()),
         }
+    }
+
+    #[cold]
+    fn why_stopped(&self) -> LogFailure {
+        self.failure().unwrap_or_else(LogFailure::closed)
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

@@ -10,8 +10,9 @@
 
 use corelog_protocol::Offset;
 use corelog_protocol::record::CRC_COVERS_FROM;
+use corelog_runtime::header_crc32c;
 use corelog_types::FieldReader;
-use crc32c::{crc32c, crc32c_append};
+use crc32c::crc32c;
 
 /// The extension of the file.
 pub const EXTENSION: &str = "checksums";
@@ -55,13 +56,14 @@ impl Checksums {
     }
 
     /// Adds the next batch, which ends at position `end`. `batch` must include at least the header.
+    #[inline]
     pub fn observe(&mut self, end: u64, batch: &[u8]) {
         let end = position(end);
         let crc = self.begun.map_or(0, |begun| begun.crc);
-        let first = &batch[..CRC_COVERS_FROM];
+        let first = batch.first_chunk::<CRC_COVERS_FROM>();
         let piece = Piece {
             end,
-            crc: crc32c_append(crc, first),
+            crc: header_crc32c(crc, first.expect("it includes the header")),
         };
         if end - self.complete_to() >= PIECE_BYTES {
             self.pieces.push(piece);

@@ -39,6 +39,7 @@ impl SegmentIndex {
     }
 
     /// Records a batch appended at `position`.
+    #[inline]
     pub(crate) fn observe(
         &mut self,
         position: u64,

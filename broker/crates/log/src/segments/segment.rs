@@ -239,6 +239,7 @@ impl Segment {
     }
 
     /// Records the next batch, which begins with `header`.
+    #[inline]
     pub(crate) fn track_batch(
         &self,
         header: &[u8],
@@ -297,6 +298,7 @@ impl Segment {
     }
 
     /// `segment.ms` for this segment: up to `jitter` less, and never less than half.
+    #[inline]
     pub(crate) fn largest_age(&self, age: Duration, jitter: Duration) -> Duration {
         if jitter.is_zero() {
             return age;

@@ -41,4 +41,6 @@ canaries! {
     SuccessorNotAwaited,
     /// ListOffsets returns the latest offset on the lease alone, without a fresh confirmation.
     EndNotConfirmed,
+    /// A request's outcomes are reused although a partition still holds a ticket.
+    StaleTicketKept,
 }

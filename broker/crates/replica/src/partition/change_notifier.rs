@@ -61,8 +61,16 @@ impl Partition {
 }
 
 impl ChangeNotifier {
+    #[inline]
     pub(super) fn notify_waiters(&self) {
         self.waiters.notify_waiters();
+        if !self.watchers.borrow().is_empty() {
+            self.notify_watchers();
+        }
+    }
+
+    #[inline(never)]
+    fn notify_watchers(&self) {
         for (list, entry) in &*self.watchers.borrow() {
             list.enter(entry);
         }

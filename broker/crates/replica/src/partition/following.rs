@@ -1,5 +1,6 @@
-//! The follower's side of replication. Commands go through the mailbox to the partition's writer,
-//! which executes the decisions of [`follower`](super::follower).
+//! The follower's side of replication. It executes the decisions of [`follower`](super::follower).
+//! A replica batch is appended by its caller unless it has to wait. Other commands go through the
+//! mailbox to the partition's writer.
 
 use corelog_log::{AppendError, AppendReservation, RearrangeError};
 use corelog_protocol::{BrokerId, Durability, ErrorCode, Offset};
@@ -23,11 +24,24 @@ use super::{Partition, PartitionInner, log_offsets, stopping};
 /// one from the shard's total.
 pub(crate) type ReceivePermits = [Permit; 2];
 
-/// Resolves to the log's position after a follower command.
-pub(crate) type FollowerResponse = oneshot::Receiver<Result<FollowerPosition, ApiError>>;
+/// The log's position after a follower command.
+pub(crate) enum FollowerResponse {
+    Ready(Result<FollowerPosition, ApiError>),
+    Queued(oneshot::Receiver<Result<FollowerPosition, ApiError>>),
+}
+
+impl FollowerResponse {
+    /// Must not be called again once it has returned the response.
+    pub(crate) fn try_take(&mut self) -> Option<Result<FollowerPosition, ApiError>> {
+        match self {
+            Self::Ready(response) => Some(response.clone()),
+            Self::Queued(response) => response.try_recv(),
+        }
+    }
+}
 
 impl Partition {
-    /// Enqueues a follower command; its order is fixed when this returns. The future resolves to
+    /// Submits a follower command; its order is fixed when this returns. The future resolves to
     /// the log's position after the command, when batches are appended but not necessarily durable.
     #[doc(hidden)]
     pub fn follow(
@@ -44,7 +58,12 @@ impl Partition {
             }
         };
         let response = self.step(step, None);
-        async { response.await.unwrap_or_else(|_| Err(stopping())) }
+        async {
+            match response {
+                FollowerResponse::Ready(response) => response,
+                FollowerResponse::Queued(it) => it.await.unwrap_or_else(|_| Err(stopping())),
+            }
+        }
     }
 
     /// Like [`Partition::follow`], but also accepts append reservations. Completion triggers a
@@ -56,18 +75,23 @@ impl Partition {
         charge: Option<ReceivePermits>,
     ) -> FollowerResponse {
         let inner = &self.inner;
-        let (reply, response) = oneshot::channel();
         if inner.closing.get() {
-            let _ = reply.send(Err(stopping()));
-        } else {
-            inner.mailbox.push_step(QueuedFollowerCommand {
-                step,
-                charge,
-                reply,
-            });
-            inner.resume();
+            return FollowerResponse::Ready(Err(stopping()));
         }
-        response
+        if let FollowerCommand::Append(replica_batch) = &step
+            && inner.is_writer_idle()
+            && inner.try_append_replica_batch(replica_batch)
+        {
+            return FollowerResponse::Ready(Ok(inner.position()));
+        }
+        let (reply, response) = oneshot::channel();
+        inner.mailbox.push_step(QueuedFollowerCommand {
+            step,
+            charge,
+            reply,
+        });
+        inner.resume();
+        FollowerResponse::Queued(response)
     }
 
     /// Reserves `length` bytes of log memory in which to receive the next replica batch.
@@ -204,6 +228,36 @@ impl PartitionInner {
         rejection
     }
 
+    /// Like [`PartitionInner::append_replica_batch`], unless that would wait or fail. Nothing has changed
+    /// if this returns `false`.
+    fn try_append_replica_batch(&self, replica_batch: &ReplicaBatch<Batches>) -> bool {
+        let (batches, dropped_end) = (&replica_batch.batches, replica_batch.dropped_tombstones_end);
+        let epoch = Some(replica_batch.leader_epoch);
+        let is_ready = !matches!(batches, Batches::Reserved(_))
+            && self.replica.borrow().check_leader_epoch(epoch).is_ok()
+            && matches!(
+                self.as_follower(|it, log| it.check(replica_batch, log)),
+                Ok(None)
+            )
+            && !self.has_earlier_leaders_tombstones_end(dropped_end)
+            && replica_batch.from >= dropped_end
+            && replica_batch.log_start_offset <= self.log.log_start_offset();
+        let was_behind = self.log.log_end_offset() < replica_batch.high_watermark;
+        let append =
+            || batches.is_empty() || matches!(self.log.try_append_as_is(batches), Ok(true));
+        if !is_ready || !append() {
+            return false;
+        }
+        self.copied_from.set(self.followed_broker());
+        self.request_fsync_after(replica_batch, was_behind);
+        if let Ok(follower) = self.replica.borrow_mut().follower() {
+            follower.took(replica_batch);
+        }
+        self.settle_start_after(replica_batch);
+        self.advance();
+        true
+    }
+
     async fn append_replica_batch(
         &self,
         replica_batch: ReplicaBatch<Batches>,
@@ -215,12 +269,9 @@ impl PartitionInner {
             self.repair(RepairAction::ResetTo(start)).await?;
         }
         let dropped_end = replica_batch.dropped_tombstones_end;
-        // An empty log passes the divergence check, but may have noted an earlier leader's offset.
-        let end = self.log.log_end_offset();
-        if self.log.dropped_tombstones_end() > dropped_end.max(end)
-            && self.log.log_start_offset() == end
-        {
-            self.repair(RepairAction::ResetTo(end)).await?;
+        if self.has_earlier_leaders_tombstones_end(dropped_end) {
+            self.repair(RepairAction::ResetTo(self.log.log_end_offset()))
+                .await?;
         }
         self.copied_from.set(self.followed_broker());
         // A log that reaches further has received those tombstones, and drops them by itself.
@@ -241,17 +292,7 @@ impl PartitionInner {
             Err(error) => return Err(reject_append(&error)),
             Ok(()) => Ok(()),
         };
-        let inherited_end = replica_batch
-            .epoch_start_offset
-            .min(self.log.log_end_offset());
-        // To join the ISR it must fsync past the last transaction, which it may never see because
-        // of compaction.
-        let has_caught_up = was_behind && self.log.log_end_offset() >= replica_batch.high_watermark;
-        let is_weaker =
-            replica_batch.is_sync && self.replica.borrow().durability() != Durability::Sync;
-        if has_caught_up || is_weaker || self.log.end_offset_at(Durability::Sync) < inherited_end {
-            self.log.request_fsync();
-        }
+        self.request_fsync_after(&replica_batch, was_behind);
         self.replica
             .borrow()
             .check_role_generation(role_generation)?;
@@ -270,11 +311,34 @@ impl PartitionInner {
                 .await?;
             self.move_log_start(start).await?;
         }
-        let settled = replica_batch
-            .settled_start_offset
-            .min(self.log.log_start_offset());
-        self.replica.borrow_mut().settle_start(settled);
+        self.settle_start_after(&replica_batch);
         appended
+    }
+
+    /// An empty log passes the divergence check, but may have noted an earlier leader's offset.
+    fn has_earlier_leaders_tombstones_end(&self, dropped_end: Offset) -> bool {
+        let end = self.log.log_end_offset();
+        self.log.dropped_tombstones_end() > dropped_end.max(end)
+            && self.log.log_start_offset() == end
+    }
+
+    /// `was_behind`: the log ended below the leader's high watermark before the append.
+    fn request_fsync_after<B>(&self, replica_batch: &ReplicaBatch<B>, was_behind: bool) {
+        let end = self.log.log_end_offset();
+        let inherited_end = replica_batch.epoch_start_offset.min(end);
+        // To join the ISR it must fsync past the last transaction, which it may never see because
+        // of compaction.
+        let has_caught_up = was_behind && end >= replica_batch.high_watermark;
+        let is_weaker =
+            replica_batch.is_sync && self.replica.borrow().durability() != Durability::Sync;
+        if has_caught_up || is_weaker || self.log.end_offset_at(Durability::Sync) < inherited_end {
+            self.log.request_fsync();
+        }
+    }
+
+    fn settle_start_after<B>(&self, replica_batch: &ReplicaBatch<B>) {
+        let settled = replica_batch.settled_start_offset;
+        (self.replica.borrow_mut()).settle_start(settled.min(self.log.log_start_offset()));
     }
 
     fn as_follower<T>(

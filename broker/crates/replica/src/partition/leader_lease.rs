@@ -222,6 +222,7 @@ impl PartitionInner {
     }
 
     /// Fails if the lease has expired and this broker would not learn of a new leader.
+    #[inline]
     pub(super) fn check_not_deposed(&self) -> Result<(), ApiError> {
         let is_outdated = |it: &LeaderLease| it.quorum_confirmations.borrow().is_outdated(now);
         let is_outdated = self

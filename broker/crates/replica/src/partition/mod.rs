@@ -552,12 +552,14 @@ impl PartitionInner {
     }
 }
 
+#[inline]
 fn send_completions(completions: &mut PartitionCompletions) {
     for (reply, outcome) in completions.produces.drain(..) {
         reply.complete(outcome);
     }
 }
 
+#[inline]
 fn log_offsets(log: &PartitionLog, durability: Durability) -> LogOffsets {
     LogOffsets {
         log_start_offset: log.log_start_offset(),

@@ -12,6 +12,7 @@ use corelog_protocol::ErrorCode;
 use corelog_runtime::{Phase, TurnHook, at_end_of_turn};
 use corelog_types::ApiError;
 
+use super::canary::{Canary, is_planted};
 use super::request::{Outcome, ProduceOutcome};
 
 /// The outcomes of one request, in the order in which their tickets were issued.
@@ -106,6 +107,11 @@ impl ProduceOutcomes {
     /// ticket or anything else still refers to them.
     #[inline]
     pub fn recycle(self: &mut Rc<Self>) -> Option<usize> {
+        if is_planted(Canary::StaleTicketKept) {
+            self.slots.take();
+            self.open.take();
+            return Some(0);
+        }
         let slots = Rc::get_mut(self)?.slots.get_mut();
         slots.clear();
         Some(size_of::<Self>() + slots.capacity() * size_of::<Option<ProduceOutcome>>())

@@ -74,8 +74,7 @@ impl PartitionInner {
         produce: QueuedProduce<BatchesRef<'_>>,
         may_append: bool,
     ) {
-        let is_next =
-            !self.tasks.has_writer.get() && self.mailbox.is_idle() && self.takes_produces();
+        let is_next = self.is_writer_idle() && self.takes_produces();
         if may_append && is_next && !self.must_wait(&produce) {
             match append(self, produce) {
                 // Notify now, so that replication starts before the local fsync.
@@ -87,6 +86,13 @@ impl PartitionInner {
             self.resume();
         }
         self.arm_timer();
+    }
+
+    /// Whether a new append would be the next.
+    #[inline]
+    pub(super) fn is_writer_idle(&self) -> bool {
+        let tasks = &self.tasks;
+        !tasks.has_writer.get() && !tasks.appends_ended.get() && self.mailbox.is_idle()
     }
 
     fn must_wait<B>(&self, produce: &QueuedProduce<B>) -> bool {
@@ -159,7 +165,9 @@ impl PartitionInner {
     pub(super) fn with_completions(&self, act: impl FnOnce(&mut PartitionCompletions)) {
         let mut completions = self.tasks.completions.take();
         act(&mut completions);
-        send_completions(&mut completions);
+        if !completions.produces.is_empty() {
+            send_completions(&mut completions);
+        }
         if completions.produces.capacity() <= RETAINED_COMPLETIONS {
             self.tasks.completions.set(completions);
         }

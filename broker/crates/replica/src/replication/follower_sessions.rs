@@ -65,7 +65,7 @@ enum State {
 struct FollowerSession {
     id: TopicPartition,
     partition: Rc<Partition>,
-    /// Commands in the partition's mailbox, in order.
+    /// Commands whose responses are not handled yet, in order.
     steps: VecDeque<(PendingCommand, FollowerResponse)>,
     /// The offsets last reported to the leader, and whether the divergence check has passed.
     last_sent: Option<FollowerOffsets>,
@@ -272,7 +272,7 @@ impl FollowerSessions {
             let completed = session
                 .steps
                 .front_mut()
-                .and_then(|(pending, response)| Some((*pending, response.try_recv()?)));
+                .and_then(|(pending, response)| Some((*pending, response.try_take()?)));
             let Some((pending, response)) = completed else {
                 if let Some(reason) = session.partition.take_corruption() {
                     let id = session.id;

@@ -32,7 +32,7 @@ const LINGER: Duration = Duration::from_secs(5);
 /// A non-empty frame's timestamp gets a dedicated echo only if it is this much newer than the last
 /// one echoed.
 const ECHO_INTERVAL_NANOS: u64 = 200_000_000;
-/// Bytes received before yielding so that the partitions can append them.
+/// Bytes received before yielding to the shard's other tasks.
 const YIELD_BYTES: usize = 256 << 10;
 /// The leader gets one window of credit for each such part of the round trip, so that distance does
 /// not lower the rate that credit allows: 2 GB/s for a window of 8 MiB.

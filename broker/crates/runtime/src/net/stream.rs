@@ -40,9 +40,18 @@ impl Stream {
     }
 
     pub(super) async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
+        poll_fn(|context| self.poll_read(context, buffer)).await
+    }
+
+    #[inline]
+    pub(super) fn poll_read(
+        &self,
+        context: &mut Context<'_>,
+        buffer: &mut impl BufMut,
+    ) -> Poll<io::Result<usize>> {
         match self.tls() {
-            None => self.transport.read_buf(buffer).await,
-            Some(tls) => poll_fn(|context| tls.poll_read(context, buffer)).await,
+            None => self.transport.poll_read(context, buffer),
+            Some(tls) => tls.poll_read(context, buffer),
         }
     }
 
@@ -55,28 +64,34 @@ impl Stream {
         }
     }
 
-    pub(super) async fn write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+    #[inline]
+    pub(super) fn poll_write(
+        &self,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         match self.tls() {
-            None => self.transport.write_vectored(parts).await,
-            Some(tls) => tls.write_vectored(parts).await,
+            None => self.transport.poll_write(context, parts),
+            Some(tls) => tls.poll_write(context, parts),
         }
     }
 
     pub(super) async fn write_all_vectored(&self, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
         let mut parts = parts;
-        // Skip leading empty parts: `write_vectored` needs at least one byte.
+        // Skip leading empty parts: `poll_write` needs at least one byte.
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
-            let sent = self.write_vectored(parts).await?;
+            let sent = poll_fn(|context| self.poll_write(context, parts)).await?;
             IoSlice::advance_slices(&mut parts, sent);
         }
-        self.flush().await
+        poll_fn(|context| self.poll_flush(context)).await
     }
 
-    pub(super) async fn flush(&self) -> io::Result<()> {
+    #[inline]
+    pub(super) fn poll_flush(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.tls() {
-            Some(tls) if !is_planted(Canary::SenderDoesNotFlush) => tls.flush().await,
-            _ => Ok(()),
+            Some(tls) if !is_planted(Canary::SenderDoesNotFlush) => tls.poll_flush(context),
+            _ => Poll::Ready(Ok(())),
         }
     }
 }
@@ -99,17 +114,26 @@ impl Transport {
         }
     }
 
-    pub(crate) async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
+    #[inline]
+    pub(crate) fn poll_read(
+        &self,
+        context: &mut Context<'_>,
+        buffer: &mut impl BufMut,
+    ) -> Poll<io::Result<usize>> {
         match self {
-            Self::Real(stream, _) => stream.read_buf(buffer).await,
-            Self::Simulated(stream) => poll_fn(|context| stream.poll_read(context, buffer)).await,
+            Self::Real(stream, _) => stream.poll_read(context, buffer),
+            Self::Simulated(stream) => stream.poll_read(context, buffer),
         }
     }
 
-    pub(crate) async fn write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+    pub(crate) fn poll_write(
+        &self,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         match self {
-            Self::Real(stream, _) => stream.write_vectored(parts).await,
-            Self::Simulated(stream) => poll_fn(|context| stream.poll_write(context, parts)).await,
+            Self::Real(stream, _) => stream.poll_write(context, parts),
+            Self::Simulated(stream) => stream.poll_write(context, parts),
         }
     }
 

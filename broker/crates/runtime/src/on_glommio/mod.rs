@@ -81,6 +81,8 @@ pub(super) fn schedule(phase: Phase, hook: Rc<dyn TurnHook>) {
         RUNNING
             .with_borrow_mut(TurnHooks::of_task)
             .push(phase, hook);
+    } else {
+        hook.is_scheduled().set(false);
     }
 }
 

@@ -6,15 +6,15 @@
 )]
 
 use std::cell::RefCell;
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, IntoRawFd, OwnedFd};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures_util::io::{AsyncRead, AsyncWrite};
 use socket2::SockRef;
@@ -43,25 +43,33 @@ impl Socket {
         Ok(Self(RefCell::new(stream)))
     }
 
-    pub(crate) async fn receive(&self, spare: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
+    pub(crate) fn poll_receive(
+        &self,
+        context: &mut Context<'_>,
+        spare: &mut [MaybeUninit<u8>],
+    ) -> Poll<io::Result<usize>> {
         // SAFETY: the same memory, borrowed as long. It may be uninitialised: glommio's unbuffered
         // stream only passes it to recv(2), which writes.
         let spare = unsafe { &mut *(std::ptr::from_mut(spare) as *mut [u8]) };
         // Yield, or a peer that sends continuously would starve other tasks.
-        glommio::yield_if_needed().await;
-        poll_fn(|context| Pin::new(&mut *self.0.borrow_mut()).poll_read(context, spare)).await
+        ready!(pin!(glommio::yield_if_needed()).poll(context));
+        Pin::new(&mut *self.0.borrow_mut()).poll_read(context, spare)
     }
 
-    pub(crate) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+    pub(crate) fn poll_send(
+        &self,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         use io::ErrorKind::{Interrupted, WouldBlock};
         match send_now(&SockRef::from(self), parts) {
             Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {}
-            sent => return sent,
+            sent => return Poll::Ready(sent),
         }
         let first = parts.iter().find(|part| !part.is_empty());
         let first = first.expect("there are bytes to be written");
         // Waits until the socket is writable, and sends only the first part.
-        poll_fn(|context| Pin::new(&mut *self.0.borrow_mut()).poll_write(context, first)).await
+        Pin::new(&mut *self.0.borrow_mut()).poll_write(context, first)
     }
 }
 

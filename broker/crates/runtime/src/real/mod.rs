@@ -14,4 +14,6 @@ mod tcp;
 
 pub(super) use directory::Directory;
 pub(super) use file::DirectFile;
+#[cfg(not(feature = "glommio"))]
+pub(crate) use tcp::receive_now;
 pub(super) use tcp::{TcpStream, send_now};

@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::BufMut;
 use socket2::SockRef;
@@ -33,13 +33,18 @@ impl TcpStream {
     }
 
     #[expect(unsafe_code, reason = "reads into memory that nobody has cleared")]
-    pub(crate) async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
+    #[inline]
+    pub(crate) fn poll_read(
+        &self,
+        context: &mut Context<'_>,
+        buffer: &mut impl BufMut,
+    ) -> Poll<io::Result<usize>> {
         // SAFETY: the slice is only passed to recv(2), which neither reads nor de-initialises it.
         let spare = unsafe { buffer.chunk_mut().as_uninit_slice_mut() };
-        let received = self.0.receive(spare).await?;
+        let received = ready!(self.0.poll_receive(context, spare))?;
         // SAFETY: recv(2) has initialised this many bytes of the spare capacity.
         unsafe { buffer.advance_mut(received) };
-        Ok(received)
+        Poll::Ready(Ok(received))
     }
 
     #[cfg(not(feature = "glommio"))]
@@ -53,11 +58,16 @@ impl TcpStream {
         Poll::Ready(Ok(()))
     }
 
-    pub(crate) async fn write_vectored(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self.0.send(parts).await? {
+    #[inline]
+    pub(crate) fn poll_write(
+        &self,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Poll::Ready(match ready!(self.0.poll_send(context, parts))? {
             0 => Err(io::ErrorKind::WriteZero.into()),
             sent => Ok(sent),
-        }
+        })
     }
 
     /// `SIOCOUTQ` of tcp(7), which has the number of `TIOCOUTQ`.
@@ -90,10 +100,62 @@ impl fmt::Debug for TcpStream {
 }
 
 /// Sends as much as the socket accepts without blocking.
+#[expect(unsafe_code, reason = "see `transfer`")]
+#[inline]
 pub(crate) fn send_now(socket: &SockRef<'_>, parts: &[IoSlice<'_>]) -> io::Result<usize> {
     let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
     match parts {
-        [bytes] => socket.send_with_flags(bytes, flags),
+        // SAFETY: sendto(2) reads the slice, and no more.
+        [bytes] => unsafe {
+            transfer(
+                libc::SYS_sendto,
+                socket,
+                bytes.as_ptr().cast_mut(),
+                bytes.len(),
+                flags,
+            )
+        },
         _ => socket.send_vectored_with_flags(&parts[..parts.len().min(MAX_PARTS)], flags),
     }
+}
+
+/// Receives what has arrived, without blocking.
+#[cfg(not(feature = "glommio"))]
+#[expect(unsafe_code, reason = "see `transfer`")]
+#[inline]
+pub(crate) fn receive_now(
+    socket: &SockRef<'_>,
+    spare: &mut [std::mem::MaybeUninit<u8>],
+) -> io::Result<usize> {
+    let (start, length) = (spare.as_mut_ptr().cast(), spare.len());
+    // SAFETY: recvfrom(2) writes to the slice, and no further.
+    unsafe {
+        transfer(
+            libc::SYS_recvfrom,
+            socket,
+            start,
+            length,
+            libc::MSG_DONTWAIT,
+        )
+    }
+}
+
+/// Calls sendto(2) or recvfrom(2) without an address. libc's wrappers are cancellation points, which
+/// costs two atomic operations in each call.
+///
+/// # Safety
+/// `length` bytes at `start` must be valid for what `call` does with them.
+#[expect(unsafe_code, reason = "a system call")]
+#[inline]
+unsafe fn transfer(
+    call: libc::c_long,
+    socket: &SockRef<'_>,
+    start: *mut u8,
+    length: usize,
+    flags: libc::c_int,
+) -> io::Result<usize> {
+    let [socket, flags] = [socket.as_raw_fd(), flags].map(libc::c_long::from);
+    // SAFETY: the descriptor is open, and the caller answers for the bytes.
+    let count = unsafe { libc::syscall(call, socket, start, length, flags, 0_usize, 0_usize) };
+    usize::try_from(count).map_err(|_| io::Error::last_os_error())
 }

@@ -34,6 +34,8 @@ const SOCKET_CALL_BUDGET: u32 = 32;
 
 thread_local! {
     static CURRENT: RefCell<Option<Rc<Executor>>> = const { RefCell::new(None) };
+    /// What is left of the running task's [`SOCKET_CALL_BUDGET`].
+    static CALLS_LEFT: Cell<u32> = const { Cell::new(0) };
 }
 
 pub(super) struct Executor {
@@ -47,7 +49,6 @@ pub(super) struct Executor {
     /// All unfinished tasks, so that shutdown can drop them.
     alive: RefCell<Slab<Waker>>,
     inbox: Arc<Inbox>,
-    calls_left: Cell<u32>,
     spin: Duration,
 }
 
@@ -79,7 +80,6 @@ pub(crate) fn run<T: 'static>(
             is_asleep: AtomicBool::new(false),
             wake_fd,
         }),
-        calls_left: Cell::new(0),
         spin: options.spin_before_park,
     });
     assert!(
@@ -108,11 +108,11 @@ fn read_clock() -> Instant {
     now
 }
 
+#[inline]
 pub(crate) fn schedule(phase: Phase, hook: Rc<dyn TurnHook>) {
-    CURRENT.with_borrow(|current| {
-        if let Some(executor) = current {
-            executor.hooks.push(phase, hook);
-        }
+    CURRENT.with_borrow(|current| match current {
+        Some(executor) => executor.hooks.push(phase, hook),
+        None => hook.is_scheduled().set(false),
     });
 }
 
@@ -149,16 +149,18 @@ pub(crate) async fn yield_now() {
     .await;
 }
 
-impl Executor {
-    /// Consumes one unit of the running task's socket budget, or yields if none is left.
-    pub(super) fn poll_budget(&self, context: &Context<'_>) -> Poll<()> {
-        let Some(left) = self.calls_left.get().checked_sub(1) else {
-            return self.defer(context);
-        };
-        self.calls_left.set(left);
-        Poll::Ready(())
-    }
+/// Consumes one unit of the running task's socket budget, or yields if none is left.
+#[inline]
+pub(super) fn poll_budget(context: &Context<'_>) -> Poll<()> {
+    let Some(left) = CALLS_LEFT.get().checked_sub(1) else {
+        return current().defer(context);
+    };
+    CALLS_LEFT.set(left);
+    Poll::Ready(())
+}
 
+impl Executor {
+    #[cold]
     fn defer(&self, context: &Context<'_>) -> Poll<()> {
         self.yielded.borrow_mut().push(context.waker().clone());
         Poll::Pending
@@ -193,7 +195,7 @@ impl Executor {
         while turn_time() < end
             && let Some(task) = self.next_ready()
         {
-            self.calls_left.set(SOCKET_CALL_BUDGET);
+            CALLS_LEFT.set(SOCKET_CALL_BUDGET);
             TASK_POLLS.set(TASK_POLLS.get() + 1);
             task.run();
             read_clock();
@@ -206,7 +208,7 @@ impl Executor {
         let sends = matches!(phase, Phase::SendRecords | Phase::SendResponses);
         let end = turn_time() + TASK_QUOTA;
         while let Some(hook) = self.hooks.pop(phase) {
-            self.calls_left.set(SOCKET_CALL_BUDGET);
+            CALLS_LEFT.set(SOCKET_CALL_BUDGET);
             hook.run();
             if sends && read_clock() >= end {
                 return;
@@ -254,13 +256,16 @@ impl Inbox {
     /// Queues a woken task. May be called from any thread.
     fn schedule(self: &Arc<Self>, task: Runnable) {
         // An exiting thread may wake tasks after its thread-locals are destroyed.
-        let here = CURRENT.try_with(|current| current.borrow().clone());
-        if let Ok(Some(executor)) = here
-            && Arc::ptr_eq(&executor.inbox, self)
-        {
-            executor.ready.borrow_mut().push_back(task);
-            return;
-        }
+        let mut task = Some(task);
+        let _ = CURRENT.try_with(|current| {
+            if let Some(executor) = &*current.borrow()
+                && Arc::ptr_eq(&executor.inbox, self)
+                && let Some(task) = task.take()
+            {
+                executor.ready.borrow_mut().push_back(task);
+            }
+        });
+        let Some(task) = task else { return };
         self.tasks.push(task);
         fence(Ordering::SeqCst);
         if self.is_asleep.swap(false, Ordering::Relaxed) {

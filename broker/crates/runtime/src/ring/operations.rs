@@ -5,11 +5,11 @@
 use std::any::Any;
 use std::cell::RefCell;
 use std::future::Future;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::{io, mem};
 
 use slab::Slab;
@@ -68,13 +68,28 @@ enum Driver {
 
 struct Slot {
     state: State,
+    waker: Waker,
     resources: OwnedResources,
 }
 
 enum State {
-    InFlight(Waker),
+    /// A [`SocketPoll`] between two waits.
+    Idle,
+    InFlight,
     Abandoned,
     Completed(i32),
+}
+
+impl Slot {
+    #[inline]
+    fn poll(&mut self, context: &Context<'_>) -> Poll<io::Result<usize>> {
+        let State::Completed(result) = self.state else {
+            self.waker.clone_from(context.waker());
+            return Poll::Pending;
+        };
+        self.state = State::Idle;
+        Poll::Ready(usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result)))
+    }
 }
 
 impl Operations {
@@ -137,30 +152,39 @@ impl Operations {
         any
     }
 
-    fn insert(&self, resources: OwnedResources) -> usize {
-        let state = State::InFlight(Waker::noop().clone());
-        self.slots.borrow_mut().insert(Slot { state, resources })
+    fn insert(&self, state: State, resources: OwnedResources) -> usize {
+        self.slots.borrow_mut().insert(Slot {
+            state,
+            waker: Waker::noop().clone(),
+            resources,
+        })
     }
 
     fn end(&self, Completion { key, result }: Completion) {
-        let before = mem::replace(
-            &mut self.slots.borrow_mut()[key].state,
-            State::Completed(result),
-        );
-        match before {
-            State::InFlight(waker) => waker.wake(),
-            State::Abandoned => self.abandon(key),
-            State::Completed(_) => unreachable!("an operation ends once"),
+        let mut slots = self.slots.borrow_mut();
+        let slot = &mut slots[key];
+        match mem::replace(&mut slot.state, State::Completed(result)) {
+            // Waking only queues a task.
+            State::InFlight => slot.waker.wake_by_ref(),
+            State::Abandoned => {
+                drop(slots);
+                self.abandon(key);
+            }
+            State::Idle | State::Completed(_) => unreachable!("an operation ends once"),
         }
     }
 
     fn abandon(&self, key: usize) {
         let mut slots = self.slots.borrow_mut();
         let slot = &mut slots[key];
-        if let State::Completed(result) = slot.state {
-            if matches!(slots.remove(key).resources, OwnedResources::PathToOpen(_)) && result >= 0 {
+        if !matches!(slot.state, State::InFlight) {
+            let ended = slots.remove(key);
+            drop(slots);
+            if let (State::Completed(descriptor @ 0..), OwnedResources::PathToOpen(_)) =
+                (&ended.state, &ended.resources)
+            {
                 // SAFETY: the descriptor is newly opened and has no other owner.
-                drop(unsafe { OwnedFd::from_raw_fd(result) });
+                drop(unsafe { OwnedFd::from_raw_fd(*descriptor) });
             }
             return;
         }
@@ -205,27 +229,12 @@ impl Operation {
     /// writes must not be accessed until the operation resolves.
     pub(super) unsafe fn start(call: FileCall, resources: OwnedResources) -> Self {
         let executor = current();
-        let key = executor.operations.insert(resources);
+        let key = executor.operations.insert(State::InFlight, resources);
         // SAFETY: the slot keeps `resources` until the completion has been taken.
         unsafe {
             match &mut *executor.operations.driver.borrow_mut() {
                 Driver::Uring(it) => it.start_call(key, call),
                 Driver::Epoll(it) => it.start_call(key, call),
-            }
-        }
-        let key = Some(key);
-        Self { executor, key }
-    }
-
-    /// Resolves to the events of poll(2) once the socket is ready.
-    pub(super) fn poll_socket(socket: Arc<OwnedFd>, interest: Interest) -> Self {
-        let (executor, fd) = (current(), socket.as_raw_fd());
-        let key = executor.operations.insert(OwnedResources::Socket(socket));
-        // SAFETY: the slot keeps the socket open until the completion has been taken.
-        unsafe {
-            match &mut *executor.operations.driver.borrow_mut() {
-                Driver::Uring(it) => it.start_poll(key, fd, interest),
-                Driver::Epoll(it) => it.start_poll(key, fd, interest),
             }
         }
         let key = Some(key);
@@ -240,19 +249,10 @@ impl Future for Operation {
         let this = self.get_mut();
         let key = this.key.expect("it has not resolved yet");
         let mut slots = this.executor.operations.slots.borrow_mut();
-        match slots[key].state {
-            State::InFlight(ref mut waker) => {
-                waker.clone_from(context.waker());
-                Poll::Pending
-            }
-            State::Completed(result) => {
-                slots.remove(key);
-                this.key = None;
-                let count = usize::try_from(result);
-                Poll::Ready(count.map_err(|_| io::Error::from_raw_os_error(-result)))
-            }
-            State::Abandoned => unreachable!("only one that was dropped is abandoned"),
-        }
+        let result = ready!(slots[key].poll(context));
+        slots.remove(key);
+        this.key = None;
+        Poll::Ready(result)
     }
 }
 
@@ -261,5 +261,50 @@ impl Drop for Operation {
         if let Some(key) = self.key {
             self.executor.operations.abandon(key);
         }
+    }
+}
+
+/// Waits for the readiness of one direction of a socket, any number of times.
+pub(super) struct SocketPoll {
+    executor: Rc<Executor>,
+    key: usize,
+    socket: RawFd,
+    interest: Interest,
+}
+
+impl SocketPoll {
+    pub(super) fn new(socket: Arc<OwnedFd>, interest: Interest) -> Self {
+        let (executor, descriptor) = (current(), socket.as_raw_fd());
+        let resources = OwnedResources::Socket(socket);
+        Self {
+            key: executor.operations.insert(State::Idle, resources),
+            executor,
+            socket: descriptor,
+            interest,
+        }
+    }
+
+    /// Begins a wait, or continues it. Returns the events of poll(2).
+    #[inline]
+    pub(super) fn poll(&self, context: &Context<'_>) -> Poll<io::Result<usize>> {
+        let operations = &self.executor.operations;
+        let slot = &mut operations.slots.borrow_mut()[self.key];
+        if matches!(slot.state, State::Idle) {
+            slot.state = State::InFlight;
+            // SAFETY: the slot keeps the socket open until the completion has been taken.
+            unsafe {
+                match &mut *operations.driver.borrow_mut() {
+                    Driver::Uring(it) => it.start_poll(self.key, self.socket, self.interest),
+                    Driver::Epoll(it) => it.start_poll(self.key, self.socket, self.interest),
+                }
+            }
+        }
+        slot.poll(context)
+    }
+}
+
+impl Drop for SocketPoll {
+    fn drop(&mut self) {
+        self.executor.operations.abandon(self.key);
     }
 }

@@ -1,7 +1,7 @@
 //! Sockets on non-blocking system calls. The executor only reports readiness, so an idle
 //! connection holds no buffer, and dropping a future loses no data.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -11,13 +11,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use socket2::{Domain, SockRef, Type};
 
-use super::super::real::send_now;
-use super::executor::current;
-use super::operations::{Interest, Operation};
-use super::sleep;
+use super::super::real::{receive_now, send_now};
+use super::executor::poll_budget;
+use super::operations::{Interest, SocketPoll};
+use crate::{Alarm, now};
 
 /// The retry interval for sending on a full socket that the peer has half-closed. io_uring always
 /// reports POLLRDHUP, so polling for POLLOUT would spin.
@@ -27,6 +26,8 @@ const HALF_CLOSED_RETRY: Duration = Duration::from_millis(2);
 pub(crate) struct Socket {
     incoming: Direction,
     outgoing: Direction,
+    /// See [`HALF_CLOSED_RETRY`].
+    retry: RefCell<Alarm>,
 }
 
 impl Socket {
@@ -34,6 +35,7 @@ impl Socket {
         Self {
             incoming: Direction::new(Arc::clone(&socket), Interest::Readable),
             outgoing: Direction::new(socket, Interest::Writable),
+            retry: RefCell::default(),
         }
     }
 
@@ -59,12 +61,17 @@ impl Socket {
         failure.map_or(Ok(socket), Err)
     }
 
-    pub(crate) async fn receive(&self, spare: &mut [MaybeUninit<u8>]) -> io::Result<usize> {
-        let mut receive = |socket: SockRef<'_>| socket.recv_with_flags(spare, libc::MSG_DONTWAIT);
-        let count = poll_fn(|context| self.incoming.poll(context, &mut receive)).await?;
+    #[inline]
+    pub(crate) fn poll_receive(
+        &self,
+        context: &mut Context<'_>,
+        spare: &mut [MaybeUninit<u8>],
+    ) -> Poll<io::Result<usize>> {
+        let receive = |socket: SockRef<'_>| receive_now(&socket, spare);
+        let count = ready!(self.incoming.poll(context, receive))?;
         // A short read has drained the socket, so skip the recv(2) that would return EAGAIN.
         self.incoming.would_block.set(count < spare.len());
-        Ok(count)
+        Poll::Ready(Ok(count))
     }
 
     /// Pending while a receive is known to block.
@@ -76,22 +83,32 @@ impl Socket {
         }
     }
 
-    pub(crate) async fn send(&self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        loop {
-            let send = |socket: SockRef<'_>| match send_now(&socket, parts) {
-                Err(error)
-                    if error.kind() == io::ErrorKind::WouldBlock
-                        && self.outgoing.is_peer_closed.get() =>
-                {
-                    Ok(None)
-                }
-                sent => sent.map(Some),
-            };
-            match poll_fn(|context| self.outgoing.poll(context, send)).await? {
-                Some(sent) => return Ok(sent),
-                None => sleep(HALF_CLOSED_RETRY).await,
+    #[inline]
+    pub(crate) fn poll_send(
+        &self,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let send = |socket: SockRef<'_>| match send_now(&socket, parts) {
+            Err(error)
+                if error.kind() == io::ErrorKind::WouldBlock
+                    && self.outgoing.is_peer_closed.get() =>
+            {
+                Ok(None)
             }
+            sent => sent.map(Some),
+        };
+        match ready!(self.outgoing.poll(context, send))? {
+            Some(sent) => Poll::Ready(Ok(sent)),
+            None => self.retry_later(context),
         }
+    }
+
+    #[cold]
+    fn retry_later<T>(&self, context: &mut Context<'_>) -> Poll<T> {
+        let mut retry = self.retry.borrow_mut();
+        while (retry.poll_until(context, Some(now() + HALF_CLOSED_RETRY))).is_ready() {}
+        Poll::Pending
     }
 }
 
@@ -125,8 +142,8 @@ struct Direction {
     would_block: Cell<bool>,
     /// POLLRDHUP was reported.
     is_peer_closed: Cell<bool>,
-    /// The pending readiness poll, which outlives the future that started it.
-    wait: RefCell<Option<Operation>>,
+    /// A wait outlives the future that started it.
+    wait: OnceCell<SocketPoll>,
 }
 
 impl Direction {
@@ -136,11 +153,12 @@ impl Direction {
             interest,
             would_block: Cell::new(false),
             is_peer_closed: Cell::new(false),
-            wait: RefCell::new(None),
+            wait: OnceCell::new(),
         }
     }
 
     /// Runs `call` once the socket is ready.
+    #[inline]
     fn poll<T>(
         &self,
         context: &mut Context<'_>,
@@ -150,7 +168,7 @@ impl Direction {
             if self.would_block.get() {
                 ready!(self.poll_ready(context))?;
             }
-            ready!(current().poll_budget(context));
+            ready!(poll_budget(context));
             match call(SockRef::from(&self.socket)) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.would_block.set(true)
@@ -161,12 +179,10 @@ impl Direction {
         }
     }
 
+    #[inline]
     fn poll_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut wait = self.wait.borrow_mut();
-        let operation = wait
-            .get_or_insert_with(|| Operation::poll_socket(Arc::clone(&self.socket), self.interest));
-        let events = ready!(operation.poll_unpin(context));
-        *wait = None;
+        let new = || SocketPoll::new(Arc::clone(&self.socket), self.interest);
+        let events = ready!(self.wait.get_or_init(new).poll(context));
         self.would_block.set(false);
         self.is_peer_closed
             .set(events? & libc::POLLRDHUP as usize != 0);

@@ -90,14 +90,27 @@ fn a_socket_leaves_its_executor_with_the_same_descriptor_while_a_read_is_pending
             .unwrap();
         let (mut peer, mut spare) = (listener.accept().unwrap().0, [MaybeUninit::uninit(); 8]);
         let before = socket.as_fd().as_raw_fd();
-        assert!(socket.receive(&mut spare).now_or_never().is_none());
+        assert!(
+            poll_fn(|context| socket.poll_receive(context, &mut spare))
+                .now_or_never()
+                .is_none()
+        );
         yield_now().await;
 
         let socket = Socket::new(socket.into_descriptor().unwrap());
         assert_eq!(socket.as_fd().as_raw_fd(), before);
-        assert!(socket.receive(&mut spare).now_or_never().is_none());
+        assert!(
+            poll_fn(|context| socket.poll_receive(context, &mut spare))
+                .now_or_never()
+                .is_none()
+        );
         peer.write_all(b"late").unwrap();
-        assert_eq!(socket.receive(&mut spare).await.unwrap(), 4);
+        assert_eq!(
+            poll_fn(|context| socket.poll_receive(context, &mut spare))
+                .await
+                .unwrap(),
+            4
+        );
         peer
     });
     assert_eq!(shard.join().unwrap().read(&mut [0]).unwrap(), 0);

@@ -52,6 +52,8 @@ enum Event {
     Run(Action),
 }
 
+type MachineAndThread = (usize, Option<u64>);
+
 /// The state that tasks reach through the thread's back end.
 pub(crate) struct Core {
     seed: u64,
@@ -64,8 +66,7 @@ pub(crate) struct Core {
     /// `None` while the task is polled.
     tasks: RefCell<BTreeMap<u64, Option<Spawned>>>,
     ready: Arc<Ready>,
-    /// By machine and thread.
-    turn_hooks: RefCell<BTreeMap<(usize, Option<u64>), Weak<TurnHooks>>>,
+    turn_hooks: RefCell<BTreeMap<MachineAndThread, Weak<TurnHooks>>>,
     events: RefCell<BTreeMap<(u64, u64), Event>>,
     next_id: Cell<u64>,
     steps: Cell<u64>,

@@ -96,9 +96,12 @@ impl Semaphore {
 }
 
 impl State {
+    #[inline]
     fn release(&self, permits: usize) {
         self.available.set(self.available.get() + permits);
-        self.grant();
+        if !self.waiters.borrow().is_empty() {
+            self.grant();
+        }
         self.released.notify_waiters();
     }
 
@@ -235,6 +238,7 @@ impl Permit {
 }
 
 impl Drop for Permit {
+    #[inline]
     fn drop(&mut self) {
         if self.permits > 0 {
             self.state.release(self.permits);

@@ -6,7 +6,6 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
-use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -169,7 +168,7 @@ impl TlsStream<'_> {
         context: &mut Context<'_>,
         mut buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        pin!(self.transport.read_buf(&mut buffer)).poll(context)
+        self.transport.poll_read(context, &mut buffer)
     }
 
     /// An end without close_notify is no error: frames have lengths, so truncation is detected.
@@ -206,10 +205,14 @@ impl TlsStream<'_> {
         Poll::Ready(Ok(capacity - reader.remaining_mut()))
     }
 
-    /// Returns how much plaintext it has encrypted. Some of that may wait for [`Self::flush`].
-    pub(crate) async fn write_vectored(self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.flush().await?;
-        poll_fn(|context| Poll::Ready(self.write_now(context, parts))).await
+    /// Returns how much plaintext it has encrypted. Some of that may wait for [`Self::poll_flush`].
+    pub(crate) fn poll_write(
+        self,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_flush(context))?;
+        Poll::Ready(self.write_now(context, parts))
     }
 
     fn write_now(self, context: &mut Context<'_>, parts: &[IoSlice<'_>]) -> io::Result<usize> {
@@ -225,8 +228,7 @@ impl TlsStream<'_> {
             let mut rest = &ciphertext[..length];
             let records = [IoSlice::new(rest)];
             if session.output.unsent.is_empty()
-                && let Poll::Ready(sent) =
-                    pin!(self.transport.write_vectored(&records)).poll(context)
+                && let Poll::Ready(sent) = self.transport.poll_write(context, &records)
             {
                 rest = &rest[sent?..];
             }
@@ -235,18 +237,19 @@ impl TlsStream<'_> {
         })
     }
 
-    pub(crate) async fn flush(self) -> io::Result<()> {
-        while !self.session.borrow().output.unsent.is_empty() {
-            let unsent = self.session.borrow().output.unsent.clone();
-            let sent = self
-                .transport
-                .write_vectored(&[IoSlice::new(&unsent)])
-                .await?;
-            // The reader may have appended an alert meanwhile. An empty slice frees the memory.
-            let output = &mut self.session.borrow_mut().output;
+    async fn flush(self) -> io::Result<()> {
+        poll_fn(|context| self.poll_flush(context)).await
+    }
+
+    pub(crate) fn poll_flush(self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let output = &mut self.session.borrow_mut().output;
+        while !output.unsent.is_empty() {
+            let sent =
+                ready!((self.transport).poll_write(context, &[IoSlice::new(&output.unsent)]))?;
+            // An empty slice frees the memory.
             output.unsent = output.unsent.slice(sent..);
         }
-        Ok(())
+        Poll::Ready(Ok(()))
     }
 
     /// Sends close_notify if the socket takes it at once.

@@ -41,7 +41,7 @@ async fn end(
             true => TransactionOutcome::Commit,
             false => TransactionOutcome::Abort,
         },
-        transaction_version: transaction_version(context),
+        transaction_version: transaction_version(context.api, context.version),
         accepted_at: context.connection.accepted_at,
     };
     let response = call_coordinator(context.access(), request.transactional_id, command).await;

@@ -32,13 +32,14 @@ use corelog_types::{
     TransactionalProducer,
 };
 
+use super::connection::Connection;
 use super::context::{RequestContext, Response};
 use crate::close::CloseReason;
 use crate::transactions::call_coordinator;
 
 /// The transaction protocol implied by the request's version.
-fn transaction_version(context: &RequestContext) -> TransactionVersion {
-    match (context.api, context.version) {
+fn transaction_version(api: KafkaApi, version: i16) -> TransactionVersion {
+    match (api, version) {
         (KafkaApi::Produce, 12..) | (KafkaApi::EndTxn | KafkaApi::TxnOffsetCommit, 5..) => {
             TransactionVersion::V2
         }
@@ -48,13 +49,15 @@ fn transaction_version(context: &RequestContext) -> TransactionVersion {
 
 /// Identifies the sender of a transactional produce or offset commit.
 pub(super) fn txn_producer(
-    context: &RequestContext,
+    connection: &Connection,
+    api: KafkaApi,
+    version: i16,
     transactional_id: &str,
 ) -> Result<TransactionalProducer, ApiError> {
     Ok(TransactionalProducer {
         transactional_id: TransactionalId::try_from(transactional_id)?,
-        transaction_version: transaction_version(context),
-        accepted_at: context.connection.accepted_at,
+        transaction_version: transaction_version(api, version),
+        accepted_at: connection.accepted_at,
     })
 }
 
@@ -97,7 +100,7 @@ async fn add_to_transaction(
     let command = Command::AddPartitions {
         producer,
         partitions,
-        transaction_version: transaction_version(context),
+        transaction_version: transaction_version(context.api, context.version),
         accepted_at: context.connection.accepted_at,
     };
     call_coordinator(context.access(), transactional_id, command).await?;
@@ -118,7 +121,11 @@ fn reply_or_disconnect<'a>(
     error: ErrorCode,
     response: &impl KafkaMessage<'a>,
 ) -> Response {
-    match (context.reply(response), error, transaction_version(context)) {
+    match (
+        context.reply(response),
+        error,
+        transaction_version(context.api, context.version),
+    ) {
         (Response::Reply(reply), ErrorCode::NotCoordinator, TransactionVersion::V1) => {
             Response::Last(
                 reply,

@@ -47,7 +47,12 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
             )?,
             commits,
             producer: producer_id_and_epoch(request.producer_id, request.producer_epoch)?,
-            txn_producer: txn_producer(context, request.transactional_id)?,
+            txn_producer: txn_producer(
+                &context.connection,
+                context.api,
+                context.version,
+                request.transactional_id,
+            )?,
         })
     };
     let whole = error_of(&offered.commit(context, request.group_id, command).await);

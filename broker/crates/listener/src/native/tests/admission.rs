@@ -132,7 +132,7 @@ fn a_request_that_has_arrived_whole_does_not_wait_for_receive_memory() {
     });
 }
 
-fn first_partition(payload: &[u8]) -> [ProducePartition; 1] {
+pub(super) fn first_partition(payload: &[u8]) -> [ProducePartition; 1] {
     [ProducePartition {
         topic_id: TOPIC,
         partition: PartitionIndex::new(0),
@@ -141,7 +141,7 @@ fn first_partition(payload: &[u8]) -> [ProducePartition; 1] {
     }]
 }
 
-fn produce_with_long_timeout(partitions: &[ProducePartition]) -> ProduceRequest<'_> {
+pub(super) fn produce_with_long_timeout(partitions: &[ProducePartition]) -> ProduceRequest<'_> {
     ProduceRequest {
         acks: Acks::All,
         timeout_ms: 60_000,

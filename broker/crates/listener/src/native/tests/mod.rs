@@ -9,3 +9,4 @@ pub(crate) mod client;
 pub(crate) mod fixture;
 mod local_user;
 mod model;
+mod tickets;

@@ -18,6 +18,7 @@ use crate::transactions::ending;
 pub(crate) struct Appended {
     /// The largest timestamp of the batches.
     pub(crate) max_timestamp: Timestamp,
+    pub(crate) last_batch_bytes: usize,
     /// Producers that the log did not know before.
     pub(crate) new_producers: usize,
     /// Transactions that were not open before.
@@ -59,6 +60,10 @@ impl LogState {
         self.config.segment_bytes.min(MAX_SEGMENT_BYTES)
     }
 
+    pub(crate) fn is_within_reach_of_active(&self, batch: &BatchView<'_>) -> bool {
+        !is_too_far(batch, self.active().base_offset())
+    }
+
     /// Whether the offset gap before this batch is too large for both the active segment and its
     /// successor.
     pub(crate) fn is_out_of_reach(&self, batch: &BatchView<'_>) -> bool {
@@ -66,6 +71,17 @@ impl LogState {
             0 => is_too_far(batch, self.active().base_offset()),
             _ => is_too_far(batch, self.log_end()),
         }
+    }
+
+    /// Whether the active segment takes no further batch, whatever its size.
+    #[inline]
+    pub(crate) fn is_roll_due(&self, now_ms: i64) -> bool {
+        let active = self.active();
+        let (base, index_bytes) = (active.base_offset(), self.config.segment_index_bytes);
+        let index_full = active.index.borrow().offset_index_bytes() + 8 > index_bytes
+            || self.transactions.txn_index_is_full(base, index_bytes);
+        let too_far = self.log_end().get() - base.get() > MAX_RELATIVE_OFFSET / 2;
+        active.size() > 0 && (self.active_is_too_old(now_ms) || index_full || too_far)
     }
 
     /// Returns how many bytes of whole batches go to one segment, and whether the log must roll
@@ -76,13 +92,8 @@ impl LogState {
         offset_assignment: OffsetAssignment,
         now_ms: i64,
     ) -> Result<(usize, bool), AppendError> {
-        let active = self.active();
-        let (base, index_bytes) = (active.base_offset(), self.config.segment_index_bytes);
-        let index_full = active.index.borrow().offset_index_bytes() + 8 > index_bytes
-            || self.transactions.txn_index_is_full(base, index_bytes);
-        let too_far = self.log_end().get() - base.get() > MAX_RELATIVE_OFFSET / 2;
-        let mut roll =
-            active.size() > 0 && (self.active_is_too_old(now_ms) || index_full || too_far);
+        let (active, mut roll) = (self.active(), self.is_roll_due(now_ms));
+        let base = active.base_offset();
         let mut used = if roll { 0 } else { active.size() };
         let mut run = 0;
         while run < batches.len() {
@@ -277,6 +288,7 @@ impl LogState {
     fn end_run(&self, run: &AppendInProgress) -> Appended {
         Appended {
             max_timestamp: run.max_timestamp,
+            last_batch_bytes: self.tail.batches.back().map_or(0, |it| it.length as usize),
             new_producers: run.new_producers,
             new_transactions: run.new_transactions,
             flush_due: self.flush_is_due(),

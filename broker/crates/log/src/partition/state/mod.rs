@@ -44,6 +44,7 @@ pub struct LogState {
     positions: LogPositions,
     /// By base offset; the last one is active.
     segments: BTreeMap<Offset, Rc<Segment>>,
+    active: Rc<Segment>,
     /// Closed segments that are not yet trimmed.
     unfinished: Vec<Rc<Segment>>,
     /// A successor segment whose allocation failed. Its file may exist, and must be removed before
@@ -113,6 +114,7 @@ impl LogState {
                 segment: Rc::clone(active),
                 log_start: start.log_start,
             }),
+            active: Rc::clone(active),
             segments: opened.segments,
             unfinished: Vec::new(),
             unused_segment: None,

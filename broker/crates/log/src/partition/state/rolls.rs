@@ -1,7 +1,6 @@
 //! The state changes of rolling a new segment.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use corelog_protocol::Offset;
 
@@ -10,12 +9,13 @@ use crate::segments::Segment;
 
 impl LogState {
     /// Whether the active segment is older than `segment.ms`. `now_ms` is wall-clock time.
+    #[inline]
     pub(crate) fn active_is_too_old(&self, now_ms: i64) -> bool {
         let (active, config) = (self.active(), &self.config);
         let largest = active.largest_age(config.segment_age, config.segment_jitter);
         active.created_at_ms().is_some_and(|begun| {
             let age = now_ms.saturating_sub(begun);
-            Duration::from_millis(u64::try_from(age).unwrap_or(0)) >= largest
+            u128::try_from(age).unwrap_or(0) >= largest.as_millis()
         })
     }
 
@@ -35,6 +35,7 @@ impl LogState {
         active.seal();
         self.tail.close_segment();
         self.segments.insert(next.base_offset(), Rc::clone(next));
+        self.activate_last_segment();
         self.unfinished.push(active);
         self.begun(next);
     }
@@ -53,6 +54,7 @@ impl LogState {
         self.segments.pop_last();
         self.gaps.allow_anywhere(base);
         self.segments.insert(base, Rc::clone(next));
+        self.activate_last_segment();
         self.positions.reset_end(self.tail.end(), base, next);
         self.include_in_checkpoint();
     }

@@ -23,7 +23,18 @@ impl LogState {
     }
 
     /// The segment that takes appends.
+    #[inline]
     pub(crate) fn active(&self) -> &Rc<Segment> {
+        debug_assert!(Rc::ptr_eq(&self.active, self.last_segment()));
+        &self.active
+    }
+
+    /// Must follow each change of the last segment.
+    pub(super) fn activate_last_segment(&mut self) {
+        self.active = Rc::clone(self.last_segment());
+    }
+
+    fn last_segment(&self) -> &Rc<Segment> {
         let last = self.segments.last_key_value();
         last.expect("a log has a segment").1
     }

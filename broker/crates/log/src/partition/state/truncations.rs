@@ -109,6 +109,7 @@ impl LogState {
         self.unfinished
             .retain(|segment| segment.base_offset() < base);
         let after = self.segments.split_off(&Offset::new(base.get() + 1));
+        self.activate_last_segment();
         after.into_values().collect()
     }
 

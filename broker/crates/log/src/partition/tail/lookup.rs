@@ -96,8 +96,12 @@ impl Tail {
     }
 
     /// The bytes from one cursor to another, as slices of the chunks that hold them.
+    #[inline]
     pub(crate) fn slices(&self, from: u64, to: u64) -> impl Iterator<Item = BufferSlice> + '_ {
-        let first = self.search(&self.chunks, |chunk| chunk.end() <= from);
+        let first = match self.chunks.back() {
+            Some(last) if last.start <= from => self.chunks.len() - 1,
+            _ => self.search(&self.chunks, |chunk| chunk.end() <= from),
+        };
         self.slices_from(first, from, to)
     }
 

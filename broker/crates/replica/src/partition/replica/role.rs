@@ -196,6 +196,7 @@ impl<P> Replica<P> {
     }
 
     /// NOT_LEADER_OR_FOLLOWER, if this replica is a follower.
+    #[inline]
     pub(crate) fn not_leading(&self) -> Option<ApiError> {
         match &self.role {
             Role::Leader(_) => None,
@@ -204,11 +205,18 @@ impl<P> Replica<P> {
     }
 
     /// Fails unless the replica is open and is the leader.
+    #[inline]
     pub(crate) fn check_leads(&self) -> Result<(), ApiError> {
-        match &self.closed {
-            Some(rejection) => Err(rejection.clone()),
-            None => self.not_leading().map_or(Ok(()), Err),
+        match (&self.closed, &self.role) {
+            (None, Role::Leader(_)) => Ok(()),
+            _ => Err(self.why_not_leading()),
         }
+    }
+
+    #[cold]
+    fn why_not_leading(&self) -> ApiError {
+        let rejection = self.closed.clone().or_else(|| self.not_leading());
+        rejection.expect("it is closed or a follower")
     }
 
     /// Fails if the role has changed since `role_generation` was read.
