@@ -497,12 +497,12 @@ impl LogLoader<'_> {
         start: &mut PartitionStart,
     ) -> Result<BTreeMap<Offset, Rc<Segment>>, LogError> {
         let mut segments = BTreeMap::new();
-        let mut needless = Vec::new();
+        let (mut needless, mut deleted) = (Vec::new(), Vec::new());
         let mut sidecars = Vec::new();
         for entry in &entries {
             let path = self.dir.join(&entry.name);
             if path.extension().is_some_and(|it| it == DELETED_SUFFIX) {
-                self.shard.segments().removal.take_over(path);
+                deleted.push(path);
             } else if entry.name.ends_with(checksums::TEMPORARY_SUFFIX) {
                 needless.push(path);
             } else if let Some(base) = directory::sidecar_base(&path) {
@@ -545,6 +545,9 @@ impl LogLoader<'_> {
             return Err(self.suspect(reason));
         }
         start.manifest = Some(self.check_segments(&segments, &entries, start).await?);
+        for path in deleted {
+            self.shard.segments().removal.take_over(path);
+        }
         for path in &needless {
             self.remove(path).await?;
         }
