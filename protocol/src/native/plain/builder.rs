@@ -136,7 +136,13 @@ impl PlainBuilder {
     }
 
     fn vtable(&mut self, shape: &Shape) -> usize {
-        let mut vtable = shape.map(|it| if it == 0 { 0 } else { shape[1] - it });
+        let mut vtable = shape.map(|it| {
+            if it == 0 {
+                0
+            } else {
+                shape[1].wrapping_sub(it)
+            }
+        });
         (vtable[0], vtable[1]) = (shape[0], shape[1]);
         let length = usize::from(shape[0]);
         let vtable = vtable.map(VOffsetT::to_le_bytes);

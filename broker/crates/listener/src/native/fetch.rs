@@ -14,7 +14,7 @@ use corelog_types::{ApiError, TopicPartition};
 
 use super::connection::Connection;
 use super::outbox::Reply;
-use super::reply_order::{ResponseSequence, TouchedPartitions};
+use super::reply_order::ResponseSequence;
 use super::request::{Completion, Order, Response, Started, reject, rejected};
 use super::throttling;
 use crate::access::{Access, Traffic};
@@ -54,7 +54,8 @@ pub(super) fn begin(
         }
     };
     let Connection { server, access, .. } = &**connection;
-    let touched = TouchedPartitions::new(fetch.partitions.iter().map(topic_partition));
+    let touched = fetch.partitions.iter().map(topic_partition);
+    let sequence = connection.fetch_order.borrow_mut().admit(touched);
     let denied = remove_denied(access, &mut fetch.partitions);
     let params = FetchParams {
         isolation: fetch.isolation,
@@ -75,7 +76,7 @@ pub(super) fn begin(
         partitions: fetch.partitions,
         denied,
         params,
-        sequence: connection.fetch_order.borrow_mut().admit(touched),
+        sequence,
         read_guard: connection.flow.read_in_flight(),
     })
 }

@@ -22,7 +22,7 @@ use corelog_types::{ApiError, TopicPartition};
 
 use super::connection::Connection;
 use super::outbox::Reply;
-use super::reply_order::{ResponseSequence, TouchedPartitions};
+use super::reply_order::ResponseSequence;
 use super::request::{Completion, Order, Response, Started, reject, rejected};
 use super::server::Server;
 use super::{throttling, transactions};
@@ -177,12 +177,7 @@ fn submit(
         topic_id: it.topic_id,
         partition: it.partition,
     });
-    let admit = || {
-        connection
-            .produce_order
-            .borrow_mut()
-            .admit(TouchedPartitions::new(touched))
-    };
+    let admit = || connection.produce_order.borrow_mut().admit(touched);
     Ok((acks != Acks::None).then(admit))
 }
 

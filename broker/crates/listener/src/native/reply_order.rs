@@ -10,22 +10,29 @@ use std::collections::VecDeque;
 
 use corelog_types::TopicPartition;
 
+/// A longer list of partitions is not kept for the next request.
+const MAX_SPARE_PARTITIONS: usize = 256;
+
 /// The partitions that a request touches.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum TouchedPartitions {
+enum TouchedPartitions {
     One(TopicPartition),
-    Many(Box<[TopicPartition]>),
+    Many(Vec<TopicPartition>),
 }
 
 impl TouchedPartitions {
-    pub(super) fn new(partitions: impl ExactSizeIterator<Item = TopicPartition>) -> Self {
-        let mut partitions = partitions;
+    fn new(
+        mut partitions: impl ExactSizeIterator<Item = TopicPartition>,
+        spare: &mut Vec<TopicPartition>,
+    ) -> Self {
         if partitions.len() == 1
             && let Some(only) = partitions.next()
         {
             return Self::One(only);
         }
-        let mut all: Box<[_]> = partitions.collect();
+        let mut all = std::mem::take(spare);
+        all.clear();
+        all.extend(partitions);
         all.sort_unstable();
         Self::Many(all)
     }
@@ -77,6 +84,7 @@ pub(super) struct ReplyOrder<R> {
     /// The ticket of the front slot.
     front: u64,
     held: usize,
+    spare: Vec<TopicPartition>,
 }
 
 impl<R> Default for ReplyOrder<R> {
@@ -85,13 +93,17 @@ impl<R> Default for ReplyOrder<R> {
             slots: VecDeque::new(),
             front: 0,
             held: 0,
+            spare: Vec::new(),
         }
     }
 }
 
 impl<R> ReplyOrder<R> {
     /// Notes a request at the moment it is handed to its partitions.
-    pub(super) fn admit(&mut self, partitions: TouchedPartitions) -> ResponseSequence {
+    pub(super) fn admit(
+        &mut self,
+        partitions: impl ExactSizeIterator<Item = TopicPartition>,
+    ) -> ResponseSequence {
         debug_assert!(
             self.slots
                 .front()
@@ -100,7 +112,7 @@ impl<R> ReplyOrder<R> {
         );
         let response_sequence = ResponseSequence(self.front + self.slots.len() as u64);
         self.slots.push_back(Slot {
-            partitions,
+            partitions: TouchedPartitions::new(partitions, &mut self.spare),
             state: State::Pending,
         });
         response_sequence
@@ -131,7 +143,12 @@ impl<R> ReplyOrder<R> {
             ..
         }) = self.slots.front()
         {
-            self.slots.pop_front();
+            if let Some(TouchedPartitions::Many(list)) =
+                self.slots.pop_front().map(|it| it.partitions)
+                && list.capacity() <= MAX_SPARE_PARTITIONS
+            {
+                self.spare = list;
+            }
             self.front += 1;
         }
     }
@@ -169,11 +186,11 @@ mod tests {
 
     use super::*;
 
-    fn touched(partitions: &[i32]) -> TouchedPartitions {
-        TouchedPartitions::new(partitions.iter().map(|&partition| TopicPartition {
+    fn touched(partitions: &[i32]) -> impl ExactSizeIterator<Item = TopicPartition> {
+        partitions.iter().map(|&partition| TopicPartition {
             topic_id: TopicId::ZERO,
             partition: PartitionIndex::new(partition),
-        }))
+        })
     }
 
     /// Admits requests with these partitions, completes them in `finish` order and returns the
