@@ -22,6 +22,8 @@ const DISCARD_CHUNK: usize = 16 * 1024;
 
 /// Yield to the shard's other tasks after reading this much without blocking.
 const YIELD_BYTES: usize = 1024 * 1024;
+/// What a request counts towards that beyond its bytes, so that small ones yield after 64.
+const REQUEST_BYTES: usize = YIELD_BYTES / 64;
 
 pub(super) struct Receiver<F> {
     flow: Rc<FlowControl>,
@@ -30,7 +32,7 @@ pub(super) struct Receiver<F> {
     socket: ReadHalf,
     /// The current frame's share of the receive budget.
     charge: Option<ReceiveCharge>,
-    /// Bytes read since the last yield.
+    /// Bytes read since the last yield, and [`REQUEST_BYTES`] for each request.
     bytes_since_yield: usize,
     /// Bytes received of a frame that is read in parts.
     in_parts: usize,
@@ -93,7 +95,8 @@ impl<F: Framing> Receiver<F> {
     }
 
     /// Reads small frames, and lends each to `serve` without a copy. Returns [`Served::No`] for a frame
-    /// that is long, incomplete or malformed too, and once the connection is closing.
+    /// that is long, incomplete or malformed too, and once the connection is closing. Returns
+    /// [`Served::Last`] when it is time to [yield](Self::maybe_yield).
     ///
     /// # Errors
     /// The stream ended or failed, or `serve` did.
@@ -105,10 +108,11 @@ impl<F: Framing> Receiver<F> {
             let mut has_read = false;
             let mut served = Served::Yes;
             while served == Served::Yes && !self.flow.is_closing() {
+                if self.bytes_since_yield >= YIELD_BYTES {
+                    served = Served::Last;
+                    break;
+                }
                 if self.frames.unread() == 0 {
-                    if self.bytes_since_yield >= YIELD_BYTES {
-                        break;
-                    }
                     self.flow.record_reading(0);
                     self.flow.task.park(context);
                     let read = ready!(self.poll_read(context));
@@ -127,6 +131,7 @@ impl<F: Framing> Receiver<F> {
                 served = serve(frame, framing, admission)?;
                 if served != Served::No {
                     self.frames.skip(length);
+                    self.bytes_since_yield += REQUEST_BYTES;
                 }
             }
             if has_read {
@@ -153,6 +158,7 @@ impl<F: Framing> Receiver<F> {
                 return Ok(None);
             }
             if let Some(found) = find(&mut self.frames)? {
+                self.bytes_since_yield += REQUEST_BYTES;
                 return Ok(Some(found));
             }
             if let Some(wanted) = self.frames.frame_charge()
@@ -283,7 +289,8 @@ impl<F: Framing> Receiver<F> {
         Some(())
     }
 
-    async fn maybe_yield(&mut self) {
+    /// Lets the shard's other connections run, if this one has had its share of the turn.
+    pub(super) async fn maybe_yield(&mut self) {
         if self.bytes_since_yield >= YIELD_BYTES {
             self.bytes_since_yield = 0;
             corelog_runtime::yield_now().await;

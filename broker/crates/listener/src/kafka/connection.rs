@@ -217,6 +217,7 @@ impl Connection {
                 Box::pin(self.mute(throttle)).await;
                 receiver.restart_timeouts();
             }
+            receiver.maybe_yield().await;
             let served = receiver.serve_small_frames(|frame, _, admission| {
                 if !self.start_at_once(&frame[LENGTH_BYTES..], admission, running)? {
                     return Ok(Served::No);

@@ -255,11 +255,14 @@ impl Connection {
         let mut responding = pin!(maybe_done(sender::respond(self, &running)));
         let receiving = async {
             while !self.flow.is_closing() {
+                receiver.maybe_yield().await;
                 let served = receiver.serve_small_frames(|frame, framing, admission| {
                     Ok(self.start_at_once(frame, framing.verified(), &admission, &running))
                 });
-                if let Err(close) = served.await {
-                    self.close(close);
+                match served.await {
+                    Ok(Served::No) => {}
+                    Ok(_) => continue,
+                    Err(close) => self.close(close),
                 }
                 // Boxed, so that this path does not enlarge every connection's task.
                 if let Some(request) = Box::pin(self.start_next(&mut receiver)).await {

@@ -83,11 +83,11 @@ pub(super) async fn handshake(
     };
     connection.outbox.push(Outgoing::new(
         (header.api, header.correlation_id),
-        Reply::Hello(HelloWithToken::new(
+        Reply::Hello(Box::new(HelloWithToken::new(
             response,
             sasl.token,
             sasl.session_lifetime_ms.into(),
-        )),
+        ))),
         None,
     ));
     Ok(Handshake::Here)

@@ -37,12 +37,12 @@ const MAX_WAITING_PUSH_BYTES: usize = 4 * 1024 * 1024;
 /// cannot starve the rest.
 const PUSH_SHARE: usize = 16;
 
-/// A frame's content.
+/// A frame's content. Large messages are boxed, because every reply is moved several times.
 pub(super) enum Reply {
-    Hello(HelloWithToken),
+    Hello(Box<HelloWithToken>),
     Authenticate(AuthenticateResponse),
     ApiVersions(ApiVersionsResponse),
-    Metadata(MetadataResponse),
+    Metadata(Box<MetadataResponse>),
     CreateTopics(CreateTopicsResponse),
     DeleteTopics(DeleteTopicsResponse),
     DescribeTopics(DescribeTopicsResponse),
@@ -55,7 +55,7 @@ pub(super) enum Reply {
     DeleteRecords(DeleteRecordsResponse),
     InitProducerId(InitProducerIdResponse),
     FindCoordinator(FindCoordinatorResponse),
-    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
+    ConsumerGroupHeartbeat(Box<ConsumerGroupHeartbeatResponse>),
     OffsetCommit(OffsetCommitResponse),
     OffsetFetch(OffsetFetchResponse),
     OffsetDelete(OffsetDeleteResponse),
@@ -71,16 +71,16 @@ pub(super) enum Reply {
     DescribeTransactions(DescribeTransactionsResponse),
     DescribeProducers(DescribeProducersResponse),
     AbortTransaction(AbortTransactionResponse),
-    DescribeCluster(DescribeClusterResponse),
+    DescribeCluster(Box<DescribeClusterResponse>),
     ChangeVoter(ChangeVoterResponse),
     RemoveBroker(RemoveBrokerResponse),
-    DescribeReplicas(ReplicasWithDamage),
+    DescribeReplicas(Box<ReplicasWithDamage>),
     ElectLeaders(ElectLeadersResponse),
     Reassign(ReassignResponse),
     DrainBroker(DrainBrokerResponse),
     FinalizeUpgrade(FinalizeUpgradeResponse),
     AlterBrokerConfigs(AlterBrokerConfigsResponse),
-    DescribeShard(DescribeShardResponse),
+    DescribeShard(Box<DescribeShardResponse>),
     DescribeUsers(DescribeUsersResponse),
     AlterUsers(AlterUsersResponse),
     DescribeAcls(DescribeAclsResponse),
@@ -126,10 +126,10 @@ impl Reply {
     ) -> Result<(), FrameError> {
         use FrameKind::{Push, Response};
         match self {
-            Self::Hello(message) => encoder.frame(Response, id, message, payload, out),
+            Self::Hello(message) => encoder.frame(Response, id, &**message, payload, out),
             Self::Authenticate(message) => encoder.frame(Response, id, message, payload, out),
             Self::ApiVersions(message) => encoder.frame(Response, id, message, payload, out),
-            Self::Metadata(message) => encoder.frame(Response, id, message, payload, out),
+            Self::Metadata(message) => encoder.frame(Response, id, &**message, payload, out),
             Self::CreateTopics(message) => encoder.frame(Response, id, message, payload, out),
             Self::DeleteTopics(message) => encoder.frame(Response, id, message, payload, out),
             Self::DescribeTopics(message) => encoder.frame(Response, id, message, payload, out),
@@ -143,7 +143,7 @@ impl Reply {
             Self::InitProducerId(message) => encoder.frame(Response, id, message, payload, out),
             Self::FindCoordinator(message) => encoder.frame(Response, id, message, payload, out),
             Self::ConsumerGroupHeartbeat(message) => {
-                encoder.frame(Response, id, message, payload, out)
+                encoder.frame(Response, id, &**message, payload, out)
             }
             Self::OffsetCommit(message) => encoder.frame(Response, id, message, payload, out),
             Self::OffsetFetch(message) => encoder.frame(Response, id, message, payload, out),
@@ -166,16 +166,18 @@ impl Reply {
             }
             Self::DescribeProducers(message) => encoder.frame(Response, id, message, payload, out),
             Self::AbortTransaction(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeCluster(message) => encoder.frame(Response, id, message, payload, out),
+            Self::DescribeCluster(message) => encoder.frame(Response, id, &**message, payload, out),
             Self::ChangeVoter(message) => encoder.frame(Response, id, message, payload, out),
             Self::RemoveBroker(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeReplicas(message) => encoder.frame(Response, id, message, payload, out),
+            Self::DescribeReplicas(message) => {
+                encoder.frame(Response, id, &**message, payload, out)
+            }
             Self::ElectLeaders(message) => encoder.frame(Response, id, message, payload, out),
             Self::Reassign(message) => encoder.frame(Response, id, message, payload, out),
             Self::DrainBroker(message) => encoder.frame(Response, id, message, payload, out),
             Self::FinalizeUpgrade(message) => encoder.frame(Response, id, message, payload, out),
             Self::AlterBrokerConfigs(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeShard(message) => encoder.frame(Response, id, message, payload, out),
+            Self::DescribeShard(message) => encoder.frame(Response, id, &**message, payload, out),
             Self::DescribeUsers(message) => encoder.frame(Response, id, message, payload, out),
             Self::AlterUsers(message) => encoder.frame(Response, id, message, payload, out),
             Self::DescribeAcls(message) => encoder.frame(Response, id, message, payload, out),

@@ -218,11 +218,13 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
                 let unproven = UnprovenLeaderships::default();
                 let metadata =
                     metadata::handle(&access, &connection.local_address, asked, &unproven);
-                return Ok(Dispatched::Done(Response::Reply(Reply::Metadata(metadata))));
+                return Ok(Dispatched::Done(Response::Reply(Reply::Metadata(
+                    Box::new(metadata),
+                ))));
             }
             let local_address = connection.local_address.clone();
             let response = metadata::respond_after_catching_up(access, local_address, asked);
-            reply(response, Reply::Metadata)
+            reply(response, |it| Reply::Metadata(Box::new(it)))
         }
         ApiKey::ListOffsets => {
             let response = list_offsets::handle(Rc::clone(server), access, decode(request)?);
@@ -264,7 +266,7 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
             let read_guard = (heartbeat.wait_ms > 0).then(|| connection.flow.read_in_flight());
             let response = groups::heartbeat(Rc::clone(server), access, sender, heartbeat);
             let response = response.inspect(move |_| drop(read_guard));
-            reply(response, Reply::ConsumerGroupHeartbeat)
+            reply(response, |it| Reply::ConsumerGroupHeartbeat(Box::new(it)))
         }
         ApiKey::OffsetCommit => {
             let response = groups::commit(Rc::clone(server), access, decode(request)?);
@@ -362,7 +364,7 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
         ApiKey::DescribeCluster => {
             decode::<DescribeClusterRequest>(request)?;
             let response = cluster::describe(access, connection.local_address.clone());
-            change(server, response, Reply::DescribeCluster)
+            change(server, response, |it| Reply::DescribeCluster(Box::new(it)))
         }
         ApiKey::ChangeVoter => {
             let response = cluster::change_voter(access, decode(request)?);
@@ -374,7 +376,7 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
         }
         ApiKey::DescribeReplicas => {
             let response = describe_replicas::handle(access, decode(request)?);
-            reply(response, Reply::DescribeReplicas)
+            reply(response, |it| Reply::DescribeReplicas(Box::new(it)))
         }
         ApiKey::ElectLeaders => {
             let response = reassignments::elect_leaders(access, decode(request)?);
@@ -398,7 +400,7 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
         }
         ApiKey::DescribeShard => {
             let response = describe_shard::handle(&connection.access, decode(request)?)?;
-            let reply = Reply::DescribeShard(response);
+            let reply = Reply::DescribeShard(Box::new(response));
             return Ok(Dispatched::Done(Response::Reply(reply)));
         }
         ApiKey::DescribeUsers => {

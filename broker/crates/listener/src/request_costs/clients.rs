@@ -43,7 +43,8 @@ pub(super) trait Client: Send + 'static {
 
     fn produce(&mut self, partitions: Range<i32>);
 
-    fn acknowledged(&mut self);
+    /// Returns the base offset in the request's first partition.
+    fn acknowledged(&mut self) -> i64;
 
     /// A fetch without a session, from these partitions and offsets.
     fn fetch(&mut self, positions: impl Iterator<Item = (i32, i64)>);
@@ -76,7 +77,7 @@ impl Client for KafkaClient {
         self.send(KafkaApi::Produce, &request);
     }
 
-    fn acknowledged(&mut self) {
+    fn acknowledged(&mut self) -> i64 {
         let body = self.receive();
         let response = messages::ProduceResponse::decode(&body, VERSION).unwrap();
         let partitions = &response.responses[0].partition_responses;
@@ -84,6 +85,7 @@ impl Client for KafkaClient {
             partitions.iter().all(|it| it.error_code == 0),
             "{response:?}"
         );
+        partitions[0].base_offset
     }
 
     fn fetch(&mut self, positions: impl Iterator<Item = (i32, i64)>) {
@@ -213,13 +215,14 @@ impl Client for NativeClient {
         self.send(&request, &batch.repeat(partitions.len()));
     }
 
-    fn acknowledged(&mut self) {
+    fn acknowledged(&mut self) -> i64 {
         let response = native::ProduceResponse::decode(&self.receive().metadata).unwrap();
         let mut partitions = response.partitions.iter();
         assert!(
             partitions.all(|it| it.error == ErrorCode::None),
             "{response:?}"
         );
+        response.partitions[0].base_offset.get()
     }
 
     fn fetch(&mut self, positions: impl Iterator<Item = (i32, i64)>) {

@@ -168,7 +168,8 @@ through_both_protocols!(
     produces_on_64_connections,
     a_produce_with_its_woken_fetch,
     silent_partitions_add_nothing_to_a_fetch,
-    each_of_100_partitions_that_are_produced_and_fetched
+    each_of_100_partitions_that_are_produced_and_fetched,
+    a_produce_overtakes_the_flood_of_another_connection
 );
 
 fn a_lone_produce<C: Client>() {
@@ -191,7 +192,9 @@ fn produces_on_64_connections<C: Client>() {
                 (0..)
                     .zip(&mut producers)
                     .for_each(|(at, it)| it.produce(at % 16..at % 16 + 1));
-                producers.iter_mut().for_each(C::acknowledged);
+                for producer in &mut producers {
+                    producer.acknowledged();
+                }
             }
         }
     });
@@ -233,6 +236,26 @@ fn each_of_100_partitions_that_are_produced_and_fetched<C: Client>() {
     assert_within(EACH_PARTITION, 20 * 100, |ports| {
         produce_and_fetch::<C>(ports, 20, PARTITIONS, PARTITIONS)
     });
+}
+
+fn a_produce_overtakes_the_flood_of_another_connection<C: Client>() {
+    let directory = tempfile::tempdir().unwrap();
+    let offset = with_broker(directory.path().to_owned(), async |ports| {
+        let connected = beside(move || {
+            [(); 2].map(|()| {
+                let mut producer = C::connect(ports);
+                producer.produce(1..2);
+                producer.acknowledged();
+                producer
+            })
+        });
+        let [mut flooding, mut other] = connected.await.unwrap();
+        // On the shard's thread, so that it finds all these requests at once.
+        (0..200).for_each(|_| flooding.produce(0..1));
+        other.produce(0..1);
+        beside(move || other.acknowledged()).await.unwrap()
+    });
+    assert!(offset <= 128, "{offset} requests of the flood came first");
 }
 
 /// Produces to the first `produced` partitions, for a subscription to all.
