@@ -4,6 +4,7 @@
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::rc::{Rc, Weak};
 
 use corelog_broker::broker::shard_thread::ShardHooks;
@@ -239,6 +240,11 @@ impl Cluster {
         self.model().process_runs.has_started(node);
         self.model().count("starts");
         let (server, image) = (&self.servers[node], self.model().metadata.newest());
+        if server.will_lose_power.get() {
+            let last_runs = server.machine.disk().contents(Path::new("last_runs"));
+            let last_runs = last_runs.unwrap_or_default();
+            self.model().process_runs.has_recorded(node, &last_runs);
+        }
         server.failed_starts.set(0);
         server.started.notify_waiters();
         if let Some(image) = image.filter(|_| self.plan.bad_disks > 0) {

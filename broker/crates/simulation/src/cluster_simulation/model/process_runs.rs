@@ -28,6 +28,8 @@ struct RunState {
     exit_kind: Option<ExitKind>,
     /// Killed while its disk was failing, so the next startup trusts only fsynced data.
     had_a_failing_disk: bool,
+    /// Missing in `last_runs`, so the next startup cannot rule out an older copy of the directory.
+    is_unrecorded: bool,
 }
 
 #[derive(Default)]
@@ -40,6 +42,7 @@ impl ProcessRuns {
             has_started: false,
             exit_kind: None,
             had_a_failing_disk: false,
+            is_unrecorded: false,
         });
     }
 
@@ -51,6 +54,13 @@ impl ProcessRuns {
         if let Some(run_state) = self.latest_mut(node) {
             run_state.had_a_failing_disk = true;
         }
+    }
+
+    /// Takes the file `last_runs` of a node that has started on a failing disk.
+    pub(crate) fn has_recorded(&mut self, node: Node, last_runs: &[u8]) {
+        let run_state = self.latest_mut(node).unwrap();
+        let incarnation = run_state.incarnation.to_string();
+        run_state.is_unrecorded = !last_runs.starts_with(incarnation.as_bytes());
     }
 
     pub(super) fn end(&mut self, node: Node, exit_kind: ExitKind) {
@@ -94,6 +104,7 @@ impl ProcessRuns {
     pub(super) fn may_have_lost(&self, node: Node, durability: Durability) -> bool {
         self.of(node).iter().enumerate().any(|(number, run_state)| {
             !self.keep(ProcessRun { node, number }, durability)
+                || run_state.is_unrecorded
                 || run_state.had_a_failing_disk && durability != Durability::Sync
         })
     }
