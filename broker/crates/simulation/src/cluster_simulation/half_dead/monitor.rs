@@ -88,8 +88,9 @@ impl<'a> Monitor<'a> {
         let from = self
             .elapsed()
             .max(self.expectation.deadline.min(Duration::from_secs(30)));
-        // A transaction takes several produces' time.
-        let length = length.max(8 * self.expectation.latency_max);
+        // Time for the rest of one transaction and all of the next. Each is seven replicated writes in a
+        // row, and a write takes about half of `latency_max`.
+        let length = length.max(12 * self.expectation.latency_max);
         while self.elapsed() < from + length {
             self.watch().await;
         }
