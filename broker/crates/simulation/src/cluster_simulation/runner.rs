@@ -28,6 +28,8 @@ const STEPS_A_SECOND_MAX: u64 = 30_000;
 const STEPS_A_START_MAX: u64 = 3_000;
 /// Extra steps allowed per 4 KiB, rounded up, of each batch in [`progress`].
 const STEPS_A_BLOCK_MAX: u64 = 1_000;
+/// Extra steps allowed per change of users, ACLs or quotas, which every node replicates and applies.
+const STEPS_A_SECURITY_CHANGE_MAX: u64 = 1_000;
 /// Extra steps allowed per write that a tiny TCP window has cut short.
 const STEPS_A_SHORT_WRITE_MAX: u64 = 5;
 
@@ -137,6 +139,8 @@ pub(super) async fn run_and_verify(cluster: &Rc<Cluster>, scenario: Scenario) {
     let starts = cluster.model().counts.get("starts").copied().unwrap_or(0);
     let of_load = STEPS_A_BLOCK_MAX * cluster.model().counts.get("blocks of load").unwrap_or(&0);
     let of_load = of_load + STEPS_A_SHORT_WRITE_MAX * cluster.world.tiny_window_writes();
+    let changes = cluster.model().counts.get("security changes").copied();
+    let of_load = of_load + STEPS_A_SECURITY_CHANGE_MAX * changes.unwrap_or(0);
     if steps > STEPS_A_SECOND_MAX * (age.as_secs() + 1) + STEPS_A_START_MAX * starts + of_load {
         cluster.fail(format!("busy loop: {steps} steps in {age:?}"));
     }

@@ -184,10 +184,12 @@ async fn administer(cluster: &Cluster, request: impl EncodeMessage + 'static) ->
     let exchange = cluster
         .machine(node)
         .run(send(cluster.address(node), request));
-    matches!(
-        timeout(RESPONSE_TIMEOUT, exchange).await,
-        Ok(Some(Some(())))
-    )
+    let response = timeout(RESPONSE_TIMEOUT, exchange).await;
+    let is_acknowledged = matches!(response, Ok(Some(Some(()))));
+    if is_acknowledged {
+        cluster.model().count("security changes");
+    }
+    is_acknowledged
 }
 
 async fn send(address: SocketAddr, request: impl EncodeMessage) -> Option<()> {
