@@ -22,7 +22,7 @@ const DISCARD_CHUNK: usize = 16 * 1024;
 
 /// Yield to the shard's other tasks after reading this much without blocking.
 const YIELD_BYTES: usize = 1024 * 1024;
-/// What a request counts towards that beyond its bytes, so that small ones yield after 64.
+/// Each request adds this to the bytes read, so that a connection also yields after 64 small requests.
 const REQUEST_BYTES: usize = YIELD_BYTES / 64;
 
 pub(super) struct Receiver<F> {

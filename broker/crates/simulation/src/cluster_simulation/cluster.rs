@@ -243,7 +243,7 @@ impl Cluster {
         if server.will_lose_power.get() {
             let last_runs = server.machine.disk().contents(Path::new("last_runs"));
             let last_runs = last_runs.unwrap_or_default();
-            self.model().process_runs.has_recorded(node, &last_runs);
+            self.model().process_runs.read_last_runs(node, &last_runs);
         }
         server.failed_starts.set(0);
         server.started.notify_waiters();

@@ -56,8 +56,8 @@ impl ProcessRuns {
         }
     }
 
-    /// Takes the file `last_runs` of a node that has started on a failing disk.
-    pub(crate) fn has_recorded(&mut self, node: Node, last_runs: &[u8]) {
+    /// Notes whether a node that started on a failing disk could write this run to `last_runs`.
+    pub(crate) fn read_last_runs(&mut self, node: Node, last_runs: &[u8]) {
         let run_state = self.latest_mut(node).unwrap();
         let incarnation = run_state.incarnation.to_string();
         run_state.is_unrecorded = !last_runs.starts_with(incarnation.as_bytes());
