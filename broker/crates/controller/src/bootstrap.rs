@@ -211,6 +211,7 @@ mod tests {
                 members: 3,
                 recoveries: 0,
                 committed: 0,
+                committed_term: 0,
                 controller: controller
                     .map(|host| (BrokerId::new(4), ListenAddress::new(host, 9190))),
             });

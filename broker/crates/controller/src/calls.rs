@@ -50,6 +50,9 @@ pub(super) struct ClusterInfo {
     /// The index of the last entry that it knows to be committed.
     #[serde(default)]
     pub committed: u64,
+    /// The term of that entry.
+    #[serde(default)]
+    pub committed_term: u64,
 }
 
 /// Asks the controller to add a node with an empty metadata log to the quorum.

@@ -232,6 +232,7 @@ impl Node {
                 members: controller.map_or(0, |it| it.quorum.members().nodes.len()),
                 recoveries: controller.map_or(0, |it| it.quorum.node().quorum_recovery_count()),
                 committed: committed.map_or(0, |id| id.index),
+                committed_term: committed.map_or(0, |id| id.term),
                 controller: controller.and_then(|it| {
                     let active = it.active_controller()?;
                     Some((active, it.address_of(active)?))

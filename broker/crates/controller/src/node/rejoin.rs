@@ -9,11 +9,13 @@ use std::rc::Rc;
 
 use corelog_metadata::BrokerDefaults;
 use corelog_peer::Peers;
+use corelog_protocol::BrokerId;
 use corelog_runtime::{Storage, now};
 use futures_util::future::LocalBoxFuture;
 
 use super::{JoinError, Node, StartupWait};
 use crate::bootstrap::ProbedNode;
+use crate::calls::ClusterInfo;
 use crate::catch_up::Membership;
 use crate::handle::Controller;
 use crate::store::{EmptyStore, MetadataStore};
@@ -71,15 +73,10 @@ impl Node {
         if members.sole_voter() != Some(store.node()) {
             return None;
         }
-        let last = store.entries().last().map(|it| it.id).or(store.state().id);
+        let own = SoleVoterLog::of(self.member().broker, store);
         let is_ahead = |it: &&ProbedNode| {
             let cluster = it.response.as_ref().ok().and_then(|it| it.cluster.as_ref());
-            let cluster = cluster.filter(|it| it.id == store.cluster_id());
-            cluster.is_some_and(|it| {
-                let has_other_controller = it.recoveries == store.node().quorum_recovery_count()
-                    && (it.controller.as_ref()).is_some_and(|(id, _)| *id != self.member().broker);
-                has_other_controller || it.committed > last.map_or(0, |id| id.index)
-            })
+            cluster.is_some_and(|it| it.id == store.cluster_id() && own.is_older_than(it))
         };
         // A new cluster waits for all listed nodes anyway.
         let is_forming = store.image().brokers.is_empty();
@@ -106,5 +103,78 @@ impl Node {
             waiting.pause(message).await;
             probed = self.probe_known(probe_client, store).await;
         }
+    }
+}
+
+/// The metadata log of a node that it names as sole voter.
+struct SoleVoterLog {
+    broker: BrokerId,
+    recoveries: u64,
+    last_index: u64,
+    /// The term in which the node became the sole voter, or a later one if that entry is in the
+    /// snapshot.
+    membership_term: u64,
+}
+
+impl SoleVoterLog {
+    fn of(broker: BrokerId, store: &MetadataStore) -> Self {
+        let mut newest_first = store.entries().iter().rev();
+        let last = newest_first.clone().next();
+        let membership = newest_first.find(|it| it.kind.members().is_some());
+        let [last, membership] =
+            [last, membership].map(|entry| entry.map(|it| it.id).or(store.state().id));
+        Self {
+            broker,
+            recoveries: store.node().quorum_recovery_count(),
+            last_index: last.map_or(0, |id| id.index),
+            membership_term: membership.map_or(0, |id| id.term),
+        }
+    }
+
+    fn is_older_than(&self, peer: &ClusterInfo) -> bool {
+        // The controller that made this node the sole voter stays in the peers' responses until
+        // its lease ends. Only another controller in a later term proves a change of voters.
+        let has_later_controller = peer.recoveries == self.recoveries
+            && peer.committed_term > self.membership_term
+            && (peer.controller.as_ref()).is_some_and(|(id, _)| *id != self.broker);
+        has_later_controller || peer.committed > self.last_index
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelog_config::ListenAddress;
+
+    use super::*;
+
+    const OWN: SoleVoterLog = SoleVoterLog {
+        broker: BrokerId::new(2),
+        recoveries: 0,
+        last_index: 50,
+        membership_term: 4,
+    };
+
+    fn peer(controller: i32, committed_term: u64, committed: u64) -> ClusterInfo {
+        ClusterInfo {
+            id: "cluster".to_owned(),
+            members: 3,
+            recoveries: 0,
+            controller: Some((BrokerId::new(controller), ListenAddress::new("host", 9190))),
+            committed,
+            committed_term,
+        }
+    }
+
+    #[test]
+    fn a_peer_that_still_names_the_removed_controller_proves_nothing() {
+        assert!(!OWN.is_older_than(&peer(1, 4, 50)));
+        assert!(!OWN.is_older_than(&peer(1, 3, 20)));
+    }
+
+    #[test]
+    fn another_controller_in_a_later_term_or_a_missing_entry_proves_a_rollback() {
+        assert!(OWN.is_older_than(&peer(1, 5, 45)));
+        assert!(OWN.is_older_than(&peer(2, 4, 51)));
+        assert!(!OWN.is_older_than(&peer(2, 5, 50)));
     }
 }
