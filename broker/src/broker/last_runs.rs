@@ -6,24 +6,28 @@
 //! registered incarnation. If the file lacks that incarnation, the data directory is treated as
 //! rolled back. So a lost or corrupt file never makes a shutdown look cleaner than it was.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
+use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use corelog_log::CheckpointDigest;
 use corelog_metadata::{Incarnation, PreviousShutdown, ShutdownKind};
-use corelog_runtime::Storage;
+use corelog_runtime::{Storage, sleep};
 
 const FILE: &str = "last_runs";
 const FILE_BYTES_MAX: u64 = 4096;
 /// How many runs are kept besides the registered one. Any of them may have a registration in
 /// flight.
 const UNREGISTERED_MAX: usize = 16;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct LastRuns {
     storage: Storage,
     /// The file's contents, current run first. Empty until `begin`.
     runs: RefCell<Vec<Run>>,
+    has_write_failed: Cell<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -38,8 +42,11 @@ struct Run {
 
 impl LastRuns {
     pub(super) fn new(storage: Storage) -> Self {
-        let runs = RefCell::default();
-        Self { storage, runs }
+        Self {
+            storage,
+            runs: RefCell::default(),
+            has_write_failed: Cell::new(false),
+        }
     }
 
     /// Records this run. Returns how the `registered` run ended, and the later ones, whose
@@ -68,6 +75,17 @@ impl LastRuns {
         let text = text_of(&self.runs.borrow());
         self.write(text).await;
         earlier.map(|it| it.seen_from(this.boot)).collect()
+    }
+
+    /// Returns once the file has this run. Without it, the next start would report a rolled back
+    /// data directory.
+    pub(super) async fn retry_until_recorded(&self) {
+        while self.has_begun() && self.has_write_failed.get() {
+            sleep(RETRY_INTERVAL).await;
+            let text = text_of(&self.runs.borrow());
+            // `begin` has logged the first failure.
+            let _ = self.try_write(&text).await;
+        }
     }
 
     /// Call before journal replay, which removes the disk failure marker: the process may die
@@ -130,16 +148,19 @@ impl LastRuns {
     }
 
     async fn write(&self, text: String) {
-        if let Err(error) = self
-            .storage
-            .replace_if_room(Path::new(FILE), text.as_bytes())
-            .await
-        {
+        if let Err(error) = self.try_write(&text).await {
             tracing::warn!(
                 "{error}: the next start cannot tell how this run ended, so its replicas \
                  will lead only after they have caught up, or if no other can"
             );
         }
+    }
+
+    async fn try_write(&self, text: &str) -> io::Result<()> {
+        let file = Path::new(FILE);
+        let written = self.storage.replace_if_room(file, text.as_bytes()).await;
+        self.has_write_failed.set(written.is_err());
+        written
     }
 }
 
@@ -328,6 +349,25 @@ mod tests {
             assert!(earlier.len() <= UNREGISTERED_MAX + 1);
             assert_eq!(earlier.last(), Some(&(1, ShutdownKind::PowerLost)));
         }
+    }
+
+    #[test]
+    fn a_run_that_started_on_a_full_disk_is_recorded_once_there_is_room() {
+        let disk = SimulatedDisk::new(0);
+        start(&disk, 1, 0, true);
+        disk.leave_room(Some(0));
+        let (runs, full) = (
+            LastRuns::new(Storage::simulated(disk.clone())),
+            disk.clone(),
+        );
+        Simulator::new(0).run(async move {
+            runs.begin(Incarnation::new(2), None, false).await;
+            assert!(runs.has_write_failed.get());
+            full.leave_room(None);
+            runs.retry_until_recorded().await;
+        });
+        disk.process_death();
+        assert_eq!(start(&disk, 3, 2, false), [(2, ShutdownKind::Killed)]);
     }
 
     #[test]

@@ -100,7 +100,7 @@ async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
     let starting = spawn({
         let (node, mesh) = (Rc::clone(&node), mesh.sender());
         async move {
-            let kept = storage.as_ref().ok().map(|(_, it)| it.clone());
+            let kept = storage.as_ref().ok().cloned();
             let begun = async {
                 let (runs, storage) =
                     storage.map_err(|error| first_shard_error(ShardError::Storage(error)))?;
@@ -109,10 +109,14 @@ async fn run_unboxed(setup: MetadataSetup, storage: io::Result<Storage>) {
             if let Either::Left((result, _)) = select(pin!(begun), proceed).await {
                 let serves = result.is_ok();
                 let _ = started.send(result);
-                if let Some(storage) = kept.filter(|_| serves && node.local_node().shards == 0) {
+                let Some((runs, storage)) = kept.filter(|_| serves) else {
+                    return;
+                };
+                let _retrying = spawn(async move { runs.retry_until_recorded().await });
+                if node.local_node().shards == 0 {
                     run_dedicated(&node, &storage).await;
                 }
-                if let Some(controller) = node.controller().filter(|_| serves)
+                if let Some(controller) = node.controller()
                     && let Some(reason) = controller.lost_files().await
                 {
                     let _ = restart.send(reason);
