@@ -1,19 +1,17 @@
 //! The command line.
 
-mod cluster;
-mod duration;
-
 use std::path::PathBuf;
 
+use anyhow::ensure;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use corelog_protocol::{Acks, Compression, Durability};
+use corelog_testbed::cores::CoreChoice;
+use corelog_testbed::duration::{millis, seconds};
+use corelog_testbed::quantity::ByteSize;
+use corelog_verify::ClusterArgs;
 
-use crate::cores::CoreChoice;
-use crate::quantity::ByteSize;
 use crate::servers::{Against, Servers};
-use cluster::ClusterArgs;
-use duration::{millis, seconds};
 
 /// Help text that defines the ceilings in the report.
 const SHARES: &str = "\
@@ -316,6 +314,36 @@ impl Args {
         Ok(self)
     }
 
+    /// The flags of `--verify`.
+    pub(crate) fn verification(&self) -> anyhow::Result<corelog_verify::Options> {
+        ensure!(
+            self.brokers.as_ref().is_none_or(Servers::are_native),
+            "--verify speaks Corelog's own protocol: name the brokers without kafka://"
+        );
+        Ok(corelog_verify::Options {
+            version: env!("BUILT_VERSION"),
+            transactions: self.transactions,
+            streams: self.streams,
+            brokers: self.brokers.as_ref().map(|it| it.list().to_owned()),
+            acks: self.acks,
+            partitions: self.partitions,
+            producers: self.producers,
+            group: self.group,
+            keys: self.keys,
+            rate: self.rate,
+            record_size: self.record_size,
+            durability: self.durability,
+            duration_s: self.duration_s(),
+            kill_every: self.kill_every,
+            churn_every: self.churn_every,
+            seed: self.seed,
+            cores: self.cores.clone(),
+            client_cores: self.client_cores.clone(),
+            data_dir: self.data_dir.clone(),
+            of_cluster: self.of_cluster.clone(),
+        })
+    }
+
     pub(crate) fn format(&self) -> Format {
         match self.format {
             Some(format) => format,
@@ -359,7 +387,7 @@ mod tests {
 
     #[test]
     fn the_help_states_the_size_from_which_batches_bypass_the_journal() {
-        let bypass = ByteSize(crate::embedded::journal_bypass_bytes());
+        let bypass = ByteSize(corelog_testbed::embedded::journal_bypass_bytes());
         assert!(SHARES.contains(&format!("(batches from {bypass})")));
     }
 

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use corelog_protocol::{Acks, Compression, Durability};
+use corelog_testbed::cores::CoreLayout;
+use corelog_testbed::payload::STAMP;
+use corelog_testbed::quantity::ByteSize;
+use serde::{Deserialize, Serialize};
 
 use crate::args::Args;
-use crate::cores::CoreLayout;
-use crate::quantity::ByteSize;
-use crate::report::Until;
 use crate::servers::Servers;
-use crate::workload::payload::STAMP;
 
 pub(crate) use group::GroupPlan;
 use workload::Workload;
@@ -68,6 +68,17 @@ pub(crate) struct Plan {
     pub(crate) group: Option<GroupPlan>,
     /// To be run instead of the whole report, each by its own plan.
     pub(crate) workloads: Vec<Workload>,
+}
+
+/// The event that ends a latency, which starts at the record's due time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Until {
+    /// A consumer received the record.
+    #[default]
+    Consumed,
+    /// The producer received the acknowledgement.
+    Acknowledged,
 }
 
 /// One produce measurement: the median of several slices, each paired with a bare loop slice.

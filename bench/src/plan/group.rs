@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use corelog_testbed::quantity::ByteSize;
 
 use super::{SLICE_BYTES, Slice};
-use crate::quantity::ByteSize;
 
 /// Minimum default partition count, so that every member has one and a new member takes several.
 const LEAST_PARTITIONS: i32 = 16;

@@ -11,15 +11,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use corelog_protocol::{Acks, Compression, Durability};
+use corelog_testbed::quantity::ByteSize;
 use serde::{Deserialize, Serialize};
 
 use super::{
     GroupPlan, KneePlan, LARGE_BATCH, OnePartition, Part, Plan, RECORD_SIZE, SLICE_BYTES,
-    SMALL_BATCH, SMALLEST_BATCH, Slice, Times, split,
+    SMALL_BATCH, SMALLEST_BATCH, Slice, Times, Until, split,
 };
 use crate::args::Args;
-use crate::quantity::ByteSize;
-use crate::report::Until;
 use crate::servers::Servers;
 use settings::{Described, Settings};
 

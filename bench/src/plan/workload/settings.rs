@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use corelog_protocol::{Acks, Compression, Durability};
+use corelog_testbed::quantity::ByteSize;
 use serde::Deserialize;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use toml::{Table, Value};
@@ -21,7 +22,6 @@ use super::Kind;
 use super::presets::Preset;
 use crate::args::Args;
 use crate::plan::{LARGEST_BATCH, LARGEST_RECORD, SMALLEST_BATCH, SMALLEST_RECORD};
-use crate::quantity::ByteSize;
 
 /// Each of many clients holds a record, as do both ends of the echo.
 const LARGEST_OF_MANY_CLIENTS: ByteSize = ByteSize(64 << 10);

@@ -1,0 +1,262 @@
+//! Compares reports side by side, with ratios to the first.
+
+use std::borrow::Cow;
+use std::fmt::{self, Write};
+
+use anyhow::{Result, ensure};
+use corelog_testbed::latency::Micros;
+use corelog_testbed::quantity::Thousands;
+use serde::{Deserialize, Serialize};
+
+use crate::results::{Knee, Latency, Report, Throughput};
+
+/// A report and what to call it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Run {
+    pub(crate) name: String,
+    pub(crate) report: Report,
+}
+
+/// The runs to compare. Results are matched by name, in order of appearance.
+pub(crate) struct Comparison {
+    pub(super) runs: Vec<Run>,
+}
+
+/// One row of the table: a result of each run that has it.
+pub(super) struct Row {
+    pub(super) what: String,
+    pub(super) unit: &'static str,
+    pub(super) figures: Vec<Option<f64>>,
+    pub(super) show: fn(f64) -> String,
+}
+
+impl Comparison {
+    /// # Errors
+    /// There is nothing to compare.
+    pub(crate) fn new(runs: Vec<Run>) -> Result<Self> {
+        ensure!(runs.len() > 1, "a comparison needs two reports at least");
+        let comparison = Self { runs };
+        ensure!(
+            !comparison.rows().is_empty(),
+            "the reports hold no figures to compare"
+        );
+        Ok(comparison)
+    }
+
+    pub(crate) fn to_text(&self) -> String {
+        let mut out = String::new();
+        self.write_text(&mut out).expect("a String takes all text");
+        out
+    }
+
+    fn write_text(&self, out: &mut String) -> fmt::Result {
+        for (number, run) in (1..).zip(&self.runs) {
+            writeln!(out, "[{number}] {}: {}", run.name, run.report.command)?;
+        }
+        let width = self.name_width().max(44);
+        write!(out, "\n{:<width$}{:<8}", "", "")?;
+        for number in 1..=self.runs.len() {
+            write!(out, "{:>12}", format!("[{number}]"))?;
+        }
+        for number in 2..=self.runs.len() {
+            write!(out, "{:>10}", format!("[{number}]/[1]"))?;
+        }
+        writeln!(out)?;
+        for row in self.rows() {
+            write!(out, "{:<width$}{:<8}", row.what, row.unit)?;
+            for figure in &row.figures {
+                write!(out, "{:>12}", figure.map_or("-".into(), row.show))?;
+            }
+            for ratio in row.ratios() {
+                write!(out, "{:>10}", shown_ratio(ratio))?;
+            }
+            writeln!(out)?;
+        }
+        Ok(())
+    }
+
+    /// The longest name of a row, and a space.
+    pub(super) fn name_width(&self) -> usize {
+        let widths = self.rows().into_iter().map(|row| row.what.chars().count());
+        widths.max().unwrap_or(0) + 1
+    }
+
+    pub(super) fn throughput_names(&self) -> Vec<String> {
+        names(&self.runs, throughput)
+    }
+
+    pub(super) fn latency_names(&self) -> Vec<String> {
+        names(&self.runs, latency)
+    }
+
+    pub(super) fn rows(&self) -> Vec<Row> {
+        let mut rows = Vec::new();
+        let thousands: fn(f64) -> String = |figure| Thousands::of(figure).to_string();
+        for what in self.throughput_names() {
+            rows.push(self.row(&what, "MB/s", thousands, throughput, |it| Some(it.mb_per_s)));
+        }
+        let micros: fn(f64) -> String = |us| Micros(us).to_string();
+        for what in self.latency_names() {
+            rows.push(self.row(&what, "p50", micros, latency, |it| Some(it.measured.p50_us)));
+            rows.push(self.row(&what, "p99", micros, latency, |it| Some(it.measured.p99_us)));
+        }
+        for what in names(&self.runs, knees) {
+            let highest = |it: &Knee| it.highest_rate.map(|rate| rate as f64);
+            rows.push(self.row(&what, "rec/s", thousands, knees, highest));
+        }
+        rows
+    }
+
+    fn row<T: Figure>(
+        &self,
+        what: &str,
+        unit: &'static str,
+        show: fn(f64) -> String,
+        figures: fn(&Report) -> Vec<&T>,
+        of: impl Fn(&T) -> Option<f64>,
+    ) -> Row {
+        let figure = |run: &Run| {
+            let mut all = figures(&run.report).into_iter();
+            all.find(|it| it.what() == what).and_then(&of)
+        };
+        Row {
+            what: what.to_owned(),
+            unit,
+            figures: self.runs.iter().map(figure).collect(),
+            show,
+        }
+    }
+}
+
+impl Row {
+    /// Each other run's ratio to the first.
+    fn ratios(&self) -> impl Iterator<Item = Option<f64>> {
+        let first = self.figures[0].filter(|&first| first > 0.0);
+        let others = self.figures[1..].iter();
+        others.map(move |figure| Some(figure.as_ref()? / first?))
+    }
+}
+
+fn shown_ratio(ratio: Option<f64>) -> String {
+    ratio.map_or("-".into(), |ratio| format!("{ratio:.2}"))
+}
+
+/// A line of a report.
+trait Figure {
+    fn what(&self) -> Cow<'_, str>;
+}
+
+impl Figure for Throughput {
+    fn what(&self) -> Cow<'_, str> {
+        Cow::Borrowed(&self.what)
+    }
+}
+
+impl Figure for Latency {
+    fn what(&self) -> Cow<'_, str> {
+        Cow::Borrowed(&self.what)
+    }
+}
+
+impl Figure for Knee {
+    fn what(&self) -> Cow<'_, str> {
+        Cow::Owned(self.title())
+    }
+}
+
+fn throughput(report: &Report) -> Vec<&Throughput> {
+    report.all_throughput()
+}
+
+fn latency(report: &Report) -> Vec<&Latency> {
+    report.latency.iter().collect()
+}
+
+fn knees(report: &Report) -> Vec<&Knee> {
+    report.knees.iter().collect()
+}
+
+/// The names of all runs' results, each once.
+fn names<T: Figure>(runs: &[Run], figures: fn(&Report) -> Vec<&T>) -> Vec<String> {
+    let mut names: Vec<String> = Vec::new();
+    for figure in runs.iter().flat_map(|run| figures(&run.report)) {
+        let what = figure.what();
+        if !names.iter().any(|name| *name == what) {
+            names.push(what.into_owned());
+        }
+    }
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use super::super::text::tests::report;
+    use super::*;
+
+    fn runs() -> Vec<Run> {
+        let mut faster = report();
+        faster.throughput[0].mb_per_s *= 2.0;
+        faster.latency.clear();
+        let named = |name: &str, report| Run {
+            name: name.to_owned(),
+            report,
+        };
+        vec![named("before", report()), named("<after>", faster)]
+    }
+
+    #[test]
+    fn figures_of_the_same_name_stand_beside_each_other_with_their_ratio() {
+        let text = Comparison::new(runs()).unwrap().to_text();
+        let line = |start: &str| {
+            let found = text.lines().find(|line| line.starts_with(start));
+            found.unwrap_or_else(|| panic!("no line {start:?} in:\n{text}"))
+        };
+        let produce: Vec<_> = line("produce, written, 1 MiB").split_whitespace().collect();
+        assert_eq!(produce[produce.len() - 3..], ["750", "1,500", "2.00"]);
+        // A missing result is shown as a dash.
+        assert!(line("sync, one at a time").trim_end().ends_with("-"));
+    }
+
+    #[test]
+    fn the_highest_rates_within_a_bound_are_compared() {
+        let mut runs = runs();
+        for (run, highest_rate) in runs.iter_mut().zip([Some(64_000), Some(96_000)]) {
+            run.report.knees.push(Knee {
+                what: "sync".to_owned(),
+                p99_bound_us: 10_000.0,
+                highest_rate,
+                steps: Vec::new(),
+            });
+        }
+        let text = Comparison::new(runs).unwrap().to_text();
+        let line = text.lines().find(|line| line.contains("p99 within"));
+        let line: Vec<_> = line.unwrap().split_whitespace().collect();
+        assert_eq!(
+            line[line.len() - 4..],
+            ["rec/s", "64,000", "96,000", "1.50"]
+        );
+    }
+
+    #[test]
+    fn the_page_says_who_is_faster_and_has_every_run() {
+        let page = crate::render::page::of_several(&Comparison::new(runs()).unwrap());
+        for part in [
+            "<h1>&lt;after&gt; is 2.0 × as fast as before</h1>",
+            "2.0 × before",
+            "<h2>before: the machine and the load</h2>",
+            // The second run has no latencies.
+            "not measured",
+        ] {
+            assert!(page.contains(part), "{part} is not in the page");
+        }
+    }
+
+    #[test]
+    fn one_report_is_no_comparison() {
+        let mut runs = runs();
+        runs.pop();
+        assert!(Comparison::new(runs).is_err());
+    }
+}

@@ -1,0 +1,7 @@
+//! Turns results into text, pages and files for other tools. Nothing here measures.
+
+pub(crate) mod compare;
+pub(crate) mod histograms;
+pub(crate) mod page;
+pub(crate) mod side_by_side;
+pub(crate) mod text;

@@ -1,0 +1,155 @@
+//! The HTML page for `--against`.
+
+use corelog_testbed::latency::Latencies;
+
+use super::contest::{BarComparison, Entry, headline};
+use super::curves::{Curve, curves};
+use super::data::Data;
+use super::escape::Escaped;
+use super::run::{HOW_TO_READ, until};
+use super::runs::{self, top, under};
+use super::time_line::{TimelineSeries, charts_to_scale};
+use super::words::{self, counted, times};
+use super::{facts, folded, section, whole};
+use crate::render::side_by_side::{Pair, SideBySide};
+use crate::results::timeline::Timeline;
+
+pub(crate) fn page(measured: &SideBySide) -> String {
+    let contests: Vec<_> = measured
+        .pairs()
+        .iter()
+        .map(|it| contest(it, &measured.names))
+        .collect();
+    let (heading, lead) = headline(&contests);
+    let reports = || measured.runs.runs.iter().map(|it| (&it.report, &it.name));
+    let rounds = measured.reports(0).count() as u64;
+    let parts = [
+        facts::warnings(reports().map(|(report, _)| report)),
+        measured
+            .reports(0)
+            .next()
+            .map(facts::kind)
+            .unwrap_or_default(),
+        top(&heading, &lead, reports()),
+        section(
+            "Figure by figure",
+            &format!(
+                "The same records on the same machine, in turn. Each bar is the median of {}; the best one is in bold.",
+                counted(rounds, "round")
+            ),
+            &contests
+                .iter()
+                .map(BarComparison::to_html)
+                .collect::<String>(),
+        ),
+        latencies(measured),
+        time_lines(measured),
+        facts::remarks(reports().map(|(report, name)| (report, name.as_str()))),
+        about(measured),
+    ];
+    whole(
+        &format!("Load test: {heading}"),
+        &parts,
+        &Data::of(&measured.json()),
+    )
+}
+
+fn contest(pair: &Pair, names: &[String; 2]) -> BarComparison {
+    let spread = match (pair.ratio, pair.lowest_ratio, pair.highest_ratio) {
+        (Some(ratio), Some(lowest), Some(highest)) => {
+            format!(
+                "{} the other; {lowest:.2} to {highest:.2} in single rounds",
+                times(ratio)
+            )
+        }
+        _ => String::new(),
+    };
+    let entries = names.iter().zip(pair.medians).zip([spread, String::new()]);
+    let entries = entries.map(|((name, figure), beside)| Entry {
+        name: name.clone(),
+        figure,
+        shown: figure.map_or_else(String::new, pair.show),
+        beside,
+    });
+    let mut contest = BarComparison::new(&pair.what, pair.unit, entries.collect());
+    let ratios = pair.lowest_ratio.zip(pair.highest_ratio);
+    contest.is_open = ratios.is_some_and(|(lowest, highest)| lowest < 1.0 && highest > 1.0);
+    contest
+}
+
+/// Latencies merged over all rounds.
+fn latencies(measured: &SideBySide) -> String {
+    let reports = || measured.runs.runs.iter().map(|it| &it.report);
+    let are_tails_void = reports().any(|it| it.tails_are_void());
+    let mut content = String::new();
+    for what in measured.named(|report| report.recordings.iter().map(|it| &it.what).collect()) {
+        let merged = [0, 1].map(|side| {
+            let mut all = Latencies::new();
+            let recordings = measured.reports(side).flat_map(|it| &it.recordings);
+            let mine = recordings.filter(|it| it.what == what);
+            mine.for_each(|it| all.merge(&it.latencies));
+            (all.summary(), all.distribution())
+        });
+        let sides = measured.names.iter().zip(&merged);
+        let all = sides.map(|(name, (measured, distribution))| Curve {
+            title: name.clone(),
+            detail: String::new(),
+            measured: *measured,
+            distribution,
+            machine: None,
+        });
+        let all: Vec<_> = all.filter(|it| it.measured.count > 0).collect();
+        // A recording without a latency row holds the ack latencies of a throughput test.
+        let ends = reports()
+            .flat_map(|it| &it.latency)
+            .find(|it| it.what == what);
+        let (mut words, ends) = match ends {
+            Some(latency) => (words::latency(&what), until(latency.until)),
+            None => (
+                words::throughput(&what, true),
+                "it is acknowledged, at full speed",
+            ),
+        };
+        words.detail += &format!("; until {ends}");
+        content += &under(&words, &curves(&all, are_tails_void));
+    }
+    section("How long a record takes", HOW_TO_READ, &content)
+}
+
+/// The timelines of all rounds, concatenated.
+fn time_lines(measured: &SideBySide) -> String {
+    let Some(first) = measured.reports(0).next() else {
+        return String::new();
+    };
+    let unknown = Timeline::default();
+    let mut content = String::new();
+    for what in measured.named(|report| report.throughput.iter().map(|it| &it.what).collect()) {
+        let joined = [0, 1].map(|side| {
+            let figures = measured.reports(side).flat_map(|it| &it.throughput);
+            let mine = figures.filter(|it| it.what == what);
+            Timeline::join(mine.map(|it| &it.timeline_mb_per_s))
+        });
+        let courses = measured.names.iter().zip(&joined);
+        let courses = courses.map(|(name, timeline)| TimelineSeries {
+            title: name.clone(),
+            detail: String::new(),
+            timeline,
+            flushed_s: &unknown,
+            beside: None,
+        });
+        let charts = charts_to_scale(&courses.collect::<Vec<_>>(), first.timeline_step_s);
+        content += &under(&words::throughput(&what, true), &charts);
+    }
+    runs::time_lines(&content)
+}
+
+/// The machine and the load are the same for both.
+fn about(measured: &SideBySide) -> String {
+    let facts = measured.reports(0).next().map(facts::facts);
+    let text = format!("<pre>{}</pre>\n", Escaped(&measured.to_text()));
+    format!(
+        "\n<h2>The machine and the load</h2>\n{}{}",
+        facts.unwrap_or_default(),
+        folded("All figures as text", &text)
+    )
+}

@@ -1,0 +1,64 @@
+//! The report as a self-contained HTML page without scripts.
+//!
+//! The page is written in sentences, for readers who do not know this tool. All external text
+//! passes through [`Escaped`]. [`words`] and similar modules return plain text, which the caller
+//! must escape.
+
+mod against;
+mod bars;
+mod chart;
+mod contest;
+mod curves;
+mod data;
+mod dips;
+mod escape;
+mod facts;
+mod failure;
+mod headline;
+mod run;
+mod runs;
+mod time_line;
+mod words;
+
+pub(crate) use data::runs_in;
+pub(crate) use failure::page as of_failure;
+pub(crate) use run::page;
+pub(crate) use {against::page as of_two, runs::page as of_several};
+
+use data::Data;
+use escape::Escaped;
+
+/// A Content-Security-Policy that blocks scripts and external resources.
+const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
+
+const LOOK: &str = include_str!("look.css");
+
+/// The page around its parts, which are HTML. `title` is plain text.
+fn whole(title: &str, parts: &[String], data: &Data) -> String {
+    format!(
+        "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
+         <meta name=\"viewport\" content=\"width=device-width\">\n\
+         <meta http-equiv=\"Content-Security-Policy\" content=\"{POLICY}\">\n\
+         <title>{}</title>\n<style>\n{LOOK}</style>\n</head>\n<body>\n{}\n{data}</body>\n</html>\n",
+        Escaped(title),
+        parts.concat()
+    )
+}
+
+/// A section with a heading and an introduction. Empty if `content` is.
+fn section(heading: &str, about: &str, content: &str) -> String {
+    if content.is_empty() {
+        return String::new();
+    }
+    let (heading, about) = (Escaped(heading), Escaped(about));
+    format!("\n<h2>{heading}</h2>\n<p>{about}</p>\n{content}")
+}
+
+/// A collapsed `details` element.
+fn folded(summary: &str, content: &str) -> String {
+    let summary = Escaped(summary);
+    format!("<details><summary>{summary}</summary>\n{content}</details>\n")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,303 @@
+//! Compares two alternately measured targets: their medians, and the ratio with its spread.
+
+use std::fmt::{self, Write};
+
+use serde::Serialize;
+
+use super::compare::{Comparison, Row, Run};
+use super::text;
+use crate::results::Report;
+
+/// The results of both targets.
+pub(crate) struct SideBySide {
+    /// The names of the target and the baseline.
+    pub(super) names: [String; 2],
+    /// One run of each in every round.
+    pub(super) runs: Comparison,
+}
+
+/// A result, with its ratio in each round.
+#[derive(Debug, Serialize)]
+pub(super) struct Pair {
+    pub(super) what: String,
+    pub(super) unit: &'static str,
+    /// `None` where a target has no such result.
+    pub(super) medians: [Option<f64>; 2],
+    /// The first median divided by the second.
+    pub(super) ratio: Option<f64>,
+    pub(super) lowest_ratio: Option<f64>,
+    pub(super) highest_ratio: Option<f64>,
+    #[serde(skip)]
+    pub(super) show: fn(f64) -> String,
+}
+
+/// The JSON output.
+#[derive(Serialize)]
+pub(super) struct Json<'a> {
+    targets: &'a [String; 2],
+    figures: Vec<Pair>,
+    /// The whole reports, of one target and the other.
+    rounds: Vec<[&'a Report; 2]>,
+}
+
+impl SideBySide {
+    pub(crate) fn new(names: [String; 2], rounds: Vec<[Report; 2]>) -> Self {
+        let named = |(name, report): (&String, Report)| Run {
+            name: name.clone(),
+            report,
+        };
+        let runs = rounds.into_iter().flat_map(|it| names.iter().zip(it));
+        let runs = Comparison {
+            runs: runs.map(named).collect(),
+        };
+        Self { names, runs }
+    }
+
+    /// Not one round was completed.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runs.runs.is_empty()
+    }
+
+    pub(crate) fn to_text(&self) -> String {
+        let mut out = String::new();
+        self.write_text(&mut out).expect("a String takes all text");
+        out
+    }
+
+    fn write_text(&self, out: &mut String) -> fmt::Result {
+        let Some(first) = self.runs.runs.first() else {
+            return Ok(());
+        };
+        for warning in Report::warnings(self.runs.runs.iter().map(|run| &run.report)) {
+            writeln!(out, "{warning}")?;
+        }
+        text::write_head(&first.report, out)?;
+        writeln!(out)?;
+        for (letter, run) in ["A", "B"].iter().zip(&self.runs.runs) {
+            writeln!(out, "{letter}  {}", run.name)?;
+            if let Some(replication) = run.report.replication {
+                writeln!(out, "   {replication}")?;
+            }
+            for note in &run.report.notes {
+                writeln!(out, "   {note}")?;
+            }
+        }
+        writeln!(out)?;
+        let rounds = match self.runs.runs.len() / 2 {
+            1 => "One round".to_owned(),
+            rounds => format!("Medians of {rounds} rounds, in turn"),
+        };
+        let width = self.runs.name_width().max(38);
+        let head = width + 8;
+        writeln!(
+            out,
+            "{rounds:<head$}{:>10}{:>10}{:>8}   lowest to highest",
+            "A", "B", "A/B"
+        )?;
+        for pair in self.pairs() {
+            write!(out, "  {:<width$}{:<6}", pair.what, pair.unit)?;
+            for median in pair.medians {
+                write!(out, "{:>10}", median.map_or("-".into(), pair.show))?;
+            }
+            match (pair.ratio, pair.lowest_ratio, pair.highest_ratio) {
+                (Some(ratio), Some(lowest), Some(highest)) => {
+                    writeln!(out, "{ratio:>8.2}   {lowest:.2} to {highest:.2}")?;
+                }
+                _ => writeln!(out, "{:>8}", "-")?,
+            }
+        }
+        writeln!(out)?;
+        let records = self.runs.runs.iter().map(|run| run.report.verdict.sent);
+        let records = corelog_testbed::quantity::Thousands(records.sum());
+        writeln!(
+            out,
+            "{records} records sent; every one was acknowledged and came back whole."
+        )?;
+        let steals = self.runs.runs.iter().map(|run| run.report.steal);
+        let steal = steals.fold(0.0, f64::max);
+        writeln!(out, "Steal up to {:.1} %.", steal * 100.0)
+    }
+
+    pub(crate) fn to_json(&self) -> serde_json::Result<String> {
+        serde_json::to_string_pretty(&self.json())
+    }
+
+    pub(super) fn json(&self) -> Json<'_> {
+        let rounds = self.runs.runs.chunks_exact(2);
+        Json {
+            targets: &self.names,
+            figures: self.pairs(),
+            rounds: rounds.map(|it| [&it[0].report, &it[1].report]).collect(),
+        }
+    }
+
+    pub(super) fn reports(&self, side: usize) -> impl Iterator<Item = &Report> {
+        let runs = self.runs.runs.iter().skip(side).step_by(2);
+        runs.map(|run| &run.report)
+    }
+
+    /// The distinct names across all reports.
+    pub(super) fn named(&self, names: fn(&Report) -> Vec<&String>) -> Vec<String> {
+        let mut all: Vec<String> = Vec::new();
+        for name in self.runs.runs.iter().flat_map(|run| names(&run.report)) {
+            if !all.contains(name) {
+                all.push(name.clone());
+            }
+        }
+        all
+    }
+
+    pub(super) fn pairs(&self) -> Vec<Pair> {
+        self.runs.rows().into_iter().map(Pair::of).collect()
+    }
+}
+
+impl Pair {
+    /// The row's results are those of the first target and of the second, round after round.
+    fn of(row: Row) -> Self {
+        let of = |side: usize| {
+            let figures: Vec<f64> = row
+                .figures
+                .iter()
+                .skip(side)
+                .step_by(2)
+                .flatten()
+                .copied()
+                .collect();
+            (!figures.is_empty()).then(|| crate::results::median(figures))
+        };
+        let ratio = |a: Option<f64>, b: Option<f64>| Some(a? / b.filter(|&b| b > 0.0)?);
+        let ratios = || {
+            row.figures
+                .chunks_exact(2)
+                .filter_map(|it| ratio(it[0], it[1]))
+        };
+        let medians = [of(0), of(1)];
+        Self {
+            ratio: ratio(medians[0], medians[1]),
+            lowest_ratio: ratios().reduce(f64::min),
+            highest_ratio: ratios().reduce(f64::max),
+            medians,
+            what: row.what,
+            unit: row.unit,
+            show: row.show,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+    use std::time::Duration;
+
+    use super::super::text::tests::report;
+    use super::*;
+    use crate::render::page::of_two;
+    use crate::results::{Recording, Until};
+    use corelog_testbed::latency::Latencies;
+
+    fn rounds() -> SideBySide {
+        let at = |mb_per_s: f64| {
+            let mut report = report();
+            report.throughput[0].mb_per_s = mb_per_s;
+            report
+        };
+        let mut rounds = vec![
+            [at(800.0), at(400.0)],
+            [at(900.0), at(300.0)],
+            [at(1_000.0), at(1_000.0)],
+        ];
+        // The second has no latency.
+        rounds
+            .iter_mut()
+            .for_each(|[_, second]| second.latency.clear());
+        let names = ["embedded broker", "kafka://a:1"].map(str::to_owned);
+        SideBySide::new(names, rounds)
+    }
+
+    #[test]
+    fn medians_stand_beside_their_ratio_and_its_spread() {
+        let text = rounds().to_text();
+        let line = |what: &str| {
+            let found = text.lines().find(|line| line.contains(what));
+            found.unwrap_or_else(|| panic!("no line with {what:?} in:\n{text}"))
+        };
+        let produce: Vec<_> = line("produce, written").split_whitespace().collect();
+        assert_eq!(
+            produce[4..],
+            ["MB/s", "900", "400", "2.25", "1.00", "to", "3.00"]
+        );
+        assert!(line("sync, one at a time").ends_with('-'));
+        assert!(text.contains("B  kafka://a:1"));
+    }
+
+    #[test]
+    fn a_space_follows_a_long_name() {
+        let mut rounds = rounds();
+        let name = "a workload's long name, written, one at a time";
+        rounds.runs.runs[0].report.latency[0].what = name.into();
+        for text in [rounds.to_text(), rounds.runs.to_text()] {
+            assert!(text.contains(&format!("{name} p50")), "{text}");
+        }
+    }
+
+    #[test]
+    fn json_has_the_ratios_and_every_report() {
+        let json: serde_json::Value = serde_json::from_str(&rounds().to_json().unwrap()).unwrap();
+        assert_eq!(json["figures"][0]["ratio"], 2.25);
+        assert_eq!(json["figures"][0]["highest_ratio"], 3.0);
+        assert_eq!(json["rounds"][1][1]["throughput"][0]["mb_per_s"], 300.0);
+    }
+
+    #[test]
+    fn the_page_has_the_ratio_with_its_spread() {
+        let page = of_two(&rounds());
+        for part in [
+            "<h1>embedded broker is 2.2 × as fast as kafka://a:1</h1>",
+            "2.2 × the other; 1.00 to 3.00 in single rounds",
+            "the median of 3 rounds",
+            "lowest to highest",
+        ] {
+            assert!(page.contains(part), "{part} is not in the page");
+        }
+    }
+
+    #[test]
+    fn rounds_that_disagree_have_no_winner() {
+        let mut rounds = rounds();
+        rounds.runs.runs[0].report.throughput[0].mb_per_s = 100.0;
+        let page = of_two(&rounds);
+        assert!(
+            page.contains("<h1>No clear difference between embedded broker and kafka://a:1</h1>")
+        );
+    }
+
+    #[test]
+    fn the_page_says_where_latencies_end() {
+        let mut rounds = rounds();
+        for run in &mut rounds.runs.runs {
+            let mut latencies = Latencies::new();
+            latencies.record(Duration::from_micros(400));
+            run.report.recordings.push(Recording {
+                what: "sync, one at a time".into(),
+                began: Duration::ZERO,
+                took: Duration::from_secs(1),
+                latencies,
+            });
+            for latency in &mut run.report.latency {
+                latency.until = Until::Acknowledged;
+            }
+        }
+        let page = of_two(&rounds);
+        let ends = "one record at a time; until its producer knows that it is stored";
+        assert!(page.contains(ends), "{page}");
+    }
+
+    #[test]
+    fn disk_and_steal_are_reported() {
+        let text = rounds().to_text();
+        assert!(text.contains("disk /dev/vda (ext4)"), "{text}");
+        assert!(text.contains("Steal up to 0.0 %."), "{text}");
+    }
+}

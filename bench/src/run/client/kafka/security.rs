@@ -1,0 +1,47 @@
+//! The TLS and SASL settings of librdkafka's clients.
+
+use std::sync::OnceLock;
+
+use anyhow::{Context, Result, ensure};
+use clap::CommandFactory;
+use clap::parser::ValueSource;
+use corelog_client::ClientConfig;
+
+use crate::args::Args;
+use crate::servers::Servers;
+
+/// With the brokers that they are for, which exclude the embedded one.
+static SETTINGS: OnceLock<(Vec<Servers>, ClientConfig)> = OnceLock::new();
+
+pub(crate) fn init(args: &Args, servers: &[Servers]) -> Result<()> {
+    if !servers.iter().any(|it| matches!(it, Servers::Kafka(_))) {
+        return Ok(());
+    }
+    // A password that is meant for Corelog must not go to the broker that it is compared with.
+    let common = args.client_config.as_ref().filter(|_| {
+        let source = Args::command().get_matches().value_source("client_config");
+        source == Some(ValueSource::CommandLine) && !servers.iter().any(Servers::are_native)
+    });
+    let Some(path) = args.kafka_config.as_ref().or(common) else {
+        return Ok(());
+    };
+    let config = ClientConfig::connections_from_file(path)?.security_for_librdkafka();
+    let config = config.with_context(|| path.display().to_string())?;
+    let needs_openssl = config.iter().any(|(name, value)| {
+        name.starts_with("ssl.") || (name == "sasl.mechanism" && value != "PLAIN")
+    });
+    ensure!(
+        cfg!(feature = "kafka-tls") || !needs_openssl,
+        "{}: for TLS or SCRAM with kafka://, build corelog-bench with `--features kafka-tls`",
+        path.display()
+    );
+    SETTINGS.get_or_init(|| (servers.to_vec(), config));
+    Ok(())
+}
+
+pub(crate) fn settings(bootstrap: &str) -> impl Iterator<Item = (&str, &str)> {
+    let found = SETTINGS
+        .get()
+        .filter(|(servers, _)| servers.iter().any(|it| it.list() == bootstrap));
+    found.into_iter().flat_map(|(_, config)| config.iter())
+}

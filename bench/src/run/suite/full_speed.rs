@@ -1,0 +1,126 @@
+//! Measures producers at full speed for minutes, while retention deletes old records.
+//!
+//! A consumer would take CPU time that the bare loop keeps. So the measured records are counted by
+//! the log end offsets, and only a sample that follows them is read back.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use corelog_testbed::interrupt;
+use corelog_testbed::latency::Latencies;
+use corelog_testbed::quantity::Thousands;
+
+use super::slice::{Slice, middle_of, span};
+use super::steady::RETENTION_BYTES;
+use super::{Measurements, Suite};
+use crate::plan::{self, Part, SLICE_BYTES};
+use crate::results::RateCeiling;
+use crate::run::ceilings::{Served, Transfer};
+use crate::run::workload::consume::OffsetRange;
+use crate::run::workload::session::Topic;
+
+/// Less than any partition retains.
+const SAMPLE_BYTES: usize = 64 << 10;
+
+impl Suite<'_> {
+    pub(super) fn measure_full_speed(
+        &mut self,
+        part: &Part,
+        figures: &mut Measurements,
+    ) -> Result<()> {
+        if interrupt::requested() {
+            return Ok(());
+        }
+        let part = &Part {
+            includes_flush: self.session.servers().are_local(),
+            ..part.clone()
+        };
+        let retention = RETENTION_BYTES / usize::try_from(self.plan.partitions)?;
+        self.session.set_retention(Some(retention));
+        let topic = self.topic(part.durability, self.plan.partitions)?;
+        self.session.set_retention(None);
+        let (durability, batch_size) = (part.durability, part.batch_size);
+        let what = self.subtitle(format!("sustained, {durability}, {batch_size}"));
+        let (slice, longest_pause) = self.full_speed_slice(part, &topic, &what)?;
+        let sample = limited_to(part, SAMPLE_BYTES.div_ceil(self.plan.record_size) as u64);
+        self.produce_slice(&sample, &topic, 1, &mut Latencies::new())?;
+        // Before the deletion, which would slow the bare loop.
+        let bare_loop = self.bare_loop_of(part, slice.records)?;
+        self.delete(&topic)?;
+        figures.notes.push(format!(
+            "{what}: the {} measured records were counted by offsets, not read back.",
+            Thousands(slice.records)
+        ));
+        if !part.includes_flush {
+            let note = format!("{what}: the time includes no flush of the remote disks.");
+            figures.notes.push(note);
+        }
+        let mut figure = self.figure(what, &[slice], |reached| {
+            let ceiling = middle_of(bare_loop.as_slice())?;
+            Some(RateCeiling::new("bare loop", ceiling, reached))
+        });
+        figure.stands_beside(bare_loop.as_slice());
+        figure.longest_pause_us = Some(longest_pause.as_secs_f64() * 1e6);
+        figures.sustained.push(figure);
+        Ok(())
+    }
+
+    /// Returns the longest pause of any producer too.
+    fn full_speed_slice(
+        &self,
+        part: &Part,
+        topic: &Topic,
+        what: &str,
+    ) -> Result<(Slice, Duration)> {
+        let before = self.ends(topic)?;
+        let warmed_up = self.warm_up(part, topic)?;
+        self.flush_for(part)?;
+        self.progress.step(what, part.slice.expected());
+        let (produced, observed) = self.watched_from_start(self.plan.producers, |line| {
+            self.produce_as(part, topic, 0, Some(line))
+        })?;
+        let flushing = self.flush_for(part)?;
+        let sent: u64 = produced.iter().chain(&warmed_up).map(|it| it.sent).sum();
+        let ranges = self.written_since(&before, sent)?;
+        let appended: u64 = ranges.iter().map(OffsetRange::length).sum();
+        ensure!(
+            appended >= sent || interrupt::requested(),
+            "{what}: {sent} records were sent, but only {appended} were appended"
+        );
+        let records: u64 = produced.iter().map(|it| it.measured).sum();
+        let transfer = Transfer {
+            bytes: records * self.plan.record_size as u64,
+            elapsed: span(produced.iter().map(|it| (it.started, it.ended))) + flushing,
+        };
+        let slice = Slice::of_producers(records, transfer, observed);
+        let longest_pause = produced.iter().map(|it| it.longest_pause).max();
+        Ok((slice, longest_pause.unwrap_or_default()))
+    }
+
+    /// Writes and flushes as many records, in files of [`SLICE_BYTES`] whose deletion is not timed.
+    fn bare_loop_of(&mut self, part: &Part, records: u64) -> Result<Option<Served>> {
+        let files = (records * self.plan.record_size as u64).div_ceil(SLICE_BYTES);
+        let mut slices: Vec<Served> = Vec::new();
+        for _ in 0..files {
+            slices.extend(self.bare_loop_slice(&limited_to(part, records / files))?);
+        }
+        Ok(slices.into_iter().reduce(|sum, next| Served {
+            transfer: Transfer {
+                bytes: sum.transfer.bytes + next.transfer.bytes,
+                elapsed: sum.transfer.elapsed + next.transfer.elapsed,
+            },
+            cpu: sum.cpu + next.cpu,
+        }))
+    }
+}
+
+fn limited_to(part: &Part, records: u64) -> Part {
+    Part {
+        slice: plan::Slice {
+            time: None,
+            records,
+        },
+        warm_up: Duration::ZERO,
+        ..part.clone()
+    }
+}

@@ -1,0 +1,257 @@
+//! Measures a consumer group's throughput against standalone consumers, and the cost of a
+//! rebalance.
+//!
+//! Records are written once. Standalone consumers and a new group then read them alternately, with
+//! the same work per record, and the medians are compared.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use corelog_testbed::interrupt;
+use corelog_testbed::payload::Payloads;
+
+use super::Suite;
+use super::slice::Slice;
+use super::throughput::LINGER_MS;
+use crate::plan::{GroupPlan, Part};
+use crate::results::{Group, RateCeiling, Rebalance, Throughput, Verdict, median};
+use crate::run::workload::clients;
+use crate::run::workload::consume::{Consumed, OffsetRange};
+use crate::run::workload::group::GroupRun;
+use crate::run::workload::group::change::{Change, conduct};
+use crate::run::workload::group::load::{Sent, send};
+use crate::run::workload::group::member::Member;
+use crate::run::workload::session::Topic;
+use crate::run::workload::tracker::RecordTracker;
+
+/// The load comes in small batches to every partition.
+const LOAD_BATCH: usize = 64 << 10;
+
+/// The result of one client task.
+enum Outcome {
+    Sent(Sent),
+    Read(RecordTracker),
+    Changed(Option<Change>),
+}
+
+impl Suite<'_> {
+    /// `part` configures how the records are produced.
+    pub(super) fn measure_group(&mut self, plan: &GroupPlan, part: &Part) -> Result<Option<Group>> {
+        if interrupt::requested() {
+            return Ok(None);
+        }
+        let topic = self.topic(part.durability, plan.partitions)?;
+        let read = self.read_alternately(plan, part, &topic)?;
+        self.delete(&topic)?;
+        let Some((throughput, mut verdict)) = read else {
+            return Ok(None);
+        };
+        // Use a new topic, so that members cannot mistake old records for the load.
+        let topic = self.topic(part.durability, plan.partitions)?;
+        let rebalance = self.rebalance_under_load(plan, &topic, &mut verdict)?;
+        self.delete(&topic)?;
+        Ok(Some(Group {
+            members: plan.members,
+            partitions: usize::try_from(topic.partitions).unwrap_or(0),
+            throughput,
+            rebalance,
+            verdict,
+        }))
+    }
+
+    /// The group's figure, with that of plain consumers as its ceiling.
+    fn read_alternately(
+        &mut self,
+        plan: &GroupPlan,
+        part: &Part,
+        topic: &Topic,
+    ) -> Result<Option<(Throughput, Verdict)>> {
+        let once = Part {
+            slices: 1,
+            slice: plan.written,
+            ..part.clone()
+        };
+        let expected = plan.written.expected();
+        let written = self.write_once(&once, topic)?;
+
+        let (mut plain, mut slices) = (Vec::new(), Vec::new());
+        let mut verdict = Verdict::default();
+        for number in 0..plan.slices {
+            // Alternate the order (A B, B A, …), so that carry-over effects hit both equally.
+            for is_group in [number % 2 == 1, number % 2 == 0] {
+                let who = if is_group { "group" } else { "plain consumers" };
+                let name = format!("read by {who}, slice {}", number + 1);
+                self.progress.step(name, expected);
+                let (slice, tracker) = match is_group {
+                    true => self.read_as_group(plan, &topic.name, &written.stretches)?,
+                    false => self.read_all(&written.stretches)?,
+                };
+                if interrupt::requested() {
+                    return Ok(None);
+                }
+                let read = written.verdict(&tracker);
+                let read = read.with_context(|| format!("read by {who}"))?;
+                if is_group {
+                    verdict.add(read);
+                    slices.push(slice);
+                } else {
+                    // The records were sent once, so count only the first pass.
+                    if number == 0 {
+                        self.verdict.add(read);
+                    }
+                    plain.push(slice);
+                }
+            }
+        }
+        let members = plan.members;
+        let plural = if members == 1 { "" } else { "s" };
+        let what = format!("{members} member{plural}, from the beginning");
+        let plain: Vec<f64> = plain.iter().map(|it| it.transfer.mb_per_s()).collect();
+        let name = match self.plan.consumers {
+            1 => "plain consumer",
+            _ => "plain consumers",
+        };
+        let mut figure = self.figure(what, &slices, |reached| {
+            Some(RateCeiling::new(name, median(plain.clone()), reached))
+        });
+        figure.ceiling_slices_mb_per_s = plain;
+        // The CPU samples include joining and leaving, so discard them.
+        figure.busy = None;
+        figure.cpu_per_gb = None;
+        Ok(Some((figure, verdict)))
+    }
+
+    /// One slice: a new group reads the ranges once.
+    fn read_as_group(
+        &self,
+        plan: &GroupPlan,
+        topic: &str,
+        stretches: &[OffsetRange],
+    ) -> Result<(Slice, RecordTracker)> {
+        let gathering = &GroupRun::new(plan.members, stretches, 0);
+        let payloads = &Payloads::new(self.plan.record_size);
+        let (session, progress) = (&self.session, self.progress.bytes());
+        let group = &session.new_group();
+        let (results, observed) = self.watched(|| {
+            clients::run(&self.plan.cores, plan.members, |number| {
+                let attendance = gathering.attendance();
+                async move {
+                    let consumer = session.group_consumer(group).await?;
+                    let member = Member::new(consumer, number, gathering, payloads, progress);
+                    let read = member.attend(topic).await?;
+                    attendance.done();
+                    Ok(read)
+                }
+            })
+        })?;
+        self.delete_group(group)?;
+        let mut all = RecordTracker::default();
+        results.iter().for_each(|(_, tracker)| all.merge(tracker));
+        let consumed: Vec<&Consumed> = results.iter().map(|(consumed, _)| consumed).collect();
+        Ok((Slice::of_consumers(&consumed, observed), all))
+    }
+
+    /// `None` if it was interrupted. What the group read is added to `verdict`.
+    fn rebalance_under_load(
+        &self,
+        plan: &GroupPlan,
+        topic: &Topic,
+        verdict: &mut Verdict,
+    ) -> Result<Option<Rebalance>> {
+        self.progress
+            .step("a member joins and leaves", plan.stretch * 4);
+        let ends = self.ends(topic)?;
+        let gathering = GroupRun::new(plan.members, &ends, self.plan.producers);
+        let outcomes = self.load_and_change(plan, &topic.name, &gathering)?;
+        if interrupt::requested() {
+            return Ok(None);
+        }
+        let mut tracker = RecordTracker::default();
+        let (mut sent, mut acknowledged, mut change) = (Vec::new(), 0, None);
+        let mut records_per_s = 0.0;
+        for outcome in &outcomes {
+            match outcome {
+                Outcome::Sent(theirs) => {
+                    sent.push(theirs.records);
+                    acknowledged += theirs.acknowledged;
+                    records_per_s += theirs.records as f64 / theirs.elapsed.as_secs_f64().max(1e-9);
+                }
+                Outcome::Read(seen) => tracker.merge(seen),
+                Outcome::Changed(noticed) => change = *noticed,
+            }
+        }
+        let read = tracker.account(&sent, acknowledged);
+        let read = read.context("a member joins and leaves")?;
+        verdict.add(read);
+        let micros = |time: Duration| time.as_secs_f64() * 1e6;
+        Ok(change.map(|change| Rebalance {
+            rate: plan.rate,
+            records_per_s,
+            joining_us: micros(change.joining),
+            leaving_us: micros(change.leaving),
+            longest_pause_us: change.longest_pause.map(micros),
+            longest_pause_before_us: change.calm_pause.map(micros),
+            records: read.sent,
+            delivered_twice: read.duplicated,
+        }))
+    }
+
+    /// Task order: producers (so that their numbers start at zero), members, the extra member, and
+    /// the task that makes it join and leave.
+    fn load_and_change(
+        &self,
+        plan: &GroupPlan,
+        topic: &str,
+        gathering: &Arc<GroupRun>,
+    ) -> Result<Vec<Outcome>> {
+        let (producers, members) = (self.plan.producers, plan.members);
+        let rate = plan.rate as f64 / producers as f64;
+        let linger_ms = self.plan.linger_ms.unwrap_or(LINGER_MS);
+        let payloads = &Payloads::new(self.plan.record_size);
+        let (session, progress) = (&self.session, self.progress.bytes());
+        let group = &session.new_group();
+        let outcomes = clients::run(&self.plan.cores, producers + members + 2, |task| {
+            let attendance = gathering.attendance();
+            async move {
+                let outcome = if task < producers {
+                    let unseen = AtomicU64::new(0);
+                    let sender = session.sender(LOAD_BATCH, linger_ms, &unseen);
+                    let mut sender = sender.await?;
+                    let number = u32::try_from(task).context("fewer producers than 2^32")?;
+                    let mut payloads = payloads.clone();
+                    let sent =
+                        send(&mut sender, topic, number, rate, &mut payloads, gathering).await?;
+                    sender.close().await?;
+                    Outcome::Sent(sent)
+                } else if task <= producers + members {
+                    let number = task - producers;
+                    let consumer = session.group_consumer(group).await?;
+                    let member = Member::new(consumer, number, gathering, payloads, progress);
+                    let (_, tracker) = match number < members {
+                        true => member.attend(topic).await?,
+                        false => member.come_and_go(topic).await?,
+                    };
+                    Outcome::Read(tracker)
+                } else {
+                    Outcome::Changed(conduct(gathering, plan.stretch).await?)
+                };
+                attendance.done();
+                Ok(outcome)
+            }
+        })?;
+        self.delete_group(group)?;
+        Ok(outcomes)
+    }
+
+    /// Members that were interrupted may not have left: then the group stays until its offsets
+    /// expire.
+    fn delete_group(&self, group: &str) -> Result<()> {
+        if interrupt::requested() {
+            return Ok(());
+        }
+        let session = &self.session;
+        clients::run_one(&self.plan.cores, || session.delete_group(group))
+    }
+}

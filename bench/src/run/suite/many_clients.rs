@@ -1,0 +1,142 @@
+//! Measures many connections with one small request each in flight, beside a loopback echo.
+
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use corelog_protocol::Durability;
+use corelog_testbed::embedded;
+use corelog_testbed::interrupt;
+use corelog_testbed::latency::Latencies;
+
+use super::slice::{Slice, span};
+use super::{Measurements, Suite};
+use crate::plan::workload::{Kind, Workload};
+use crate::results::{Latency, LatencyCeiling, RateCeiling};
+use crate::run::ceilings::{Transfer, echo};
+use crate::run::workload::clients;
+use crate::run::workload::many_clients::ManyClients;
+use crate::run::workload::session::Topic;
+
+const ECHO: &str = "loopback echo";
+
+/// Open files for everything but the producers.
+const OTHER_FILES: u64 = 256;
+
+/// The share of their cores' time above which the clients limit the throughput.
+const SATURATED: f64 = 0.95;
+
+impl Suite<'_> {
+    /// Raises the limit of open files for many clients, and fails if the hard limit is too low.
+    pub(super) fn check_open_files(&self, workload: &Workload) -> Result<()> {
+        if workload.kind != Kind::ManyClients {
+            return Ok(());
+        }
+        let limit = embedded::raise_open_files_limit();
+        let limit = limit.context("cannot raise the limit of open files")?;
+        let servers = self.session.servers();
+        // A producer may keep its bootstrap connection, and librdkafka has pipes for its threads.
+        let of_client: u64 = match servers.plain_streams() {
+            Some(_) => 1,
+            None if servers.are_native() => 2,
+            None => 7,
+        };
+        let of_broker = if self.plan.brokers.is_none() { 2 } else { 0 };
+        let (name, producers) = (&workload.name, workload.plan.producers);
+        let needed = producers as u64 * (of_client + of_broker) + OTHER_FILES;
+        ensure!(
+            needed <= limit,
+            "workload `{name}`: {producers} producers need about {needed} open files, and the limit \
+             is {limit}: raise it with `ulimit -n {needed}`, or lower --producers"
+        );
+        Ok(())
+    }
+
+    pub(super) fn measure_many_clients(
+        &mut self,
+        durability: Durability,
+        figures: &mut Measurements,
+    ) -> Result<()> {
+        if interrupt::requested() {
+            return Ok(());
+        }
+        let plan = self.plan;
+        let what = self.subtitle(format!("{durability}, {} in flight", plan.producers));
+        let topic = self.topic(durability, plan.partitions)?;
+        let began = Instant::now();
+        let measured = self.many_clients_slice(&topic, &what)?;
+        self.delete(&topic)?;
+        let Some((slice, latencies)) = measured else {
+            return Ok(());
+        };
+        let mut throughput = self.figure(what.clone(), &[slice], |_| None);
+        if throughput.busy.is_some_and(|it| it.clients > SATURATED) {
+            figures.notes.push(format!(
+                "{what}: the clients' cores were saturated, so the broker may be faster."
+            ));
+        }
+        let mut latency = Latency {
+            what,
+            until: plan.until,
+            rate: None,
+            sent: 1.0,
+            measured: latencies.summary(),
+            ceiling: None,
+            distribution: latencies.distribution(),
+        };
+        self.keep(&latency.what, began, latencies);
+        if self.scratch.is_some() {
+            let time = plan.times.latency - plan.times.warm_up;
+            self.progress.step(ECHO, time);
+            let (served, echoed) = echo::run(&plan.cores, plan.producers, plan.record_size, time)?;
+            let ceiling = served.transfer.mb_per_s();
+            throughput.ceiling = Some(RateCeiling::new(ECHO, ceiling, throughput.mb_per_s));
+            throughput.stands_beside(&[served]);
+            latency.ceiling = Some(LatencyCeiling::new(ECHO, &echoed, latency.measured.p50_us));
+        }
+        figures.throughput.push(throughput);
+        figures.latency.push(latency);
+        Ok(())
+    }
+
+    /// Runs the producers and reads their records back; `None` if interrupted.
+    fn many_clients_slice(
+        &mut self,
+        topic: &Topic,
+        what: &str,
+    ) -> Result<Option<(Slice, Latencies)>> {
+        let plan = self.plan;
+        let before = self.ends(topic)?;
+        self.progress.step(what, plan.times.latency);
+        let threads = plan.cores.client_threads().min(plan.producers);
+        let first_of = |thread: usize| thread * plan.producers / threads;
+        let (session, progress) = (&self.session, self.progress.bytes());
+        let (results, observed) = self.watched_from_start(threads, |line| {
+            clients::run(&plan.cores, threads, |thread| {
+                let (numbers, place) = (first_of(thread)..first_of(thread + 1), line.place());
+                async move {
+                    let load = ManyClients::new(plan, topic);
+                    load.run(session, numbers, place, progress).await
+                }
+            })
+        })?;
+        let (mut sent, mut latencies) = (Vec::<u64>::new(), Latencies::new());
+        for result in &results {
+            sent.extend(&result.sent);
+            latencies.merge(&result.latencies);
+        }
+        let all: u64 = sent.iter().sum();
+        let (_, tracker) = self.read_all(&self.written_since(&before, all)?)?;
+        if interrupt::requested() {
+            return Ok(None);
+        }
+        let verdict = tracker.account(&sent, all);
+        self.verdict.add(verdict.with_context(|| what.to_owned())?);
+        let records = latencies.summary().count;
+        let transfer = Transfer {
+            bytes: records * plan.record_size as u64,
+            elapsed: span(results.iter().map(|it| (it.started, it.ended))),
+        };
+        let slice = Slice::of_producers(records, transfer, observed);
+        Ok(Some((slice, latencies)))
+    }
+}

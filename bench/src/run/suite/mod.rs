@@ -1,0 +1,332 @@
+//! Runs all measurements of a plan.
+//!
+//! Each measurement consists of short samples, called slices. Slices of the broker and of the bare
+//! loop alternate, so that machine noise affects both, and their medians are compared.
+
+mod full_speed;
+mod group;
+mod knee;
+mod latency;
+mod limits;
+mod many_clients;
+mod read_back;
+mod slice;
+mod steady;
+mod sustained;
+mod tail;
+mod throughput;
+mod workloads;
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result};
+use corelog_protocol::Durability;
+use corelog_testbed::interrupt;
+use corelog_testbed::latency::Latencies;
+use corelog_testbed::machine::{CpuTimes, Machine, others_before_load};
+use corelog_testbed::progress::Progress;
+use corelog_testbed::scratch::Scratch;
+
+use crate::plan::{GroupPlan, KneePlan, Part, Plan};
+use crate::results::timeline;
+use crate::results::{
+    Ceilings, Group, Knee, Latency, Recording, Report, Settings, Steady, Throughput, Verdict,
+};
+use crate::run::ceilings::Served;
+use crate::run::ceilings::disk::ZeroFilled;
+use crate::run::disk_flushes::DiskFlushes;
+use crate::run::workload::clients;
+use crate::run::workload::session::{Session, Topic};
+use crate::servers::Servers;
+use slice::Slice;
+use tail::Readers;
+
+/// One run against one cluster.
+pub(crate) struct Suite<'a> {
+    plan: &'a Plan,
+    session: Session<'a>,
+    progress: Progress,
+    /// Where the ceilings' files go; absent when the broker is not in this process.
+    scratch: Option<&'a Scratch>,
+    /// The disk that holds the broker's files, if it is local.
+    disk: Option<DiskFlushes>,
+    /// A pre-existing topic, used for all measurements.
+    existing: Option<Topic>,
+    /// One for each of the broker's cores.
+    zero_filled: Vec<ZeroFilled>,
+    ceilings: Option<Ceilings>,
+    verdict: Verdict,
+    /// How fast every slice was read back.
+    read_back: Vec<Slice>,
+    /// The read ceiling's slices, paired with `read_back`.
+    read_loop: Vec<Served>,
+    recordings: Vec<Recording>,
+    others_before: Option<f64>,
+    began: Instant,
+}
+
+/// What a run has found out so far.
+#[derive(Default)]
+struct Measurements {
+    sustained: Vec<Throughput>,
+    steady: Vec<Steady>,
+    throughput: Vec<Throughput>,
+    latency: Vec<Latency>,
+    knees: Vec<Knee>,
+    group: Option<Group>,
+    /// What cannot be measured of the brokers, and why.
+    notes: Vec<String>,
+}
+
+impl<'a> Suite<'a> {
+    pub(crate) fn new(plan: &'a Plan, servers: Servers, scratch: Option<&'a Scratch>) -> Self {
+        Self {
+            plan,
+            others_before: plan.brokers.is_some().then(others_before_load),
+            session: Session::new(plan, servers),
+            progress: Progress::start(planned(plan)),
+            scratch,
+            disk: scratch.and_then(|scratch| DiskFlushes::beneath(scratch.path())),
+            existing: None,
+            zero_filled: Vec::new(),
+            ceilings: None,
+            verdict: Verdict::default(),
+            read_back: Vec::new(),
+            read_loop: Vec::new(),
+            recordings: Vec::new(),
+            began: Instant::now(),
+        }
+    }
+
+    /// Measures everything; after an interrupt, reports what was measured until then.
+    pub(crate) fn run(mut self) -> Result<Report> {
+        let started = SystemTime::now().duration_since(UNIX_EPOCH);
+        let cpu = CpuTimes::now();
+        let mut figures = Measurements::default();
+        let possible = self.all_possible(&mut figures)?;
+        if let Some(scratch) = self.scratch {
+            self.measure_ceilings(scratch)?;
+        }
+        match self.plan.workloads.is_empty() {
+            true => self.measure_everything(&possible[0], &mut figures)?,
+            false => self.run_workloads(&possible, &mut figures)?,
+        }
+        let cpu_now = CpuTimes::now();
+        Ok(Report {
+            version: env!("CARGO_PKG_VERSION").into(),
+            command: command_line(),
+            started_unix_s: started.map_or(0, |since| since.as_secs()),
+            machine: Machine::observe(self.scratch.map(Scratch::path)),
+            settings: self.settings(self.plan),
+            replication: self.session.replication(),
+            workloads: self.plan.workloads.iter().map(|it| self.ran(it)).collect(),
+            ceilings: self.ceilings,
+            timeline_step_s: timeline::STEP.as_secs_f64(),
+            sustained: figures.sustained,
+            steady: figures.steady,
+            throughput: figures.throughput,
+            latency: figures.latency,
+            knees: figures.knees,
+            group: figures.group,
+            verdict: self.verdict,
+            notes: figures.notes,
+            broker: None,
+            steal: cpu_now.steal_since(&cpu),
+            others: cpu_now.others_since(&cpu),
+            others_before: self.others_before,
+            elapsed_s: self.began.elapsed().as_secs_f64(),
+            interrupted: interrupt::requested(),
+            recordings: self.recordings,
+        })
+    }
+
+    /// Connects to the brokers and validates the plan as [`Suite::run`] does, without measuring.
+    pub(crate) fn check(mut self) -> Result<()> {
+        self.all_possible(&mut Measurements::default())?;
+        Ok(())
+    }
+
+    /// Runs the default suite.
+    fn measure_everything(&mut self, parts: &[Part], figures: &mut Measurements) -> Result<()> {
+        for part in parts {
+            figures.throughput.extend(self.produce(part)?);
+        }
+        let tail = self.consume_from_the_tail(parts[0].durability, Readers::Share)?;
+        figures.throughput.extend(tail);
+        let beginning = self.consumed_from_the_beginning();
+        figures.throughput.extend(beginning);
+        self.measure_latencies(parts, figures)?;
+        for part in sustained_parts(parts) {
+            self.measure_steady(&part, None, figures)?;
+        }
+        if let Some(plan) = &self.plan.group {
+            figures.group = self.measure_group(plan, &parts[0])?;
+        }
+        Ok(())
+    }
+
+    /// The parts that the target supports, per workload or for the default suite. Checked up front,
+    /// because a later error would discard earlier results.
+    fn all_possible(&mut self, figures: &mut Measurements) -> Result<Vec<Vec<Part>>> {
+        let session = &self.session;
+        let existing = clients::run_one(&self.plan.cores, || session.existing_topic())?;
+        let durability = existing.as_ref().and_then(|(_, durability)| *durability);
+        self.existing = existing.map(|(topic, _)| topic);
+        if let (Some(group), Some(topic)) = (&self.plan.group, &self.existing) {
+            group.check_topic(&topic.name, topic.partitions)?;
+        }
+        if self.plan.workloads.is_empty() {
+            return Ok(vec![self.possible(durability, figures)?]);
+        }
+        let mut all = Vec::new();
+        for workload in &self.plan.workloads {
+            if let Some(topic) = &self.existing {
+                workload.check_topic(&topic.name)?;
+            }
+            self.check_open_files(workload)?;
+            self.session.switch_to(&workload.plan);
+            let parts = self.possible(durability, figures);
+            all.push(parts.with_context(|| format!("workload `{}`", workload.name))?);
+        }
+        Ok(all)
+    }
+
+    /// The supported part of the session's plan, for topics of this durability.
+    fn possible(
+        &self,
+        standing: Option<Durability>,
+        figures: &mut Measurements,
+    ) -> Result<Vec<Part>> {
+        let session = &self.session;
+        let possible = clients::run_one(&self.plan.cores, || session.possible(standing));
+        let (parts, note) = possible?;
+        figures
+            .notes
+            .extend(note.filter(|note| !figures.notes.contains(note)));
+        Ok(parts)
+    }
+
+    /// Measures latency at each durability, and the knees if requested.
+    fn measure_latencies(&mut self, parts: &[Part], figures: &mut Measurements) -> Result<()> {
+        for durability in durabilities(parts) {
+            figures.latency.extend(self.measure_latency(durability)?);
+        }
+        if let Some(plan) = self.plan.knee {
+            figures.knees.extend(self.find_knees(plan, parts)?);
+        }
+        Ok(())
+    }
+
+    /// Saves a result's histogram.
+    fn keep(&mut self, what: &str, began: Instant, latencies: Latencies) {
+        self.recordings.push(Recording {
+            what: what.to_owned(),
+            began: began.duration_since(self.began),
+            took: began.elapsed(),
+            latencies,
+        });
+    }
+
+    fn settings(&self, plan: &Plan) -> Settings {
+        let Plan { cores, brokers, .. } = plan;
+        let layout = match brokers {
+            Some(brokers) => format!("brokers {brokers}"),
+            None => cores.to_string(),
+        };
+        Settings {
+            brokers: brokers
+                .as_ref()
+                .map_or_else(|| "embedded".into(), Servers::to_string),
+            broker_cores: cores.broker.clone(),
+            client_cores: cores.clients.clone(),
+            cores_shared: brokers.is_none() && cores.shared,
+            partitions: match &self.existing {
+                Some(topic) => topic.partitions,
+                None => plan.partitions,
+            },
+            record_bytes: plan.record_size,
+            producers: plan.producers,
+            consumers: plan.consumers,
+            acks: plan.acks.name().into(),
+            compression: plan.compression.name().into(),
+            layout,
+        }
+    }
+}
+
+/// What the default suite measures with a flush: one slice at each durability. None with
+/// `--records`, which asks for a burst.
+fn sustained_parts(parts: &[Part]) -> Vec<Part> {
+    parts
+        .iter()
+        .filter(|part| part.batch_size == parts[0].batch_size && part.slice.time.is_some())
+        .map(|part| Part {
+            slices: 1,
+            ..part.clone()
+        })
+        .collect()
+}
+
+/// The distinct durabilities of `parts`.
+fn durabilities(parts: &[Part]) -> Vec<Durability> {
+    let mut durabilities: Vec<_> = parts.iter().map(|part| part.durability).collect();
+    durabilities.sort_unstable();
+    durabilities.dedup();
+    durabilities
+}
+
+/// The command that this process was started with.
+pub(crate) fn command_line() -> String {
+    quoted(std::env::args())
+}
+
+/// Quotes arguments for a shell.
+fn quoted(arguments: impl Iterator<Item = String>) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_=+.,:/@%".contains(letter);
+    let quoted =
+        arguments.map(
+            |argument| match !argument.is_empty() && argument.chars().all(is_plain) {
+                true => argument,
+                false => format!("'{}'", argument.replace('\'', r"'\''")),
+            },
+        );
+    quoted.collect::<Vec<_>>().join(" ")
+}
+
+/// About how long the run takes, for the progress bar.
+fn planned(plan: &Plan) -> Duration {
+    if !plan.workloads.is_empty() {
+        let workloads: Duration = plan.workloads.iter().map(workloads::expected).sum();
+        return plan.times.ceiling * 7 + workloads;
+    }
+    let slices: Duration = plan
+        .parts
+        .iter()
+        .map(|part| part.slice.expected() * part.slices * 3)
+        .sum();
+    let group = plan.group.as_ref().map(GroupPlan::expected);
+    let knees = plan.knee.as_ref().map(KneePlan::expected);
+    let steady: Duration = sustained_parts(&plan.parts)
+        .iter()
+        .map(|part| part.slice.expected() * 3 + plan.times.latency * 2)
+        .sum();
+    slices
+        + steady
+        + knees.unwrap_or_default() * 2
+        + plan.times.ceiling * 9
+        + plan.times.tail * 2
+        + plan.times.latency * 2 * 5 / 4
+        + group.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::quoted;
+
+    #[test]
+    fn a_command_line_can_be_given_again() {
+        let arguments = ["bench", "--topic", "it's a", "", "0,2-3"].map(str::to_owned);
+        let line = quoted(arguments.into_iter());
+        assert_eq!(line, r"bench --topic 'it'\''s a' '' 0,2-3");
+    }
+}

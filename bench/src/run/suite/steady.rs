@@ -1,0 +1,149 @@
+//! Measures latency second by second at a fixed rate, while retention deletes old records.
+
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use corelog_testbed::interrupt;
+use corelog_testbed::machine;
+
+use super::latency::{SendWindow, pace};
+use super::limits::on_core;
+use super::{Measurements, Suite};
+use crate::plan::Part;
+use crate::results::seconds::{LatencyOverTime, Seconds};
+use crate::results::{ProcessMemory, Steady, SteadyCpu};
+use crate::run::ceilings::steady_writes;
+use crate::run::workload::tracker::MOST_RECORDS;
+
+/// What all partitions keep together. A consumer that lags by more fails the run.
+pub(super) const RETENTION_BYTES: usize = 1 << 30;
+
+impl Suite<'_> {
+    /// Without a `rate`, measures the sustained throughput of `part` first and takes half of it.
+    pub(super) fn measure_steady(
+        &mut self,
+        part: &Part,
+        rate: Option<u64>,
+        figures: &mut Measurements,
+    ) -> Result<()> {
+        let durability = part.durability;
+        let (rate, load) = match rate {
+            Some(rate) => (rate, pace(durability, Some(rate))),
+            None => {
+                let Some(sustained) = self.measure_sustained(part, figures)? else {
+                    return Ok(());
+                };
+                // Runs are compared by name, so it leaves out the measured rate.
+                let half = ((sustained / 2.0) as u64).max(1);
+                (half, format!("{durability}, half load"))
+            }
+        };
+        if interrupt::requested() {
+            return Ok(());
+        }
+        let what = format!("{}, {load}", self.title("steady"));
+        let records = rate * (self.plan.times.latency.as_secs() + 1);
+        ensure!(
+            records < MOST_RECORDS * self.plan.producers as u64,
+            "{what}: at most {MOST_RECORDS} records of a producer can be checked: \
+             lower --duration or --rate, or raise --producers"
+        );
+        let partitions = usize::try_from(self.plan.partitions)?;
+        self.session
+            .set_retention(Some(RETENTION_BYTES / partitions));
+        let measured = self.run_steady(part, rate, what, figures);
+        self.session.set_retention(None);
+        measured
+    }
+
+    /// No topic setting says how often retention is checked.
+    pub(super) fn warn_of_retention_checks(&self) {
+        if self.plan.brokers.is_some() && self.session.servers().plain_streams().is_none() {
+            tracing::warn!(
+                "the brokers need disk space for all that is sent within their \
+                 log.retention.check.interval.ms, by default five minutes; 1000 suits this workload"
+            );
+        }
+    }
+
+    fn run_steady(
+        &mut self,
+        part: &Part,
+        rate: u64,
+        what: String,
+        figures: &mut Measurements,
+    ) -> Result<()> {
+        let durability = part.durability;
+        let time = SendWindow {
+            batch_bytes: part.batch_size.0,
+            warm_up: self.plan.times.warm_up,
+            total: self.plan.times.latency,
+        };
+        let measured = time.total - time.warm_up;
+        let seconds = Mutex::new(Seconds::new(measured));
+        let (memory_at_start, memory_at_end) = (OnceLock::new(), OnceLock::new());
+        // Before the clients free their buffers, which would hide growth.
+        let near_the_end = measured.mul_f64(0.99);
+        let on_arrival = |arrived: Duration, latency: Duration| {
+            memory_at_start.get_or_init(machine::memory_bytes);
+            if arrived >= near_the_end {
+                memory_at_end.get_or_init(machine::memory_bytes);
+            }
+            let mut seconds = seconds.lock().unwrap_or_else(PoisonError::into_inner);
+            seconds.record(arrived, latency);
+        };
+        let topic = self.topic(durability, self.plan.partitions)?;
+        if let Some(scratch) = self.scratch {
+            scratch.settle()?;
+        }
+        let began = Instant::now();
+        let exchanged =
+            self.exchange_on(&topic, &[], Some(rate), time, &what, Some(&on_arrival))?;
+        let memory_at_start: Option<u64> = memory_at_start.into_inner().flatten();
+        let process_memory = memory_at_start
+            .zip(*memory_at_end.get_or_init(machine::memory_bytes))
+            .filter(|_| self.plan.brokers.is_none())
+            .map(|(start_bytes, end_bytes)| ProcessMemory {
+                start_bytes,
+                end_bytes,
+            });
+        self.delete(&topic)?;
+        let Some(exchanged) = exchanged else {
+            return Ok(());
+        };
+        let (cpu, records) = (exchanged.broker_cpu, exchanged.records.max(1));
+        let broker_cpu = self.plan.brokers.is_none().then(|| SteadyCpu {
+            per_gb: cpu.per_gb(records * self.plan.record_size as u64),
+            per_record_us: (cpu.user_s + cpu.kernel_s) * 1e6 / records as f64,
+        });
+        let mut latency = self.latency(what.clone(), began, exchanged);
+        latency.rate = Some(rate);
+        let seconds = seconds.into_inner().unwrap_or_else(PoisonError::into_inner);
+        figures.steady.push(Steady {
+            what,
+            rate,
+            mb_per_s: rate as f64 * self.plan.record_size as f64 / 1e6,
+            broker: seconds.finish(latency.measured),
+            bare_loop: self.steady_bare_loop(rate, time)?,
+            process_memory,
+            broker_cpu,
+        });
+        figures.latency.push(latency);
+        Ok(())
+    }
+
+    /// `None` for external brokers, and if interrupted.
+    fn steady_bare_loop(&self, rate: u64, time: SendWindow) -> Result<Option<LatencyOverTime>> {
+        let (Some(scratch), Some(file)) = (self.scratch, self.zero_filled.first()) else {
+            return Ok(None);
+        };
+        scratch.settle()?;
+        self.progress.step("bare loop at the same rate", time.total);
+        let record_size = self.plan.record_size;
+        let measured = on_core(self.plan.cores.broker_core(0), || {
+            steady_writes::run(file, rate, record_size, time.warm_up, time.total)
+        });
+        measured.context("the bare loop cannot write")
+    }
+}

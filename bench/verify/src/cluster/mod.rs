@@ -1,0 +1,398 @@
+//! A cluster of broker processes with fault injection. It is independent of the workload, so any
+//! verification can use it.
+//!
+//! It must stay on the thread that created it: its processes die with that thread, and its mounts
+//! are in that thread's namespace.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `plan` | the validated arguments |
+//! | `node` | a broker's process |
+//! | `network`, `disk` | the links between brokers, and their file systems |
+//! | `disturbances` | kills, pauses, network faults, stalled and full disks, restarts and drains |
+//! | `bad_disk`, `damage` | corruption and rollback of one broker's data directory |
+//! | `replicas`, `compacted` | the final comparison of all replicas |
+
+mod bad_disk;
+mod compacted;
+mod damage;
+mod disk;
+mod disturbances;
+pub(super) mod kernel;
+mod network;
+mod node;
+mod plan;
+mod replicas;
+
+use std::cell::{RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use corelog_client::{Admin, Consumer, PartitionInfo, TopicPartition};
+use corelog_protocol::Durability;
+use corelog_testbed::interrupt;
+use corelog_testbed::payload::Epoch;
+use corelog_testbed::quantity::Thousands;
+use corelog_testbed::security::{broker_settings, client_config};
+use serde::Serialize;
+use tokio::sync::Mutex;
+
+use super::faults::{FaultKind, Faults};
+use super::{CHECK_INTERVAL, VerifyPlan};
+use disk::Disk;
+use network::Network;
+use node::Node;
+use replicas::Replicas;
+
+pub(crate) use disk::MountNamespace;
+pub(crate) use node::serve_if_called;
+pub(crate) use plan::{ClusterPlan, Disturbance};
+
+/// Timeout for any wait on the cluster.
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout for one admin request, which may go to a paused broker.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The replication factor.
+const REPLICAS: usize = 3;
+/// Capacity of each broker's file system, in addition to the records.
+const DISK_BYTES: u64 = 1 << 30;
+
+/// Small brokers, so that journals are recycled often, with internal topics on every broker.
+const SETTINGS: &str = "\
+kafka.listen = \"\"
+shard.memory.bytes = \"128 MiB\"
+socket.request.max.bytes = \"16 MiB\"
+journal.file.bytes = \"8 MiB\"
+log.cleaner.backoff.ms = 500
+offsets.topic.num.partitions = 6
+transaction.state.log.num.partitions = 6
+";
+
+pub(crate) struct Cluster {
+    plan: ClusterPlan,
+    seed: u64,
+    duration: Duration,
+    durability: Option<Durability>,
+    epoch: Epoch,
+    nodes: Vec<Mutex<Node>>,
+    network: Network,
+    servers: String,
+    admin: Admin,
+    /// Held from when a broker loses data until it has recovered: only one at a time may.
+    losing_data: Mutex<()>,
+    diary: RefCell<EventLog>,
+}
+
+struct EventLog {
+    /// Events, timestamped with both the history's clock and that of the broker logs.
+    file: File,
+    counts: BTreeMap<Disturbance, u64>,
+    /// By their kind.
+    damages: BTreeMap<String, u64>,
+    kills: Vec<Kill>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Kill {
+    /// After the run's epoch.
+    pub(crate) at: Duration,
+    /// The partitions of the load's topics that the victims led, by index.
+    pub(crate) led: Vec<usize>,
+}
+
+/// The injected faults and the extent of the final comparison.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct ClusterReport {
+    disturbances: BTreeMap<Disturbance, u64>,
+    /// What `--damage-every` did, by its kind.
+    damages: BTreeMap<String, u64>,
+    /// Replicas compared in the workload's topic.
+    replicas: usize,
+    batches_compared: u64,
+    /// Replicas compared in compacted topics, including internal ones.
+    compacted_replicas: usize,
+    keys_compared: u64,
+}
+
+impl Cluster {
+    /// Must be called before starting any thread that needs the brokers' files.
+    pub(crate) fn prepare(plan: &ClusterPlan) -> Result<Option<MountNamespace>> {
+        plan.needs_disks().then(MountNamespace::enter).transpose()
+    }
+
+    /// Starts the brokers in a directory, and waits until all are ready. `session` is that of
+    /// groups' members.
+    pub(crate) async fn start(
+        (plan, of_cluster): (&VerifyPlan, &ClusterPlan),
+        (folder, mounts): (&Path, Option<MountNamespace>),
+        session: Duration,
+        epoch: Epoch,
+    ) -> Result<Self> {
+        let mut nodes = Vec::new();
+        for id in (1..).take(of_cluster.brokers) {
+            let mut node = Node::new(id, folder.join(format!("broker-{id}")))?;
+            let bytes = DISK_BYTES + 2 * plan.log_bytes();
+            let disk = mounts
+                .as_ref()
+                .map(|it| Disk::mount(it, &node.folder, bytes));
+            node.disk = disk.transpose()?;
+            nodes.push(node);
+        }
+        let list = |of: fn(&Node) -> String| nodes.iter().map(of).collect::<Vec<_>>().join(",");
+        let listed = list(|node| format!("{}@{}", node.id, node.peers.address));
+        let servers = list(|node| node.clients.address.to_string());
+        let (session, heartbeat) = (session.as_millis(), session.as_millis() / 4);
+        let security = broker_settings();
+        let settings = format!(
+            "cluster.nodes = \"{listed}\"\n{SETTINGS}{security}\
+             group.consumer.session.timeout.ms = {session}\n\
+             group.consumer.min.session.timeout.ms = {session}\n\
+             group.consumer.heartbeat.interval.ms = {heartbeat}\n\
+             group.consumer.min.heartbeat.interval.ms = {heartbeat}\n"
+        );
+        let network = Network::default();
+        let mut cores = of_cluster.cores.iter().copied().cycle();
+        for node in &mut nodes {
+            let cores: Vec<_> = cores.by_ref().take(plan.cores.broker.len()).collect();
+            node.configure(&settings, &cores)?;
+            node.start(&network)?;
+        }
+        let began = Instant::now();
+        for place in 0..nodes.len() {
+            while !node::is_ready(nodes[place].http()).await {
+                nodes.iter_mut().try_for_each(Node::ensure_alive)?;
+                ensure!(!interrupt::requested(), "interrupted: nothing was judged");
+                ensure!(began.elapsed() < TIMEOUT, "the brokers form no cluster");
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        }
+        let file = File::create(folder.join("disturbances.log"));
+        Ok(Self {
+            plan: of_cluster.clone(),
+            seed: plan.seed,
+            duration: plan.duration,
+            durability: plan.durability,
+            epoch,
+            nodes: nodes.into_iter().map(Mutex::new).collect(),
+            network,
+            admin: operator(&servers).await?,
+            servers,
+            losing_data: Mutex::new(()),
+            diary: RefCell::new(EventLog {
+                file: file.context("cannot write the list of disturbances")?,
+                counts: BTreeMap::new(),
+                damages: BTreeMap::new(),
+                kills: Vec::new(),
+            }),
+        })
+    }
+
+    /// For `bootstrap.servers`.
+    pub(crate) fn servers(&self) -> &str {
+        &self.servers
+    }
+
+    pub(crate) fn kills(&self) -> Vec<Kill> {
+        self.diary().kills.clone()
+    }
+
+    pub(crate) fn disturbances(&self) -> BTreeMap<Disturbance, u64> {
+        self.diary().counts.clone()
+    }
+
+    /// Whether the faults must have moved leaders: a rolling restart, or many kills.
+    pub(crate) fn has_moved_leaders(&self) -> bool {
+        const MANY: usize = 40;
+        let diary = self.diary();
+        diary.counts.contains_key(&Disturbance::Restart) || diary.kills.len() >= MANY
+    }
+
+    /// Waits until every partition has a leader, and all its replicas in sync.
+    pub(crate) async fn wait_until_in_sync(&self) -> Result<()> {
+        for node in &self.nodes {
+            let (id, http) = {
+                let node = node.lock().await;
+                (node.id, node.http())
+            };
+            let what = format!("broker {id} is ready");
+            self.wait_until(&what, async || node::is_ready(http).await)
+                .await?;
+        }
+        let is_whole = |it: &PartitionInfo| {
+            it.leader.is_some() && it.in_sync_replicas.len() == it.replicas.len()
+        };
+        self.wait_until("all replicas are in sync", async || {
+            let partitions = self.partitions(true).await;
+            partitions.is_ok_and(|all| all.iter().all(|(_, it)| is_whole(it)))
+        })
+        .await
+    }
+
+    /// Stops all brokers and compares their files. Nobody writes to or compacts `topic`; all others
+    /// are compacted.
+    pub(crate) async fn stop_and_compare(
+        &self,
+        topic: &str,
+        faults: &mut Faults,
+    ) -> Result<ClusterReport> {
+        self.wait_until_in_sync().await?;
+        let partitions = self.partitions(true).await?;
+        let ends = self.ends_of(&partitions).await?;
+        // Every ISR member now has all records below these end offsets.
+        self.wait_until_in_sync().await?;
+        self.note("stop of all");
+        let mut nodes = Vec::new();
+        for node in &self.nodes {
+            let mut node = node.lock().await;
+            node.signal(libc::SIGTERM)?;
+            nodes.push(node);
+        }
+        for node in &mut nodes {
+            node.wait().await?;
+            replicas::find_diverged(node.id, &node.data_dir(), faults)?;
+        }
+        let damages = self.diary().damages.clone();
+        let mut report = ClusterReport {
+            disturbances: self.disturbances(),
+            damages,
+            replicas: 0,
+            batches_compared: 0,
+            compacted_replicas: 0,
+            keys_compared: 0,
+        };
+        for ((of_topic, partition), end) in partitions.iter().zip(ends) {
+            let name = format!("{of_topic}-{}", partition.partition);
+            let holds = |id| partition.replicas.iter().any(|it| it.get() == id);
+            let holders = nodes.iter().filter(|node| holds(node.id));
+            let folders = holders.map(|node| (node.id, node.data_dir().join("data").join(&name)));
+            let folders: Vec<_> = folders.collect();
+            let count = folders.len();
+            if count < REPLICAS {
+                faults.note(FaultKind::NotTested, || {
+                    format!("{name} has {count} replicas")
+                });
+            }
+            let copies = Replicas { name, end, folders };
+            if of_topic == topic {
+                report.replicas += count;
+                report.batches_compared += replicas::compare(&copies, faults)?;
+            } else {
+                report.compacted_replicas += count;
+                report.keys_compared += compacted::compare(&copies, faults)?;
+            }
+        }
+        if report.batches_compared == 0 || report.keys_compared == 0 {
+            let what =
+                || format!("nothing of {topic}, or of the cluster's own topics, was compared");
+            faults.note(FaultKind::NotTested, what);
+        }
+        Ok(report)
+    }
+
+    async fn ends_of(&self, partitions: &[(String, PartitionInfo)]) -> Result<Vec<i64>> {
+        let config = client_config(&self.servers);
+        let consumer = Consumer::new(&config).await;
+        let consumer = consumer.context("cannot reach the brokers")?;
+        let asked: Vec<_> = partitions
+            .iter()
+            .map(|(topic, it)| TopicPartition::new(topic.as_str(), it.partition))
+            .collect();
+        let reported = consumer.end_offsets(&asked).await;
+        let reported = reported.context("the leaders do not tell their ends")?;
+        let ends = asked.iter().map(|it| reported.get(it).map(|end| end.get()));
+        let ends: Option<Vec<i64>> = ends.collect();
+        ends.context("a leader does not tell its end")
+    }
+
+    /// The partitions of all topics, each with its topic's name.
+    async fn partitions(&self, with_internal: bool) -> Result<Vec<(String, PartitionInfo)>> {
+        let mut topics = self.admin.list_topics().await?;
+        topics.retain(|topic| with_internal || !topic.internal);
+        let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+        let mut all = Vec::new();
+        for (name, listed) in names.iter().zip(self.admin.list_partitions(&names).await?) {
+            all.extend(listed?.into_iter().map(|it| ((*name).to_owned(), it)));
+        }
+        Ok(all)
+    }
+
+    /// The partitions led by `brokers`. Empty if the lookup fails.
+    async fn led_by(&self, brokers: &[i32]) -> Vec<usize> {
+        let all = self.partitions(false).await.unwrap_or_default().into_iter();
+        let led = all.filter(|(_, it)| it.leader.is_some_and(|id| brokers.contains(&id.get())));
+        led.filter_map(|(_, it)| usize::try_from(it.partition.get()).ok())
+            .collect()
+    }
+
+    async fn wait_until(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<()> {
+        let began = Instant::now();
+        while !holds().await {
+            self.ensure_alive()?;
+            ensure!(!interrupt::requested(), "interrupted: nothing was judged");
+            ensure!(
+                began.elapsed() < TIMEOUT,
+                "it did not come true within {} s that {what}",
+                TIMEOUT.as_secs()
+            );
+            tokio::time::sleep(5 * CHECK_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Checks the brokers that have no fault in progress.
+    fn ensure_alive(&self) -> Result<()> {
+        let mut idle = self.nodes.iter().filter_map(|node| node.try_lock().ok());
+        idle.try_for_each(|mut node| node.ensure_alive())
+    }
+
+    /// Adds a line to `disturbances.log`.
+    pub(crate) fn note(&self, what: &str) {
+        let (elapsed, now) = (self.epoch.elapsed().as_secs_f64(), jiff::Timestamp::now());
+        if let Err(error) = writeln!(self.diary().file, "{now:.3} {elapsed:9.3} s  {what}") {
+            tracing::warn!(%error, "cannot write the list of disturbances");
+        }
+    }
+
+    fn diary(&self) -> RefMut<'_, EventLog> {
+        self.diary.borrow_mut()
+    }
+}
+
+async fn operator(servers: &str) -> Result<Admin> {
+    let config = client_config(servers);
+    let admin = Admin::new(&config)
+        .await
+        .context("cannot reach the brokers")?;
+    Ok(admin.with_timeouts(ADMIN_TIMEOUT, ADMIN_TIMEOUT))
+}
+
+/// The format width sets the width of the label column.
+impl fmt::Display for ClusterReport {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let width = out.width().unwrap_or(0);
+        let counts = self.disturbances.iter();
+        let counts: Vec<_> = counts
+            .map(|(it, count)| format!("{count} x {}", it.name()))
+            .collect();
+        if !counts.is_empty() {
+            writeln!(out, "{:width$}{}", "disturbed", counts.join(", "))?;
+        }
+        for (kind, count) in &self.damages {
+            writeln!(out, "{:width$}{count} x {kind}", "")?;
+        }
+        writeln!(
+            out,
+            "{:width$}{} compared, in {} batches; {} of compacted and internal topics, in {} keys",
+            "replicas",
+            self.replicas,
+            Thousands(self.batches_compared),
+            self.compacted_replicas,
+            Thousands(self.keys_compared)
+        )
+    }
+}

@@ -1,0 +1,50 @@
+//! The result of any kind of verification, ready to be shown.
+
+use std::fmt::Display;
+
+use anyhow::{Context, Result};
+use corelog_testbed::embedded;
+use serde::Serialize;
+
+use crate::Options;
+
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Outcome {
+    pub text: String,
+    pub json: String,
+    /// No fault was found.
+    pub is_good: bool,
+}
+
+#[derive(Serialize)]
+struct Json<R> {
+    #[serde(flatten)]
+    report: R,
+    /// Why the run's own brokers ran without io_uring, if they did.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    io_fallback: Option<String>,
+}
+
+impl Outcome {
+    pub(crate) fn new(
+        report: &(impl Display + Serialize),
+        is_good: bool,
+        options: &Options,
+    ) -> Result<Self> {
+        let io_fallback = match options.brokers {
+            Some(_) => None,
+            None => embedded::io_fallback(&options.data_dir),
+        };
+        let warning = io_fallback.as_ref().map(|it| format!("Warning: {it}\n"));
+        let json = serde_json::to_string_pretty(&Json {
+            report,
+            io_fallback,
+        });
+        Ok(Self {
+            text: format!("{}{report}", warning.unwrap_or_default()),
+            json: json.context("cannot write JSON")?,
+            is_good,
+        })
+    }
+}
