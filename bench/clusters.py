@@ -1,4 +1,4 @@
-"""Local broker processes for replicated.py and upgrade.py. Corelog and Kafka get the same Kafka requests."""
+"""Local broker processes for the scripts of this folder. Corelog and Kafka get the same Kafka requests."""
 
 import io
 import os
@@ -7,9 +7,10 @@ import socket
 import struct
 import sys
 import time
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from peers import START, STOP, Broker, Failed, free_ports, last_line, run, started
 
@@ -18,13 +19,13 @@ METADATA, DESCRIBE_QUORUM = 3, 55
 ANSWER = 5
 
 
-def end_by_signals():
+def end_by_signals() -> None:
     """Makes termination signals stop the child processes too, even if the shell ignores SIGINT."""
     for one in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(one, lambda *_: sys.exit("ended by a signal"))
 
 
-def until(what, look, patience=START, step=0.05):
+def until(what: str, look: Callable[[], Any], patience: float = START, step: float = 0.05) -> Any:
     """Polls until there is a result. An unresponsive broker counts as no result."""
     deadline = time.monotonic() + patience
     while time.monotonic() < deadline:
@@ -81,7 +82,7 @@ class Cluster(ExitStack):
     def log(self, id):
         return self.folder / f"broker-{id}.log"
 
-    def start(self, *ids):
+    def start(self, *ids: int) -> None:
         """Starts these brokers concurrently, and waits until all are ready."""
         logged = {}
         for id in ids:
@@ -111,13 +112,13 @@ class Cluster(ExitStack):
         process.kill()
         process.wait(STOP)
 
-    def cpu_seconds(self):
+    def cpu_seconds(self) -> float:
         return sum(Broker("", process).cpu_seconds() for process in self.processes.values())
 
     def memory(self) -> int:
         return sum(Broker("", process).memory() for process in self.processes.values())
 
-    def kafka_servers(self):
+    def kafka_servers(self) -> str:
         return "kafka://" + ",".join(f"127.0.0.1:{port}" for port in self.kafka.values())
 
     def partitions(self, asked=None):
@@ -163,7 +164,7 @@ class Corelog(Cluster):
 
     ready = "http 127.0.0.1"
 
-    def __init__(self, folder, size, binaries, settings=()):
+    def __init__(self, folder: str | Path, size: int, binaries: Path, settings: Sequence[str] = ()) -> None:
         super().__init__(folder, size)
         self.binaries, self.settings = binaries, settings
         self.programs = dict.fromkeys(self.ids, binaries / "corelog-broker")

@@ -31,8 +31,8 @@ from typing import Any, NamedTuple
 
 import replicated
 from clusters import Corelog, ask, end_by_signals, until
+from markdown_tables import spread
 from peers import ROOT, START, Failed, started
-from results import spread
 
 CREATE_TOPICS = 19
 PARTITIONS = 6
@@ -165,8 +165,7 @@ def first_pages(console: Console, topic: str) -> None:
 
 def records(options: argparse.Namespace) -> None:
     def measure(durability: str | None, load: dict[str, Any], *flags: str) -> Any:
-        core = f"--client-cores={max(os.sched_getaffinity(0))},"
-        return replicated.measure(options, cluster, cluster.servers(), durability, load, core, *flags)
+        return replicated.measure(options, cluster, cluster.servers(), durability, load, *flags)
 
     with brokers(options, 1) as cluster, console_of(options, cluster) as console:
         for topic, gigabytes in (("small", 0.1), ("large", options.large_gb)):

@@ -148,7 +148,7 @@ def recover(cluster: FaultyMachines, copiers: Copiers) -> None:
             return False
         if all(it.leader == it.replicas[0] for it in partitions):
             return True
-        elect = [cluster.binaries / "corelog", "topic", "elect", "--brokers", cluster.servers()]
+        elect = [str(cluster.binaries / "corelog"), "topic", "elect", "--brokers", cluster.servers()]
         subprocess.run(elect, capture_output=True, timeout=RECOVERY_S, check=False)
         return False
 

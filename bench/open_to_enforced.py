@@ -89,7 +89,7 @@ class Load:
         self.name = name = f"app-{protocol}-{'secure' if login else 'open'}"
         brokers.tool("topic", "create", name, "--partitions", "3", "--replication-factor", "3")
         if protocol == "native":
-            client = [brokers.binaries / "corelog", "-b", brokers.servers()]
+            client: list[str | Path] = [brokers.binaries / "corelog", "-b", brokers.servers()]
             client += ["--client-config", login] if login else []
             produce, consume = ["produce", "-q", name], ["consume", "-g", name, name]
         else:

@@ -28,12 +28,13 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Callable, NamedTuple
+from typing import Any, Callable, NamedTuple
 
 import long_loads
-from results import spread
+from markdown_tables import spread
 
 ROOT = Path(__file__).resolve().parent.parent
 BROKER_CORE, CLIENT_CORE = "0", "1"
@@ -77,7 +78,7 @@ def started(command, log):
             process.wait(STOP)
 
 
-def run(command, patience):
+def run(command: Sequence[str | Path], patience: float) -> str:
     """Returns the output of a command, which must succeed within the timeout."""
     name = Path(command[0]).name
     with tempfile.TemporaryFile("w+") as log, started(command, log) as process:
@@ -92,7 +93,7 @@ def run(command, patience):
     return printed
 
 
-def last_line(text):
+def last_line(text: str) -> str:
     return (text.strip() or "it failed without a word").splitlines()[-1]
 
 
@@ -129,7 +130,7 @@ def kept(folder, fill):
     return folder
 
 
-def version_of(*command):
+def version_of(*command: str | Path) -> str:
     return re.search(r"\d+(\.\d+)+", run([*command, "--version"], START))[0]
 
 
@@ -206,6 +207,7 @@ def start_kafka(jars, folder, _):
         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}
         log.dirs={folder}/data
         offsets.topic.replication.factor=1
+        group.initial.rebalance.delay.ms=0
         # Delete at once, so that deletions do not disturb later measurements.
         log.segment.delete.delay.ms=0
         log.initial.task.delay.ms=0
@@ -287,7 +289,7 @@ PEERS = {
 }
 
 
-def corelog(name, program, scheme="", loads=tuple(LOADS)):
+def corelog(name: str, program: list[str | Path], scheme: str = "", loads: tuple[str, ...] = tuple(LOADS)) -> Peer:
     settings = [Setting(f"`durability={level}`", scheme, level) for level in ("written", "sync")]
     return Peer(name, lambda _: (program, ""), start_corelog, "http 127.0.0.1", settings, loads)
 
@@ -307,7 +309,7 @@ class Broker(NamedTuple):
     address: str
     process: subprocess.Popen
 
-    def cpu_seconds(self):
+    def cpu_seconds(self) -> float:
         """User and kernel time, with that of its children that have ended (proc_pid_stat(5))."""
         fields = Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
         return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")
@@ -323,7 +325,7 @@ class Broker(NamedTuple):
 
 
 @contextmanager
-def serving(peer, installed, value, folder):
+def serving(peer: Peer, installed: Any, value: str, folder: Path) -> Iterator[Broker]:
     """A broker with a temporary data directory."""
     with tempfile.TemporaryDirectory(prefix="data-", dir=folder) as data:
         command, address = peer.start(installed, Path(data), value)
@@ -333,7 +335,7 @@ def serving(peer, installed, value, folder):
             yield Broker(address, process)
 
 
-def measure(bench, broker, durability, load, seconds, report):
+def measure(bench: Path, broker: Broker, durability: str, load: long_loads.Json, seconds: float, report: Path) -> None:
     # Flush the previous broker's dirty pages, so that they do not slow this one.
     run(["sync"], FLUSH)
     workload = report.with_name("workload.toml")

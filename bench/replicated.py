@@ -20,6 +20,7 @@ The parts, for --only:
 
 import argparse
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -30,8 +31,8 @@ from pathlib import Path
 
 import long_loads
 from clusters import Corelog, Kafka, end_by_signals, until
+from markdown_tables import spread, table
 from peers import FLUSH, ROOT, STOP, Failed, install_kafka, last_line, run, started
-from results import spread
 
 PARTS = ["corelog", "librdkafka", "kafka", "copy", "many", "steady", "steady-kafka"]
 LOADS = {
@@ -40,6 +41,8 @@ LOADS = {
     "read": {"kind": "consume", "slices": 1},
 }
 IDLE_SECONDS = 10
+# Brokers take the cores from the first on, so the clients keep to the last.
+ON_THE_LAST_CORE = f"--client-cores={max(os.sched_getaffinity(0))},"
 
 
 @contextmanager
@@ -64,6 +67,7 @@ def measure(options, cluster, servers, durability, load, *flags):
     workload.write_text("[[workload]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
     before = cluster.cpu_seconds()
     command = [options.bench, "--brokers", servers, "--workload", workload, "--format", "json", "--output", report]
+    command += [ON_THE_LAST_CORE]
     timeout = 300 + settings.get("warm-up", 0) + 20 * settings.get("duration", options.seconds)
     with long_loads.sampling(cluster.cpu_seconds, cluster.memory) as samples:
         run([*command, *(["--durability", durability] if durability else []), *flags], timeout)
@@ -86,6 +90,7 @@ def outage(options, cluster, servers, is_controller, is_silent):
     """Milliseconds from a leader's failure until a record sent to its partition afterwards is acknowledged."""
     out = cluster.folder / "probe"
     command = [options.bench, "--probe", "--brokers", servers, "--partitions", "3", "--duration", "600"]
+    command += [ON_THE_LAST_CORE]
     with out.open("w") as log, started(command, log) as probe:
 
         def records():
@@ -256,12 +261,6 @@ def many(options):
     head = ["partitions", "idle, % of a core a broker", "KiB/s a broker", "leaders moved", "kill to metadata, ms"]
     cells = [f"{100 * cpu:.2f}", f"{sent / 1024:.1f}", f"{led:,}", f"{1000 * took:.0f}, of which asking {1000 * asking:.0f}"]
     table(head, [[f"{options.partitions:,} × 3", *cells]])
-
-
-def table(head, rows):
-    if rows:
-        lines = ["| " + " | ".join(cell.replace("|", "/") for cell in row) + " |" for row in [head, *rows]]
-        print(lines[0], "|" + "---|" * len(head), *lines[1:], "", sep="\n", flush=True)
 
 
 def parse_arguments():

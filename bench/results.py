@@ -1,148 +1,175 @@
 #!/usr/bin/env python3
-"""Measures what bench/RESULTS.md shows, and prints its table.
+"""Measures all that bench/RESULTS.md shows, stores the figures, draws the charts and prints the tables.
 
-    cargo build --release
-    bench/results.py [ROUNDS] [FOLDER]
+    cargo build --release --features corelog-bench/redis
+    bench/results.py [--only SECTION] [--folder DIR] [--binaries DIR]
+    bench/results.py --redraw
 
-Each round runs every command once, so that what disturbs the machine for a while disturbs all figures
-alike. The reports stay in FOLDER (a temporary one unless given), which must be on the disk to be measured.
-About two minutes a round; five unless told. Needs Python alone.
+The sections:
+  java      Java's client on Corelog and on a warmed Apache Kafka, at fixed rates and at full speed
+  shards    the same client on 1 to 16 shards that share a core
+  replicas  on three brokers
+  volume    on a disk that is limited to 125 MB/s and 3,000 IOPS
+  xfs       on XFS and on ext4, with the same limits
+  redis     lone records and 2,000 connections, beside Redis
+
+Together they take under 20 minutes and 10 GB, on a machine that does nothing else. They need two cores, a JDK and Maven;
+`volume` and `xfs` also root. A section that lacks something is skipped, and one that fails does not stop the others.
 """
 
+import argparse
 import json
-import statistics
-import subprocess
+import resource
 import sys
 import tempfile
+import time
+import traceback
+from datetime import UTC, datetime
 from pathlib import Path
 
-BENCH = Path(__file__).resolve().parent.parent / "target/release/corelog-bench"
+from clusters import end_by_signals
+from figures import chart, machine
+from figures.java_client import PARTITIONS, RECORD_BYTES
+from figures.sections import SECTIONS, Rig, Skipped
+from figures.tables import TABLES
+from long_loads import Json
+from markdown_tables import table
+from peers import ROOT, START, Failed, run
 
-# What is run in each round, by the name of its report.
-COMMANDS = {
-    "report": "--duration 40",
-    "small": "--record-size 100 --batch-size 1MiB --durability written --duration 12",
-    "memory": "--workload commit-latency --rate 1000 --durability memory --duration 4",
-    "sync": "--workload commit-latency --rate 1000 --durability sync --duration 4",
-    "push": "--workload end-to-end --rate 10000 --durability memory --duration 4",
-    "partitions": "--workload many-partitions --duration 5",
+FIGURES = "figures.json"
+RATES = [2000, 20_000]
+# The titles of the sections that have a chart.
+CHARTS = {
+    "java": "Java's client on Kafka and on Corelog, one core each",
+    "shards": "What shards cost when they share one core, at sync",
+    "xfs": "ext4 and XFS at sync, limited to 125 MB/s and 3,000 IOPS",
 }
 
 
-def main():
-    rounds = int(sys.argv[1]) if len(sys.argv) > 1 else 5
-    folder = Path(sys.argv[2] if len(sys.argv) > 2 else tempfile.mkdtemp(prefix="corelog-results-"))
-    folder.mkdir(parents=True, exist_ok=True)
-    for number in range(rounds):
-        for name, flags in COMMANDS.items():
-            report = folder / f"{name}-{number}.json"
-            command = [BENCH, "--data-dir", folder, "--format", "json", "--output", report, *flags.split()]
-            print(f"round {number + 1}: corelog-bench {flags}", file=sys.stderr)
-            subprocess.run(command, check=True, stderr=subprocess.DEVNULL)
-    print(table(folder))
+def main() -> None:
+    end_by_signals()
+    options = parse_arguments()
+    try:
+        figures = stored(options.output) if options.redraw else measure(options)
+    except (Failed, OSError) as why:
+        sys.exit(f"{why}; see --help")
+    show(figures, options.output)
+    if failed := [name for name, section in figures["sections"].items() if "failed" in section]:
+        sys.exit(f"failed: {', '.join(failed)}")
 
 
-def reports(folder, name):
-    return [json.loads(path.read_text()) for path in sorted(folder.glob(f"{name}-*.json"))]
+def stored(output: Path) -> Json:
+    try:
+        figures: Json = json.loads((output / FIGURES).read_text())
+    except ValueError as why:
+        raise Failed(f"{output / FIGURES} is not JSON: {why}") from None
+    return figures
 
 
-def spread(values: list[float], form: str = "{:,.0f}") -> str:
-    """The median, with the lowest and the highest."""
-    low, middle, high = min(values), statistics.median(values), max(values)
-    return f"{form.format(middle)} ({form.format(low)} to {form.format(high)})"
+def starting_point(options: argparse.Namespace, folder: Path) -> Json:
+    """No sections, or with --only those stored, which must be of this build and machine."""
+    figures = {
+        "build": run([options.binaries / "corelog-broker", "--version"], START).strip(),
+        "machine": machine.describe(folder),
+    }
+    if not options.only or not (options.output / FIGURES).exists():
+        return {**figures, "sections": {}}
+    earlier = stored(options.output)
+    for key, value in figures.items():
+        if earlier[key] != value:
+            raise Failed(f"{FIGURES} is of another {key}, {earlier[key]}: measure all, or choose another --output")
+    return earlier
 
 
-def percent(values):
-    return spread([100 * value for value in values], "{:.0f}") + " %"
+def measure(options: argparse.Namespace) -> Json:
+    # For the connections of many-clients. The brokers and corelog-bench inherit it.
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    with tempfile.TemporaryDirectory(prefix="corelog-results-", dir=options.folder) as name:
+        folder = Path(name).resolve()
+        machine.block_device(folder)
+        figures, rig = starting_point(options, folder), Rig(options, folder)
+        options.output.mkdir(parents=True, exist_ok=True)
+        try:
+            for section in dict.fromkeys(options.only or SECTIONS):
+                figures["sections"][section] = measure_section(section, rig)
+                figures["versions"] = figures.get("versions", {}) | rig.versions
+                (options.output / FIGURES).write_text(json.dumps(figures, indent=1) + "\n")
+        finally:
+            rig.stop_client()
+    return figures
 
 
-def percentiles(latencies: list[dict[str, float]]) -> str:
-    keys = {"p50": "p50_us", "p99": "p99_us", "p99.9": "p999_us"}
-    return ", ".join(f"{name} {spread([it[key] for it in latencies])} µs" for name, key in keys.items())
+def measure_section(name: str, rig: Rig) -> Json:
+    """After a failure, it has the runs up to there."""
+    began = time.monotonic()
+    section: Json = {
+        "date": datetime.now(UTC).date().isoformat(),
+        "options": {it: getattr(rig.options, it) for it in ("seconds", "warm_up", "jvm_warm_up")},
+        "runs": [],
+    }
+    print(f"{name}: starting", file=sys.stderr)
+    try:
+        for found in SECTIONS[name](rig):
+            section["runs"].append({key: round(it, 3) if isinstance(it, float) else it for key, it in found.items()})
+            print(f"{name}, after {time.monotonic() - began:.0f} s: {json.dumps(section['runs'][-1])}", file=sys.stderr)
+    except Skipped as why:
+        section["skipped"] = str(why)
+    except Exception as why:  # noqa: BLE001 - whatever it was, the other sections are still worth their time.
+        traceback.print_exc()
+        section["failed"] = str(why) or repr(why)
+        # It may be in the middle of a load.
+        rig.stop_client()
+    return section
 
 
-def figures(runs, section, what):
-    found = [figure for run in runs for figure in run[section] if figure["what"] == what]
-    if not found:
-        sys.exit(f"no figure {what!r} in the reports")
-    return found
+def show(figures: Json, output: Path) -> None:
+    facts = {**figures["machine"], **figures["versions"]}
+    print(figures["build"], ", ".join(f"{key}: {value}" for key, value in facts.items()), "", sep="\n")
+    for name, arrange in TABLES.items():
+        section = figures["sections"].get(name, {"runs": [], "skipped": "it was not asked for"})
+        print(f"## {name}\n")
+        for outcome in ("skipped", "failed"):
+            if outcome in section:
+                print(f"{outcome.capitalize()}: {section[outcome]}\n")
+        tables = arrange(section["runs"])
+        for one in tables:
+            table(one.head(), one.cells())
+        file = output / f"{name}.svg"
+        if name in CHARTS and tables:
+            note = f"Random keys on {PARTITIONS} partitions, records of {RECORD_BYTES:,} bytes."
+            if (rounds := len(tables[0].rows[0].runs)) > 1:
+                note += f" Bars are medians of {rounds} rounds; lines span the lowest and the highest."
+            file.write_text(chart.draw(CHARTS[name], note, tables))
+        elif name in CHARTS:
+            # It would show another build.
+            file.unlink(missing_ok=True)
 
 
-def table(folder):
-    whole, rows = reports(folder, "report"), []
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise ValueError(text)
+    return int(text)
 
-    def throughput(title, what, section="throughput"):
-        found = figures(whole, section, what)
-        rate = spread([figure["mb_per_s"] for figure in found])
-        ceiling = found[0]["ceiling"]["name"]
-        share = percent([figure["ceiling"]["share"] for figure in found])
-        rows.append((title, f"{rate} MB/s", f"{share} of the {ceiling}"))
-        return found
 
-    for level in ("written", "sync"):
-        throughput(f"produce, flush included, `{level}`", f"sustained, {level}, 1 MiB", section="sustained")
-        found = figures(whole, "steady", f"steady, {level}, half load")
-        broker, bare = (percentiles([it[side]["overall"] for it in found]) for side in ("broker", "bare_loop"))
-        rows.append((f"half of that rate, `{level}`", broker, f"bare loop {bare}"))
-
-    full = throughput("burst, 1 MiB batches, `written`", "produce, written, 1 MiB")
-    throughput("produce, 1 MiB batches, `sync`", "produce, sync, 1 MiB")
-    throughput("burst, 64 KiB batches, `written`", "produce, written, 64 KiB")
-    throughput("produce, 64 KiB batches, `sync`", "produce, sync, 64 KiB")
-    small = figures(reports(folder, "small"), "throughput", "produce, written, 1 MiB")
-    rate = spread([figure["records_per_s"] / 1e6 for figure in small], "{:.1f}")
-    rows.append(("burst, 100-byte records, 1 MiB batches", f"{rate} million records/s", ""))
-    throughput("consume from the tail", "consume from the tail")
-    throughput("consume from the beginning", "consume from the beginning")
-
-    for title, name, section in [
-        ("one record at a time, 1,000/s, `memory`", "memory", "commit-latency, memory, 1000 records/s"),
-        ("one record at a time, 1,000/s, `sync`", "sync", "commit-latency, sync, 1000 records/s"),
-        ("push consumer, 10,000/s, `memory`", "push", "end-to-end, memory, 10000 records/s"),
-    ]:
-        runs = reports(folder, name)
-        found = figures(runs, "latency", section)
-        p50 = spread([figure["p50_us"] for figure in found])
-        p99 = spread([figure["p99_us"] for figure in found])
-        ceiling = found[0]["ceiling"]["name"]
-        least = spread([figure["ceiling"]["p50_us"] for figure in found])
-        ratio = spread([figure["p50_us"] / figure["ceiling"]["p50_us"] for figure in found], "{:.2f}")
-        beside = f"{ratio} × the {ceiling}, {least} µs"
-        if name == "sync":
-            tails = spread([figure["p99_us"] / figure["ceiling"]["p99_us"] for figure in found], "{:.2f}")
-            least = spread([figure["ceiling"]["p99_us"] for figure in found])
-            beside += f"; p99 {tails} × its p99, {least} µs"
-        hot = spread([run["ceilings"]["loopback_round_trip"]["p50_us"] for run in runs])
-        beside += f"; a round trip without a rest takes {hot} µs"
-        steal = spread([100 * run["steal"] for run in runs], "{:.1f}")
-        rows.append((title, f"p50 {p50} µs, p99 {p99} µs", f"{beside}; steal {steal} %"))
-
-    runs = reports(folder, "partitions")
-    found = [figure for run in runs for figure in run["throughput"]]
-    rate = spread([figure["records_per_s"] for figure in found])
-    share = percent([figure["ceiling"]["share"] for figure in found])
-    rows.append(("1,000 partitions, `sync`", f"{rate} records/s", f"{share} of one partition"))
-
-    for size in ("1 MiB", "64 KiB"):
-        timelines = [it["timeline_mb_per_s"] for it in figures(whole, "throughput", f"produce, written, {size}")]
-        still = [timeline.count(0) / len(timeline) for timeline in timelines]
-        rows.append((f"tenths of a second at zero, {size}, `written`", percent(still), ""))
-    after = [figure["acknowledged_after"] for figure in full]
-    ratio = spread([it["p99_us"] / it["p50_us"] for it in after], "{:.1f}")
-    p99 = spread([it["p99_us"] / 1000 for it in after], "{:.1f}")
-    rows.append(("acknowledged at full speed, 1 MiB, `written`", f"p99 {p99} ms", f"{ratio} × its p50"))
-
-    for part in ("user", "kernel"):
-        broker = spread([figure["cpu_per_gb"]["broker"][f"{part}_s"] for figure in full], "{:.2f}")
-        bare = spread([figure["cpu_per_gb"]["ceiling"][f"{part}_s"] for figure in full], "{:.2f}")
-        rows.append((f"broker's {part} time, 1 MiB, `written`", f"{broker} s/GB", f"bare loop {bare} s/GB"))
-
-    each = spread([1e6 * figure["busy"]["clients"] / figure["records_per_s"] for figure in full], "{:.2f}")
-    rows.append(("producer's core for a record, 1 MiB, `written`", f"{each} µs", ""))
-
-    lines = ["| work | measured | beside it |", "|---|---|---|"]
-    lines += [f"| {title} | {measured} | {beside} |" for title, measured, beside in rows]
-    return "\n".join(lines)
+def parse_arguments() -> argparse.Namespace:
+    arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add = arguments.add_argument
+    add("--only", action="append", choices=SECTIONS, help="keeps the other stored sections; may be repeated")
+    add("--redraw", action="store_true", help="measure nothing: charts and tables from the stored figures")
+    add("--seconds", type=positive, default=10, help="measured of each load")
+    add("--warm-up", type=positive, default=2, help="seconds of each load before that")
+    add("--jvm-warm-up", type=positive, default=45, help="seconds of load for Kafka; half for Java's client")
+    add("--rounds", type=positive, default=3, help="of `java`, and of the lone records of `redis`")
+    add("--rate", type=positive, action="append", help=f"records a second in `java`; may be repeated; default: {RATES}")
+    add("--folder", type=Path, help="on the disk to be measured; default: the system's temporary folder")
+    add("--output", type=Path, default=ROOT / "bench/results", help=f"the folder for {FIGURES} and the charts")
+    add("--cache", type=Path, default=Path.home() / ".cache/corelog-peers", help="where Kafka and Redis are installed")
+    add("--binaries", type=Path, default=ROOT / "target/release")
+    options = arguments.parse_args()
+    options.rate = sorted(set(options.rate or RATES))
+    options.binaries, options.cache = options.binaries.resolve(), options.cache.resolve()
+    return options
 
 
 if __name__ == "__main__":

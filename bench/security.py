@@ -36,8 +36,8 @@ from unittest.mock import patch
 
 import replicated
 from clusters import Corelog, ask, end_by_signals, until
+from markdown_tables import spread
 from peers import ROOT, START, Failed, run, started
-from results import spread
 
 Figures = dict[str, float]
 
@@ -76,8 +76,7 @@ def client_core() -> int:
 
 def produce(options: argparse.Namespace, cluster: Corelog, batch_size: str) -> Figures:
     load = {**replicated.LOADS["large"], "batch-size": batch_size}
-    flags = [f"--client-cores={client_core()},"] if len(cluster.ids) == 1 else []
-    report = replicated.measure(options, cluster, cluster.servers(), "written", load, *flags)
+    report = replicated.measure(options, cluster, cluster.servers(), "written", load)
     gigabytes = report["verdict"]["sent"] * RECORD_BYTES / 1e9
     return {
         f"produce, {batch_size} batches, MB/s": report["throughput"][0]["mb_per_s"],

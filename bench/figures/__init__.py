@@ -1,0 +1,1 @@
+"""The parts of results.py: `sections` measures, `tables` arranges what it found, and `chart` draws that."""

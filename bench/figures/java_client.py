@@ -1,0 +1,109 @@
+"""Drives KeyedLoad.java, and reads the counters of brokers and disk over the time that it measures."""
+
+import json
+import subprocess
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+from long_loads import Json
+from peers import CLIENT_CORE, Broker, Failed, last_line
+
+from . import machine
+
+PARTITIONS, RECORD_BYTES = 100, 1000
+FULL_SPEED = 0
+# Of all replicas together. A load on a fast disk ends early rather than write more.
+MAX_BYTES = 7 * 10**9
+# Seconds that a load may take beyond its own time.
+PATIENCE = 120
+
+
+class Target(NamedTuple):
+    """Running brokers."""
+
+    # kafka://HOST:PORT,...
+    address: str
+    cpu_seconds: Callable[[], float]
+    # On the disk that holds their data.
+    folder: Path
+    replicas: int = 1
+
+
+class JavaClient:
+    """One JVM for all loads, so that every broker meets an equally warm client."""
+
+    def __init__(self, jars: Path, folder: Path) -> None:
+        self._log = folder / "java.log"
+        java = ["java", "-Xms1G", "-Xmx1G", "-XX:+AlwaysPreTouch", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
+        source = Path(__file__).with_name("KeyedLoad.java")
+        command = ["taskset", "-c", CLIENT_CORE, *java, "-cp", f"{jars}/*", str(source)]
+        with self._log.open("w") as log:
+            self._process = subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, start_new_session=True
+            )
+
+    def close(self) -> None:
+        self._process.kill()
+        self._process.communicate()
+
+    def load(self, target: Target, durability: str | None, rate: int, warm_up: float, seconds: float) -> Json:
+        """The figures of one load on a new topic. `rate` is in records a second; Kafka has no `durability`."""
+        words = {
+            "brokers": target.address.removeprefix("kafka://"),
+            "partitions": PARTITIONS,
+            "replicas": target.replicas,
+            "record-bytes": RECORD_BYTES,
+            "rate": rate,
+            "warm-up": warm_up,
+            "seconds": seconds,
+            "max-bytes": MAX_BYTES // target.replicas,
+            **({"topic.durability": durability} if durability else {}),
+        }
+        machine.settle(target.folder, patience=warm_up)
+        watchdog = threading.Timer(warm_up + seconds + PATIENCE, self._process.kill)
+        watchdog.start()
+        try:
+            print(*(f"{name}={value}" for name, value in words.items()), file=self._process.stdin, flush=True)
+            self._next_line()
+            before = self._counters(target)
+            self._next_line()
+            used = {name: value - before[name] for name, value in self._counters(target).items()}
+            result = self._next_line()
+        finally:
+            watchdog.cancel()
+        records, seconds = result.pop("records"), result["seconds"]
+        if not records:
+            raise Failed(f"no record was acknowledged in {seconds:.0f} s")
+        return {
+            "rate": rate,
+            **result,
+            "records_per_s": records / seconds,
+            "mb_per_s": records * RECORD_BYTES / seconds / 1e6,
+            "broker_cpu_percent": 100 * used["broker"] / seconds,
+            "broker_cpu_s_per_gb": used["broker"] / (records * RECORD_BYTES / 1e9),
+            "client_cpu_percent": 100 * used["client"] / seconds,
+            "steal_percent": 100 * used["steal"] / seconds,
+            "disk_bytes_per_byte": used["disk_bytes"] / (records * RECORD_BYTES),
+            "disk_writes_per_s": used["disk_writes"] / seconds,
+        }
+
+    def _counters(self, target: Target) -> dict[str, float]:
+        written = machine.written(target.folder)
+        return {
+            "broker": target.cpu_seconds(),
+            "client": Broker("", self._process).cpu_seconds(),
+            "steal": machine.cpu_times().stolen,
+            "disk_bytes": written.bytes,
+            "disk_writes": written.operations,
+        }
+
+    def _next_line(self) -> Json:
+        assert self._process.stdout
+        line = self._process.stdout.readline()
+        if not line:
+            is_killed = self._process.wait() < 0
+            raise Failed(f"Java's client: {'it timed out' if is_killed else last_line(self._log.read_text())}")
+        parsed: Json = json.loads(line)
+        return parsed

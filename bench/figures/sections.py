@@ -1,0 +1,213 @@
+"""The measurements of RESULTS.md. Each section yields its runs: what was loaded, and the figures."""
+
+import argparse
+import json
+import os
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from itertools import product
+from pathlib import Path
+from typing import Any, TypeVar
+
+import peers
+from clusters import Corelog
+from long_loads import Json, Sample
+from peers import BROKER_CORE, PEERS, Broker, Failed
+
+from . import disks, machine
+from .java_client import FULL_SPEED, JavaClient, Target
+
+T = TypeVar("T")
+
+DURABILITIES = ("written", "sync")
+SHARDS = (1, 2, 8, 16)
+SHARDS_ON_A_VOLUME = (1, 8)
+# Records a second, on several shards and on three replicas.
+MODERATE_RATE = 10_000
+# As peers.py sets up Kafka: a group starts at once, and deleted files go before the next load.
+SETTINGS = (
+    "group.initial.rebalance.delay.ms=0",
+    "log.segment.delete.delay.ms=0",
+    "log.segment.delete.step.bytes=2GiB",
+)
+
+# corelog-bench workloads.
+LONE_RECORDS = {"kind": "end-to-end", "rate": 1000, "record-size": "100B"}
+MANY_CLIENTS = {"kind": "many-clients", "producers": 2000, "partitions": 16, "record-size": "100B"}
+
+
+class Skipped(Exception):
+    """What this machine lacks for a section."""
+
+
+class Rig:
+    """What the sections share: the options, a temporary folder, and Java's client."""
+
+    def __init__(self, options: argparse.Namespace, folder: Path) -> None:
+        self.options, self.folder = options, folder
+        # Of the other programs that have run.
+        self.versions: dict[str, str] = {}
+        self._client: JavaClient | None = None
+
+    def install(self, name: str) -> Any:
+        """What `peers.serving` needs to start one of PEERS."""
+        try:
+            installed, self.versions[name] = PEERS[name].install(self.options.cache)
+        except Failed as why:
+            raise Skipped(f"{PEERS[name].name} cannot be installed: {why}") from None
+        return installed
+
+    def client(self) -> JavaClient:
+        """Starts and warms up the JVM at the first call."""
+        if not self._client:
+            require_programs("java", "javac")
+            self.versions["java"] = peers.version_of("java")
+            self._client = JavaClient(self.install("kafka"), self.folder)
+            with self.corelog(self.folder) as target:
+                self.warm_up(target, "written", self.options.jvm_warm_up / 2)
+        return self._client
+
+    def stop_client(self) -> None:
+        if self._client:
+            self._client.close()
+            self._client = None
+
+    def warm_up(self, target: Target, durability: str | None, seconds: float) -> None:
+        """A JVM compiles only what it runs, so it gets both kinds of load."""
+        for rate, share in (FULL_SPEED, 1 / 3), (max(self.options.rate), 2 / 3):
+            self.client().load(target, durability, rate, 0, share * seconds)
+
+    def load(self, target: Target, durability: str | None, rate: int) -> Json:
+        return self.client().load(target, durability, rate, self.options.warm_up, self.options.seconds)
+
+    @contextmanager
+    def corelog_broker(self, folder: Path, scheme: str, shards: int = 1, under: Sequence[str] = ()) -> Iterator[Broker]:
+        """All its shards share the broker's core. `under` is a command that runs it."""
+        program = [*under, self.options.binaries / "corelog-broker", "--cores=" + f"{BROKER_CORE}," * shards]
+        program += [f"--set={setting}" for setting in SETTINGS]
+        with peers.serving(peers.corelog("Corelog", program), program, scheme, folder) as broker:
+            machine.wait_for_journals(broker.process.pid)
+            yield broker
+
+    @contextmanager
+    def corelog(self, folder: Path, shards: int = 1, under: Sequence[str] = ()) -> Iterator[Target]:
+        with self.corelog_broker(folder, "kafka://", shards, under) as broker:
+            yield Target(broker.address, broker.cpu_seconds, folder)
+
+
+def require_programs(*programs: str) -> None:
+    if missing := [it for it in programs if not shutil.which(it)]:
+        raise Skipped(f"it needs {' and '.join(missing)}")
+
+
+def require_cloud_volume() -> None:
+    if not disks.cgroup_version():
+        raise Skipped("it needs root, and the I/O controller of cgroups")
+
+
+def in_turn(sides: Sequence[T], number: int) -> Sequence[T]:
+    """A B C, then C B A, so that a machine that drifts favours no side."""
+    return sides[::-1] if number % 2 else sides
+
+
+def java(rig: Rig) -> Iterator[Json]:
+    rig.client()
+    with (
+        peers.serving(PEERS["kafka"], rig.install("kafka"), "", rig.folder) as broker,
+        rig.corelog(rig.folder) as corelog,
+    ):
+        kafka = Target(broker.address, broker.cpu_seconds, rig.folder)
+        rig.warm_up(kafka, None, rig.options.jvm_warm_up)
+        sides = [("Kafka", kafka, None), *(("Corelog", corelog, it) for it in DURABILITIES)]
+        for number, rate in product(range(rig.options.rounds), [*rig.options.rate, FULL_SPEED]):
+            for name, target, durability in in_turn(sides, number):
+                yield {"broker": name, "durability": durability, **rig.load(target, durability, rate)}
+
+
+def shards(rig: Rig) -> Iterator[Json]:
+    rig.client()
+    for count in SHARDS:
+        with rig.corelog(rig.folder, count) as target:
+            yield {"shards": count, "durability": "sync", **rig.load(target, "sync", MODERATE_RATE)}
+
+
+def replicas(rig: Rig) -> Iterator[Json]:
+    rig.client()
+    with (
+        tempfile.TemporaryDirectory(dir=rig.folder) as folder,
+        Corelog(folder, 3, rig.options.binaries, SETTINGS) as cluster,
+    ):
+        cluster.start(*cluster.ids)
+        machine.wait_for_journals(*(it.pid for it in cluster.processes.values()))
+        target = Target(cluster.kafka_servers(), cluster.cpu_seconds, rig.folder, replicas=3)
+        for rate, durability in product((MODERATE_RATE, FULL_SPEED), DURABILITIES):
+            yield {"durability": durability, **rig.load(target, durability, rate)}
+
+
+def on_a_volume(rig: Rig, folder: Path, durability: str, count: int) -> Json:
+    """A new broker, which has to find the limits by itself. That takes it a longer warm-up."""
+    with disks.cloud_volume(folder) as limited, rig.corelog(folder, count, limited) as target:
+        figures = rig.client().load(target, durability, FULL_SPEED, 3 * rig.options.warm_up, rig.options.seconds)
+    return {"durability": durability, "shards": count, **figures}
+
+
+def volume(rig: Rig) -> Iterator[Json]:
+    require_cloud_volume()
+    rig.client()
+    for durability, count in product(DURABILITIES, SHARDS_ON_A_VOLUME):
+        yield on_a_volume(rig, rig.folder, durability, count)
+
+
+def xfs(rig: Rig) -> Iterator[Json]:
+    require_cloud_volume()
+    require_programs("losetup", *(command[0] for command in disks.MKFS.values()))
+    if not os.access("/dev/loop-control", os.W_OK):
+        raise Skipped("it needs root, and loop devices")
+    rig.client()
+    for file_system, count in product(disks.MKFS, SHARDS_ON_A_VOLUME):
+        with disks.loop_mounted(file_system, rig.folder) as root:
+            yield {"file_system": file_system, **on_a_volume(rig, root, "sync", count)}
+
+
+def small_requests(rig: Rig, broker: Broker, durability: str, load: Json) -> Json:
+    options, file = rig.options, rig.folder / "report.json"
+    load = {**load, "warm-up": options.warm_up / 2}
+    peers.measure(options.binaries / "corelog-bench", broker, durability, load, options.seconds, file)
+    report = json.loads(file.read_text())
+    latency = report["latency"][0]
+    rate = latency["sent"] * load["rate"] if "rate" in load else report["throughput"][0]["records_per_s"]
+    # Samples count from the start of corelog-bench. In this window it has connected, and does not yet read back.
+    end = load["warm-up"] + options.seconds
+    samples = [it for it in map(Sample._make, report["samples"]) if end - options.seconds / 2 <= it.seconds <= end]
+    if len(samples) < 2:
+        raise Failed("the load was too short to sample the broker's CPU time: raise --seconds")
+    busy = (samples[-1].cpu_seconds - samples[0].cpu_seconds) / (samples[-1].seconds - samples[0].seconds)
+    return {
+        "workload": load["kind"],
+        "records_per_s": rate,
+        "p50_ms": latency["p50_us"] / 1000,
+        "p99_ms": latency["p99_us"] / 1000,
+        "broker_cpu_percent": 100 * busy,
+        "broker_cpu_us_per_record": 1e6 * busy / rate,
+    }
+
+
+def redis(rig: Rig) -> Iterator[Json]:
+    program = rig.install("redis")
+    for setting in peers.REDIS:
+        with ExitStack() as stack:
+            sides = [
+                ("Redis", stack.enter_context(peers.serving(PEERS["redis"], program, setting.value, rig.folder))),
+                ("Corelog", stack.enter_context(rig.corelog_broker(rig.folder, ""))),
+            ]
+            for number, load in enumerate([*[LONE_RECORDS] * rig.options.rounds, MANY_CLIENTS]):
+                for name, broker in in_turn(sides, number):
+                    figures = small_requests(rig, broker, setting.asked, load)
+                    yield {"broker": name, "durability": setting.asked, **figures}
+
+
+SECTIONS: dict[str, Callable[[Rig], Iterator[Json]]] = {
+    section.__name__: section for section in (java, shards, replicas, volume, xfs, redis)
+}
