@@ -85,12 +85,12 @@ fn sources() -> Vec<String> {
         .collect()
 }
 
-/// The folders of the broker's inner crates, which all three programs link. `simulation` holds only tests.
+/// The folders of the broker's inner crates that all three programs link. The others are for tests.
 fn broker_crates() -> impl Iterator<Item = String> {
     let directories = std::fs::read_dir("../broker/crates").into_iter().flatten();
     directories
         .flatten()
-        .filter(|dir| dir.file_name() != "simulation")
+        .filter(|dir| dir.file_name() != "harness" && dir.file_name() != "simulation")
         .map(|dir| dir.path().display().to_string())
 }
 

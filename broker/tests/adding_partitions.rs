@@ -10,7 +10,7 @@ use corelog_client::{
 use corelog_protocol::partition_for_key;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder};
 
 const TOPIC: &str = "grows";
 

@@ -11,7 +11,8 @@ use corelog_protocol::{Acks, ErrorCode, Offset, PartitionIndex, TopicId};
 use tempfile::TempDir;
 
 use crate::harness::{
-    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, raw_frame, until,
+    BrokerProcess, Connect, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello,
+    raw_frame, until,
 };
 
 /// Field positions in the frame header.

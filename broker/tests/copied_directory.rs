@@ -9,7 +9,7 @@ use std::process::Command;
 use corelog_protocol::ErrorCode;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, batch_of, until};
 
 const SETTINGS: &str = "journal.file.bytes = '4 MiB'\njournal.files = 2\n";
 

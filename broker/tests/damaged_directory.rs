@@ -8,7 +8,7 @@ use std::time::Duration;
 use corelog_protocol::{ErrorCode, Offset, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of};
 
 const HARMED: i32 = 0;
 const WHOLE: i32 = 1;

@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, RawClient, batch_of, frame, until};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, RawClient, batch_of, frame, until};
 
 const CONNECTIONS: usize = 300;
 const REQUESTS_PER_CONNECTION: usize = 20;

@@ -10,7 +10,7 @@ use corelog_protocol::DeleteUntil;
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, until};
 
 const SETTINGS: &str = "
     log.retention.check.interval.ms = 20

@@ -1,13 +1,13 @@
-//! The client's examples do what they say, against a broker in this process.
+//! The client's examples do what they say, against a real broker.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use corelog_broker::broker::Broker;
-use corelog_broker::config::{BrokerConfig, ByteSize, Cores, ListenAddress};
 use corelog_client::{Admin, ClientConfig, Consumer, NewTopic, PartitionIndex, TopicPartition};
 use tempfile::TempDir;
 use tokio::sync::Notify;
+
+use crate::harness::BrokerProcess;
 
 #[path = "../../client/examples/consume_in_a_group.rs"]
 #[expect(dead_code, reason = "its main takes the servers from the command line")]
@@ -31,60 +31,26 @@ mod transfers;
 #[expect(dead_code, reason = "its main takes the servers from the command line")]
 mod transform;
 
-/// A broker in this process, on a port of its own.
-struct Embedded {
-    broker: Broker,
-    servers: String,
-    _folder: TempDir,
-}
-
-impl Embedded {
-    fn start() -> Self {
-        let dir = TempDir::new().unwrap();
-        let broker = Broker::start(BrokerConfig {
-            data_dir: dir.path().to_owned(),
-            listen: ListenAddress::new("127.0.0.1", 0),
-            kafka_listen: Some(ListenAddress::new("127.0.0.1", 0)),
-            http_listen: ListenAddress::new("127.0.0.1", 0),
-            cores: Cores::Count(2),
-            journal_file_bytes: ByteSize::mib(4),
-            ..BrokerConfig::default()
-        })
-        .unwrap();
-        Self {
-            servers: broker.addresses().native.to_string(),
-            broker,
-            _folder: dir,
-        }
-    }
-
-    async fn stop(self) {
-        tokio::task::spawn_blocking(|| self.broker.stop())
-            .await
-            .unwrap()
-            .unwrap();
-    }
-}
-
 #[tokio::test]
 async fn the_guide_s_program_bills_every_order_once() {
-    let embedded = Embedded::start();
-    let bill = guide::take_and_bill_orders(&embedded.servers)
-        .await
-        .unwrap();
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
+    let servers = &broker.native().to_string();
+    let bill = guide::take_and_bill_orders(servers).await.unwrap();
     // Each of ten customers ordered 1, 2, 3, ... 100 apples.
     assert_eq!(bill.len(), 10);
     for (customer, apples) in bill {
         assert_eq!(apples, 5_050, "{customer}");
     }
-    embedded.stop().await;
+    broker.stop_cleanly();
 }
 
 #[tokio::test]
 async fn what_one_example_sends_the_others_read_and_commit() {
     const LINES: usize = 3_000;
-    let embedded = Embedded::start();
-    let servers = embedded.servers.as_str();
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
+    let servers = &broker.native().to_string();
     let admin = create(servers, &["orders"]).await;
 
     let lines: Vec<String> = (0..LINES)
@@ -121,14 +87,16 @@ async fn what_one_example_sends_the_others_read_and_commit() {
         .unwrap()
         .unwrap();
     assert!(committed(&admin, "counting").await >= LINES - 1_000);
-    embedded.stop().await;
+    broker.stop_cleanly();
 }
 
 #[tokio::test]
 async fn transfers_count_whole_or_not_at_all() {
-    let embedded = Embedded::start();
-    create(&embedded.servers, &["debits", "credits"]).await;
-    let balances = with_timeout(transfers::transfer_and_add_up(&embedded.servers))
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
+    let servers = &broker.native().to_string();
+    create(servers, &["debits", "credits"]).await;
+    let balances = with_timeout(transfers::transfer_and_add_up(servers))
         .await
         .unwrap();
     let expected = [("alice", -30), ("bob", 20), ("carol", 10)];
@@ -136,13 +104,14 @@ async fn transfers_count_whole_or_not_at_all() {
         balances,
         expected.map(|(name, sum)| (name.to_owned(), sum)).into()
     );
-    embedded.stop().await;
+    broker.stop_cleanly();
 }
 
 #[tokio::test]
 async fn what_one_example_splits_the_other_sums_exactly_once() {
-    let embedded = Embedded::start();
-    let servers = embedded.servers.as_str();
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start(dir.path(), 2);
+    let servers = &broker.native().to_string();
     create(servers, &["lines", "numbers", "sums"]).await;
     let lines: Vec<String> = (0..500)
         .map(|it| format!("{it}\t{} {}", 2 * it + 1, 2 * it + 2))
@@ -172,7 +141,7 @@ async fn what_one_example_splits_the_other_sums_exactly_once() {
     };
     let all = with_timeout(async { tokio::try_join!(splitting, summing, adding) }).await;
     assert_eq!(all.unwrap().2, 500_500, "the sum of 1 to 1,000");
-    embedded.stop().await;
+    broker.stop_cleanly();
 }
 
 async fn with_timeout<T>(work: impl Future<Output = T>) -> T {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use corelog_protocol::{ErrorCode, Offset, TopicId};
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, SmallDisk, batch_of, until};
+use crate::harness::{
+    BrokerProcess, Connect, Connection, NewTopicBuilder, SmallDisk, batch_of, until,
+};
 
 const SETTINGS: &str = "
     journal.file.bytes = '4 MiB'

@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use corelog_protocol::DeleteUntil;
 use corelog_protocol::{ErrorCode, TopicId};
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, SmallDisk, batch_of, until};
+use crate::harness::{
+    BrokerProcess, Connect, Connection, NewTopicBuilder, SmallDisk, batch_of, until,
+};
 
 const PARTITIONS: i32 = 4;
 const VALUE_BYTES: usize = 20_000;

@@ -12,7 +12,7 @@ use corelog_protocol::native::messages::{
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 

@@ -9,7 +9,7 @@ use corelog_protocol::native::{
 use corelog_protocol::{BrokerId, ErrorCode, Offset, ShardId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, RawClient, frame, hello};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, RawClient, frame, hello};
 
 #[test]
 fn a_client_that_means_another_broker_or_speaks_another_version_gets_an_error() {

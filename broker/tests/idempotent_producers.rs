@@ -10,7 +10,7 @@ use corelog_protocol::{
 };
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder};
 
 /// A producer and its epoch.
 type ProducerIdAndEpoch = (ProducerId, ProducerEpoch);

@@ -15,7 +15,7 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use tempfile::TempDir;
 
 use crate::authentication;
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of};
 
 const THEIR_ID: &str = "uxRC4BlhTvqiSqLrrZbv4g";
 

@@ -3,7 +3,9 @@
 use corelog_protocol::ErrorCode;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, broker_binary, without_io_uring};
+use crate::harness::{
+    BrokerProcess, Connect, NewTopicBuilder, batch_of, broker_binary, without_io_uring,
+};
 
 const USES_EPOLL: &str = "corelog_shard_uses_epoll";
 
@@ -48,7 +50,7 @@ fn auto_falls_back_and_warns_with_the_remedy() {
         return;
     };
     let dir = TempDir::new().unwrap();
-    let broker = BrokerProcess::launch(command, dir.path(), 1, &["CORELOG_IO_ENGINE=auto"]);
+    let broker = BrokerProcess::spawn_through(command, dir.path(), 1, &["CORELOG_IO_ENGINE=auto"]);
     let broker = broker.serving().unwrap();
     assert_eq!(broker.metrics().total(USES_EPOLL), 1.0);
     let (status, log) = broker.stop_with_stderr();
@@ -64,7 +66,8 @@ fn a_broker_that_demands_io_uring_does_not_start_without_it() {
         return;
     };
     let dir = TempDir::new().unwrap();
-    let broker = BrokerProcess::launch(command, dir.path(), 1, &["CORELOG_IO_ENGINE=io_uring"]);
+    let broker =
+        BrokerProcess::spawn_through(command, dir.path(), 1, &["CORELOG_IO_ENGINE=io_uring"]);
     let Err(failure) = broker.serving() else {
         panic!("the broker started");
     };

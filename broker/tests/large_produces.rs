@@ -7,7 +7,7 @@ use corelog_protocol::{Acks, ErrorCode, PartitionIndex, TopicId};
 use tempfile::TempDir;
 
 use crate::harness::{
-    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, until,
+    BrokerProcess, Connect, Connection, NewTopicBuilder, RawClient, batch_of, frame, until,
 };
 
 /// A value that differs from its neighbours, and from itself when it is shifted.

@@ -6,7 +6,7 @@ use corelog_protocol::kafka::{KafkaApi, messages as kafka};
 use corelog_protocol::native::ApiVersionsRequest;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, RawClient, batch_of, frame, until};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, RawClient, batch_of, frame, until};
 use crate::kafka::KafkaClient;
 
 /// What an idle connection may cost the broker, kernel memory not included. Measured: 9 KiB in a

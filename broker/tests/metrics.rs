@@ -12,7 +12,7 @@ use corelog_protocol::native::messages::{
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, until};
 use crate::kafka::KafkaClient;
 
 fn produce(connection: &mut Connection, topic: TopicId, partition: i32, values: &[&str]) {

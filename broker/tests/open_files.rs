@@ -6,7 +6,7 @@ use corelog_protocol::{Acks, ErrorCode, TopicId};
 use tempfile::TempDir;
 
 use crate::harness::{
-    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, until,
+    BrokerProcess, Connect, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, until,
 };
 
 /// Files that the brokers here may open.

@@ -7,7 +7,7 @@ use corelog_protocol::native::{FetchResponse, Message, MetadataRequest, ProduceR
 use corelog_protocol::{Acks, ErrorCode, Offset};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, values_in};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, batch_of, values_in};
 
 /// Longer than any test: a fetch that waits this long waits for records.
 const LONG: Duration = Duration::from_secs(25);

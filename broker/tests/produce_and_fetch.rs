@@ -6,7 +6,7 @@ use std::time::Duration;
 use corelog_protocol::{Acks, Durability, ErrorCode, Offset, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, values_in};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, batch_of, values_in};
 
 #[test]
 fn produced_records_come_back_in_order_with_their_offsets() {

@@ -3,7 +3,7 @@
 use corelog_protocol::{ErrorCode, Offset, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of};
 
 const PARTITIONS: i32 = 4;
 

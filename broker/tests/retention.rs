@@ -6,7 +6,7 @@ use corelog_protocol::record::BatchBuilder;
 use corelog_protocol::{Compression, ErrorCode, Offset, Timestamp, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, until};
 
 const SETTINGS: &str = "
     log.retention.check.interval.ms = 20

@@ -7,7 +7,7 @@ use corelog_protocol::native::messages::{DescribeTopicsRequest, DescribeTopicsRe
 use corelog_protocol::{ErrorCode, Offset};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, batch_of};
 
 const PARTITIONS: i32 = 64;
 

@@ -9,7 +9,9 @@ use corelog_protocol::native::{
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, until, values_in};
+use crate::harness::{
+    BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, until, values_in,
+};
 
 /// As little memory as holds a few such batches, so that a few readers could take all of it.
 const SETTINGS: &str = "

@@ -1,18 +1,12 @@
 //! A broker reports its progress during a slow startup.
 
 use std::fs::OpenOptions;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Health, until};
-
-/// A free port on a loopback address that no other test uses.
-fn free_address() -> SocketAddr {
-    let listener = TcpListener::bind("127.83.7.1:0").unwrap();
-    listener.local_addr().unwrap()
-}
+use crate::harness::{BrokerProcess, Health, until, unused_address};
 
 /// The start waits for a file that gives its bytes only when the test wants it to.
 #[test]
@@ -23,7 +17,7 @@ fn a_broker_that_starts_says_so_before_it_serves() {
     let made = Command::new("mkfifo").arg(&slow).status().unwrap();
     assert!(made.success());
 
-    let http = free_address();
+    let http = unused_address();
     let data = dir.path().to_owned();
     let start = std::thread::spawn(move || {
         BrokerProcess::try_start(&data, 1, &["--http-listen", &http.to_string()])

@@ -5,7 +5,7 @@ use std::path::Path;
 use corelog_protocol::ErrorCode;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, StartupFailure, batch_of};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, StartupFailure, batch_of};
 
 fn startup_failure(dir: &Path, options: &[&str]) -> StartupFailure {
     let Err(rejected) = BrokerProcess::try_start(dir, 1, options) else {

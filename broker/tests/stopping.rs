@@ -7,7 +7,7 @@ use corelog_protocol::{Acks, ErrorCode, IsolationLevel, Offset, PartitionIndex, 
 use tempfile::TempDir;
 
 use crate::harness::{
-    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello,
+    BrokerProcess, Connect, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello,
 };
 
 /// More than the buffers of both sockets hold.

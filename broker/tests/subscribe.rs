@@ -12,7 +12,9 @@ use corelog_protocol::record::BatchView;
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, until, values_in};
+use crate::harness::{
+    BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, until, values_in,
+};
 
 fn position(topic_id: TopicId, partition: i32, offset: i64) -> FetchPartition {
     FetchPartition {

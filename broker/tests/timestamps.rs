@@ -8,7 +8,7 @@ use corelog_protocol::record::{BatchBuilder, split_batches};
 use corelog_protocol::{Compression, ErrorCode, Offset, Timestamp, TimestampType, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder};
 
 const HOUR: i64 = 3_600_000;
 

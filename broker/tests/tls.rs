@@ -15,7 +15,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned, SupportedProtocolVersi
 use tempfile::TempDir;
 
 use crate::harness::{
-    BrokerProcess, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, until,
+    BrokerProcess, Connect, Connection, NewTopicBuilder, RawClient, batch_of, frame, hello, until,
 };
 use crate::kafka::migration::{create_and_produce, until_migrated};
 

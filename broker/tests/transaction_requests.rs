@@ -17,7 +17,7 @@ use corelog_protocol::{
 };
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, until};
 
 const ID: &str = "writer";
 const GROUP: &str = "billing";

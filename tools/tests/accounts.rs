@@ -2,7 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::harness::{BrokerProcess, Running, TestBroker, corelog};
+use corelog_harness::BrokerProcess;
+
+use crate::harness::{Running, TestBroker, corelog};
 
 fn words(arguments: &str) -> Vec<&str> {
     arguments.split(' ').collect()

@@ -8,12 +8,12 @@ mod secure;
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use corelog_client::{ClientConfig, Producer};
+use corelog_harness::{broker_binary, holds_in_time, own_host, signal};
 use serde_json::{Value, json};
 
-use crate::harness::{Running, broker_binary, corelog};
+use crate::harness::{Running, corelog};
 
 /// `corelog cluster start`, in progress.
 struct Cluster {
@@ -22,14 +22,9 @@ struct Cluster {
     told: Value,
 }
 
-/// A loopback address unique to this test, so that a stopped broker's ports stay free.
-fn own_host(test: u8) -> String {
-    let [.., high, low] = std::process::id().to_be_bytes();
-    format!("127.{high}.{low}.{test}")
-}
-
+/// Each `test` has its own host, so that a stopped broker's ports stay free.
 fn start_command(dir: &Path, test: u8, more: &[&str]) -> Command {
-    let host = own_host(test);
+    let host = own_host(test).to_string();
     let mut command = corelog(&["cluster", "start", "--free-ports", "--host", &host]);
     command.arg("--data-dir").arg(dir);
     command.arg("--program").arg(broker_binary());
@@ -77,7 +72,7 @@ impl Cluster {
     /// none.
     fn described(&self, states: &[&str], has_controller: bool) -> Value {
         let mut last = Value::Null;
-        let holds = eventually(|| {
+        let holds = holds_in_time(|| {
             last = serde_json::from_str(&self.run(&["cluster", "describe", "--format", "json"]))
                 .unwrap();
             column(&last["brokers"], "state") == states
@@ -143,34 +138,16 @@ fn json_of(cluster: &Cluster, arguments: &[&str]) -> Value {
 
 fn until_brokers_have<const N: usize>(cluster: &Cluster, field: &str, expected: [u64; N]) {
     let mut last = Value::Null;
-    let holds = eventually(|| {
+    let holds = holds_in_time(|| {
         last = json_of(cluster, &["cluster", "describe"]);
         column(&last["brokers"], field) == expected && last["partitions_not_in_sync"] == 0
     });
     assert!(holds, "{field} is not {expected:?}: {last}");
 }
 
-fn signal(name: &str, pid: &Value) {
-    let sent = Command::new("kill")
-        .args([format!("-{name}"), pid.to_string()])
-        .status();
-    assert!(sent.unwrap().success());
-}
-
 /// An exited process may linger as a zombie.
 fn runs(pid: &Value) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
-}
-
-fn eventually(mut holds: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    while Instant::now() < deadline {
-        if holds() {
-            return true;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    false
 }
 
 #[test]
@@ -221,7 +198,7 @@ fn a_cluster_is_started_shown_repaired_stopped_and_found_again() {
     let lost = cluster.described(&["live", "fenced", "unreachable"], false);
     assert_eq!(lost["partitions_without_leader"], 4);
     let missed = "voters that are away: 2, 3";
-    assert!(eventually(|| cluster
+    assert!(holds_in_time(|| cluster
         .run(&["cluster", "describe"])
         .contains(missed)));
 
@@ -241,7 +218,7 @@ fn a_cluster_is_started_shown_repaired_stopped_and_found_again() {
     assert_eq!(cluster.lines_of("orders"), Vec::from_iter(0..120));
     signal("KILL", &cluster.told["pid"]);
     assert!(
-        eventually(|| !cluster.pids().iter().any(runs)),
+        holds_in_time(|| !cluster.pids().iter().any(runs)),
         "a broker outlives the command"
     );
 }
@@ -356,7 +333,7 @@ fn voters_are_changed_and_a_broker_is_removed() {
         cluster.run(&["cluster", "voters", "remove", "3"]),
         "voters: 1, 2, 4\n"
     );
-    assert!(eventually(|| cluster
+    assert!(holds_in_time(|| cluster
         .output(&["broker", "remove", "3"])
         .status
         .success()));

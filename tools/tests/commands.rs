@@ -2,6 +2,7 @@
 
 use std::process::{Output, Stdio};
 
+use corelog_harness::StandaloneBroker;
 use serde_json::Value;
 
 use crate::harness::{Running, TestBroker, corelog};
@@ -72,8 +73,8 @@ fn produce_and_consume_report_that_the_broker_is_gone_and_that_it_is_back() {
     assert_eq!(producing.next_line(), "0\t0");
     assert_eq!(consuming.next_line(), "before");
     assert_eq!(member.next_line(), "before");
-    let address = broker.address.to_string();
-    for kill in [TestBroker::kill, TestBroker::terminate] {
+    let address = broker.native().to_string();
+    for kill in [StandaloneBroker::kill, StandaloneBroker::stop] {
         kill(&mut broker);
         let watching = [&mut producing, &mut consuming, &mut member];
         for command in watching {
@@ -108,7 +109,7 @@ fn consume_and_produce_report_why_a_partition_is_not_served() {
     broker.run(&["topic", "create", "orders", "--partitions", "1"]);
     // More than a block: of the last one there is a copy.
     produce(&broker, &["orders", "--quiet"], &"lost\n".repeat(10_000));
-    broker.terminate();
+    broker.stop();
     let segment = "data/orders-0/00000000000000000000.log";
     std::fs::remove_file(dir.path().join(segment)).unwrap();
     broker.start_again();
@@ -453,9 +454,9 @@ fn a_port_for_others_is_reported_at_once_with_the_right_one() {
     let dir = tempfile::tempdir().unwrap();
     let mut broker = TestBroker::start_with_kafka(dir.path());
     // With ports of their own choice, as most have them.
-    broker.terminate();
+    broker.stop();
     broker.start_again();
-    let kafka = broker.kafka.unwrap().to_string();
+    let kafka = broker.process().kafka().to_string();
     for command in [&["topic", "list"][..], &["consume", "orders"]] {
         let rejected = corelog(&[command, &["-b", &kafka]].concat())
             .output()
@@ -464,7 +465,7 @@ fn a_port_for_others_is_reported_at_once_with_the_right_one() {
         let message = stderr(&rejected);
         let expected = format!(
             "{kafka} is for Kafka's clients; native clients connect to {}\n",
-            broker.address
+            broker.native()
         );
         assert!(message.ends_with(&expected), "{message}");
         assert!(!message.contains("trying again"), "{message}");
@@ -493,7 +494,7 @@ fn the_cluster_is_shown_with_its_cores_and_what_they_hold() {
     assert_eq!(cluster["size_bytes"], sum("size_bytes"));
     let text = String::from_utf8(broker.run(&["cluster", "describe"])).unwrap();
     assert!(text.contains("controller: broker 1"), "{text}");
-    assert!(text.contains(&broker.address.to_string()), "{text}");
+    assert!(text.contains(&broker.native().to_string()), "{text}");
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn the_console_shows_a_broker_and_outlives_it() {
     for topic in ["audit", "orders", "orders-dlq"] {
         broker.run(&["topic", "create", topic, "-p", "1"]);
     }
-    let console = Console::start(&broker.address.to_string(), &[]);
+    let console = Console::start(&broker.native().to_string(), &[]);
     let mut producer = Running::start(broker.corelog(&["produce", "orders", "-q"]));
     producer.feed(b"a\nb\nc\n");
     producer.finish();
@@ -99,7 +99,7 @@ fn topics_are_searched_sorted_and_paged(console: &Console) {
 
 #[tokio::main(flavor = "current_thread")]
 async fn commit(broker: &TestBroker, group: &str, offset: i64) {
-    let config = ClientConfig::new().set("bootstrap.servers", broker.address);
+    let config = ClientConfig::new().set("bootstrap.servers", broker.native());
     let partition = TopicPartition::new("orders", PartitionIndex::ZERO);
     let offsets = [(partition, Offset::new(offset).into())].into();
     let admin = Admin::new(&config).await.unwrap();
@@ -114,7 +114,7 @@ fn a_previewed_reset_does_what_it_showed(console: &Console, broker: &TestBroker)
     let preview = console.json("group/reset?name=-g&topic=orders&to=earliest");
     assert_eq!(preview["back"]["records"], "9007199254740993");
     let command = preview["command"].as_str().unwrap();
-    assert!(command.contains(&format!("-b {}", broker.address)));
+    assert!(command.contains(&format!("-b {}", broker.native())));
     let arguments = Vec::from_iter(command.split(' ').skip(1));
     assert!(corelog(&arguments).output().unwrap().status.success());
 
@@ -143,7 +143,7 @@ fn the_share_of_a_disk_is_that_of_df() {
     let broker = TestBroker::start(folder.path());
     let mut df = std::process::Command::new("df");
     df.arg("-P").arg(folder.path());
-    Console::start(&broker.address.to_string(), &[]).until("overview", |it| {
+    Console::start(&broker.native().to_string(), &[]).until("overview", |it| {
         let percent = it["fullest_disk"].as_f64().unwrap_or(-1.0) * 100.0;
         String::from_utf8_lossy(&df.output().unwrap().stdout).contains(&format!(" {percent:.0}% "))
     });

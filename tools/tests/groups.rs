@@ -2,6 +2,7 @@
 
 use std::process::Output;
 
+use corelog_harness::signal;
 use serde_json::Value;
 
 use crate::harness::{Running, TestBroker};
@@ -166,11 +167,7 @@ fn a_reader_that_stands_still_holds_up_no_signal() {
         // The first byte has come: from here on the pipe fills up, as nobody reads on.
         let mut first = [0];
         std::io::Read::read_exact(&mut &reader, &mut first).unwrap();
-        let id = child.id().to_string();
-        let sent = std::process::Command::new("kill")
-            .args(["-TERM", &id])
-            .status();
-        assert!(sent.unwrap().success());
+        signal("TERM", child.id());
         assert!(child.wait().unwrap().success(), "{more:?}");
     }
     // Those lines had not all left the process.

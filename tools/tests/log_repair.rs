@@ -480,7 +480,7 @@ fn a_suspect_partition_is_accepted_by_the_command_that_the_broker_names() {
     let mut broker = TestBroker::start(dir.path());
     broker.run(&["topic", "create", "events", "--partitions", "1"]);
     produce(&broker, 0..100);
-    broker.terminate();
+    broker.stop();
     broker = TestBroker::start(dir.path());
     assert_eq!(consumed(&broker).len(), 100);
     produce(&broker, 100..150);
@@ -490,7 +490,7 @@ fn a_suspect_partition_is_accepted_by_the_command_that_the_broker_names() {
     broker = TestBroker::start(dir.path());
     let rejected = broker.output(&["consume", "events", "--exit-at-end"]);
     assert!(!rejected.status.success());
-    broker.terminate();
+    broker.stop();
 
     let (_, report) = verify(dir.path());
     let remedy = report["findings"][0]["mend"].as_str().unwrap().to_owned();

@@ -209,7 +209,7 @@ fn with_segments(dir: &Path) -> TestBroker {
         producing.feed(lines.as_bytes());
         assert_eq!(producing.finish().len(), 60);
     }
-    broker.terminate();
+    broker.stop();
     TestBroker::start(dir)
 }
 
@@ -229,7 +229,7 @@ fn bases(partition: &Path) -> Vec<i64> {
 fn a_closed_segment_of_ours_that_is_missing_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let mut broker = with_segments(dir.path());
-    broker.terminate();
+    broker.stop();
     let (code, report) = verify(dir.path());
     assert_eq!((code, &report["notes"]), (0, &0.into()), "{report:#}");
     let partition = dir.path().join("data/events-0");
@@ -256,7 +256,7 @@ fn a_closed_segment_of_ours_that_is_missing_is_damage() {
 fn a_directory_that_lost_closed_segments_is_served_after_a_repair() {
     let dir = tempfile::tempdir().unwrap();
     let (root, partition) = (dir.path(), dir.path().join("data/events-0"));
-    with_segments(root).terminate();
+    with_segments(root).stop();
     let closed: Vec<_> = bases(&partition)
         .iter()
         .map(|base| segment(&partition, *base))
@@ -265,7 +265,7 @@ fn a_directory_that_lost_closed_segments_is_served_after_a_repair() {
         assert_eq!(verify(root).0, 0, "{:#}", verify(root).1);
         let mut broker = TestBroker::start(root);
         let lines = broker.run(&["consume", "events", "-e", "-f", "%o\\n"]);
-        broker.terminate();
+        broker.stop();
         assert_eq!(verify(root).0, 0, "{:#}", verify(root).1);
         String::from_utf8(lines).unwrap().lines().count()
     };
@@ -312,7 +312,7 @@ fn swapped_directories_are_damage_that_no_repair_accepts() {
         producing.feed(format!("{}\n", index.repeat(5000)).as_bytes());
         assert_eq!(producing.finish().len(), 1);
     }
-    broker.terminate();
+    broker.stop();
     let [first, second, spare] =
         ["data/events-0", "data/events-1", "spare"].map(|it| root.join(it));
     let swap = || {
@@ -341,7 +341,7 @@ fn without(path: &Path, check: impl FnOnce()) {
 fn what_a_start_would_reject_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path();
-    with_segments(root).terminate();
+    with_segments(root).stop();
     let logs = fs::read_dir(root.join("metadata")).unwrap();
     let mut logs = logs.map(|it| it.unwrap().path());
     let metadata_log = logs.find(|it| !it.ends_with("snapshot")).unwrap();
@@ -384,11 +384,11 @@ fn what_a_start_would_reject_is_damage() {
 fn metadata_that_is_older_than_the_records_is_damage() {
     let (dir, older) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let metadata = dir.path().join("metadata");
-    TestBroker::start(dir.path()).terminate();
+    TestBroker::start(dir.path()).stop();
     for file in fs::read_dir(&metadata).unwrap().map(Result::unwrap) {
         fs::copy(file.path(), older.path().join(file.file_name())).unwrap();
     }
-    with_segments(dir.path()).terminate();
+    with_segments(dir.path()).stop();
     fs::remove_dir_all(&metadata).unwrap();
     fs::rename(older.path(), &metadata).unwrap();
     assert_damage(dir.path(), "events-0", "the metadata is older");
@@ -447,7 +447,7 @@ fn what_a_power_cut_leaves_is_no_damage() {
         let (code, report) = verify(dir.path());
         assert_eq!(code, 0, "{report:#}");
     }
-    TestBroker::start(dir.path()).terminate();
+    TestBroker::start(dir.path()).stop();
     let (code, report) = verify(dir.path());
     assert_eq!(code, 0, "{report:#}");
 }
@@ -458,7 +458,7 @@ fn what_a_power_cut_leaves_is_no_damage() {
 fn a_header_that_is_not_what_was_written_is_damage() {
     let dir = tempfile::tempdir().unwrap();
     let mut broker = with_segments(dir.path());
-    broker.terminate();
+    broker.stop();
     let partition = dir.path().join("data/events-0");
     let bases = bases(&partition);
     let path = segment(&partition, bases[bases.len() - 2]);

@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::harness::{Running, broker_binary};
+use corelog_harness::broker_binary;
+
+use crate::harness::Running;
 
 const PAGE: &str = include_str!("../../broker/docs/security.md");
 

@@ -8,7 +8,7 @@ use crate::harness::TestBroker;
 
 async fn static_member(broker: &TestBroker, group: &str) -> GroupConsumer {
     let config = ClientConfig::new()
-        .set("bootstrap.servers", broker.address)
+        .set("bootstrap.servers", broker.native())
         .set("group.id", group)
         .set("group.instance.id", "one");
     let mut member = GroupConsumer::new(&config).await.unwrap();

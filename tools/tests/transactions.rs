@@ -33,7 +33,7 @@ impl Fixture {
     /// partitions.
     fn begin(&self, id: &str, partitions: &[i32]) -> Producer {
         let config = ClientConfig::new()
-            .set("bootstrap.servers", self.broker.address)
+            .set("bootstrap.servers", self.broker.native())
             .set("transactional.id", id)
             .set("transaction.timeout.ms", 600_000);
         self.runtime.block_on(async {
@@ -174,7 +174,7 @@ fn an_open_transaction_is_listed_described_and_aborted_in_all_its_partitions() {
 fn a_transaction_that_its_coordinator_has_lost_is_found_and_aborted() {
     let mut shop = Fixture::open();
     drop(shop.begin("lost", &[1]));
-    shop.broker.terminate();
+    shop.broker.stop();
     let data = shop.folder.path();
     for dir in fs::read_dir(data.join("data")).unwrap() {
         let dir = dir.unwrap();

@@ -19,8 +19,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
+use corelog_harness::{holds_in_time, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -65,15 +65,12 @@ fn commit_the_open_one(broker: &TestBroker) {
     ];
     let request = request.concat();
     let length = u32::try_from(request.len()).unwrap().to_be_bytes();
-    let mut socket = TcpStream::connect(broker.kafka.unwrap()).unwrap();
+    let mut socket = TcpStream::connect(broker.process().kafka()).unwrap();
     socket.write_all(&[&length[..], &request].concat()).unwrap();
     let mut response = [0; 14];
     socket.read_exact(&mut response).unwrap();
     assert_eq!(response[12..], [0, 0], "the error code");
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while ask(broker, &["transaction", "describe", "open"])[0]["state"] != "complete-commit" {
-        assert!(Instant::now() < deadline, "its markers are not written");
-    }
+    until(|| ask(broker, &["transaction", "describe", "open"])[0]["state"] == "complete-commit");
 }
 
 fn assert_holds_what_was_written(name: &str) {
@@ -86,12 +83,12 @@ fn assert_holds_what_was_written(name: &str) {
         {"transactional_id": "open", "producer_id": 2, "state": "ongoing"},
     ]);
     // After the kill the last markers are sent again.
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while let listed = ask(&broker, &["transaction", "list"])
-        && listed != ids
-    {
-        assert!(Instant::now() < deadline, "{listed:#}");
-    }
+    let mut listed = Value::Null;
+    let holds = holds_in_time(|| {
+        listed = ask(&broker, &["transaction", "list"]);
+        listed == ids
+    });
+    assert!(holds, "{listed:#}");
     let all = "0 committed 1\n2 aborted 1\n3 committed 2\n6 open\n7 committed 3\n9 aborted 2\n";
     assert_eq!(consume(&broker, "orders", "0", "read_uncommitted"), all);
     for partition in ["0", "1"] {
@@ -110,7 +107,7 @@ fn assert_holds_what_was_written(name: &str) {
         let read = consume(&broker, "orders", partition, "read_committed");
         assert_eq!(read, format!("{BEFORE_THE_OPEN_ONE}{rest}"));
     }
-    broker.terminate();
+    broker.stop();
     let (code, report) = verify(dir.path());
     assert_eq!((code, &report["findings"]), (0, &json!([])), "{report:#}");
 }

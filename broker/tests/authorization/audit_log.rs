@@ -5,7 +5,7 @@ use corelog_protocol::security::{Acl, AclMode, Operation, ResourceType};
 use serde_json::{Value, json};
 
 use super::fixture::{ANONYMOUS, Enforcing};
-use crate::harness::{BrokerProcess, Health, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Connect, Health, NewTopicBuilder, batch_of, until};
 
 #[test]
 fn logins_changes_and_missing_rights_are_audited() {

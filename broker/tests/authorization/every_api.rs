@@ -11,7 +11,7 @@ use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId, TopicId};
 
 use super::fixture::{ANONYMOUS, Enforcing, allow};
 use super::{kafka_apis, native_apis};
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, until};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, until};
 
 // Rights are granted for these as prefixes.
 pub(super) const TOPIC: &str = "the-topic";

@@ -11,8 +11,7 @@ use corelog_protocol::native::{
 };
 use corelog_protocol::security::{AclMode, Operation, PatternType, Permission, ResourceType};
 
-use crate::cluster::Cluster;
-use crate::harness::{BrokerProcess, Connection, until};
+use crate::harness::{BrokerProcess, Cluster, Connect, Connection, until};
 use crate::kafka::KafkaClient;
 
 const MIXED: &str = "security.protocols = 'PLAINTEXT,SASL_PLAINTEXT'";

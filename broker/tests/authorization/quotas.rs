@@ -5,7 +5,7 @@ use corelog_protocol::Acks;
 use corelog_protocol::security::{QuotaEntity, QuotaKey, QuotaName};
 
 use super::fixture::Enforcing;
-use crate::harness::{NewTopicBuilder, batch_of, until};
+use crate::harness::{Connect, NewTopicBuilder, batch_of, until};
 
 #[test]
 fn all_cores_share_a_quota_and_removing_it_ends_the_waits() {

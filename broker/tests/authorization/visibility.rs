@@ -10,7 +10,7 @@ use corelog_protocol::{ErrorCode, TopicId};
 use super::every_api::{GROUP, first_error};
 use super::fixture::{Enforcing, allow};
 use super::native_apis::{commit, fetch, join};
-use crate::harness::{Connection, NewTopicBuilder, batch_of, until, values_in};
+use crate::harness::{Connect, Connection, NewTopicBuilder, batch_of, until, values_in};
 use crate::kafka::KafkaClient;
 
 const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;

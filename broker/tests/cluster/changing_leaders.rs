@@ -2,8 +2,8 @@
 
 use corelog_client::Consumer;
 
-use super::Cluster;
-use super::users::{ALL, Operator, POLL_INTERVAL, Traffic, config, eventually, found, partition};
+use super::users::{ALL, Operator, POLL_INTERVAL, Traffic, config, partition};
+use crate::harness::{Cluster, eventually, found};
 
 const TOPIC: &str = "orders";
 

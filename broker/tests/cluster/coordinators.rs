@@ -11,10 +11,8 @@ use corelog_protocol::native::{
     FindTransactionCoordinatorResponse,
 };
 
-use super::Cluster;
-use super::users::{
-    ALL, Operator, POLL_INTERVAL, Traffic, config, eventually, found, partition, place, text,
-};
+use super::users::{ALL, Operator, POLL_INTERVAL, Traffic, config, partition, place, text};
+use crate::harness::{Cluster, Connect, eventually, found};
 
 pub(super) const PARTITIONS: usize = 6;
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use corelog_client::{Producer, ProducerRecord};
 
-use super::Cluster;
-use super::users::{ALL, Operator, TIMEOUT, Traffic, all_but, config, eventually, place};
+use super::users::{ALL, Operator, TIMEOUT, Traffic, all_but, config, place};
+use crate::harness::{Cluster, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_broker_takes_only_its_own_partitions_away_and_brings_them_back() {

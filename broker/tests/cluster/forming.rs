@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use corelog_client::{BrokerId, ConfigResource, ErrorCode, NewTopic};
 
-use super::Cluster;
-use super::processes::unused_address;
 use super::users::{ALL, Operator, Traffic, says};
-use crate::harness::{NewTopicBuilder, StartupFailure, batch_of, until};
+use crate::harness::{
+    Cluster, Connect, NewTopicBuilder, StartupFailure, batch_of, until, unused_address,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_forms_when_all_nodes_are_there_and_agree_and_no_wrong_node_harms_it() {

@@ -8,9 +8,10 @@ use std::process::Command;
 use corelog_broker::metadata_copy::MetadataCopy;
 use corelog_client::{Admin, ClientConfig};
 
-use super::processes::unused_address;
-use super::users::{Operator, eventually};
-use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of};
+use super::users::Operator;
+use crate::harness::{
+    BrokerProcess, Connect, NewTopicBuilder, batch_of, eventually, unused_address,
+};
 
 const BROKER: i32 = 0;
 /// One more than vote by default.

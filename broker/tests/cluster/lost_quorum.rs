@@ -7,9 +7,8 @@ use corelog_protocol::native::{
     CreateTopicsRequest, ErrorResponse, FrameKind, InitProducerIdRequest, InitProducerIdResponse,
 };
 
-use super::Cluster;
-use super::users::{ALL, Operator, Traffic, all_but, eventually, says};
-use crate::harness::NewTopicBuilder;
+use super::users::{ALL, Operator, Traffic, all_but, says};
+use crate::harness::{Cluster, Connect, NewTopicBuilder, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_a_broker_serves_on_and_changes_nothing_until_a_voter_is_back() {

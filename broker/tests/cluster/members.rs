@@ -2,8 +2,8 @@
 
 use corelog_client::{AdminError, BrokerId};
 
-use super::Cluster;
-use super::users::{ALL as THREE, Operator, Traffic, eventually};
+use super::users::{ALL as THREE, Operator, Traffic};
+use crate::harness::{Cluster, eventually};
 
 const FOUR: [i32; 4] = [1, 2, 3, 4];
 

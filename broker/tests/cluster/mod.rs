@@ -8,9 +8,6 @@ mod kafkas_quorum;
 mod lost_quorum;
 mod members;
 mod outdated_broker;
-mod processes;
 mod recovery;
 mod replicas;
 mod users;
-
-pub(crate) use processes::{Cluster, unused_address};

@@ -15,10 +15,9 @@ use corelog_protocol::native::{
 use corelog_protocol::security::AclMode;
 use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 
-use super::Cluster;
 use crate::authorization::every_api::{Case, Scene, first_error};
 use crate::authorization::{kafka_apis, native_apis};
-use crate::harness::{BrokerProcess, until};
+use crate::harness::{BrokerProcess, Cluster, Connect, until};
 
 const PEERS: [i32; 2] = [2, 3];
 

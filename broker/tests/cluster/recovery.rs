@@ -7,8 +7,8 @@ use std::process::Command;
 use corelog_broker::metadata_copy::MetadataCopy;
 use corelog_client::Admin;
 
-use super::Cluster;
-use super::users::{ALL, Operator, Traffic, config, eventually, says};
+use super::users::{ALL, Operator, Traffic, config, says};
+use crate::harness::{Cluster, eventually};
 
 fn copy_of(cluster: &Cluster, id: i32) -> MetadataCopy {
     MetadataCopy::open(&cluster.data_dir(id)).unwrap()

@@ -4,9 +4,9 @@ use std::fs;
 
 use corelog_client::Producer;
 
-use super::Cluster;
 use super::coordinators::{PARTITIONS, SETTINGS, committed, member_of, open, read};
-use super::users::{ALL, Operator, Traffic, all_but, config, eventually, says};
+use super::users::{ALL, Operator, Traffic, all_but, config, says};
+use crate::harness::{Cluster, eventually};
 
 /// Every broker is killed once, so the controller and each coordinator are among the victims.
 #[tokio::test(flavor = "multi_thread")]

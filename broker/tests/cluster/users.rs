@@ -1,39 +1,22 @@
 //! Clients for cluster tests: an operator, and a producer and consumer of one topic.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use corelog_client::{
     Admin, BrokerId, ClientConfig, ClusterStatus, Consumer, ConsumerRecord, Delivery,
     PartitionIndex, Producer, ProducerRecord, TopicPartition,
 };
 
-use super::Cluster;
-use crate::harness::NewTopicBuilder;
+use crate::harness::{Cluster, NewTopicBuilder, eventually, found};
 
 pub(super) const ALL: [i32; 3] = [1, 2, 3];
 pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
-/// The retry interval and poll timeout.
+/// How long one poll waits.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn all_but(away: i32) -> Vec<i32> {
     ALL.into_iter().filter(|id| *id != away).collect()
-}
-
-/// Looks repeatedly until `look` finds something.
-pub(super) async fn found<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(found) = look().await {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "it did not come true: {what}");
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    found(what, async || holds().await.then_some(())).await;
 }
 
 /// Waits until a broker has logged `words`.

@@ -20,13 +20,13 @@ async fn a_group_goes_on_after_its_broker_was_killed() {
     for reader in &readers {
         reader.consumer.commit().await.unwrap();
     }
-    fixture.kill_broker();
+    fixture.broker.kill();
     for _ in 0..3 {
         for reader in &mut readers {
             reader.poll_once().await;
         }
     }
-    fixture.start_broker();
+    fixture.broker.start_again();
     for reader in &mut readers {
         reader.read.clear();
     }
@@ -50,9 +50,9 @@ async fn a_commit_waits_for_the_broker_to_come_back() {
     let config = fixture.config("billing").set("enable.auto.commit", false);
     let mut reader = Reader::subscribed(&config, "orders").await;
     reader.until(|it| it.read.len() == 5).await;
-    fixture.kill_broker();
+    fixture.broker.kill();
     let commit = reader.consumer.commit_async().unwrap();
-    fixture.start_broker();
+    fixture.broker.start_again();
     commit.await.unwrap();
     let name = partition("orders", 0);
     let found = reader.consumer.committed(std::slice::from_ref(&name)).await;
@@ -70,7 +70,7 @@ async fn a_commit_without_a_broker_ends_with_the_time_allowed() {
     let config = fixture.config("billing").set("default.api.timeout.ms", 300);
     let mut reader = Reader::subscribed(&config, "orders").await;
     reader.until(|it| it.read.len() == 1).await;
-    fixture.kill_broker();
+    fixture.broker.kill();
     let error = reader.consumer.commit().await.unwrap_err();
     assert!(
         matches!(&error, GroupError::Timeout { action, .. } if *action == "committing offsets"),

@@ -1,7 +1,6 @@
 //! A broker with short group timeouts, and members that are polled round-robin.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -13,7 +12,7 @@ use corelog_protocol::native::{DescribeGroupsRequest, DescribeGroupsResponse, Gr
 use corelog_protocol::{ErrorCode, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, Metrics, NewTopicBuilder, batch_of};
+use crate::harness::{Connect, Connection, Metrics, NewTopicBuilder, StandaloneBroker, batch_of};
 
 /// How long one poll waits: short, so that many members can be polled in turn by one task.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -37,9 +36,8 @@ const SHORT_SESSIONS: &str = "
 
 /// A broker that can be killed and started again at the same address.
 pub(crate) struct Fixture {
-    folder: TempDir,
-    broker: Option<BrokerProcess>,
-    address: SocketAddr,
+    pub(crate) broker: StandaloneBroker,
+    _folder: TempDir,
 }
 
 impl Fixture {
@@ -59,41 +57,21 @@ impl Fixture {
 
     fn start_with_sessions(sessions: &str, settings: &str) -> Self {
         let folder = TempDir::new().unwrap();
-        let settings = format!("{SETTINGS}{sessions}{settings}");
-        std::fs::write(folder.path().join("settings.toml"), settings).unwrap();
-        let mut fixture = Self {
-            folder,
-            broker: None,
-            address: SocketAddr::from(([127, 0, 0, 1], 0)),
-        };
-        fixture.start_broker();
-        fixture
-    }
-
-    pub(crate) fn start_broker(&mut self) {
-        let settings = self.folder.path().join("settings.toml");
-        let options = [
-            "--config",
-            settings.to_str().expect("test folders have plain names"),
-            "--listen",
-            &self.address.to_string(),
-        ];
-        let data = self.folder.path().join("data");
-        let broker = BrokerProcess::try_start(&data, 2, &options).unwrap();
-        self.address = broker.native();
-        self.broker = Some(broker);
-    }
-
-    pub(crate) fn kill_broker(&mut self) {
-        self.broker.take().expect("it runs").kill();
+        let file = folder.path().join("settings.toml");
+        std::fs::write(&file, format!("{SETTINGS}{sessions}{settings}")).unwrap();
+        let options = ["--config", file.to_str().unwrap()];
+        Self {
+            broker: StandaloneBroker::start(&folder.path().join("data"), 2, &options),
+            _folder: folder,
+        }
     }
 
     pub(super) fn connect(&self) -> Connection {
-        self.broker.as_ref().expect("it runs").connect()
+        self.broker.process().connect()
     }
 
     pub(super) fn metrics(&self) -> Metrics {
-        self.broker.as_ref().expect("it runs").metrics()
+        self.broker.process().metrics()
     }
 
     pub(crate) fn create(&self, topic: &str, partitions: i32) -> TopicId {
@@ -120,7 +98,7 @@ impl Fixture {
 
     pub(crate) fn config(&self, group: &str) -> ClientConfig {
         ClientConfig::new()
-            .set("bootstrap.servers", self.address)
+            .set("bootstrap.servers", self.broker.native())
             .set("group.id", group)
             .set("auto.offset.reset", "earliest")
             .set("auto.commit.interval.ms", 20)
@@ -131,7 +109,7 @@ impl Fixture {
     }
 
     pub(crate) async fn admin(&self) -> Admin {
-        let config = ClientConfig::new().set("bootstrap.servers", self.address);
+        let config = ClientConfig::new().set("bootstrap.servers", self.broker.native());
         Admin::new(&config).await.unwrap()
     }
 

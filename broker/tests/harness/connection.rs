@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use corelog_harness::BrokerProcess;
 use corelog_protocol::native::{
     ApiKey, CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, DeleteRecordsPartition,
     DeleteRecordsPartitionResponse, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -28,6 +29,23 @@ pub(crate) struct Connection {
     received: BytesMut,
     next_correlation_id: u32,
     pub(crate) hello: HelloResponse,
+}
+
+pub(crate) trait Connect {
+    /// A connection served by whichever shard accepted it.
+    fn connect(&self) -> Connection;
+
+    fn connect_to_shard(&self, shard: u16) -> Connection;
+}
+
+impl Connect for BrokerProcess {
+    fn connect(&self) -> Connection {
+        Connection::open(self.native(), None)
+    }
+
+    fn connect_to_shard(&self, shard: u16) -> Connection {
+        Connection::open(self.native(), Some(shard))
+    }
 }
 
 impl Connection {

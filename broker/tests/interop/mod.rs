@@ -17,7 +17,7 @@ use kafka_protocol::records as theirs;
 use serde::Deserialize;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, skip};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, skip};
 
 const FIRST_TIMESTAMP: i64 = 1_700_000_000_000;
 const BATCHES: usize = 60;

@@ -9,7 +9,7 @@ use corelog_protocol::{Compression, ErrorCode, ProducerEpoch, ProducerId, Sequen
 use tempfile::TempDir;
 
 use super::KafkaClient;
-use crate::harness::BrokerProcess;
+use crate::harness::{BrokerProcess, Connect};
 
 fn batch(sequence: i32, records: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None, 1024);

@@ -24,7 +24,7 @@ use tempfile::TempDir;
 
 use super::KafkaClient;
 use super::client::fetch_of;
-use crate::harness::{BrokerProcess, until};
+use crate::harness::{BrokerProcess, Connect, until};
 
 pub(super) const GROUP: &str = "billing";
 /// Disables the initial rebalance delay.

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::client::{fetch_of, produce_of};
 use super::{KafkaClient, stamped};
-use crate::harness::{BrokerProcess, batch_of, values_in};
+use crate::harness::{BrokerProcess, Connect, batch_of, values_in};
 
 const CODECS: [Compression; 5] = [
     Compression::None,

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::consumer::{Consumer, Fetched, TOPIC};
 use super::migration::until_migrated;
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, until};
 
 const SHARDS: usize = 4;
 const PARTITIONS: i32 = 40;

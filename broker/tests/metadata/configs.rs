@@ -7,7 +7,7 @@ use corelog_protocol::native::{
 use corelog_protocol::{BrokerId, ErrorCode};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder};
 
 fn describe(
     connection: &mut Connection,

@@ -9,7 +9,7 @@ use corelog_protocol::native::{
 use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, TopicId};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of, values_in};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of, values_in};
 
 /// Asks for more partitions; per topic the error, and the broker's words about it.
 fn add(

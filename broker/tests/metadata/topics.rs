@@ -10,7 +10,7 @@ use corelog_protocol::native::{
 use corelog_protocol::{Durability, ErrorCode, Offset};
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connection, NewTopicBuilder, batch_of};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder, batch_of};
 
 fn delete(connection: &mut Connection, name: &str) -> ErrorCode {
     let response: DeleteTopicsResponse = connection.ask(&DeleteTopicsRequest {

@@ -188,12 +188,12 @@ async fn a_transaction_outlives_its_broker() {
     let producer = producer(&fixture).await;
     producer.begin().unwrap();
     write(&producer, "orders", 0, "before").await;
-    fixture.kill_broker();
-    fixture.start_broker();
+    fixture.broker.kill();
+    fixture.broker.start_again();
     write(&producer, "orders", 0, "after").await;
     write(&producer, "orders", 1, "elsewhere").await;
     for commits in [true, false] {
-        fixture.kill_broker();
+        fixture.broker.kill();
         let ending = producer.clone();
         let ending = tokio::spawn(async move {
             match commits {
@@ -201,7 +201,7 @@ async fn a_transaction_outlives_its_broker() {
                 false => ending.abort().await,
             }
         });
-        fixture.start_broker();
+        fixture.broker.start_again();
         ending.await.unwrap().unwrap();
         producer.begin().unwrap();
         write(

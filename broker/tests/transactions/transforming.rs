@@ -130,8 +130,8 @@ async fn instances_come_and_go_and_the_broker_is_killed() {
         job.feed_until_busy(&first).await;
         let second = Instance::start(job.config("billing-2")).await;
         job.feed_until_busy(&second).await;
-        job.fixture.kill_broker();
-        job.fixture.start_broker();
+        job.fixture.broker.kill();
+        job.fixture.broker.start_again();
         job.feed_until_busy(&first).await;
         first.stop().await.unwrap();
         job.feed_until_busy(&second).await;

@@ -16,7 +16,7 @@ fn an_expired_tombstone_stays_until_the_new_replica_has_it() {
     };
     let has = |word: &str| run("consume accounts -o beginning -e -f %k:%s,").contains(word);
     let compact_away = |word: &str| {
-        let is_gone = eventually(|| {
+        let is_gone = holds_in_time(|| {
             produce("counter:next");
             !has(word)
         });

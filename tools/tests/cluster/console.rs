@@ -1,9 +1,10 @@
 //! `corelog console` against a cluster: under faults, and with a user who lacks rights.
 
 use corelog_client::{Admin, ClientConfig, Producer, ProducerRecord};
+use corelog_harness::signal;
 use serde_json::{Value, json};
 
-use super::{Cluster, column, json_of, signal};
+use super::{Cluster, column, json_of};
 use crate::harness::console::Console;
 
 fn run(cluster: &Cluster, line: &str) {

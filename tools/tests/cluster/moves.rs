@@ -3,9 +3,10 @@
 
 use std::path::Path;
 
+use corelog_harness::{holds_in_time, signal};
 use serde_json::json;
 
-use super::{Cluster, eventually, json_of, signal, until_brokers_have};
+use super::{Cluster, json_of, until_brokers_have};
 
 #[test]
 fn a_topic_is_moved_a_broker_is_drained_and_a_lost_partition_gets_a_leader() {
@@ -81,7 +82,7 @@ fn a_minimum_of_all_replicas_is_warned_of(cluster: &Cluster) {
             .run(&["cluster", "describe"])
             .contains("while any of their brokers is stopped")
     };
-    assert!(eventually(is_found));
+    assert!(holds_in_time(is_found));
     cluster.run(&[
         "config",
         "unset",
@@ -89,7 +90,7 @@ fn a_minimum_of_all_replicas_is_warned_of(cluster: &Cluster) {
         "orders",
         "min.insync.replicas",
     ]);
-    assert!(eventually(|| !is_found()));
+    assert!(holds_in_time(|| !is_found()));
 }
 
 fn a_drained_broker_leads_nothing_until_it_is_elected_again(cluster: &Cluster) {
@@ -99,7 +100,7 @@ fn a_drained_broker_leads_nothing_until_it_is_elected_again(cluster: &Cluster) {
         (&drained["leaders"], &drained["replicas"]),
         (&json!(0), &json!(3))
     );
-    assert!(eventually(|| cluster
+    assert!(holds_in_time(|| cluster
         .run(&["cluster", "describe"])
         .contains("corelog broker undrain")));
     cluster.run(&["broker", "undrain", "2"]);
@@ -127,9 +128,9 @@ fn replicas_leave_a_broker_and_come_back_under_a_throttle(cluster: &Cluster) {
         (&json!(true), &json!(true))
     );
     until_brokers_have(cluster, "replicas", [3; 4]);
-    assert!(eventually(
-        || json_of(cluster, &["cluster", "describe"])["findings"] == json!([])
-    ));
+    assert!(holds_in_time(|| json_of(cluster, &["cluster", "describe"])
+        ["findings"]
+        == json!([])));
 }
 
 /// Broker 4 has no vote, so the quorum outlives both brokers.

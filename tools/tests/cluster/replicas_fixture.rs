@@ -11,9 +11,10 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
+use corelog_harness::{holds_in_time, own_host};
 use serde_json::{Value, json};
 
-use super::{Cluster, column, eventually, json_of, own_host, until_brokers_have};
+use super::{Cluster, column, json_of, until_brokers_have};
 use crate::harness::corelog;
 
 const TEST: u8 = 23;
@@ -69,7 +70,7 @@ fn unpack(dir: &Path) {
     tar.arg(fixtures.join("replicas-level-2-killed.tar.gz"));
     assert!(tar.arg("-C").arg(dir).status().unwrap().success());
     let host = own_host(TEST);
-    let held = [(); 3].map(|()| TcpListener::bind((host.as_str(), 0)).unwrap());
+    let held = [(); 3].map(|()| TcpListener::bind((host, 0)).unwrap());
     let [first, second, third] = held.map(|listener| listener.local_addr().unwrap());
     let nodes = format!("cluster.nodes = '1@{first}, 2@{second}, 3@{third}'\n");
     let small =
@@ -103,7 +104,7 @@ fn assert_holds_what_was_written(cluster: &Cluster) {
     let ids =
         json!([{"transactional_id": "checkout", "producer_id": 4000, "state": "complete-abort"}]);
     let mut last = Value::Null;
-    let holds = eventually(|| {
+    let holds = holds_in_time(|| {
         last = json_of(cluster, &["transaction", "list"]);
         last == ids
     });

@@ -37,7 +37,7 @@ impl Fixture {
         ]);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         Self {
-            console: Console::start(&broker.address.to_string(), arguments),
+            console: Console::start(&broker.native().to_string(), arguments),
             runtime: runtime.enable_all().build().unwrap(),
             broker,
             _folder: folder,
@@ -47,7 +47,7 @@ impl Fixture {
     /// It sends batches only when they are full or flushed.
     fn producer(&self, config: ClientConfig) -> Producer {
         let config = config
-            .set("bootstrap.servers", self.broker.address)
+            .set("bootstrap.servers", self.broker.native())
             .set("linger.ms", 10_000);
         self.runtime.block_on(Producer::new(&config)).unwrap()
     }

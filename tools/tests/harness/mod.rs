@@ -1,78 +1,42 @@
-//! A real broker process, and the `corelog` binary against it.
-#![allow(
-    dead_code,
-    reason = "only the broker's tests use all of `broker_process`"
-)]
+//! The `corelog` binary, against a broker that `corelog-harness` starts.
 
-#[path = "../../../broker/tests/harness/broker_process.rs"]
-mod broker_process;
 pub(crate) mod console;
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, Output, Stdio};
-use std::sync::{LazyLock, mpsc};
+use std::ops::{Deref, DerefMut};
+use std::path::Path;
+use std::process::{ChildStdin, Command, Output, Stdio};
+use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 
-pub(crate) use broker_process::BrokerProcess;
+use corelog_harness::{KillOnDrop, StandaloneBroker, signal};
 
-const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-
-/// A broker that keeps its directory and ports across restarts. Dropping it kills it.
-pub(crate) struct TestBroker {
-    data_dir: PathBuf,
-    /// `None` while the broker is down.
-    process: Option<BrokerProcess>,
-    pub(crate) address: SocketAddr,
-    /// Where Kafka's clients are served, if they are.
-    pub(crate) kafka: Option<SocketAddr>,
-}
+/// A broker to run `corelog` against.
+pub(crate) struct TestBroker(StandaloneBroker);
 
 impl TestBroker {
     pub(crate) fn start(data_dir: &Path) -> Self {
-        Self::start_on(data_dir, None)
+        // An empty address disables the listener.
+        Self::start_on(data_dir, "")
     }
 
-    /// Starts a broker with a Kafka listener.
     pub(crate) fn start_with_kafka(data_dir: &Path) -> Self {
-        Self::start_on(data_dir, Some(ANY_PORT))
+        Self::start_on(data_dir, "127.0.0.1:0")
     }
 
-    fn start_on(data_dir: &Path, kafka: Option<SocketAddr>) -> Self {
-        let process = start_process(data_dir, ANY_PORT, kafka);
-        Self {
-            data_dir: data_dir.to_owned(),
-            address: process.native(),
-            kafka: kafka.map(|_| process.kafka()),
-            process: Some(process),
-        }
-    }
-
-    /// Kills the broker with SIGKILL.
-    pub(crate) fn kill(&mut self) {
-        self.process.take().expect("the broker runs").kill();
-    }
-
-    /// A clean shutdown: SIGTERM.
-    pub(crate) fn terminate(&mut self) {
-        let process = self.process.take().expect("the broker runs");
-        let (status, log) = process.stop_with_stderr();
-        assert!(status.success(), "{status}: {log}");
-    }
-
-    /// Starts it again on the same directory and ports, and waits until it serves.
-    pub(crate) fn start_again(&mut self) {
-        let process = start_process(&self.data_dir, self.address, self.kafka);
-        assert_eq!(process.native(), self.address);
-        assert_eq!(self.kafka.map(|_| process.kafka()), self.kafka);
-        self.process = Some(process);
+    fn start_on(data_dir: &Path, kafka: &str) -> Self {
+        let options = [
+            ["--kafka-listen", kafka],
+            ["--set", "journal.file.bytes=4MiB"],
+            ["--set", "journal.files=2"],
+        ];
+        Self(StandaloneBroker::start(data_dir, 2, options.as_flattened()))
     }
 
     /// `corelog` with this broker's address.
     pub(crate) fn corelog(&self, arguments: &[&str]) -> Command {
         let mut command = corelog(arguments);
-        command.args(["--brokers", &self.address.to_string()]);
+        command.args(["--brokers", &self.native().to_string()]);
         command
     }
 
@@ -93,52 +57,25 @@ impl TestBroker {
     }
 }
 
+impl Deref for TestBroker {
+    type Target = StandaloneBroker;
+
+    fn deref(&self) -> &StandaloneBroker {
+        &self.0
+    }
+}
+
+impl DerefMut for TestBroker {
+    fn deref_mut(&mut self) -> &mut StandaloneBroker {
+        &mut self.0
+    }
+}
+
 /// `corelog`, with no more than these arguments.
 pub(crate) fn corelog(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_corelog"));
     command.args(arguments);
     command
-}
-
-fn start_process(data_dir: &Path, listen: SocketAddr, kafka: Option<SocketAddr>) -> BrokerProcess {
-    let listen = listen.to_string();
-    // An empty address disables the listener.
-    let kafka_listen = kafka.map(|kafka| kafka.to_string()).unwrap_or_default();
-    let options = [
-        ["--listen", listen.as_str()],
-        ["--kafka-listen", kafka_listen.as_str()],
-        ["--set", "journal.file.bytes=4MiB"],
-        ["--set", "journal.files=2"],
-    ];
-    BrokerProcess::try_start(data_dir, 2, options.as_flattened()).expect("the broker starts")
-}
-
-/// The broker that `CORELOG_TEST_BROKER` names, as for the broker's own tests. Otherwise cargo
-/// builds it next to this binary where that was not done yet: it is another package's.
-pub(crate) fn broker_binary() -> &'static Path {
-    static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
-        if let Some(path) = std::env::var_os("CORELOG_TEST_BROKER") {
-            return path.into();
-        }
-        let dir = Path::new(env!("CARGO_BIN_EXE_corelog")).parent().unwrap();
-        let mut build = Command::new(env!("CARGO"));
-        // With the whole workspace and a test, which is built already, the dependencies get the
-        // features that `cargo test --workspace` gave them, and nothing is compiled again for
-        // others.
-        build.args(["build", "--quiet", "--locked", "--workspace"]);
-        build.args(["--bin", "corelog-broker", "--test", "commands"]);
-        // The same goes for features that were asked for.
-        if let Some(features) = std::env::var_os("CORELOG_TEST_FEATURES") {
-            build.arg("--features").arg(features);
-        }
-        if !cfg!(debug_assertions) {
-            build.arg("--release");
-        }
-        build.arg("--target-dir").arg(dir.parent().unwrap());
-        assert!(build.status().unwrap().success(), "the broker is built");
-        dir.join("corelog-broker")
-    });
-    &BUILT
 }
 
 /// Drains a pipe into a channel of lines.
@@ -156,7 +93,8 @@ fn lines_of(pipe: impl Read + Send + 'static) -> mpsc::Receiver<String> {
 
 /// A `corelog` command in progress, which prints as long as it runs.
 pub(crate) struct Running {
-    child: Child,
+    /// After a failed test it would continue for minutes, trying to reach a broker that is gone.
+    child: KillOnDrop,
     stdin: Option<ChildStdin>,
     feeding: Option<JoinHandle<()>>,
     lines: mpsc::Receiver<String>,
@@ -176,7 +114,7 @@ impl Running {
             errors: child.stderr.take().map(lines_of),
             stdin: child.stdin.take(),
             feeding: None,
-            child,
+            child: KillOnDrop(child),
             lines,
         }
     }
@@ -221,9 +159,7 @@ impl Running {
 
     /// Sends SIGINT.
     pub(crate) fn interrupt(&self) {
-        let id = self.child.id().to_string();
-        let sent = Command::new("kill").args(["-INT", &id]).status().unwrap();
-        assert!(sent.success());
+        signal("INT", self.child.0.id());
     }
 
     /// Ends its stdin and waits for it; returns the rest of its lines. It must succeed.
@@ -237,7 +173,7 @@ impl Running {
     pub(crate) fn fail(mut self) -> (Option<i32>, String) {
         drop(self.stdin.take());
         let message: Vec<String> = self.errors.as_ref().unwrap().iter().collect();
-        let status = self.child.wait().unwrap();
+        let status = self.child.0.wait().unwrap();
         assert!(!status.success());
         (status.code(), message.join("\n"))
     }
@@ -248,16 +184,8 @@ impl Running {
         if let Some(feeding) = self.feeding.take() {
             feeding.join().unwrap();
         }
-        let status = self.child.wait().unwrap();
+        let status = self.child.0.wait().unwrap();
         assert!(status.success(), "it ended with {status}");
         rest
-    }
-}
-
-impl Drop for Running {
-    /// After a failed test it may continue for minutes, trying to reach a broker that is gone.
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

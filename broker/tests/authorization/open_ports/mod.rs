@@ -25,7 +25,7 @@ use rustls::ClientConfig;
 
 use self::model::{Access, Settings, binds};
 use self::probes::Probe;
-use crate::cluster::unused_address;
+use crate::harness::unused_address;
 
 const DOCKERFILE: &str = include_str!("../../../../tools/packaging/Dockerfile");
 const HOSTS: [&str; 5] = ["", "0.0.0.0", "127.0.0.1", "192.0.2.1", "192.0.2.2"];

@@ -11,8 +11,7 @@ use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 
 use super::super::client::{metadata_of, produce_of};
 use super::{KafkaClient, SETTINGS, code};
-use crate::cluster::{Cluster, unused_address};
-use crate::harness::{Connection, batch_of, until};
+use crate::harness::{Cluster, Connection, batch_of, until, unused_address};
 
 #[test]
 fn clients_are_told_the_addresses_of_their_listener() {

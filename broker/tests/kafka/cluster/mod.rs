@@ -21,8 +21,7 @@ use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 
 use super::KafkaClient;
 use super::client::metadata_of;
-use crate::cluster::Cluster;
-use crate::harness::until;
+use crate::harness::{Cluster, until};
 
 /// A long session, so that a busy machine fences no broker. A broker's exit is detected without the
 /// timeout.

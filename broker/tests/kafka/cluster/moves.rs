@@ -22,8 +22,7 @@ use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 use corelog_protocol::native::{DescribeTopicsRequest, DescribeTopicsResponse};
 
 use super::{SETTINGS, code, connect, create, until_all_know, with_controller};
-use crate::cluster::Cluster;
-use crate::harness::until;
+use crate::harness::{Cluster, Connect, until};
 use crate::kafka::KafkaClient;
 use crate::kafka::administration::{TOPIC, alter, described};
 

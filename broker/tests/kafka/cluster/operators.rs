@@ -18,8 +18,7 @@ use corelog_protocol::native::{ConfigResource, DescribeConfigsRequest, DescribeC
 use corelog_protocol::{BrokerId, ErrorCode, TopicId};
 
 use super::{MetadataView, SETTINGS, code, connect, create_on, until_all_know, with_controller};
-use crate::cluster::Cluster;
-use crate::harness::until;
+use crate::harness::{Cluster, Connect, until};
 use crate::kafka::KafkaClient;
 use crate::kafka::administration::{BROKER, LOGGERS, TOPIC, alter, described};
 

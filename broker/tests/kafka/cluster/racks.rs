@@ -12,8 +12,7 @@ use corelog_protocol::kafka::messages::{FetchRequest, FetchResponse, ListOffsets
 use corelog_protocol::kafka::{KafkaApi, KafkaMessage};
 
 use super::{SETTINGS, code, connect, create, until_all_know};
-use crate::cluster::Cluster;
-use crate::harness::{batch_of, until, values_in};
+use crate::harness::{Cluster, batch_of, until, values_in};
 use crate::kafka::client::fetch_of;
 use crate::kafka::offsets::list_of;
 

@@ -15,7 +15,7 @@ use std::path::Path;
 
 use corelog_protocol::ErrorCode;
 
-use crate::harness::{BrokerProcess, NewTopicBuilder, until};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, until};
 
 const TOPIC: &str = "orders";
 /// Enough for both shards to own partitions.

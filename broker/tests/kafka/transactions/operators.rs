@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use super::producer::{Producer, TIMEOUT_MS, V1, V2};
 use super::reader::Reader;
 use super::{PARTITIONS, TOPIC, code, start, start_with, with_retries};
-use crate::harness::until;
+use crate::harness::{Connect, until};
 use crate::kafka::KafkaClient;
 
 /// The error, and each id with its state.

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use super::producer::{Producer, V1, V2};
 use super::reader::{FETCH, Read, Reader, committed_from};
 use super::{PARTITIONS, SETTINGS, TOPIC, start};
-use crate::harness::{BrokerProcess, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, batch_of, until};
 
 #[test]
 fn committed_readers_end_where_the_first_open_transaction_begins() {

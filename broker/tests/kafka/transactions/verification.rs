@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::producer::{Producer, V1, V2};
 use super::{code, start};
-use crate::harness::NewTopicBuilder;
+use crate::harness::{Connect, NewTopicBuilder};
 use crate::kafka::client::produce_of;
 
 #[test]

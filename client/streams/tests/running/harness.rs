@@ -1,19 +1,13 @@
 //! A broker, and the application `app`, which usually reads `in` and writes `out`.
 
-#[path = "../../../../broker/tests/harness/broker_process.rs"]
-#[allow(dead_code, reason = "only the broker's tests use all of it")]
-mod broker_process;
+use std::path::PathBuf;
+use std::time::Duration;
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::LazyLock;
-use std::time::{Duration, Instant};
-
-use broker_process::BrokerProcess;
 use corelog_client::{
     Admin, ClientConfig, ConfigChange, Consumer, ConsumerRecord, DeleteUntil, NewTopic, Offset,
     OffsetQuery, PartitionIndex, Producer, ProducerRecord, TopicPartition,
 };
+use corelog_harness::{StandaloneBroker, found_within};
 use corelog_streams::{Streams, StreamsBuilder, StreamsError, TaskState, Text, Topology};
 use tempfile::TempDir;
 
@@ -21,11 +15,16 @@ use tempfile::TempDir;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(40);
 pub(super) const CHANGELOG: &str = "app-counts-changelog";
 
+const BROKER_OPTIONS: [&str; 2] = [
+    "--set=offsets.topic.num.partitions=1",
+    "--set=transaction.state.log.num.partitions=1",
+];
+
 pub(super) struct Cluster {
     pub(super) admin: Admin,
     pub(super) connection: ClientConfig,
     producer: Producer,
-    broker: BrokerProcess,
+    broker: StandaloneBroker,
     dir: TempDir,
 }
 
@@ -34,7 +33,6 @@ impl Cluster {
         Self::with_broker_options(topics, &[]).await
     }
 
-    /// The options last until the broker restarts.
     pub(super) async fn with_broker_options(topics: &[(&str, i32)], options: &[&str]) -> Self {
         Self::with_options(topics, options, ClientConfig::new()).await
     }
@@ -45,7 +43,8 @@ impl Cluster {
         client: ClientConfig,
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let broker = start_broker(dir.path(), "127.0.0.1:0", options);
+        let options = [BROKER_OPTIONS.as_slice(), options].concat();
+        let broker = StandaloneBroker::start(&dir.path().join("broker"), 1, &options);
         let connection = client
             .set("bootstrap.servers", broker.native())
             .set("retry.backoff.ms", 10);
@@ -68,13 +67,10 @@ impl Cluster {
         }
     }
 
-    pub(super) fn with_broker_killed_and_restarted(self) -> Self {
-        let address = self.broker.native().to_string();
+    pub(super) fn with_broker_killed_and_restarted(mut self) -> Self {
         self.broker.kill();
-        Self {
-            broker: start_broker(self.dir.path(), &address, &[]),
-            ..self
-        }
+        self.broker.start_again();
+        self
     }
 
     pub(super) fn config(&self, instance: &str) -> ClientConfig {
@@ -224,43 +220,6 @@ pub(super) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     eventually(async || holds().await.then_some(())).await;
 }
 
-pub(super) async fn eventually<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
-    let began = Instant::now();
-    loop {
-        if let Some(found) = look().await {
-            return found;
-        }
-        assert!(began.elapsed() < TIMEOUT, "the condition never held");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
-fn start_broker(dir: &Path, address: &str, more: &[&str]) -> BrokerProcess {
-    let options = [
-        ["--listen", address],
-        ["--set", "offsets.topic.num.partitions=1"],
-        ["--set", "transaction.state.log.num.partitions=1"],
-    ];
-    let options = [options.as_flattened(), more].concat();
-    BrokerProcess::try_start(&dir.join("broker"), 1, &options).unwrap()
-}
-
-/// The broker that `CORELOG_TEST_BROKER` names, or else one that cargo builds beside this test.
-fn broker_binary() -> &'static Path {
-    static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
-        if let Some(path) = std::env::var_os("CORELOG_TEST_BROKER") {
-            return path.into();
-        }
-        let test = std::env::current_exe().unwrap();
-        let dir = test.ancestors().nth(2).unwrap();
-        let mut build = Command::new(env!("CARGO"));
-        // Naming a test gives the dependencies the features that `cargo test --workspace` built.
-        build.args(["build", "--quiet", "--locked", "--workspace"]);
-        build.args(["--bin", "corelog-broker", "--test", "streams"]);
-        build.args((!cfg!(debug_assertions)).then_some("--release"));
-        build.arg("--target-dir").arg(dir.parent().unwrap());
-        assert!(build.status().unwrap().success(), "the broker is built");
-        dir.join("corelog-broker")
-    });
-    &BUILT
+pub(super) async fn eventually<T>(look: impl AsyncFnMut() -> Option<T>) -> T {
+    found_within(TIMEOUT, "the condition", look).await
 }

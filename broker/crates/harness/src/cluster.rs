@@ -1,17 +1,15 @@
 //! A cluster of broker processes that share a configuration file, with fault injection.
 //!
 //! Brokers must know each other's addresses before startup and keep them across restarts. So each
-//! has its own address in 127.0.0.0/8, with a port picked by the kernel. Outgoing connections use
-//! 127.0.0.1 and cannot take these ports.
+//! has an [`unused_address`].
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU8, Ordering};
 
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, StartupFailure};
+use crate::{BrokerProcess, StartupFailure, unused_address};
 
 /// So that requests cross cores as well as brokers.
 const CORES: usize = 2;
@@ -28,7 +26,7 @@ const ONE_REPLICA: &str = "default.replication.factor = 1\n\
                            transaction.state.log.replication.factor = 1\n";
 
 /// Dropped, it kills its brokers and removes their directories.
-pub(crate) struct Cluster {
+pub struct Cluster {
     running: BTreeMap<i32, BrokerProcess>,
     addresses: BTreeMap<i32, SocketAddr>,
     settings: String,
@@ -38,7 +36,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Brokers 1 to `brokers`, all serving, whose topics have one replica unless they ask for more.
     /// `settings` are lines of their configuration file.
-    pub(crate) fn start(brokers: i32, settings: &str) -> Self {
+    pub fn start(brokers: i32, settings: &str) -> Self {
         let ids: Vec<i32> = (1..=brokers).collect();
         let mut cluster = Self::plan(&ids, settings);
         cluster.run(&ids);
@@ -46,7 +44,7 @@ impl Cluster {
     }
 
     /// As [`Cluster::start`], with the replicas that a cluster gives by default.
-    pub(crate) fn replicated(brokers: i32, settings: &str) -> Self {
+    pub fn replicated(brokers: i32, settings: &str) -> Self {
         let ids: Vec<i32> = (1..=brokers).collect();
         let mut cluster = Self::with_settings(&ids, settings.to_owned());
         cluster.run(&ids);
@@ -54,11 +52,12 @@ impl Cluster {
     }
 
     /// A cluster whose file lists these brokers. None runs yet.
-    pub(crate) fn plan(listed: &[i32], settings: &str) -> Self {
+    pub fn plan(listed: &[i32], settings: &str) -> Self {
         Self::with_settings(listed, format!("{ONE_REPLICA}{settings}"))
     }
 
-    pub(super) fn with_settings(listed: &[i32], settings: String) -> Self {
+    /// As [`Cluster::plan`], with the replicas that a cluster gives by default.
+    pub fn with_settings(listed: &[i32], settings: String) -> Self {
         let mut cluster = Self {
             running: BTreeMap::new(),
             addresses: BTreeMap::new(),
@@ -70,14 +69,14 @@ impl Cluster {
     }
 
     /// Rewrites `cluster.nodes` in the file, for the starts to come.
-    pub(crate) fn list(&mut self, listed: &[i32]) {
+    pub fn list(&mut self, listed: &[i32]) {
         let (nodes, settings) = (self.nodes(listed), &self.settings);
         let text = format!("cluster.nodes = \"{nodes}\"\n{SETTINGS}{settings}\n");
         std::fs::write(self.file(), text).unwrap();
     }
 
     /// `cluster.nodes` with these brokers.
-    pub(crate) fn nodes(&mut self, listed: &[i32]) -> String {
+    pub fn nodes(&mut self, listed: &[i32]) -> String {
         let nodes = listed
             .iter()
             .map(|&id| format!("{id}@{}", self.address(id)));
@@ -85,16 +84,16 @@ impl Cluster {
     }
 
     /// Where the broker serves native clients and other brokers, whenever it runs.
-    pub(crate) fn address(&mut self, id: i32) -> SocketAddr {
+    pub fn address(&mut self, id: i32) -> SocketAddr {
         *self.addresses.entry(id).or_insert_with(unused_address)
     }
 
-    pub(crate) fn data_dir(&self, id: i32) -> PathBuf {
+    pub fn data_dir(&self, id: i32) -> PathBuf {
         self.root_dir().join(format!("broker-{id}"))
     }
 
     /// A directory for the test's other files.
-    pub(crate) fn root_dir(&self) -> &Path {
+    pub fn root_dir(&self) -> &Path {
         self.folder.path()
     }
 
@@ -103,7 +102,7 @@ impl Cluster {
     }
 
     /// Starts these brokers, or starts them again, and waits until all of them serve.
-    pub(crate) fn run(&mut self, ids: &[i32]) {
+    pub fn run(&mut self, ids: &[i32]) {
         for &id in ids {
             self.spawn(id, &[]);
         }
@@ -111,7 +110,7 @@ impl Cluster {
     }
 
     /// Starts a broker and does not wait for it. `options` win over the file.
-    pub(crate) fn spawn(&mut self, id: i32, options: &[&str]) {
+    pub fn spawn(&mut self, id: i32, options: &[&str]) {
         assert!(!self.running.contains_key(&id), "broker {id} runs");
         let address = self.address(id);
         let broker = self.spawn_at(id, address, &self.data_dir(id), options);
@@ -119,7 +118,7 @@ impl Cluster {
     }
 
     /// A further process with the cluster's file, which the cluster does not look after.
-    pub(crate) fn spawn_at(
+    pub fn spawn_at(
         &self,
         id: i32,
         address: SocketAddr,
@@ -139,7 +138,7 @@ impl Cluster {
     }
 
     /// Waits until brokers that were spawned serve.
-    pub(crate) fn wait_for(&mut self, ids: &[i32]) {
+    pub fn wait_for(&mut self, ids: &[i32]) {
         for &id in ids {
             let broker = self.take(id).serving();
             let broker = broker.unwrap_or_else(|it| panic!("broker {id} did not start: {it:?}"));
@@ -148,36 +147,35 @@ impl Cluster {
     }
 
     /// Waits until a broker that was spawned ends without having served.
-    pub(crate) fn startup_failure_of(&mut self, id: i32) -> StartupFailure {
+    pub fn startup_failure_of(&mut self, id: i32) -> StartupFailure {
         let started = self.take(id).serving();
         started.err().expect("the broker must not start")
     }
 
     /// A running broker's process.
-    pub(crate) fn broker(&self, id: i32) -> &BrokerProcess {
+    pub fn broker(&self, id: i32) -> &BrokerProcess {
         let broker = self.running.get(&id);
         broker.unwrap_or_else(|| panic!("broker {id} does not run"))
     }
 
     /// `bootstrap.servers` for the native client: all brokers, whether they run or not.
-    pub(crate) fn bootstrap(&self) -> String {
+    pub fn bootstrap(&self) -> String {
         let addresses = self.addresses.values().map(SocketAddr::to_string);
         addresses.collect::<Vec<_>>().join(",")
     }
 
     /// SIGKILL.
-    pub(crate) fn kill(&mut self, id: i32) {
+    pub fn kill(&mut self, id: i32) {
         self.take(id).kill();
     }
 
     /// SIGTERM; the stop must be a clean one.
-    pub(crate) fn stop(&mut self, id: i32) {
-        let (status, message) = self.take(id).stop_with_stderr();
-        assert!(status.success(), "broker {id}: {status}\n{message}");
+    pub fn stop(&mut self, id: i32) {
+        self.take(id).stop_cleanly();
     }
 
     /// Gives a broker that does not run an empty disk.
-    pub(crate) fn wipe(&self, id: i32) {
+    pub fn wipe(&self, id: i32) {
         assert!(!self.running.contains_key(&id), "broker {id} runs");
         std::fs::remove_dir_all(self.data_dir(id)).unwrap();
     }
@@ -186,14 +184,4 @@ impl Cluster {
         let broker = self.running.remove(&id);
         broker.unwrap_or_else(|| panic!("broker {id} does not run"))
     }
-}
-
-/// An address that this process has not given out before. Its middle is the process's id, which
-/// keeps test runs apart.
-pub(crate) fn unused_address() -> SocketAddr {
-    static GIVEN: AtomicU8 = AtomicU8::new(0);
-    let last = GIVEN.fetch_add(1, Ordering::Relaxed) % 250 + 2;
-    let [.., high, low] = std::process::id().to_be_bytes();
-    let host = Ipv4Addr::new(127, high, low, last);
-    TcpListener::bind((host, 0)).unwrap().local_addr().unwrap()
 }

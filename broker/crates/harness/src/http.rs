@@ -1,25 +1,39 @@
-//! One reading of `/metrics` or `/health`.
+//! One reading of `/metrics`, `/health` or `/ready`.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-/// The `/health` response.
-#[derive(Debug)]
-pub(crate) struct Health {
-    pub(crate) status: u16,
-    pub(crate) body: String,
-}
+use crate::BrokerProcess;
 
-impl Health {
-    pub(crate) fn read(http: SocketAddr) -> Self {
-        let (status, body) = get(http, "/health");
-        Self { status, body }
+impl BrokerProcess {
+    pub fn metrics(&self) -> Metrics {
+        let (status, text) = get(self.http(), "/metrics");
+        assert_eq!(status, 200, "{text}");
+        Metrics(text)
+    }
+
+    pub fn health(&self) -> Health {
+        Health::read(self.http())
+    }
+
+    /// The status code of `/ready`.
+    pub fn readiness(&self) -> u16 {
+        get(self.http(), "/ready").0
     }
 }
 
-/// The status code of `/ready`.
-pub(super) fn readiness(http: SocketAddr) -> u16 {
-    get(http, "/ready").0
+/// The `/health` response.
+#[derive(Debug)]
+pub struct Health {
+    pub status: u16,
+    pub body: String,
+}
+
+impl Health {
+    pub fn read(http: SocketAddr) -> Self {
+        let (status, body) = get(http, "/health");
+        Self { status, body }
+    }
 }
 
 fn get(http: SocketAddr, path: &str) -> (u16, String) {
@@ -37,17 +51,11 @@ fn get(http: SocketAddr, path: &str) -> (u16, String) {
 }
 
 /// Prometheus text, queried by name and label.
-pub(crate) struct Metrics(String);
+pub struct Metrics(String);
 
 impl Metrics {
-    pub(crate) fn read(http: SocketAddr) -> Self {
-        let (status, text) = get(http, "/metrics");
-        assert_eq!(status, 200, "{text}");
-        Self(text)
-    }
-
     /// The sum of a metric over all label sets that contain `label`, such as `shard="1"`.
-    pub(crate) fn sum(&self, name: &str, label: &str) -> f64 {
+    pub fn sum(&self, name: &str, label: &str) -> f64 {
         let mut found = false;
         let sum = self
             .0
@@ -65,7 +73,7 @@ impl Metrics {
     }
 
     /// As [`Metrics::sum`]; a label set that was never counted is not there and counts nothing.
-    pub(crate) fn sum_or_zero(&self, name: &str, label: &str) -> f64 {
+    pub fn sum_or_zero(&self, name: &str, label: &str) -> f64 {
         match self.0.contains(label) {
             true => self.sum(name, label),
             false => 0.0,
@@ -73,12 +81,12 @@ impl Metrics {
     }
 
     /// The name in each `# TYPE` line.
-    pub(crate) fn declared(&self) -> Vec<&str> {
+    pub fn declared(&self) -> Vec<&str> {
         let types = self.0.lines().filter_map(|it| it.strip_prefix("# TYPE "));
         types.filter_map(|it| it.split(' ').next()).collect()
     }
 
-    pub(crate) fn total(&self, name: &str) -> f64 {
+    pub fn total(&self, name: &str) -> f64 {
         self.sum(name, "")
     }
 }

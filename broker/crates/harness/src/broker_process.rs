@@ -1,6 +1,7 @@
 //! Starts, stops and kills one broker process.
 //!
-//! `tools/tests` includes this file too, so it takes only `broker_binary` from its parent module.
+//! It listens on ephemeral ports, and writes them to `ports.json`. Nothing here sleeps: startup waits
+//! for the broker's first line of output, shutdown for the process to exit.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::broker_binary;
+use crate::{broker_binary, signal};
 
 /// Far beyond what a stop takes: its bounds add up to ten seconds with the default settings.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
@@ -22,7 +23,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Defaults unless a test overrides them: setting prefix, environment variable and value.
-const DEFAULTS: [(&str, &str, &str); 2] = [
+const TEST_DEFAULTS: [(&str, &str, &str); 2] = [
     // Startup fills the journals with zeros: by default 256 MiB for each core, of which a test
     // needs next to nothing.
     ("journal.file", "CORELOG_JOURNAL_FILE_BYTES", "4 MiB"),
@@ -46,7 +47,7 @@ fn overrides(setting: &str, arguments: &[&str]) -> bool {
 }
 
 /// A broker's process. Dropped, it is killed.
-pub(crate) struct BrokerProcess {
+pub struct BrokerProcess {
     child: Child,
     data_dir: PathBuf,
     /// Known once it serves.
@@ -60,39 +61,38 @@ pub(crate) struct BrokerProcess {
 }
 
 /// A broker that exited during startup.
-#[derive(Debug)]
-pub(crate) struct StartupFailure {
-    pub(crate) status: ExitStatus,
-    pub(crate) errors: String,
+#[derive(Debug, thiserror::Error)]
+#[error("the broker did not start ({status}): {errors}")]
+pub struct StartupFailure {
+    pub status: ExitStatus,
+    pub errors: String,
 }
 
 /// `ports.json`.
 #[derive(Deserialize)]
-struct Ports {
+pub(crate) struct Ports {
     native: SocketAddr,
-    kafka: Option<SocketAddr>,
+    pub(crate) kafka: Option<SocketAddr>,
     http: SocketAddr,
 }
 
 impl BrokerProcess {
     /// Starts a broker with this many cores on `data_dir` and waits until it serves.
-    pub(crate) fn start(data_dir: &Path, cores: usize) -> Self {
-        Self::try_start(data_dir, cores, &[])
-            .unwrap_or_else(|rejected| panic!("the broker did not start: {rejected:?}"))
+    pub fn start(data_dir: &Path, cores: usize) -> Self {
+        Self::try_start(data_dir, cores, &[]).unwrap()
     }
 
     /// Starts a broker with these settings, spelled as in its configuration file.
-    pub(crate) fn start_with(dir: &Path, cores: usize, settings: &str) -> Self {
+    pub fn start_with(dir: &Path, cores: usize, settings: &str) -> Self {
         let file = dir.join("settings.toml");
         std::fs::write(&file, settings).unwrap();
         let file = file.to_str().expect("test folders have plain names");
-        Self::try_start(&dir.join("data"), cores, &["--config", file])
-            .unwrap_or_else(|rejected| panic!("the broker did not start: {rejected:?}"))
+        Self::try_start(&dir.join("data"), cores, &["--config", file]).unwrap()
     }
 
     /// Starts a broker with further options, or tells why it would not. An option such as
     /// `CORELOG_BROKER_ID=4` goes into its environment.
-    pub(crate) fn try_start(
+    pub fn try_start(
         data_dir: &Path,
         cores: usize,
         options: &[&str],
@@ -102,12 +102,12 @@ impl BrokerProcess {
 
     /// As [`BrokerProcess::try_start`], without waiting: a broker of a cluster serves only when
     /// others run.
-    pub(crate) fn spawn(data_dir: &Path, cores: usize, options: &[&str]) -> Self {
-        Self::launch(Command::new(broker_binary()), data_dir, cores, options)
+    pub fn spawn(data_dir: &Path, cores: usize, options: &[&str]) -> Self {
+        Self::spawn_through(Command::new(broker_binary()), data_dir, cores, options)
     }
 
     /// As [`BrokerProcess::try_start`], in a process that may open this many files.
-    pub(crate) fn try_start_with_files(
+    pub fn try_start_with_files(
         open_files: u64,
         data_dir: &Path,
         cores: usize,
@@ -116,16 +116,30 @@ impl BrokerProcess {
         let mut limited = Command::new("prlimit");
         limited.arg(format!("--nofile={open_files}:{open_files}"));
         limited.arg(broker_binary());
-        Self::launch(limited, data_dir, cores, options).serving()
+        Self::spawn_through(limited, data_dir, cores, options).serving()
     }
 
     /// As [`BrokerProcess::spawn`], through a command that ends in the broker's binary.
-    pub(crate) fn launch(
+    pub fn spawn_through(
         mut command: Command,
         data_dir: &Path,
         cores: usize,
         options: &[&str],
     ) -> Self {
+        for (setting, name, value) in TEST_DEFAULTS {
+            if !overrides(setting, options) {
+                command.env(name, value);
+            }
+        }
+        Self::spawn_with(command, data_dir, cores, options)
+    }
+
+    /// As [`BrokerProcess::spawn_through`], on one core and with the defaults that users get.
+    pub fn spawn_for_bench(command: Command, data_dir: &Path, options: &[&str]) -> Self {
+        Self::spawn_with(command, data_dir, 1, options)
+    }
+
+    fn spawn_with(mut command: Command, data_dir: &Path, cores: usize, options: &[&str]) -> Self {
         let (environment, arguments): (Vec<&str>, Vec<&str>) = options
             .iter()
             .partition(|option| option.starts_with("CORELOG_") || option.starts_with("RUST_LOG="));
@@ -135,11 +149,6 @@ impl BrokerProcess {
                 command.args([address, "127.0.0.1:0"]);
             }
         }
-        for (setting, name, value) in DEFAULTS {
-            if !overrides(setting, &arguments) {
-                command.env(name, value);
-            }
-        }
         let mut child = command
             .args(["--cores", &cores_argument(cores)])
             .args(arguments)
@@ -147,7 +156,7 @@ impl BrokerProcess {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("the broker's binary is built with the tests");
+            .unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"));
         let stdout = child.stdout.take().expect("piped");
         let stderr = child.stderr.take().expect("piped");
         let (came, first_line) = mpsc::sync_channel(1);
@@ -168,7 +177,7 @@ impl BrokerProcess {
     }
 
     /// Waits until the broker is ready, or returns its startup failure.
-    pub(crate) fn serving(mut self) -> Result<Self, StartupFailure> {
+    pub fn serving(mut self) -> Result<Self, StartupFailure> {
         if self.ports.is_some() {
             return Ok(self);
         }
@@ -188,7 +197,7 @@ impl BrokerProcess {
     }
 
     /// What the broker has written to standard error so far.
-    pub(crate) fn stderr_text(&self) -> String {
+    pub fn stderr_text(&self) -> String {
         self.stderr_text.lock().unwrap().clone()
     }
 
@@ -200,30 +209,30 @@ impl BrokerProcess {
         self.stderr_text()
     }
 
-    fn ports(&self) -> &Ports {
+    pub(crate) fn ports(&self) -> &Ports {
         self.ports.as_ref().expect("the broker serves")
     }
 
-    pub(crate) fn native(&self) -> SocketAddr {
+    pub fn native(&self) -> SocketAddr {
         self.ports().native
     }
 
     /// The bootstrap address for Kafka clients.
-    pub(crate) fn kafka(&self) -> SocketAddr {
+    pub fn kafka(&self) -> SocketAddr {
         self.ports().kafka.expect("the Kafka listener is enabled")
     }
 
     /// The address of `/metrics` and `/health`.
-    pub(crate) fn http(&self) -> SocketAddr {
+    pub fn http(&self) -> SocketAddr {
         self.ports().http
     }
 
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
     /// Changes how many files the process may open from now on.
-    pub(crate) fn limit_open_files(&self, open_files: u64) {
+    pub fn limit_open_files(&self, open_files: u64) {
         let pid = self.pid().to_string();
         let limit = format!("--nofile={open_files}:");
         let changed = Command::new("prlimit")
@@ -233,7 +242,7 @@ impl BrokerProcess {
     }
 
     /// The segment files that the process has open.
-    pub(crate) fn open_segments(&self) -> usize {
+    pub fn open_segments(&self) -> usize {
         let open = std::fs::read_dir(format!("/proc/{}/fd", self.pid())).unwrap();
         open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
             .filter(|target| target.extension().is_some_and(|it| it == "log"))
@@ -241,7 +250,7 @@ impl BrokerProcess {
     }
 
     /// Memory that the process holds.
-    pub(crate) fn resident_bytes(&self) -> u64 {
+    pub fn resident_bytes(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
         let line = status
             .lines()
@@ -253,18 +262,25 @@ impl BrokerProcess {
 
     /// Sends SIGTERM and waits for the exit. A broker that does not stop in time is killed, which
     /// shows in its exit status.
-    pub(crate) fn stop(self) -> ExitStatus {
+    pub fn stop(self) -> ExitStatus {
         self.stop_with_stderr().0
     }
 
+    /// As [`BrokerProcess::stop`]; the broker must exit with 0.
+    pub fn stop_cleanly(self) {
+        let data_dir = self.data_dir.clone();
+        let (status, log) = self.stop_with_stderr();
+        assert!(status.success(), "{}: {status}\n{log}", data_dir.display());
+    }
+
     /// As [`BrokerProcess::stop`], but also returns its standard error.
-    pub(crate) fn stop_with_stderr(mut self) -> (ExitStatus, String) {
+    pub fn stop_with_stderr(mut self) -> (ExitStatus, String) {
         let pid = self.pid();
-        signal(pid, "TERM");
+        signal("TERM", pid);
         let (ended, end) = mpsc::channel::<()>();
         let watchdog = std::thread::spawn(move || {
             if end.recv_timeout(STOP_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
-                signal(pid, "KILL");
+                signal("KILL", pid);
             }
         });
         let status = self.child.wait().unwrap();
@@ -276,16 +292,16 @@ impl BrokerProcess {
     }
 
     /// Sends SIGSTOP: connections stay open, but get no responses.
-    pub(crate) fn pause(&self) {
-        signal(self.pid(), "STOP");
+    pub fn pause(&self) {
+        signal("STOP", self.pid());
     }
 
-    pub(crate) fn resume(&self) {
-        signal(self.pid(), "CONT");
+    pub fn resume(&self) {
+        signal("CONT", self.pid());
     }
 
     /// Kills the broker with SIGKILL.
-    pub(crate) fn kill(mut self) {
+    pub fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
@@ -302,14 +318,6 @@ impl Drop for BrokerProcess {
             eprintln!("{}:\n{text}", self.data_dir.display());
         }
     }
-}
-
-fn signal(pid: u32, name: &str) {
-    let sent = Command::new("kill")
-        .args([&format!("-{name}"), &pid.to_string()])
-        .status()
-        .unwrap();
-    assert!(sent.success());
 }
 
 /// Hands on each line as it comes, until the pipe ends.
