@@ -5,14 +5,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use corelog_broker::broker::Broker;
-use corelog_broker::config::BrokerConfig;
+use corelog_harness::BrokerProcess;
 
 use super::lossy_proxy::LossyProxy;
 #[cfg(feature = "kafka")]
 use super::protocols::Kafka;
 use super::protocols::Native;
-use super::{bench, dir, own_config, stderr};
+use super::{bench, dir, stderr};
 
 #[test]
 fn records_that_the_broker_acknowledged_and_lost_are_named_instead_of_a_report() {
@@ -20,9 +19,9 @@ fn records_that_the_broker_acknowledged_and_lost_are_named_instead_of_a_report()
     let broker = start(dir.path(), proxy.address());
     let brokers = proxy.address().to_string();
     // Idempotent producers would be rejected at the sequence gap.
-    let lost = proxy.serve(broker.addresses().native, Native);
+    let lost = proxy.serve(broker.native(), Native);
     run_and_lose(&["--brokers", &brokers, "--acks", "1"], &lost);
-    broker.stop().unwrap();
+    broker.stop_cleanly();
 }
 
 #[cfg(feature = "kafka")]
@@ -31,19 +30,16 @@ fn so_are_those_of_a_broker_that_speaks_kafkas_protocol() {
     let (dir, proxy) = (dir(), LossyProxy::bind());
     let broker = start(dir.path(), proxy.address());
     let brokers = format!("kafka://{}", proxy.address());
-    let lost = proxy.serve(broker.addresses().kafka.unwrap(), Kafka);
+    let lost = proxy.serve(broker.kafka(), Kafka);
     run_and_lose(&["--brokers", &brokers], &lost);
-    broker.stop().unwrap();
+    broker.stop_cleanly();
 }
 
 /// Starts a broker that advertises the proxy's address.
-fn start(dir: &Path, proxy: SocketAddr) -> Broker {
-    Broker::start(BrokerConfig {
-        advertised_port: proxy.port(),
-        kafka_advertised_port: proxy.port(),
-        ..own_config(dir)
-    })
-    .unwrap()
+fn start(dir: &Path, proxy: SocketAddr) -> BrokerProcess {
+    let native = format!("--set=advertised.port={}", proxy.port());
+    let kafka = format!("--set=kafka.advertised.port={}", proxy.port());
+    BrokerProcess::try_start(dir, 1, &[&native, &kafka]).unwrap()
 }
 
 /// `lost`: how many records were lost so far.

@@ -42,75 +42,69 @@ fn names(report: &Value) -> Vec<&str> {
 #[test]
 fn a_broker_that_speaks_kafkas_protocol_has_the_same_figures() {
     let dir = super::dir();
-    let broker = super::own_broker(dir.path());
-    let addresses = broker.addresses();
-    let native = measure(&addresses.native.to_string(), &[]);
-    let kafka = format!("kafka://{}", addresses.kafka.unwrap());
+    let broker = corelog_harness::BrokerProcess::start(dir.path(), 1);
+    let native = measure(&broker.native().to_string(), &[]);
+    let kafka = format!("kafka://{}", broker.kafka());
     assert_eq!(names(&measure(&kafka, &[])), names(&native));
-    broker.stop().unwrap();
+    broker.stop_cleanly();
 }
 
 #[cfg(any(feature = "nats", feature = "redis"))]
 mod installed {
     use std::ffi::OsStr;
     use std::net::{SocketAddr, TcpStream};
-    use std::process::{Child, Command, Stdio};
+    use std::process::{Command, Stdio};
     use std::time::{Duration, Instant};
+
+    use corelog_harness::{KillOnDrop, holds_in_time, unused_address};
 
     use super::*;
     use crate::prerequisites::skip;
-    use crate::targets::{dir, free_port};
+    use crate::targets::dir;
 
     /// A server of this machine's, which ends with the test.
     struct Server {
-        process: Child,
+        _process: KillOnDrop,
         address: SocketAddr,
         _folder: tempfile::TempDir,
     }
 
     impl Server {
-        /// `None`, and a line that says so, where it is not installed.
-        fn start(program: &str, arguments: &[&str], data: &str) -> Option<Self> {
-            let (dir, address) = (dir(), free_port());
+        /// `None`, and a line that says so, where it is not installed. `host` and `data` are the
+        /// names of its options for the address and the directory.
+        fn start(program: &str, host: &str, data: &str, arguments: &[&str]) -> Option<Self> {
+            let (dir, address) = (dir(), unused_address());
             let port = address.port().to_string();
             let data = [OsStr::new(data), dir.path().as_os_str()];
             let started = Command::new(program)
-                .args(["--port", &port])
+                .args([host, &address.ip().to_string(), "--port", &port])
                 .args(arguments)
                 .args(data)
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn();
-            let Ok(mut process) = started else {
+            let Ok(mut process) = started.map(KillOnDrop) else {
                 skip(&format!("{program} is not on the PATH"));
                 return None;
             };
-            let deadline = Instant::now() + Duration::from_secs(20);
-            while TcpStream::connect(address).is_err() {
-                assert!(process.try_wait().unwrap().is_none(), "{program} ended");
-                assert!(Instant::now() < deadline, "{program} does not listen");
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            let listens = holds_in_time(|| {
+                assert!(process.0.try_wait().unwrap().is_none(), "{program} ended");
+                TcpStream::connect(address).is_ok()
+            });
+            assert!(listens, "{program} does not listen");
             Some(Self {
-                process,
+                _process: process,
                 address,
                 _folder: dir,
             })
         }
     }
 
-    impl Drop for Server {
-        fn drop(&mut self) {
-            let _killed = self.process.kill();
-            let _ended = self.process.wait();
-        }
-    }
-
     #[cfg(feature = "redis")]
     #[test]
     fn redis_has_figures_at_the_durability_of_its_settings() {
-        let settings = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "yes"];
-        let Some(server) = Server::start("redis-server", &settings, "--dir") else {
+        let settings = ["--save", "", "--appendonly", "yes"];
+        let Some(server) = Server::start("redis-server", "--bind", "--dir", &settings) else {
             return;
         };
         let brokers = format!("redis://{}", server.address);
@@ -136,8 +130,8 @@ mod installed {
     #[cfg(feature = "nats")]
     #[test]
     fn nats_jetstream_has_no_figures_at_sync() {
-        let settings = ["--addr", "127.0.0.1", "--jetstream"];
-        let Some(server) = Server::start("nats-server", &settings, "--store_dir") else {
+        let settings = ["--jetstream"];
+        let Some(server) = Server::start("nats-server", "--addr", "--store_dir", &settings) else {
             return;
         };
         let brokers = format!("nats://{}", server.address);

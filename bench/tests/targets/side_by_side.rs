@@ -1,8 +1,9 @@
 //! `--against`: two targets measured alternately.
 
+use corelog_harness::{BrokerProcess, unused_address};
 use serde_json::Value;
 
-use super::{bench, dir, own_broker, stderr};
+use super::{bench, dir, stderr};
 
 const LOAD: [&str; 8] = [
     "--records",
@@ -37,14 +38,14 @@ fn compare(arguments: &[&str]) -> Value {
 #[test]
 fn the_embedded_broker_is_compared_with_one_that_runs_elsewhere() {
     let (dir, other) = (dir(), dir());
-    let broker = own_broker(other.path());
-    let address = broker.addresses().native.to_string();
+    let broker = BrokerProcess::start(other.path(), 1);
+    let address = broker.native().to_string();
     let embedded = dir.path().to_str().unwrap();
     let report = compare(&["--data-dir", embedded, "--against", &address]);
     assert_eq!(report["targets"][0], "embedded broker");
     assert_eq!(report["targets"][1], *address);
     assert!(dir.path().read_dir().unwrap().next().is_none());
-    broker.stop().unwrap();
+    broker.stop_cleanly();
 }
 
 #[cfg(feature = "kafka")]
@@ -59,12 +60,12 @@ fn both_ports_of_the_embedded_broker_are_compared_in_one_run() {
 #[test]
 fn a_target_that_does_not_respond_is_named_before_anything_is_measured() {
     let dir = dir();
-    let free_port = super::free_port().to_string();
+    let unused = unused_address().to_string();
     let embedded = dir.path().to_str().unwrap();
-    let output = bench(&["--data-dir", embedded, "--against", &free_port]);
+    let output = bench(&["--data-dir", embedded, "--against", &unused]);
     assert_eq!(output.status.code(), Some(1));
     assert!(output.stdout.is_empty());
-    let reported = format!("nothing was measured: {free_port}");
+    let reported = format!("nothing was measured: {unused}");
     assert!(stderr(&output).contains(&reported), "{}", stderr(&output));
 }
 
@@ -73,8 +74,8 @@ fn a_page_stays_as_it_is_until_there_is_a_new_one() {
     let dir = dir();
     let page = dir.path().join("page.html");
     std::fs::write(&page, "measured before").unwrap();
-    let free_port = super::free_port().to_string();
-    let html = ["--html", page.to_str().unwrap(), "--against", &free_port];
+    let unused = unused_address().to_string();
+    let html = ["--html", page.to_str().unwrap(), "--against", &unused];
     for rejected in [["--workload", "typo"], ["--records", "1"]] {
         let output = bench(&[html.as_slice(), &rejected].concat());
         assert_eq!(output.status.code(), Some(1));

@@ -25,7 +25,7 @@ pub(crate) fn run() -> anyhow::Result<String> {
         .enable_all()
         .build()?;
     let topic = runtime.block_on(fixture.create("orders", PARTITIONS, "sync"))?;
-    let mut pipeline = Pipeline::open(fixture.broker.addresses().native)?;
+    let mut pipeline = Pipeline::open(fixture.broker.native())?;
     // The first commit makes the topic of offsets, and each group is loaded once.
     let _ = commit(&mut pipeline, topic, Duration::from_secs(1));
     let (mut commits, mut ratios) = (Vec::new(), Vec::new());
@@ -36,7 +36,7 @@ pub(crate) fn run() -> anyhow::Result<String> {
         ratios.push(committed / produced);
     }
     drop(pipeline);
-    fixture.broker.stop()?;
+    fixture.broker.stop_cleanly();
     Ok(format!(
         "commits: {:.0} durable offset commits/s on one core, each of one partition in one of {GROUPS} \
          groups, {IN_FLIGHT} in flight; {:.0} % of records produced one to a request at sync",

@@ -1,42 +1,36 @@
 //! A broker of one core, on a directory in the target directory: the system's temporary directory
 //! may be memory, without direct I/O.
 
+use std::process::Command;
 use std::time::Duration;
 
-use corelog_broker::broker::Broker;
-use corelog_broker::config::{BrokerConfig, Cores, ListenAddress};
 use corelog_client::{Admin, ClientConfig, NewTopic, TopicId};
+use corelog_harness::{BrokerProcess, broker_binary};
 
 /// Short, so that a death is noticed while one waits.
 pub(crate) const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
 pub(crate) struct Fixture {
-    pub(crate) broker: Broker,
+    pub(crate) broker: BrokerProcess,
     _folder: tempfile::TempDir,
 }
 
 impl Fixture {
     pub(crate) fn start() -> anyhow::Result<Self> {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        let broker = Broker::start(BrokerConfig {
-            data_dir: dir.path().to_owned(),
-            listen: ListenAddress::new("127.0.0.1", 0),
-            kafka_listen: None,
-            http_listen: ListenAddress::new("127.0.0.1", 0),
-            cores: Cores::Count(1),
-            group_consumer_session_timeout: SESSION_TIMEOUT,
-            group_consumer_min_session_timeout: SESSION_TIMEOUT,
-            ..BrokerConfig::default()
-        })?;
+        let millis = SESSION_TIMEOUT.as_millis();
+        let session = format!("--set=group.consumer.session.timeout.ms={millis}");
+        let minimum = format!("--set=group.consumer.min.session.timeout.ms={millis}");
+        let command = Command::new(broker_binary());
+        let broker = BrokerProcess::spawn_for_bench(command, dir.path(), &[&session, &minimum]);
         Ok(Self {
-            broker,
+            broker: broker.serving()?,
             _folder: dir,
         })
     }
 
     pub(crate) fn config(&self) -> ClientConfig {
-        let servers = self.broker.addresses().native.to_string();
-        ClientConfig::new().set("bootstrap.servers", servers)
+        ClientConfig::new().set("bootstrap.servers", self.broker.native())
     }
 
     pub(crate) async fn create(

@@ -1,5 +1,4 @@
-//! Benchmarks consumer groups against an embedded single-shard broker, over loopback and on a real
-//! disk.
+//! Benchmarks consumer groups against a single-shard broker, over loopback and on a real disk.
 //!
 //! `cargo bench -p corelog-broker --bench groups [-- FIGURE]`, where FIGURE is one of
 //!

@@ -43,7 +43,7 @@ pub(crate) fn run() -> anyhow::Result<String> {
         .build()?;
     let report = runtime.block_on(measure(&fixture))?;
     drop(runtime);
-    fixture.broker.stop()?;
+    fixture.broker.stop_cleanly();
     Ok(report)
 }
 

@@ -43,7 +43,6 @@ fn main() -> anyhow::Result<()> {
             let load = Load::parse([idempotent, batches, records, value])?;
             send::run(servers, load)
         }
-        ["--serve"] => send::serve(),
         other => bail!("unknown arguments {other:?}"),
     }
 }

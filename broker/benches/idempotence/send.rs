@@ -1,78 +1,47 @@
 //! The client's side: a producer, against a broker in a process of its own, which is not counted.
 
-use std::io::{BufRead, BufReader, Read};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
-use anyhow::Context;
-use corelog_broker::broker::Broker as Embedded;
-use corelog_broker::config::{BrokerConfig, Cores, ListenAddress};
 use corelog_client::{
     Admin, ClientConfig, NewTopic, PartitionIndex, Producer, ProducerRecord, Timestamp,
 };
+use corelog_harness::{BrokerProcess, broker_binary};
 
 use crate::counting::Load;
 
 const TOPIC: &str = "orders";
 
-/// A broker in a process of its own. Dropping it ends it.
+/// A broker with the topic. Dropping it ends it.
 pub(crate) struct Broker {
     pub(crate) servers: String,
-    child: Child,
+    _process: BrokerProcess,
+    _folder: tempfile::TempDir,
 }
 
 impl Broker {
     pub(crate) fn start() -> anyhow::Result<Self> {
-        let mut child = Command::new(std::env::current_exe()?)
-            .arg("--serve")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let mut servers = String::new();
-        let stdout = child.stdout.take().context("it is piped")?;
-        BufReader::new(stdout).read_line(&mut servers)?;
+        let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+        let command = Command::new(broker_binary());
+        let process = BrokerProcess::spawn_for_bench(command, folder.path(), &[]).serving()?;
+        let servers = process.native().to_string();
+        runtime()?.block_on(create_topic(&servers))?;
         Ok(Self {
-            servers: servers.trim().to_owned(),
-            child,
+            servers,
+            _process: process,
+            _folder: folder,
         })
     }
 }
 
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // The end of its input ends it.
-        drop(self.child.stdin.take());
-        let _ = self.child.wait();
-    }
-}
-
-/// Serves until its input ends.
-pub(crate) fn serve() -> anyhow::Result<()> {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let broker = Embedded::start(BrokerConfig {
-        data_dir: dir.path().to_owned(),
-        listen: ListenAddress::new("127.0.0.1", 0),
-        kafka_listen: None,
-        http_listen: ListenAddress::new("127.0.0.1", 0),
-        cores: Cores::Count(1),
-        ..BrokerConfig::default()
-    })?;
-    let servers = broker.addresses().native.to_string();
-    runtime()?.block_on(async {
-        let admin = Admin::new(&ClientConfig::new().set("bootstrap.servers", &servers)).await?;
-        let topic = NewTopic {
-            name: TOPIC.to_owned(),
-            partitions: Some(1),
-            replication_factor: None,
-            configs: Vec::new(),
-        };
-        for created in admin.create_topics(&[topic]).await? {
-            created?;
-        }
-        anyhow::Ok(())
-    })?;
-    println!("{servers}");
-    std::io::stdin().read_to_end(&mut Vec::new())?;
-    broker.stop()?;
+async fn create_topic(servers: &str) -> anyhow::Result<()> {
+    let admin = Admin::new(&ClientConfig::new().set("bootstrap.servers", servers)).await?;
+    let topic = NewTopic {
+        name: TOPIC.to_owned(),
+        partitions: Some(1),
+        replication_factor: None,
+        configs: Vec::new(),
+    };
+    admin.create_topics(&[topic]).await?.remove(0)?;
     Ok(())
 }
 

@@ -1,14 +1,16 @@
 //! A whole broker in a process of its own, under callgrind.
+//!
+//! It is embedded in this program, because callgrind sees no calls of `malloc` in `corelog-broker`,
+//! which has mimalloc.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::Path;
+use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use corelog_broker::broker::Broker;
-use corelog_broker::config::{BrokerConfig, ByteSize, ClusterNodes, Cores, ListenAddress};
-use corelog_protocol::BrokerId;
+use corelog_broker::config::ConfigLayers;
+use corelog_harness::{BrokerProcess, KillOnDrop, broker_binary, unused_address};
 
 /// In older versions, a thread that waits in `io_uring_enter` blocks all others.
 const OLDEST_VALGRIND: [u32; 2] = [3, 23];
@@ -25,104 +27,74 @@ pub(crate) struct Ports {
     pub(crate) kafka: SocketAddr,
 }
 
-/// Instructions and allocations of the first of `brokers`, from its start to its end. The others run
-/// in this process. `work` gets the ports of all.
+/// Instructions and allocations of the first of `brokers`, from its start to its end. `work` gets
+/// the ports of all.
 pub(crate) fn count(brokers: i32, work: impl FnOnce(&[Ports]) -> Result<()>) -> Result<[f64; 2]> {
     check_valgrind()?;
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let profile = dir.path().join("callgrind.out");
-    let nodes = cluster_nodes(brokers)?;
-    let mut child = Command::new("valgrind")
+    let ports = Vec::from_iter((0..brokers).map(|_| Ports {
+        native: unused_address(),
+        kafka: unused_address(),
+    }));
+    let counted = Command::new("valgrind")
         .args(["--tool=callgrind", "--quiet", "--compress-strings=no"])
         .arg("--fair-sched=yes")
         .arg(format!("--callgrind-out-file={}", profile.display()))
         .arg(std::env::current_exe()?)
-        .args(["--serve-counted", &nodes])
+        .arg("--serve-counted")
+        .args(settings(1, &ports))
+        .arg(format!("data.dir={}", dir.path().join("1").display()))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .spawn()?;
-    let others: Vec<Broker> = std::thread::scope(|scope| {
-        let (dir, nodes) = (dir.path(), &nodes);
-        let start = |id: i32| scope.spawn(move || start(id, nodes, &dir.join(id.to_string())));
-        let starting: Vec<_> = (2..=brokers).map(start).collect();
-        let started = starting
-            .into_iter()
-            .map(|it| it.join().expect("it does not panic"));
-        started.collect::<Result<_>>()
-    })?;
-    let mut line = String::new();
-    BufReader::new(child.stdout.take().context("it is piped")?).read_line(&mut line)?;
-    let addresses = line.trim().split_once(' ');
-    let (native, kafka) = addresses.context("the broker did not start under valgrind")?;
-    let (native, kafka) = (native.parse()?, kafka.parse()?);
-    let mut ports = vec![Ports { native, kafka }];
-    for other in &others {
-        ports.push(ports_of(other)?);
-    }
+        .spawn();
+    let mut counted = KillOnDrop(counted?);
+    let others = Vec::from_iter((2..=ports.len()).map(|id| {
+        let settings = settings(id, &ports);
+        let options = Vec::from_iter(settings.iter().flat_map(|it| ["--set", it]));
+        let data_dir = dir.path().join(id.to_string());
+        BrokerProcess::spawn_for_bench(Command::new(broker_binary()), &data_dir, &options)
+    }));
+    let mut stdout = BufReader::new(counted.0.stdout.take().context("it is piped")?);
+    let serves = stdout.read_line(&mut String::new())? > 0;
+    ensure!(serves, "the broker did not start under valgrind");
+    let others = others.into_iter().map(BrokerProcess::serving);
+    let others: Vec<_> = others.collect::<Result<_, _>>()?;
     let worked = work(&ports);
     // Waiting closes its input, which ends it.
-    let status = child.wait()?;
-    for other in others {
-        other.stop()?;
-    }
+    let status = counted.0.wait()?;
+    others.into_iter().for_each(BrokerProcess::stop_cleanly);
     worked?;
     ensure!(status.success(), "the broker under valgrind: {status}");
     totals(&std::fs::read_to_string(profile)?)
 }
 
 /// Serves until its input ends.
-pub(crate) fn serve(nodes: &str) -> Result<()> {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let broker = start(1, nodes, dir.path())?;
-    let Ports { native, kafka } = ports_of(&broker)?;
-    println!("{native} {kafka}");
+pub(crate) fn serve(settings: &[&str]) -> Result<()> {
+    let mut layers = ConfigLayers::new();
+    for (key, value) in settings.iter().filter_map(|it| it.split_once('=')) {
+        layers.flag(key, value)?;
+    }
+    let broker = Broker::start(layers.build()?)?;
+    println!("serving");
     std::io::stdin().read_to_end(&mut Vec::new())?;
     Ok(broker.stop()?)
 }
 
-/// `cluster.nodes` with unused ports. Empty for a single broker.
-fn cluster_nodes(brokers: i32) -> Result<String> {
-    if brokers == 1 {
-        return Ok(String::new());
+/// Each is `KEY=VALUE`. Ids start at 1.
+fn settings(id: usize, ports: &[Ports]) -> Vec<String> {
+    let Ports { native, kafka } = ports[id - 1];
+    let mut settings = format!(
+        "broker.id={id} listen={native} kafka.listen={kafka} http.listen=127.0.0.1:0 cores=1 \
+         shard.memory.bytes={MEMORY_BYTES} shard.io.memory.bytes=1MiB socket.request.max.bytes=2MiB"
+    );
+    if ports.len() > 1 {
+        let nodes = (1..)
+            .zip(ports)
+            .map(|(id, it)| format!("{id}@{}", it.native));
+        settings += &format!(" cluster.nodes={}", Vec::from_iter(nodes).join(","));
     }
-    let (mut nodes, mut sockets) = (Vec::new(), Vec::new());
-    for id in 1..=brokers {
-        let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        nodes.push(format!("{id}@{}", socket.local_addr()?));
-        sockets.push(socket);
-    }
-    Ok(nodes.join(","))
-}
-
-fn start(id: i32, nodes: &str, dir: &Path) -> Result<Broker> {
-    let own = nodes
-        .split(',')
-        .find_map(|it| it.strip_prefix(&format!("{id}@")));
-    let port = own
-        .map(str::parse::<SocketAddr>)
-        .transpose()?
-        .map_or(0, |it| it.port());
-    Ok(Broker::start(BrokerConfig {
-        broker_id: BrokerId::new(id),
-        cluster_nodes: own.map_or(Ok(ClusterNodes::default()), |_| nodes.parse())?,
-        data_dir: dir.to_owned(),
-        listen: ListenAddress::new("127.0.0.1", port),
-        kafka_listen: Some(ListenAddress::new("127.0.0.1", 0)),
-        http_listen: ListenAddress::new("127.0.0.1", 0),
-        cores: Cores::Count(1),
-        shard_memory_bytes: ByteSize::mib(MEMORY_BYTES >> 20),
-        shard_io_memory_bytes: ByteSize::mib(1),
-        socket_request_max_bytes: ByteSize::mib(2),
-        ..BrokerConfig::default()
-    })?)
-}
-
-fn ports_of(broker: &Broker) -> Result<Ports> {
-    let addresses = broker.addresses();
-    Ok(Ports {
-        native: addresses.native,
-        kafka: addresses.kafka.context("it has a Kafka listener")?,
-    })
+    settings.split(' ').map(str::to_owned).collect()
 }
 
 fn check_valgrind() -> Result<()> {

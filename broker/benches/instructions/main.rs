@@ -78,8 +78,7 @@ fn main() -> anyhow::Result<()> {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments[..] {
         [] => report_matching(""),
-        ["--serve-counted", nodes] => counted_broker::serve(nodes),
-        ["--serve"] => send::serve(),
+        ["--serve-counted", ref settings @ ..] => counted_broker::serve(settings),
         [what, servers, idempotent, batches, records, value] => {
             let load = Load::parse([idempotent, batches, records, value])?;
             match what {

@@ -1,15 +1,14 @@
 //! The broker's process and its topics.
 
-use std::fs::{self, File};
-use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use corelog_client::{
     Admin, ClientConfig, Consumer, NewTopic, PartitionIndex, Record, TopicPartition,
 };
+use corelog_harness::BrokerProcess;
 use tempfile::TempDir;
 
 use crate::Args;
@@ -19,22 +18,9 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) struct Broker {
-    _process: Process,
+    pub(crate) process: BrokerProcess,
     pub(crate) folder: TempDir,
-    pub(crate) native: String,
-    pub(crate) kafka: String,
     admin: Admin,
-}
-
-/// A child that is killed when dropped.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // No-ops if the child was already reaped.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 pub(crate) fn on_core(core: usize, program: impl AsRef<Path>) -> Command {
@@ -48,46 +34,22 @@ pub(crate) fn on_core(core: usize, program: impl AsRef<Path>) -> Command {
 impl Broker {
     pub(crate) async fn start(args: &Args) -> Result<Self> {
         let folder = tempfile::tempdir_in(&args.data_dir).context("cannot write to --data-dir")?;
-        let log = folder.path().join("broker.log");
-        let (native, kafka) = free_addresses()?;
-        let file = File::create(&log)?;
-        let child = on_core(args.broker_core, &args.broker)
-            .args([
-                "--listen",
-                &native,
-                "--kafka-listen",
-                &kafka,
-                "--http-listen",
-                "127.0.0.1:0",
-            ])
-            .args(["--set", "group.initial.rebalance.delay.ms=0", "--data-dir"])
-            .arg(folder.path().join("broker"))
-            .stdout(file.try_clone()?)
-            .stderr(file)
-            .spawn();
-        let mut process = Process(child.context("cannot run taskset")?);
-        let began = Instant::now();
-        while !fs::read_to_string(&log)?.contains("http 127.0.0.1") {
-            let is_starting = process.0.try_wait()?.is_none() && began.elapsed() < TIMEOUT;
-            ensure!(
-                is_starting,
-                "--broker does not start: {}",
-                fs::read_to_string(&log)?
-            );
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        let admin = Admin::new(&ClientConfig::new().set("bootstrap.servers", &native)).await?;
+        let process = BrokerProcess::spawn_for_bench(
+            on_core(args.broker_core, &args.broker),
+            &folder.path().join("broker"),
+            &["--set", "group.initial.rebalance.delay.ms=0"],
+        );
+        let process = process.serving().context("--broker does not start")?;
+        let config = ClientConfig::new().set("bootstrap.servers", process.native());
         Ok(Self {
-            _process: process,
+            admin: Admin::new(&config).await?,
+            process,
             folder,
-            native,
-            kafka,
-            admin,
         })
     }
 
     pub(crate) fn config(&self) -> ClientConfig {
-        ClientConfig::new().set("bootstrap.servers", &self.native)
+        ClientConfig::new().set("bootstrap.servers", self.process.native())
     }
 
     pub(crate) async fn create_topic(&self, name: &str) -> Result<()> {
@@ -121,17 +83,6 @@ impl Broker {
             .map(|it| it.offset.get().unsigned_abs())
             .sum())
     }
-}
-
-fn free_addresses() -> Result<(String, String)> {
-    let (one, other) = (
-        TcpListener::bind("127.0.0.1:0")?,
-        TcpListener::bind("127.0.0.1:0")?,
-    );
-    Ok((
-        one.local_addr()?.to_string(),
-        other.local_addr()?.to_string(),
-    ))
 }
 
 pub(crate) async fn read_all(

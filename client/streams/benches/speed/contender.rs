@@ -10,9 +10,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 use corelog_client::ClientConfig;
+use corelog_harness::KillOnDrop;
 use tokio::sync::mpsc;
 
-use crate::broker::{Process, TIMEOUT, on_core};
+use crate::broker::{TIMEOUT, on_core};
 use crate::work::Work;
 use crate::{Args, by_hand, library};
 
@@ -26,7 +27,7 @@ const TICK: Duration = Duration::from_millis(10);
 
 pub(crate) struct Contender {
     pub(crate) kind: Kind,
-    process: Process,
+    process: KillOnDrop,
     lines: mpsc::Receiver<String>,
 }
 
@@ -61,7 +62,7 @@ impl Contender {
         let lines = lines_of(child.stdout.take().context("no standard output")?);
         Ok(Self {
             kind,
-            process: Process(child),
+            process: KillOnDrop(child),
             lines,
         })
     }

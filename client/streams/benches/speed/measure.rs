@@ -128,8 +128,8 @@ impl Measurement<'_> {
         self.contender.start(&Pass {
             work: self.load.work,
             servers: match self.contender.kind {
-                Kind::Java => self.broker.kafka.clone(),
-                _ => self.broker.native.clone(),
+                Kind::Java => self.broker.process.kafka().to_string(),
+                _ => self.broker.process.native().to_string(),
             },
             id: id.to_owned(),
             cache_bytes: self.load.cache_bytes(),
