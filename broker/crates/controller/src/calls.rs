@@ -50,7 +50,7 @@ pub(super) struct ClusterInfo {
     /// The index of the last entry that it knows to be committed.
     #[serde(default)]
     pub committed: u64,
-    /// The term of that entry.
+    /// The term of that entry. 0 from an older version, whose controller then proves no rollback.
     #[serde(default)]
     pub committed_term: u64,
 }
