@@ -1,5 +1,7 @@
 //! The command line.
 
+mod openmessaging;
+
 use std::path::PathBuf;
 
 use anyhow::ensure;
@@ -12,6 +14,8 @@ use corelog_testbed::quantity::ByteSize;
 use corelog_verify::ClusterArgs;
 
 use crate::servers::{Against, Servers};
+
+pub(crate) use openmessaging::{MergeArgs, OpenMessagingArgs, Share, is_yaml};
 
 /// Help text that defines the ceilings in the report.
 const SHARES: &str = "\
@@ -43,9 +47,9 @@ The exit code is 0 only if every record sent was acknowledged and came back as i
 
 /// Measure Corelog's throughput and latency against the limits of this machine.
 ///
-/// With no arguments, starts an embedded broker in a temporary directory, measures the machine's
-/// limits on the same cores and disk, and then produces, consumes and checks records. Takes less
-/// than a minute.
+/// With no arguments, starts an embedded broker in a temporary directory, and reports on one screen
+/// how much it takes, how long a record takes at half of that, and what the limit is. Takes about a
+/// minute.
 #[derive(Clone, Debug, Parser)]
 #[command(
     name = "corelog-bench",
@@ -84,8 +88,18 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["brokers", "against"])]
     pub(crate) secure: Option<PathBuf>,
 
-    /// Run these workloads instead of the whole report, one after the other; flags replace their
-    /// settings. `corelog-bench workloads` lists those that are built in
+    /// The full report: bursts, consumers, lone records, CPU time and the machine's limits. Implied
+    /// by JSON, --html, --histograms, --against, --topic, --records, --rate, --knee and --group
+    #[arg(long, conflicts_with_all = ["verify", "transactions", "probe", "workloads"])]
+    pub(crate) full: bool,
+
+    /// The short report, which is the default for text, also as JSON, as a page or with --against
+    #[arg(long, conflicts_with_all = ["full", "verify", "transactions", "probe", "workloads", "topic", "records", "rate", "knee", "group"])]
+    pub(crate) short: bool,
+
+    /// Run these workloads instead of a report, one after the other; flags replace their settings.
+    /// `corelog-bench workloads` lists those that are built in. Or run one workload file of the
+    /// OpenMessaging Benchmark, FILE.yaml
     #[arg(
         long = "workload",
         value_name = "NAME|FILE.toml",
@@ -103,7 +117,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME")]
     pub(crate) topic: Option<String>,
 
-    /// Partitions of the topics created. Default: 1; 8 with --verify, and for a group at least 16
+    /// Partitions of the topics created. Default: 1; 8 with --verify, and for a group at least 16. In
+    /// the short report: of the keyed load, by default 100
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..=10_000))]
     pub(crate) partitions: Option<i32>,
 
@@ -119,26 +134,28 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", conflicts_with = "duration", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) records: Option<u64>,
 
-    /// Approximate length of the run in seconds (3 to 3600), without the sustained and steady rows.
-    /// Default: 30; 120 to measure --transactions. With --workload: the measured time of each
-    /// workload
+    /// Approximate length of the run in seconds (3 to 3600). Default: 60; 30 for the full report,
+    /// without its sustained and steady rows; 120 to measure --transactions. With --workload: the
+    /// measured time of each workload
     #[arg(long, value_name = "SECONDS", value_parser = seconds::<3, 3600>)]
     pub(crate) duration: Option<u64>,
 
-    /// Producers, each with connections of its own (1 to 2000). Default: 1
+    /// Producers, each with connections of its own (1 to 2000). Default: 1; in the short report, one
+    /// for each client core
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=2000))]
     pub(crate) producers: Option<u16>,
 
     /// Consumers that read the records back; the partitions are spread over them (1 to 1000).
-    /// Default: 1
+    /// Default: 1; in the short report, one for each client core
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) consumers: Option<u16>,
 
-    /// Batch size (1 KiB to 16 MiB). Default: 1 MiB, and a second pass with 64 KiB
+    /// Batch size (1 KiB to 16 MiB). Default: 1 MiB, and in the full report also 64 KiB; 128 KiB for
+    /// FILE.yaml
     #[arg(long, value_name = "SIZE")]
     pub(crate) batch_size: Option<ByteSize>,
 
-    /// Milliseconds a producer waits for a batch to fill. Default: 5; 0 for latency
+    /// Milliseconds a producer waits for a batch to fill. Default: 5; 0 for latency; 1 for FILE.yaml
     #[arg(long, value_name = "MS", value_parser = millis::<u32, 0, 60_000>)]
     pub(crate) linger_ms: Option<u32>,
 
@@ -146,8 +163,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "ACKS")]
     pub(crate) acks: Option<Acks>,
 
-    /// Durability of the topics created: sync, written or memory. Default:
-    /// `written`, then `sync`
+    /// Durability of the topics created: sync, written or memory. Default: `sync` and
+    /// `written`; for FILE.yaml, that of the brokers' own defaults
     #[arg(long, value_name = "LEVEL")]
     pub(crate) durability: Option<Durability>,
 
@@ -158,7 +175,7 @@ pub(crate) struct Args {
 
     /// Records per second for the latency test, sent open-loop and timed from their scheduled send
     /// time. Default: one record at a time. With --verify: the total rate of all producers, by
-    /// default 10,000, or 2,000 for a cluster
+    /// default 10,000, or 2,000 for a cluster. With FILE.yaml: replaces its producerRate
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     pub(crate) rate: Option<u64>,
 
@@ -168,12 +185,12 @@ pub(crate) struct Args {
     pub(crate) knee: Option<u64>,
 
     /// Cores of the embedded broker: a number (2) or a list (0,2-3; `1,` for core 1; 0,0 for
-    /// two shards on core 0). Default: 1
+    /// two shards on core 0). Default: half of the cores for the short report and FILE.yaml, else 1
     #[arg(long, value_name = "CORES", conflicts_with = "brokers")]
     pub(crate) cores: Option<CoreChoice>,
 
-    /// Cores of the clients, in the same form. Default: as many as the broker
-    /// has, of those left
+    /// Cores of the clients, in the same form. Default: as many as the broker has, of those left;
+    /// all with --brokers
     #[arg(long, value_name = "CORES")]
     pub(crate) client_cores: Option<CoreChoice>,
 
@@ -254,6 +271,9 @@ pub(crate) struct Args {
     pub(crate) data_dir: PathBuf,
 
     #[command(flatten)]
+    pub(crate) openmessaging: OpenMessagingArgs,
+
+    #[command(flatten)]
     pub(crate) of_cluster: ClusterArgs,
 }
 
@@ -270,7 +290,10 @@ pub(crate) enum Command {
         #[arg(long, value_name = "FILE")]
         html: Option<PathBuf>,
     },
-    /// List the built-in workloads, or print one as a template for --workload
+    /// Add up the reports of all shares of a run (--share)
+    Merge(MergeArgs),
+    /// List the built-in workloads, print one as a template for --workload, or check FILE.yaml and
+    /// say what it asks for
     Workloads {
         #[arg(value_name = "NAME")]
         name: Option<String>,
@@ -281,6 +304,13 @@ impl Args {
     /// Rejects conflicts that depend on values, which clap's attributes cannot express, turns
     /// `--output FILE.html` into `--html`, and adds what `--streams` implies.
     pub(crate) fn checked(mut self) -> Result<Self, clap::Error> {
+        if let Some(Command::Merge(merge)) = self.command.clone() {
+            (self.format, self.output) = (merge.format, merge.output);
+            (self.html, self.histograms) = (merge.html, merge.histograms);
+            self.openmessaging.openmessaging_output = merge.openmessaging_output;
+        } else if let Err(why) = self.check_openmessaging() {
+            return Err(Self::command().error(ErrorKind::ArgumentConflict, why));
+        }
         if self.streams {
             let duration = self.duration_s();
             self.of_cluster.cluster.get_or_insert(3);
@@ -344,6 +374,24 @@ impl Args {
         })
     }
 
+    /// Whether to make the short report. Programs that read JSON or pages get the full one, as do
+    /// flags that only it has rows for.
+    pub(crate) fn is_short(&self) -> bool {
+        let is_full = self.full
+            || self.probe
+            || !self.workloads.is_empty()
+            || self.format() == Format::Json
+            || self.html.is_some()
+            || self.histograms.is_some()
+            || self.against.is_some()
+            || self.topic.is_some()
+            || self.records.is_some()
+            || self.rate.is_some()
+            || self.knee.is_some()
+            || self.group.is_some();
+        self.short || !is_full
+    }
+
     pub(crate) fn format(&self) -> Format {
         match self.format {
             Some(format) => format,
@@ -360,7 +408,12 @@ impl Args {
     /// Seconds that a whole run or a verification shall take.
     pub(crate) fn duration_s(&self) -> u64 {
         const DURATION_S: u64 = 30;
-        self.duration.unwrap_or(DURATION_S)
+        const SHORT_REPORT_S: u64 = 60;
+        self.duration
+            .unwrap_or(match !self.verify && self.is_short() {
+                true => SHORT_REPORT_S,
+                false => DURATION_S,
+            })
     }
 }
 
@@ -396,8 +449,18 @@ mod tests {
         let args = parse(&[]).unwrap();
         assert_eq!(
             (args.duration_s(), args.record_size, args.partitions),
-            (30, None, None)
+            (60, None, None)
         );
+        assert!(args.is_short());
+        for full in [
+            &["--full"][..],
+            &["--format", "json"],
+            &["--output", "a.html"],
+        ] {
+            let args = parse(full).unwrap();
+            assert_eq!((args.is_short(), args.duration_s()), (false, 30));
+        }
+        assert!(parse(&["--short", "--format", "json"]).unwrap().is_short());
         assert_eq!(args.durability, None);
     }
 

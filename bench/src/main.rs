@@ -23,13 +23,13 @@ use corelog_testbed::{cores, interrupt, logging};
 use mimalloc::MiMalloc;
 
 use args::{Args, Command, Format};
-use output::{OutputFile, show};
+use output::{OutputFile, ReportFiles, show};
 use plan::Plan;
+use plan::openmessaging::OpenMessagingPlan;
 use plan::workload::presets::{self, Preset};
-use render::compare::Comparison;
+use render::compare::{Comparison, Run};
 use render::side_by_side::SideBySide;
-use render::{histograms, page};
-use results::Report;
+use render::{page, text};
 use run::side_by_side::Rounds;
 use run::transactions;
 use servers::Against;
@@ -52,42 +52,38 @@ fn main() -> ExitCode {
         "warn"
     });
     if let Some(command) = &args.command {
-        let done = match command {
-            Command::Compare { reports, html } => compare(reports, html.as_deref()),
-            Command::Workloads { name } => show_workloads(name.as_deref()),
-        };
-        return match done {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => failed(&error),
-        };
+        return exit_code(match command {
+            Command::Compare { reports, html } => compare(reports, html.as_deref()).map(|()| true),
+            Command::Merge(of) => merge(&args, &of.reports),
+            Command::Workloads { name } => show_workloads(name.as_deref()).map(|()| true),
+        });
     }
     if let Err(error) = run::init_security(&args) {
         return failed(&error);
     }
     if args.probe {
-        return run::probe::run(&args).map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS);
+        return exit_code(run::probe::run(&args).map(|()| true));
     }
     if args.verify {
-        return match run_verification(&args) {
-            Ok(true) => ExitCode::SUCCESS,
-            Ok(false) => ExitCode::FAILURE,
-            Err(error) => failed(&error),
-        };
+        return exit_code(run_verification(&args));
     }
     if args.transactions {
-        return run_transactions(&args).map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS);
+        return exit_code(run_transactions(&args).map(|()| true));
     }
-    if let Some(against) = &args.against {
-        return match run_against(&args, against) {
-            _ if interrupt::requested() => ExitCode::from(interrupt::EXIT_CODE),
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => failed(&error),
-        };
+    let is_good = match &args.against {
+        Some(against) => run_against(&args, against).map(|()| true),
+        None => run(&args),
+    };
+    match interrupt::requested() {
+        true => ExitCode::from(interrupt::EXIT_CODE),
+        false => exit_code(is_good),
     }
-    match run(&args) {
-        Ok(report) if report.interrupted => ExitCode::from(interrupt::EXIT_CODE),
-        Ok(report) if report.is_good() => ExitCode::SUCCESS,
-        Ok(_) => ExitCode::FAILURE,
+}
+
+fn exit_code(is_good: Result<bool>) -> ExitCode {
+    match is_good {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
         Err(error) => failed(&error),
     }
 }
@@ -100,15 +96,29 @@ fn failed(error: &Error) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn compare(reports: &[PathBuf], html: Option<&Path>) -> Result<()> {
-    let read = |path: &PathBuf| {
+/// The reports in JSON files or pages.
+fn read_reports(paths: &[PathBuf]) -> Result<Vec<Run>> {
+    let mut runs = Vec::new();
+    for path in paths {
         let name = path.display().to_string();
         let text = fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
-        page::runs_in(&text, &name)
-            .with_context(|| format!("{name} is no report of a run with --format json or --html"))
-    };
-    let runs = reports.iter().map(read).collect::<Result<Vec<_>>>()?;
-    let comparison = Comparison::new(runs.into_iter().flatten().collect())?;
+        let read = page::runs_in(&text, &name);
+        runs.extend(read.with_context(|| {
+            format!("{name} is no report of a run with --format json or --html")
+        })?);
+    }
+    Ok(runs)
+}
+
+fn merge(args: &Args, reports: &[PathBuf]) -> Result<bool> {
+    let reports = read_reports(reports)?.into_iter();
+    let mut report = results::merge::merge(reports.map(|it| (it.name, it.report)).collect())?;
+    report.command = format!("{}; {}", report.command, run::command_line());
+    ReportFiles::create(args)?.write(args, Ok(report))
+}
+
+fn compare(reports: &[PathBuf], html: Option<&Path>) -> Result<()> {
+    let comparison = Comparison::new(read_reports(reports)?)?;
     let html = OutputFile::create(html)?;
     println!("{}", printable_lines(&comparison.to_text()));
     html.write(|out| Ok(out.write_all(page::of_several(&comparison).as_bytes())?))
@@ -116,6 +126,10 @@ fn compare(reports: &[PathBuf], html: Option<&Path>) -> Result<()> {
 
 fn show_workloads(name: Option<&str>) -> Result<()> {
     match name {
+        Some(name) if args::is_yaml(name) => {
+            let (load, _) = plan::openmessaging::read(Path::new(name))?;
+            println!("{}", printable_lines(&text::describe(&load)));
+        }
         Some(name) => print!("{}", Preset::find(name)?.text),
         None => print!("{}", presets::list()),
     }
@@ -165,21 +179,17 @@ fn run_against(args: &Args, against: &Against) -> Result<()> {
     html.write(|out| Ok(out.write_all(page::of_two(&measured).as_bytes())?))
 }
 
-fn run(args: &Args) -> Result<Report> {
-    let plan = Plan::new(args, &cores::available())?;
-    let html = OutputFile::create(args.html.as_deref())?;
-    let histograms = OutputFile::create(args.histograms.as_deref())?;
+/// False if records were lost.
+fn run(args: &Args) -> Result<bool> {
+    let cores = cores::available();
+    if let Some(path) = args.openmessaging_file() {
+        let plan = OpenMessagingPlan::new(args, path, &cores)?;
+        let files = ReportFiles::create(args)?;
+        interrupt::watch()?;
+        return files.write(args, run::openmessaging(&plan));
+    }
+    let plan = Plan::new(args, &cores)?;
+    let files = ReportFiles::create(args)?;
     interrupt::watch()?;
-    let report = match run::suite(&plan) {
-        Ok(report) => report,
-        Err(error) => return Err(html.write_failure(error)),
-    };
-    let text = match args.format() {
-        Format::Text => report.to_text(),
-        Format::Json => report.to_json().context("cannot write JSON")? + "\n",
-    };
-    show(args, &text)?;
-    html.write(|out| Ok(out.write_all(page::page(&report).as_bytes())?))?;
-    histograms.write(|out| histograms::write(&report, out))?;
-    Ok(report)
+    files.write(args, run::suite(&plan))
 }

@@ -4,12 +4,69 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, ensure};
 use corelog_telemetry::printable::{PrintableJson, printable_lines};
 
 use crate::args::{Args, Format};
-use crate::render::page;
+use crate::render::{histograms, openmessaging, page};
+use crate::results::Report;
 use crate::run::{RecordsLost, command_line};
+
+/// The files that a report goes to besides `--output`.
+pub(crate) struct ReportFiles<'a> {
+    html: OutputFile<'a>,
+    histograms: OutputFile<'a>,
+    openmessaging: OutputFile<'a>,
+}
+
+impl<'a> ReportFiles<'a> {
+    pub(crate) fn create(args: &'a Args) -> Result<Self> {
+        if let Some(dir) = args.output.as_deref().and_then(Path::parent) {
+            ensure!(
+                dir.as_os_str().is_empty() || dir.is_dir(),
+                "cannot write the report to {}: there is no such directory",
+                dir.display()
+            );
+        }
+        Ok(Self {
+            html: OutputFile::create(args.html.as_deref())?,
+            histograms: OutputFile::create(args.histograms.as_deref())?,
+            openmessaging: OutputFile::create(args.openmessaging.openmessaging_output.as_deref())?,
+        })
+    }
+
+    /// Shows the report, writes the files, and returns whether the run was valid.
+    pub(crate) fn write(self, args: &Args, report: Result<Report>) -> Result<bool> {
+        let report = match report {
+            Ok(report) => report,
+            Err(error) => return Err(self.html.write_failure(error)),
+        };
+        let text = match args.format() {
+            Format::Text => report.to_text(),
+            Format::Json => report.to_json().context("cannot write JSON")? + "\n",
+        };
+        show(args, &text)?;
+        self.html
+            .write(|out| Ok(out.write_all(page::page(&report).as_bytes())?))?;
+        self.histograms
+            .write(|out| histograms::write(&report, out))?;
+        let Some(results) = &report.openmessaging else {
+            return Ok(report.is_good());
+        };
+        let is_kafka = report.settings.brokers.contains("://");
+        let driver = if is_kafka {
+            &report.settings.brokers
+        } else {
+            "Corelog"
+        };
+        let json = || openmessaging::to_json(results, driver);
+        self.openmessaging
+            .write(|out| Ok(writeln!(out, "{}", serde_json::to_string_pretty(&json())?)?))?;
+        results
+            .fault()
+            .map_or(Ok(report.is_good()), |fault| Err(Error::msg(fault)))
+    }
+}
 
 /// An additional output file. It is opened before the run to fail early, and truncated only once
 /// there is new content.

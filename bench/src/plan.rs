@@ -1,6 +1,9 @@
 //! The plan of a run: validated arguments and the time budget of each measurement.
 
 mod group;
+pub(crate) mod openmessaging;
+mod short;
+mod text_file;
 pub(crate) mod workload;
 
 use std::path::PathBuf;
@@ -66,7 +69,11 @@ pub(crate) struct Plan {
     pub(crate) knee: Option<KneePlan>,
     /// Absent unless a consumer group is to be measured.
     pub(crate) group: Option<GroupPlan>,
-    /// To be run instead of the whole report, each by its own plan.
+    /// Whether `workloads` are those of the short report.
+    pub(crate) is_short: bool,
+    /// Whether each record has a key of its own, by which the producer chooses its partition.
+    pub(crate) has_keys: bool,
+    /// To be run instead of the full report, each by its own plan.
     pub(crate) workloads: Vec<Workload>,
 }
 
@@ -165,6 +172,13 @@ pub(crate) struct Times {
     pub(crate) warm_up: Duration,
 }
 
+impl Times {
+    /// The measured part of each latency figure.
+    pub(crate) fn measured(&self) -> Duration {
+        self.latency - self.warm_up
+    }
+}
+
 impl Plan {
     pub(crate) fn new(args: &Args, available_cores: &[usize]) -> Result<Self> {
         let record_size = args.record_size.unwrap_or(RECORD_SIZE);
@@ -188,11 +202,15 @@ impl Plan {
                 "--replication-factor must be 1 for {name}, which is measured without replicas"
             );
         }
-        let cores = CoreLayout::choose(
-            available_cores,
-            args.cores.as_ref(),
-            args.client_cores.as_ref(),
-        )?;
+        let (broker, clients) = (args.cores.as_ref(), args.client_cores.as_ref());
+        let cores = match &args.brokers {
+            Some(_) => CoreLayout::without_broker(available_cores, clients),
+            None if args.is_short() || args.openmessaging_file().is_some() => {
+                CoreLayout::halves(available_cores, broker, clients)
+            }
+            // Their loads have one partition by default, which one shard serves.
+            None => CoreLayout::choose(available_cores, broker, clients),
+        }?;
         let total = Duration::from_secs(args.duration_s());
         let parts = parts(args, record_size, total);
         let levels = if args.durability.is_some() { 1 } else { 2 };
@@ -233,9 +251,15 @@ impl Plan {
             until: Until::Consumed,
             knee,
             group,
+            is_short: args.is_short(),
+            has_keys: false,
             workloads: Vec::new(),
         };
-        plan.workloads = workload::chosen(args, &plan)?;
+        if plan.is_short {
+            plan.workloads = short::workloads(args, &plan);
+        } else if args.openmessaging_file().is_none() {
+            plan.workloads = workload::chosen(args, &plan)?;
+        }
         Ok(plan)
     }
 
@@ -346,12 +370,12 @@ mod tests {
     use super::*;
 
     fn plan(arguments: &[&str]) -> Result<Plan> {
-        let arguments = [&["corelog-bench"], arguments].concat();
+        let arguments = [&["corelog-bench", "--full"], arguments].concat();
         Plan::new(&Args::try_parse_from(arguments).unwrap(), &[0, 1])
     }
 
     #[test]
-    fn with_no_arguments_both_durabilities_and_both_batch_sizes_are_measured() {
+    fn in_the_full_report_both_durabilities_and_both_batch_sizes_are_measured() {
         let plan = plan(&[]).unwrap();
         let parts: Vec<_> = plan
             .parts

@@ -74,6 +74,40 @@ fn a_broker_that_does_not_respond_is_an_error_with_its_address() {
 }
 
 #[test]
+fn the_default_report_fits_a_screen_and_answers_three_questions() {
+    let dir = dir();
+    let output = bench(dir.path(), &["--duration", "3"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert!(text.lines().count() <= 45, "{text}");
+    let mut lines = text.lines();
+    for start in [
+        "How much can it take?",
+        "  sync: acknowledged after fsync",
+        "    large batches of 1 MiB, ",
+        "    keyed batches of 16 KiB, 100 partitions",
+        "  written: ",
+        "How long does a record take",
+        "  sync",
+        "    keyed batches, 100 partitions",
+        "What is the limit?",
+        "  At sync, the limit is",
+    ] {
+        let line = lines.find(|it| it.starts_with(start));
+        let line = line.unwrap_or_else(|| panic!("`{start}` is not in its place:\n{text}"));
+        assert!(line.chars().count() <= 100, "{line}");
+    }
+    let rows = text.lines().filter(|it| it.starts_with("    "));
+    assert_eq!(
+        rows.filter(|it| it.split(' ').any(|word| word == "s"))
+            .count(),
+        8,
+        "{text}"
+    );
+    assert!(is_empty(dir.path()), "files were left behind");
+}
+
+#[test]
 fn a_short_run_reads_every_record_back_and_leaves_nothing_behind() {
     let dir = dir();
     let arguments = [

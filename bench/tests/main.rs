@@ -5,6 +5,7 @@
 
 mod cluster;
 mod command_line;
+mod layers;
 #[path = "../../broker/tests/harness/prerequisites.rs"]
 mod prerequisites;
 mod targets;

@@ -71,7 +71,7 @@ deb() {
         "$here/grafana.json" "$here/alerts.yml" "$programs"/{copyright,third-party-notices}
     # The pages keep their paths, so that the links between them work.
     (cd "$top" && cp --parents --recursive --no-preserve=mode README.md ARCHITECTURE.md {bench,broker,protocol}/docs \
-        bench/*.md tools/README.md tools/*/README.md tools/console/overview.png "$root/usr/share/doc/corelog")
+        bench/*.md bench/results/*.svg tools/README.md tools/*/README.md tools/console/overview.png "$root/usr/share/doc/corelog")
     gzip -9n > "$root/usr/share/doc/corelog/changelog.gz" << CHANGELOG
 corelog ($build) unstable; urgency=medium
 

@@ -1,14 +1,13 @@
 //! Compares reports side by side, with ratios to the first.
 
-use std::borrow::Cow;
 use std::fmt::{self, Write};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use corelog_testbed::latency::Micros;
-use corelog_testbed::quantity::Thousands;
+use corelog_testbed::quantity::Rate;
 use serde::{Deserialize, Serialize};
 
-use crate::results::{Knee, Latency, Report, Throughput};
+use crate::results::{Knee, Latency, Report, RowName, Throughput};
 
 /// A report and what to call it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -24,7 +23,7 @@ pub(crate) struct Comparison {
 
 /// One row of the table: a result of each run that has it.
 pub(super) struct Row {
-    pub(super) what: String,
+    pub(super) what: RowName,
     pub(super) unit: &'static str,
     pub(super) figures: Vec<Option<f64>>,
     pub(super) show: fn(f64) -> String,
@@ -35,6 +34,14 @@ impl Comparison {
     /// There is nothing to compare.
     pub(crate) fn new(runs: Vec<Run>) -> Result<Self> {
         ensure!(runs.len() > 1, "a comparison needs two reports at least");
+        let is_share =
+            |run: &&Run| (run.report.openmessaging.as_ref()).is_some_and(|it| it.share.is_some());
+        if let Some(run) = runs.iter().find(is_share) {
+            bail!(
+                "{} is only one share of a run: compare what `corelog-bench merge` makes of all",
+                run.name
+            );
+        }
         let comparison = Self { runs };
         ensure!(
             !comparison.rows().is_empty(),
@@ -81,19 +88,19 @@ impl Comparison {
         widths.max().unwrap_or(0) + 1
     }
 
-    pub(super) fn throughput_names(&self) -> Vec<String> {
+    pub(super) fn throughput_names(&self) -> Vec<RowName> {
         names(&self.runs, throughput)
     }
 
-    pub(super) fn latency_names(&self) -> Vec<String> {
+    pub(super) fn latency_names(&self) -> Vec<RowName> {
         names(&self.runs, latency)
     }
 
     pub(super) fn rows(&self) -> Vec<Row> {
         let mut rows = Vec::new();
-        let thousands: fn(f64) -> String = |figure| Thousands::of(figure).to_string();
+        let rate: fn(f64) -> String = |figure| Rate(figure).to_string();
         for what in self.throughput_names() {
-            rows.push(self.row(&what, "MB/s", thousands, throughput, |it| Some(it.mb_per_s)));
+            rows.push(self.row(&what, "MB/s", rate, throughput, |it| Some(it.mb_per_s)));
         }
         let micros: fn(f64) -> String = |us| Micros(us).to_string();
         for what in self.latency_names() {
@@ -102,14 +109,14 @@ impl Comparison {
         }
         for what in names(&self.runs, knees) {
             let highest = |it: &Knee| it.highest_rate.map(|rate| rate as f64);
-            rows.push(self.row(&what, "rec/s", thousands, knees, highest));
+            rows.push(self.row(&what, "rec/s", rate, knees, highest));
         }
         rows
     }
 
     fn row<T: Figure>(
         &self,
-        what: &str,
+        what: &RowName,
         unit: &'static str,
         show: fn(f64) -> String,
         figures: fn(&Report) -> Vec<&T>,
@@ -117,10 +124,10 @@ impl Comparison {
     ) -> Row {
         let figure = |run: &Run| {
             let mut all = figures(&run.report).into_iter();
-            all.find(|it| it.what() == what).and_then(&of)
+            all.find(|it| it.what() == *what).and_then(&of)
         };
         Row {
-            what: what.to_owned(),
+            what: what.clone(),
             unit,
             figures: self.runs.iter().map(figure).collect(),
             show,
@@ -143,24 +150,24 @@ fn shown_ratio(ratio: Option<f64>) -> String {
 
 /// A line of a report.
 trait Figure {
-    fn what(&self) -> Cow<'_, str>;
+    fn what(&self) -> RowName;
 }
 
 impl Figure for Throughput {
-    fn what(&self) -> Cow<'_, str> {
-        Cow::Borrowed(&self.what)
+    fn what(&self) -> RowName {
+        self.what.clone()
     }
 }
 
 impl Figure for Latency {
-    fn what(&self) -> Cow<'_, str> {
-        Cow::Borrowed(&self.what)
+    fn what(&self) -> RowName {
+        self.what.clone()
     }
 }
 
 impl Figure for Knee {
-    fn what(&self) -> Cow<'_, str> {
-        Cow::Owned(self.title())
+    fn what(&self) -> RowName {
+        self.title()
     }
 }
 
@@ -177,12 +184,12 @@ fn knees(report: &Report) -> Vec<&Knee> {
 }
 
 /// The names of all runs' results, each once.
-fn names<T: Figure>(runs: &[Run], figures: fn(&Report) -> Vec<&T>) -> Vec<String> {
-    let mut names: Vec<String> = Vec::new();
+fn names<T: Figure>(runs: &[Run], figures: fn(&Report) -> Vec<&T>) -> Vec<RowName> {
+    let mut names: Vec<RowName> = Vec::new();
     for figure in runs.iter().flat_map(|run| figures(&run.report)) {
         let what = figure.what();
-        if !names.iter().any(|name| *name == what) {
-            names.push(what.into_owned());
+        if !names.contains(&what) {
+            names.push(what);
         }
     }
     names
@@ -224,7 +231,7 @@ mod tests {
         let mut runs = runs();
         for (run, highest_rate) in runs.iter_mut().zip([Some(64_000), Some(96_000)]) {
             run.report.knees.push(Knee {
-                what: "sync".to_owned(),
+                what: "sync".into(),
                 p99_bound_us: 10_000.0,
                 highest_rate,
                 steps: Vec::new(),

@@ -63,7 +63,7 @@ mod tests {
         latencies.record(Duration::from_micros(250));
         let mut report = report();
         report.recordings.push(Recording {
-            what: "produce, sync, 1 MiB".to_owned(),
+            what: "produce, sync, 1 MiB".into(),
             began: Duration::from_secs(3),
             took: Duration::from_secs(2),
             latencies,

@@ -2,6 +2,7 @@
 
 pub(crate) mod compare;
 pub(crate) mod histograms;
+pub(crate) mod openmessaging;
 pub(crate) mod page;
 pub(crate) mod side_by_side;
 pub(crate) mod text;

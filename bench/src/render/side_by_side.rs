@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::compare::{Comparison, Row, Run};
 use super::text;
-use crate::results::Report;
+use crate::results::{Report, RowName};
 
 /// The results of both targets.
 pub(crate) struct SideBySide {
@@ -19,7 +19,8 @@ pub(crate) struct SideBySide {
 /// A result, with its ratio in each round.
 #[derive(Debug, Serialize)]
 pub(super) struct Pair {
-    pub(super) what: String,
+    #[serde(flatten)]
+    pub(super) what: RowName,
     pub(super) unit: &'static str,
     /// `None` where a target has no such result.
     pub(super) medians: [Option<f64>; 2],
@@ -137,8 +138,8 @@ impl SideBySide {
     }
 
     /// The distinct names across all reports.
-    pub(super) fn named(&self, names: fn(&Report) -> Vec<&String>) -> Vec<String> {
-        let mut all: Vec<String> = Vec::new();
+    pub(super) fn named(&self, names: fn(&Report) -> Vec<&RowName>) -> Vec<RowName> {
+        let mut all: Vec<RowName> = Vec::new();
         for name in self.runs.runs.iter().flat_map(|run| names(&run.report)) {
             if !all.contains(name) {
                 all.push(name.clone());

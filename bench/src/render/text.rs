@@ -1,7 +1,11 @@
 //! The text report.
 
 mod group;
+mod openmessaging;
+pub(super) mod short;
 mod steady;
+
+pub(crate) use openmessaging::describe;
 
 use std::fmt::{self, Write};
 
@@ -22,6 +26,12 @@ impl Report {
 fn write_all(report: &Report, out: &mut String) -> fmt::Result {
     for warning in Report::warnings([report]) {
         writeln!(out, "{warning}")?;
+    }
+    if report.is_short {
+        return short::write(report, out);
+    }
+    if let Some(results) = &report.openmessaging {
+        return openmessaging::write(report, results, out);
     }
     write_head(report, out)?;
     if let Some(replication) = report.replication {
@@ -65,8 +75,8 @@ fn write_all(report: &Report, out: &mut String) -> fmt::Result {
     write_end(report, out)
 }
 
-pub(super) fn write_head(report: &Report, out: &mut String) -> fmt::Result {
-    let (machine, settings) = (&report.machine, &report.settings);
+fn write_machine(report: &Report, out: &mut String) -> fmt::Result {
+    let machine = &report.machine;
     write!(
         out,
         "Corelog {} on Linux {}, ",
@@ -82,7 +92,12 @@ pub(super) fn write_head(report: &Report, out: &mut String) -> fmt::Result {
     if let Some(disk) = &machine.disk {
         write!(out, ", disk {disk}")?;
     }
-    writeln!(out)?;
+    writeln!(out)
+}
+
+pub(super) fn write_head(report: &Report, out: &mut String) -> fmt::Result {
+    let settings = &report.settings;
+    write_machine(report, out)?;
     if report.workloads.is_empty() {
         return write_load(settings, &settings.layout, out);
     }
@@ -163,9 +178,16 @@ fn write_throughput(
     lines: &[Throughput],
     out: &mut String,
 ) -> fmt::Result {
-    let name_of = |line: &Throughput| match line.is_burst() {
+    let name_of = |line: &Throughput| match line.is_burst()
+        && line
+            .what
+            .label
+            .workload
+            .as_deref()
+            .is_none_or(|it| it == "produce")
+    {
         true => format!("{}, burst", line.what),
-        false => line.what.clone(),
+        false => line.what.to_string(),
     };
     let names: Vec<String> = lines.iter().map(name_of).collect();
     let width = width_of(names.iter().map(String::as_str));
@@ -401,6 +423,11 @@ fn write_end(report: &Report, out: &mut String) -> fmt::Result {
             Thousands(broker.mesh_hops)
         )?;
     }
+    write_verdict(report, out)?;
+    write_remarks(report, out)
+}
+
+fn write_verdict(report: &Report, out: &mut String) -> fmt::Result {
     let verdict = &report.verdict;
     let sent = Thousands(verdict.sent);
     if verdict.is_good() {
@@ -423,6 +450,10 @@ fn write_end(report: &Report, out: &mut String) -> fmt::Result {
             Thousands(verdict.damaged)
         )?;
     }
+    Ok(())
+}
+
+fn write_remarks(report: &Report, out: &mut String) -> fmt::Result {
     for remark in report.remarks() {
         writeln!(out, "{remark}")?;
     }
@@ -447,6 +478,21 @@ fn bracketed(figure: impl fmt::Display, is_void: bool) -> String {
     match is_void {
         true => format!("({figure})"),
         false => figure.to_string(),
+    }
+}
+
+/// Where the brokers run, and how many there are.
+fn brokers(report: &Report) -> String {
+    let place = match report.settings.brokers.as_str() {
+        "embedded" => format!("Embedded {}", report.settings.layout),
+        brokers => format!(
+            "{brokers}, clients on {}",
+            counted(report.settings.client_cores.len(), "core")
+        ),
+    };
+    match report.replication {
+        Some(replication) => format!("{place}; {replication}"),
+        None => place,
     }
 }
 

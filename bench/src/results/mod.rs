@@ -1,5 +1,9 @@
 //! The results of a run as plain data, rendered as text, JSON or HTML.
 
+mod durability_name;
+pub(crate) mod merge;
+pub(crate) mod openmessaging;
+mod row_name;
 pub(crate) mod seconds;
 pub(crate) mod timeline;
 mod verdict;
@@ -19,6 +23,7 @@ use seconds::LatencyOverTime;
 use timeline::Timeline;
 
 pub(crate) use crate::plan::Until;
+pub(crate) use row_name::{Activity, Label, RowName};
 pub(crate) use verdict::Verdict;
 
 /// The results and their context. Field names are the JSON format, which may only be extended.
@@ -57,6 +62,12 @@ pub(crate) struct Report {
     /// Absent unless `--group` was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<Group>,
+    /// Absent unless a workload file of the OpenMessaging Benchmark was run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) openmessaging: Option<openmessaging::Results>,
+    /// Whether this is the short report.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_short: bool,
     pub(crate) verdict: Verdict,
     /// What could not be measured of these brokers, and why.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -80,7 +91,7 @@ pub(crate) struct Report {
 /// One latency histogram and the interval it covers.
 #[derive(Debug)]
 pub(crate) struct Recording {
-    pub(crate) what: String,
+    pub(crate) what: RowName,
     /// Since the run began.
     pub(crate) began: Duration,
     pub(crate) took: Duration,
@@ -149,9 +160,19 @@ pub(crate) struct WorkloadSummary {
 /// One line of the throughput table: medians of slices.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Throughput {
-    pub(crate) what: String,
+    #[serde(flatten)]
+    pub(crate) what: RowName,
     pub(crate) mb_per_s: f64,
     pub(crate) records_per_s: f64,
+    /// Seconds of all slices together. Absent from older reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) measured_s: Option<f64>,
+    /// What the embedded broker wrote for a byte of the records' values; producing only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) disk_bytes_per_byte: Option<f64>,
+    /// The short report only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) limit: Option<Limit>,
     pub(crate) ceiling: Option<RateCeiling>,
     /// From `send` to the acknowledgement, under full load; producing only.
     pub(crate) acknowledged_after: Option<LatencySummary>,
@@ -177,10 +198,56 @@ pub(crate) struct Throughput {
 }
 
 impl Throughput {
+    /// A row with nothing but its rates.
+    pub(crate) fn new(what: RowName, mb_per_s: f64, records_per_s: f64) -> Self {
+        Self {
+            what,
+            mb_per_s,
+            records_per_s,
+            measured_s: None,
+            disk_bytes_per_byte: None,
+            limit: None,
+            ceiling: None,
+            acknowledged_after: None,
+            busy: None,
+            cpu_per_gb: None,
+            slices_mb_per_s: Vec::new(),
+            ceiling_slices_mb_per_s: Vec::new(),
+            timeline_mb_per_s: Timeline::default(),
+            longest_pause_us: None,
+            timeline_flushed_s: Timeline::default(),
+            acknowledgements: Distribution::default(),
+        }
+    }
+
     /// Whether it is of slices that may fit into the disk's cache.
     pub(crate) fn is_burst(&self) -> bool {
-        self.what.starts_with("produce, ")
+        matches!(self.what.label.activity, Activity::Burst { .. })
     }
+}
+
+/// What kept producers at full speed from going faster. Shares are from 0 to 1.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub(crate) enum Limit {
+    /// The broker wrote this share of what the bare loop writes.
+    DiskBandwidth {
+        share: f64,
+    },
+    BrokerCpu {
+        busy: f64,
+    },
+    ClientCpu {
+        busy: f64,
+    },
+    /// Nothing is saturated: producers wait for the acknowledgements of their requests in flight.
+    Waiting,
+    /// Not the disk, and the CPU time of broker and clients cannot be told apart.
+    SharedCores,
+    /// No core is saturated, and the disk was not measured.
+    Unknown,
+    /// The brokers are external, and the clients have CPU time left.
+    BrokersOrNetwork,
 }
 
 /// The ceiling that a throughput is compared against.
@@ -223,12 +290,16 @@ pub(crate) struct CpuPerGb {
 /// One line of the latency table.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Latency {
-    pub(crate) what: String,
+    #[serde(flatten)]
+    pub(crate) what: RowName,
     #[serde(default)]
     pub(crate) until: Until,
     /// Records per second, counted from the time each was due; `None` when each record waits for
     /// the acknowledgement of the one before.
     pub(crate) rate: Option<u64>,
+    /// Seconds, without the warm-up. Absent from older reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) measured_s: Option<f64>,
     /// The fraction of due records that were sent.
     #[serde(default = "all_of_it")]
     pub(crate) sent: f64,
@@ -242,7 +313,8 @@ pub(crate) struct Latency {
 /// A steady load over time. [`Report::latency`] has a line of the same name.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Steady {
-    pub(crate) what: String,
+    #[serde(flatten)]
+    pub(crate) what: RowName,
     /// Records per second that were due.
     pub(crate) rate: u64,
     pub(crate) mb_per_s: f64,
@@ -304,7 +376,8 @@ impl LatencyCeiling {
 /// The highest rate at which the p99 stays within a bound.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Knee {
-    pub(crate) what: String,
+    #[serde(flatten)]
+    pub(crate) what: RowName,
     pub(crate) p99_bound_us: f64,
     /// Records per second; `None` if not even the first step was sustained.
     pub(crate) highest_rate: Option<u64>,
@@ -314,8 +387,18 @@ pub(crate) struct Knee {
 
 impl Knee {
     /// The title includes the bound, because knees for different bounds are not comparable.
-    pub(crate) fn title(&self) -> String {
-        format!("{}, p99 within {}", self.what, Micros(self.p99_bound_us))
+    pub(crate) fn title(&self) -> RowName {
+        let Label {
+            workload,
+            durability,
+            ..
+        } = &self.what.label;
+        let p99_bound_us = Some(self.p99_bound_us);
+        RowName::new(
+            workload.as_deref(),
+            *durability,
+            Activity::Knee { p99_bound_us },
+        )
     }
 }
 
@@ -367,7 +450,9 @@ impl Report {
     /// Every record came back whole, through the group as well.
     pub(crate) fn is_good(&self) -> bool {
         let group = self.group.as_ref();
-        self.verdict.is_good() && group.is_none_or(|group| group.verdict.is_good())
+        self.verdict.is_good()
+            && group.is_none_or(|group| group.verdict.is_good())
+            && (self.openmessaging.as_ref()).is_none_or(|it| it.fault().is_none())
     }
 
     /// Every line about throughput, the group's as well.
@@ -410,7 +495,8 @@ impl Report {
     /// Caveats about the results, as sentences.
     pub(crate) fn remarks(&self) -> Vec<String> {
         let mut remarks = self.notes.clone();
-        for line in &self.sustained {
+        remarks.extend(self.brief_rows_remark());
+        for line in self.sustained.iter().filter(|_| !self.is_short) {
             if let Some(pause) = line.longest_pause_us {
                 let (what, pause) = (&line.what, Micros(pause));
                 remarks.push(format!("{what}: at most {pause} without progress."));
@@ -419,10 +505,15 @@ impl Report {
         if self.interrupted {
             remarks.push("Interrupted: the figures are of a part of the run.".to_owned());
         }
+        remarks.extend(self.openmessaging.iter().flat_map(|it| it.remarks()));
         if self.tails_are_void() {
             remarks.push("Steal has made the figures in brackets unreliable.".to_owned());
         }
-        for line in self.latency.iter().filter(|line| line.sent < SENT_IN_TIME) {
+        for line in self
+            .latency
+            .iter()
+            .filter(|line| line.sent < SENT_IN_TIME && self.openmessaging.is_none())
+        {
             remarks.push(format!(
                 "{}: only {:.0} % of the records that were due could be sent in that time.",
                 line.what,
@@ -445,6 +536,21 @@ impl Report {
             remarks.push("The frequency governor is not `performance`.".to_owned());
         }
         remarks
+    }
+
+    /// Warns if rows that are called sustained or steady were too brief for that name.
+    fn brief_rows_remark(&self) -> Option<String> {
+        const LASTING_S: f64 = 5.0;
+        let steady = self.latency.iter().filter(|it| self.is_steady(it));
+        let times = self.sustained.iter().map(|it| it.measured_s);
+        let times = times.chain(steady.map(|it| it.measured_s)).flatten();
+        let longest = times.filter(|it| *it < LASTING_S).reduce(f64::max)?;
+        (!self.is_short).then(|| {
+            format!(
+                "Rows called sustained or steady ran for {longest:.1} s at most, too short to show a \
+                 lasting load: the workloads `full-speed` and `steady` run for minutes."
+            )
+        })
     }
 
     pub(crate) fn to_json(&self) -> serde_json::Result<String> {

@@ -3,6 +3,8 @@
 mod ceilings;
 mod client;
 mod disk_flushes;
+mod observation;
+mod openmessaging;
 pub(crate) mod probe;
 pub(crate) mod side_by_side;
 mod suite;
@@ -16,29 +18,42 @@ use corelog_testbed::interrupt;
 use corelog_testbed::scratch::Scratch;
 
 use crate::plan::Plan;
+use crate::plan::openmessaging::OpenMessagingPlan;
 use crate::results::Report;
 use crate::servers::Servers;
 use suite::Suite;
 
 pub(crate) use client::init_security;
-pub(crate) use suite::command_line;
+pub(crate) use observation::command_line;
 pub(crate) use workload::tracker::RecordsLost;
 
 pub(crate) fn suite(plan: &Plan) -> Result<Report> {
-    match &plan.brokers {
-        Some(brokers) => Suite::new(plan, brokers.clone(), None).run(),
-        None => run_embedded(plan),
-    }
+    on_brokers(plan, plan.needs_retention(), |servers, scratch| {
+        Suite::new(plan, servers, scratch).run()
+    })
 }
 
-/// Measures an embedded broker, then removes its files.
-fn run_embedded(plan: &Plan) -> Result<Report> {
+pub(crate) fn openmessaging(plan: &OpenMessagingPlan) -> Result<Report> {
+    on_brokers(&plan.base, true, |servers, scratch| {
+        openmessaging::run(plan, servers, scratch)
+    })
+}
+
+/// Measures the plan's brokers, or an embedded one whose files it removes afterwards.
+fn on_brokers(
+    plan: &Plan,
+    needs_retention: bool,
+    measure: impl FnOnce(Servers, Option<&Scratch>) -> Result<Report>,
+) -> Result<Report> {
+    if let Some(brokers) = &plan.brokers {
+        return measure(brokers.clone(), None);
+    }
     let scratch = Scratch::create(&plan.data_dir)?;
     interrupt::remove_at_exit(scratch.path());
     let mut options = Options::new(scratch.join("broker"), plan.cores.broker.clone());
-    options.needs_retention = plan.needs_retention();
+    options.needs_retention = needs_retention;
     let broker = Embedded::start(options)?;
-    let report = Suite::new(plan, Servers::Native(broker.servers()), Some(&scratch)).run();
+    let report = measure(Servers::Native(broker.servers()), Some(&scratch));
     let figures = broker.figures();
     // Stop the broker before its directory is removed, even if the run failed.
     let stopped = broker.stop();

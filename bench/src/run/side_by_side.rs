@@ -4,7 +4,7 @@
 //! reliable than either value.
 
 use anyhow::{Context, Error, Result, bail, ensure};
-use corelog_testbed::cores;
+use corelog_testbed::cores::{self, CoreChoice};
 use corelog_testbed::embedded::{Embedded, Options};
 use corelog_testbed::interrupt;
 use corelog_testbed::machine::Machine;
@@ -91,7 +91,18 @@ fn against_embedded(
     scratch: &Scratch,
 ) -> Result<Rounds> {
     let second = match against {
-        Against::Servers(servers) => Side::of(args, servers)?,
+        Against::Servers(servers) => {
+            // Both sides' clients get the same cores.
+            let clients = plan.cores.clients.clone();
+            let client_cores = (!clients.is_empty()).then_some(CoreChoice::Named(clients));
+            Side::of(
+                &Args {
+                    client_cores,
+                    ..args.clone()
+                },
+                servers,
+            )?
+        }
         Against::OwnKafkaPort => {
             ensure!(
                 plan.group.is_none(),

@@ -17,6 +17,14 @@ pub enum CoreChoice {
     Named(Vec<usize>),
 }
 
+impl CoreChoice {
+    fn named<'a>(cores: impl IntoIterator<Item = &'a usize>) -> Option<Self> {
+        let mut named: Vec<usize> = cores.into_iter().copied().collect();
+        named.sort_unstable();
+        (!named.is_empty()).then_some(Self::Named(named))
+    }
+}
+
 impl FromStr for CoreChoice {
     type Err = String;
 
@@ -105,9 +113,60 @@ impl CoreLayout {
         })
     }
 
-    /// The core of the client thread with this index, if clients are pinned.
+    /// Like [`choose`](Self::choose), but broker and clients get half of the cores each by default.
+    pub fn halves(
+        available: &[usize],
+        broker: Option<&CoreChoice>,
+        clients: Option<&CoreChoice>,
+    ) -> Result<Self> {
+        match broker {
+            Some(_) => Self::choose(available, broker, clients),
+            None => Self::halves_of(available, &usable(available), clients),
+        }
+    }
+
+    fn halves_of(
+        available: &[usize],
+        usable: &[usize],
+        clients: Option<&CoreChoice>,
+    ) -> Result<Self> {
+        let half = (usable.len() / 2).max(1);
+        let taken = match clients {
+            None => usable.get(half..).unwrap_or_default(),
+            Some(CoreChoice::Count(count)) => &usable[usable.len().saturating_sub(*count)..],
+            Some(CoreChoice::Named(named)) => named,
+        };
+        let free = usable.iter().filter(|core| !taken.contains(core));
+        let broker = CoreChoice::named(free.take(half));
+        let rest = CoreChoice::named(taken);
+        Self::choose(available, broker.as_ref(), clients.or(rest.as_ref()))
+    }
+
+    /// For external brokers: the clients get all cores by default.
+    pub fn without_broker(available: &[usize], clients: Option<&CoreChoice>) -> Result<Self> {
+        let mut clients = match clients {
+            None => usable(available),
+            Some(CoreChoice::Named(named)) => within("--client-cores", named, available)?,
+            Some(CoreChoice::Count(count)) => match available.len().checked_sub(*count) {
+                Some(first) => available[first..].to_vec(),
+                None => bail!(
+                    "--client-cores {count}: this process may use {} cores",
+                    available.len()
+                ),
+            },
+        };
+        clients.sort_unstable();
+        Ok(Self {
+            broker: Vec::new(),
+            clients,
+            shared: false,
+        })
+    }
+
+    /// The core of the client thread with this index, if clients are pinned. Counts from the last
+    /// core, because a broker on this machine takes the first ones.
     pub fn client_core(&self, thread: usize) -> Option<usize> {
-        pick(&self.clients, thread)
+        self.clients.iter().rev().cycle().nth(thread).copied()
     }
 
     /// The core of the broker's shard with this index.
@@ -123,7 +182,9 @@ impl CoreLayout {
 
 impl fmt::Display for CoreLayout {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "broker on {}, ", list(&self.broker))?;
+        if !self.broker.is_empty() {
+            write!(out, "broker on {}, ", list(&self.broker))?;
+        }
         if self.clients.is_empty() {
             write!(out, "clients not pinned")
         } else {
@@ -133,7 +194,11 @@ impl fmt::Display for CoreLayout {
 }
 
 fn list(cores: &[usize]) -> String {
-    let numbers: Vec<String> = cores.iter().map(usize::to_string).collect();
+    let runs = cores.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
+        [first, _, .., last] => format!("{first}-{last}"),
+        run => Vec::from_iter(run.iter().map(usize::to_string)).join(","),
+    });
+    let numbers: Vec<String> = runs.collect();
     let noun = if cores.len() == 1 { "core" } else { "cores" };
     format!("{noun} {}", numbers.join(","))
 }
@@ -156,6 +221,21 @@ fn within(flag: &str, named: &[usize], available: &[usize]) -> Result<Vec<usize>
 pub fn available() -> Vec<usize> {
     let cores = core_affinity::get_core_ids().unwrap_or_default();
     cores.into_iter().map(|core| core.id).collect()
+}
+
+/// As many of the `available` cores as a container's CPU quota pays for. The hyperthreads of one
+/// physical core follow each other, so that broker and clients do not share one.
+fn usable(available: &[usize]) -> Vec<usize> {
+    let mut cores = available.to_vec();
+    cores.sort_by_cached_key(|core| first_sibling(*core).unwrap_or(*core));
+    cores.truncate(std::thread::available_parallelism().map_or(usize::MAX, usize::from));
+    cores
+}
+
+fn first_sibling(core: usize) -> Option<usize> {
+    let path = format!("/sys/devices/system/cpu/cpu{core}/topology/thread_siblings_list");
+    let siblings = std::fs::read_to_string(path).ok()?;
+    siblings.trim().split([',', '-']).next()?.parse().ok()
 }
 
 /// Keeps the calling thread on one core; does nothing for `None`.
@@ -197,6 +277,40 @@ mod tests {
         assert!(!layout.shared);
         let layout = CoreLayout::choose(&[0, 1, 2, 3, 4], choice("2").as_ref(), None).unwrap();
         assert_eq!((layout.broker, layout.clients), (vec![0, 1], vec![3, 4]));
+    }
+
+    #[test]
+    fn broker_and_clients_get_half_of_the_physical_cores_each() {
+        let available = Vec::from_iter(0..32);
+        let usable = Vec::from_iter((0..16).flat_map(|core| [core, core + 16]));
+        let halves = |clients: Option<CoreChoice>| {
+            CoreLayout::halves_of(&available, &usable, clients.as_ref())
+                .unwrap()
+                .to_string()
+        };
+        assert_eq!(
+            halves(None),
+            "broker on cores 0-7,16-23, clients on cores 8-15,24-31"
+        );
+        assert_eq!(
+            halves(choice("0-27")),
+            "broker on cores 28-31, clients on cores 0-27"
+        );
+        let alone = CoreLayout::halves_of(&[0], &[0], None).unwrap();
+        assert_eq!(alone.to_string(), "broker on core 0, clients not pinned");
+    }
+
+    #[test]
+    fn clients_of_external_brokers_get_every_core() {
+        let available = available();
+        let layout = CoreLayout::without_broker(&available, None).unwrap();
+        let cores = std::thread::available_parallelism().unwrap().get();
+        assert_eq!((layout.client_threads(), layout.broker.len()), (cores, 0));
+        let named = CoreLayout::without_broker(&[0, 1], choice("2").as_ref()).unwrap();
+        assert_eq!(
+            [0, 1, 2].map(|it| named.client_core(it)),
+            [1, 0, 1].map(Some)
+        );
     }
 
     #[test]

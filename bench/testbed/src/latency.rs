@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use hdrhistogram::serialization::{Deserializer, Serializer, V2Serializer};
 use serde::{Deserialize, Serialize};
 
-/// Longer latencies are clamped to this.
-const LONGEST: Duration = Duration::from_secs(120);
+/// Longer latencies are clamped to this. A record may wait in a backlog for hours.
+const LONGEST: Duration = Duration::from_secs(24 * 3600);
 
 /// Distribution points per halving of the distance to quantile 1.
 const STEPS_PER_HALF: u32 = 4;
@@ -25,7 +26,7 @@ impl Default for Latencies {
 
 impl Latencies {
     pub fn new() -> Self {
-        let longest = u64::try_from(LONGEST.as_nanos()).expect("two minutes fit");
+        let longest = u64::try_from(LONGEST.as_nanos()).expect("a day fits");
         Self(Histogram::new_with_bounds(1, longest, 3).expect("the bounds are sound"))
     }
 
@@ -40,6 +41,22 @@ impl Latencies {
 
     pub fn clear(&mut self) {
         self.0.reset();
+    }
+
+    /// In HdrHistogram's encoding V2.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let encoded = V2Serializer::new().serialize(&self.0, &mut bytes);
+        encoded.expect("a Vec takes all bytes");
+        bytes
+    }
+
+    /// `None` unless the bytes are a histogram within the bounds of this one.
+    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+        let decoded: Histogram<u64> = Deserializer::new().deserialize(&mut bytes).ok()?;
+        let mut latencies = Self::new();
+        latencies.0.add(decoded).ok()?;
+        Some(latencies)
     }
 
     /// In nanoseconds.

@@ -100,6 +100,17 @@ pub fn memory_bytes() -> Option<u64> {
     bytes_of("/proc/self/status", "VmRSS")
 }
 
+/// Bytes that this process has written to block devices, if the kernel counts them.
+pub fn disk_bytes_written() -> Option<u64> {
+    field_of("/proc/self/io", "write_bytes")?.parse().ok()
+}
+
+pub(crate) fn is_signal_ignored(signal: i32) -> bool {
+    let mask = field_of("/proc/self/status", "SigIgn");
+    let mask = mask.and_then(|it| u64::from_str_radix(&it, 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
+}
+
 /// A field in kB.
 fn bytes_of(path: &str, name: &str) -> Option<u64> {
     let kib = field_of(path, name)?
@@ -197,6 +208,12 @@ impl CpuTimes {
         let used = since(|times| times.all.total - times.all.idle - times.all.steal);
         let others = used.saturating_sub(since(|times| times.own));
         share(others, since(|times| times.all.total))
+    }
+
+    /// The CPU time of this process since `earlier`.
+    pub fn own_since(&self, earlier: &Self) -> Duration {
+        let ticks = self.own.saturating_sub(earlier.own) as f64;
+        Duration::from_secs_f64(ticks / rustix::param::clock_ticks_per_second() as f64)
     }
 
     /// The share of the named cores' time since `earlier` that was not idle.

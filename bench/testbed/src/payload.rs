@@ -20,6 +20,12 @@ use rand::{Rng, SeedableRng};
 /// Bytes of the stamp in front of the letters.
 pub const STAMP: usize = 24;
 
+/// The same with the time of sending.
+pub const STAMP_AND_SENT: usize = STAMP + 8;
+
+/// Bytes of the sequence, with which a value starts. They serve as its key.
+pub const KEY: usize = 8;
+
 /// A pool is about this large: it stays in a core's cache.
 const POOL_BYTES: usize = 256 << 10;
 
@@ -34,6 +40,17 @@ pub struct Stamp {
     pub sequence: u64,
     /// When the record should have been sent, after the run's [`Epoch`].
     pub due: Duration,
+}
+
+impl Stamp {
+    fn write_into(self, value: &mut [u8]) {
+        let due = u64::try_from(self.due.as_nanos()).unwrap_or(u64::MAX);
+        value[..8].copy_from_slice(&self.sequence.to_le_bytes());
+        value[8..16].copy_from_slice(&due.to_le_bytes());
+        value[16..20].copy_from_slice(&self.producer.to_le_bytes());
+        let crc = crc32c::crc32c(&value[..20]);
+        value[20..STAMP].copy_from_slice(&crc.to_le_bytes());
+    }
 }
 
 /// The moment that a run's stamps count from. All clients are in one process.
@@ -66,12 +83,20 @@ impl Payloads {
     /// Values of `size` bytes: random capital letters, as Kafka's own load
     /// generator sends, which compress to about two thirds.
     pub fn new(size: usize) -> Self {
-        assert!(size >= STAMP, "a value holds its stamp");
         let slots = (POOL_BYTES / size).max(1);
         let mut random = SmallRng::seed_from_u64(SEED);
         let pool = (0..size * slots)
             .map(|_| random.random_range(b'A'..=b'Z'))
             .collect();
+        Self::of_pool(pool, size)
+    }
+
+    /// The values of `size` bytes that follow each other in `pool`. The stamp replaces the start of
+    /// each.
+    pub fn of_pool(pool: Vec<u8>, size: usize) -> Self {
+        assert!(size >= STAMP, "a value holds its stamp");
+        let slots = pool.len() / size;
+        assert!(slots > 0, "the pool holds a value");
         Self { pool, size, slots }
     }
 
@@ -79,13 +104,27 @@ impl Payloads {
     pub fn stamped(&mut self, stamp: Stamp) -> &[u8] {
         let start = self.start_of(stamp.sequence);
         let value = &mut self.pool[start..start + self.size];
-        let due = u64::try_from(stamp.due.as_nanos()).unwrap_or(u64::MAX);
-        value[..8].copy_from_slice(&stamp.sequence.to_le_bytes());
-        value[8..16].copy_from_slice(&due.to_le_bytes());
-        value[16..20].copy_from_slice(&stamp.producer.to_le_bytes());
-        let crc = crc32c::crc32c(&value[..20]);
-        value[20..STAMP].copy_from_slice(&crc.to_le_bytes());
+        stamp.write_into(value);
         value
+    }
+
+    /// Like [`stamped`](Self::stamped), for a pool that many producers share. The time at which the
+    /// record is `sent` follows the stamp.
+    pub fn copy_stamped(&self, stamp: Stamp, sent: Duration, value: &mut Vec<u8>) {
+        value.clear();
+        value.extend_from_slice(&self.pool[self.start_of(stamp.sequence)..][..self.size]);
+        stamp.write_into(value);
+        let sent = u64::try_from(sent.as_nanos()).unwrap_or(u64::MAX);
+        value[STAMP..STAMP_AND_SENT].copy_from_slice(&sent.to_le_bytes());
+    }
+
+    /// Like [`check`](Self::check), for a value of [`copy_stamped`](Self::copy_stamped).
+    pub fn check_copy(&self, value: &[u8]) -> Option<(Stamp, Duration)> {
+        let sent = u64::from_le_bytes(array(value.get(STAMP..STAMP_AND_SENT)?));
+        Some((
+            self.check_from(STAMP_AND_SENT, value)?,
+            Duration::from_nanos(sent),
+        ))
     }
 
     /// The values for consecutive stamps, as many as fit in the pool.
@@ -103,14 +142,18 @@ impl Payloads {
 
     /// The stamp of a value that was read, if every byte of it is right.
     pub fn check(&self, value: &[u8]) -> Option<Stamp> {
-        let (stamp, letters) = value.split_first_chunk::<STAMP>()?;
+        self.check_from(STAMP, value)
+    }
+
+    fn check_from(&self, first_letter: usize, value: &[u8]) -> Option<Stamp> {
+        let (stamp, letters) = (value.first_chunk::<STAMP>()?, value.get(first_letter..)?);
         let crc = u32::from_le_bytes(array(&stamp[20..]));
         if value.len() != self.size || crc != crc32c::crc32c(&stamp[..20]) {
             return None;
         }
         let sequence = u64::from_le_bytes(array(&stamp[..8]));
         let start = self.start_of(sequence);
-        let sent = &self.pool[start + STAMP..start + self.size];
+        let sent = &self.pool[start + first_letter..start + self.size];
         (letters == sent).then(|| Stamp {
             producer: u32::from_le_bytes(array(&stamp[16..20])),
             sequence,

@@ -53,6 +53,19 @@ impl fmt::Display for ByteSize {
     }
 }
 
+/// Shows a rate like [`Thousands`], but with two digits at least.
+pub struct Rate(pub f64);
+
+impl fmt::Display for Rate {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            rate if rate <= 0.0 || rate >= 9.95 => Thousands::of(rate).fmt(out),
+            rate if rate >= 0.995 => out.pad(&format!("{rate:.1}")),
+            rate => out.pad(&format!("{rate:.2}")),
+        }
+    }
+}
+
 /// Shows a whole number with its thousands apart: `1,234,567`.
 pub struct Thousands(pub u64);
 

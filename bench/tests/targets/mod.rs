@@ -2,6 +2,7 @@
 
 mod lossy_proxy;
 mod lost_records;
+mod openmessaging;
 #[cfg(any(feature = "kafka", feature = "nats", feature = "redis"))]
 mod other_brokers;
 mod protocols;

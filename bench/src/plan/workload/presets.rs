@@ -41,7 +41,7 @@ impl Preset {
         }
         let names: Vec<_> = PRESETS.iter().map(|preset| preset.name).collect();
         bail!(
-            "there is no workload `{name}`, only {}; the name of a file ends with .toml",
+            "there is no workload `{name}`, only {}; the name of a file ends with .toml or .yaml",
             names.join(", ")
         )
     }

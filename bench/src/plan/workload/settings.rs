@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display};
-use std::fs;
 use std::marker::PhantomData;
 use std::ops::RangeInclusive;
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use toml::{Table, Value};
 use super::Kind;
 use super::presets::Preset;
 use crate::args::Args;
-use crate::plan::{LARGEST_BATCH, LARGEST_RECORD, SMALLEST_BATCH, SMALLEST_RECORD};
+use crate::plan::{LARGEST_BATCH, LARGEST_RECORD, SMALLEST_BATCH, SMALLEST_RECORD, text_file};
 
 /// Each of many clients holds a record, as do both ends of the echo.
 const LARGEST_OF_MANY_CLIENTS: ByteSize = ByteSize(64 << 10);
@@ -111,8 +111,8 @@ pub(super) fn all(args: &Args) -> Result<Vec<Described>> {
 /// The tables of a preset or of a file, checked for their keys and types.
 fn read(source: &str) -> Result<Vec<(Kind, Table)>> {
     let file;
-    let text = if source.ends_with(".toml") {
-        file = fs::read_to_string(source).with_context(|| format!("cannot read {source}"))?;
+    let text = if source.to_ascii_lowercase().ends_with(".toml") {
+        file = text_file::read(Path::new(source))?;
         &file
     } else {
         Preset::find(source)?.text

@@ -35,7 +35,7 @@ fn every_preset_is_a_workload_of_its_name() {
         assert_eq!(plan.workloads[0].kind.name(), preset.name);
         assert!(preset.text.starts_with("# "), "{}", preset.name);
     }
-    assert!(plan(&[]).unwrap().workloads.is_empty());
+    assert!(plan(&["--full"]).unwrap().workloads.is_empty());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Bar charts of throughput against its ceiling.
 
-use corelog_testbed::quantity::Thousands;
+use corelog_testbed::quantity::{Rate, Thousands};
 
 use super::escape::Escaped;
 use super::words::{beside, is_beyond, share};
@@ -48,7 +48,7 @@ fn row(report: &Report, figure: &Throughput, highest: f64) -> String {
         None => (bar(figure.mb_per_s / highest), String::new()),
     };
     let compared = figure.ceiling.as_ref().map(|ceiling| {
-        let (rate, long) = (Thousands::of(ceiling.mb_per_s), beside(&ceiling.name).long);
+        let (rate, long) = (Rate(ceiling.mb_per_s), beside(&ceiling.name).long);
         format!("of {rate}: {}", Escaped(long))
     });
     format!(
@@ -56,7 +56,7 @@ fn row(report: &Report, figure: &Throughput, highest: f64) -> String {
          <td class=\"n\"><b>{}</b> MB/s</td><td class=\"n share\">{}</td><td class=\"beside\">{}</td></tr>\n",
         Escaped(&words.title),
         Escaped(&words.detail),
-        Thousands::of(figure.mb_per_s),
+        Rate(figure.mb_per_s),
         Escaped(&message),
         compared
             .unwrap_or_else(|| format!("{} records a second", Thousands::of(figure.records_per_s)))

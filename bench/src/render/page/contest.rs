@@ -1,8 +1,11 @@
 //! A bar chart that compares one result across runs.
 
+use corelog_protocol::Durability;
+
 use super::bars::bar;
 use super::escape::Escaped;
 use super::words::{self, Caption, times};
+use crate::results::{Activity, RowName};
 
 /// Ratios below this are treated as noise.
 const ABOUT_THE_SAME: f64 = 1.03;
@@ -13,7 +16,7 @@ pub(super) struct BarComparison {
     entries: Vec<Entry>,
     /// True for latencies, where lower is better.
     is_less_better: bool,
-    /// Whether this is a `sync` result, which the headline prefers.
+    /// Whether the headline prefers this result.
     is_main: bool,
     /// Single rounds disagree about who is faster.
     pub(super) is_open: bool,
@@ -31,7 +34,7 @@ pub(super) struct Entry {
 
 impl BarComparison {
     /// `what` and `unit` are those of a comparison's row.
-    pub(super) fn new(what: &str, unit: &str, mut entries: Vec<Entry>) -> Self {
+    pub(super) fn new(what: &RowName, unit: &str, mut entries: Vec<Entry>) -> Self {
         let quantile = match unit {
             "p50" => Some("half of the records took longer than this"),
             "p99" => Some("1 record in 100 took longer than this"),
@@ -41,8 +44,8 @@ impl BarComparison {
             title, mut detail, ..
         } = match unit {
             "MB/s" => words::throughput(what, true),
-            "rec/s" => words::knee(what),
-            _ => words::latency(what).of_workload("Time for one record", ""),
+            "rec/s" => words::latency(what),
+            _ => words::latency(what).of_workload(Some("Time for one record"), ""),
         };
         if let Some(quantile) = quantile {
             let comma = if detail.is_empty() { "" } else { "; " };
@@ -58,7 +61,11 @@ impl BarComparison {
             detail,
             entries,
             is_less_better: quantile.is_some(),
-            is_main: unit == "MB/s" && what.contains(", sync, "),
+            is_main: match what.label.activity {
+                // The workload fixes the throughput.
+                Activity::Acknowledged | Activity::Consumed => unit == "p99",
+                _ => what.label.durability == Some(Durability::Sync),
+            },
             is_open: false,
         }
     }

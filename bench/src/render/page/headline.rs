@@ -1,11 +1,13 @@
 //! The top of the page: the main result, and whether the run is valid.
 
-use corelog_testbed::quantity::Thousands;
+use corelog_protocol::Durability;
+use corelog_testbed::quantity::{Rate, Thousands};
 
 use super::escape::Escaped;
-use super::words::{Time, beside, counted, is_beyond, times};
+use super::words::{Time, beside, counted, is_beyond, promise, times};
+use crate::render::text::short::limit_sentence;
 use crate::results::Verdict;
-use crate::results::{Latency, RateCeiling, Report, Throughput};
+use crate::results::{Latency, RateCeiling, Report, RowName, Throughput, Until};
 
 /// Plain text, for the page's title as well.
 pub(super) fn headline(report: &Report) -> String {
@@ -13,6 +15,7 @@ pub(super) fn headline(report: &Report) -> String {
     if !report.is_good() {
         let lost = verdict.sent.saturating_sub(verdict.read_back);
         return match lost {
+            0 if report.openmessaging.is_some() => "This run failed".to_owned(),
             0 => "This run failed: the broker does not keep what it is given".to_owned(),
             lost => format!(
                 "This run failed: {} did not come back",
@@ -20,25 +23,47 @@ pub(super) fn headline(report: &Report) -> String {
             ),
         };
     }
-    match (main_figure(report), report.latency.first()) {
+    match (main_figure(report), main_latency(report)) {
         (Some(figure), _) => {
             let claim = figure.words(report).claim;
             let comma = if claim.starts_with("and ") { "," } else { "" };
-            format!("{} MB/s{comma} {claim}", Thousands::of(figure.mb_per_s))
+            format!("{} MB/s{comma} {claim}", Rate(figure.mb_per_s))
         }
-        (None, Some(latency)) => format!(
-            "Half of all records took less than {}",
-            Time(latency.measured.p50_us)
-        ),
+        (None, Some(latency)) => {
+            let median = Time(latency.measured.p50_us);
+            match latency.what.label.durability.map(promise) {
+                Some(promise) => format!("{promise}: half of the records took less than {median}"),
+                None => format!("Half of the records took less than {median}"),
+            }
+        }
         (None, None) => "Nothing was measured".to_owned(),
     }
 }
 
-/// The `sync` throughput, or else the first one.
+/// The first produce row of the strongest durability, or else the first row.
 pub(super) fn main_figure(report: &Report) -> Option<&Throughput> {
-    let all = report.all_throughput();
-    let safe = all.iter().find(|it| it.is_safe());
-    safe.or(all.first()).copied()
+    let all = report.all_throughput().into_iter();
+    all.min_by_key(|it| (!it.is_produced(), weakness(&it.what)))
+}
+
+/// A row of the strongest durability: a steady one if there is one, up to the consumer.
+fn main_latency(report: &Report) -> Option<&Latency> {
+    let rank = |it: &&Latency| {
+        (
+            weakness(&it.what),
+            !report.is_steady(it),
+            it.until != Until::Consumed,
+        )
+    };
+    report.latency.iter().min_by_key(rank)
+}
+
+fn weakness(what: &RowName) -> u8 {
+    match what.label.durability {
+        Some(Durability::Sync) => 0,
+        Some(Durability::Written) => 1,
+        Some(Durability::Memory) | None => 2,
+    }
 }
 
 /// The headline with its sentences, and a few results in large print.
@@ -48,7 +73,9 @@ pub(super) fn top(report: &Report) -> String {
     let heading = Escaped(&headline(report)).to_string();
     let compared = main_figure(report).and_then(|it| it.ceiling.as_ref());
     let compared = compared.filter(|_| is_good).map(compared_with);
-    let lead = compared.unwrap_or_default() + &all_came_back(report);
+    let limit = limit_sentence(report).filter(|_| is_good);
+    let limit = limit.map(|it| format!("{} ", Escaped(&it)));
+    let lead = compared.unwrap_or_default() + &limit.unwrap_or_default() + &all_came_back(report);
     format!(
         "<h1{class}>{heading}</h1>\n<p class=\"lead\">{lead}</p>\n{}",
         match is_good {
@@ -73,6 +100,12 @@ fn compared_with(ceiling: &RateCeiling) -> String {
 
 fn all_came_back(report: &Report) -> String {
     let group = report.group.as_ref().map(|it| &it.verdict);
+    if let Some(fault) = report.openmessaging.as_ref().and_then(|it| it.fault()) {
+        return format!("<strong class=\"bad\">✗ {}.</strong>", Escaped(&fault));
+    }
+    if report.is_good() && report.verdict.sent == 0 {
+        return "No record was checked.".to_owned();
+    }
     if report.is_good() {
         let Verdict {
             sent, duplicated, ..
@@ -117,20 +150,14 @@ fn tiles(report: &Report) -> String {
         } else {
             "written"
         };
-        (
-            format!("{} MB/s", Thousands::of(it.mb_per_s)),
-            how.to_owned(),
-        )
+        (format!("{} MB/s", Rate(it.mb_per_s)), how.to_owned())
     });
-    let latency = report
-        .latency
-        .iter()
-        .min_by_key(|it| (!report.is_steady(it), !it.what.contains("sync")));
+    let latency = main_latency(report);
     let latency = latency.map(|it| (Time(it.measured.p50_us).to_string(), waited(report, it)));
     let read = report.throughput.iter().find(|it| !it.is_produced());
     let read = read.map(|it| {
         let how = it.words(report).claim;
-        (format!("{} MB/s", Thousands::of(it.mb_per_s)), how)
+        (format!("{} MB/s", Rate(it.mb_per_s)), how)
     });
     let tiles: Vec<_> = [written, latency, read].into_iter().flatten().collect();
     if tiles.len() < 2 {

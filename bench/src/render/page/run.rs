@@ -127,7 +127,7 @@ impl Throughput {
 
 fn knees(knees: &[Knee]) -> String {
     let line = |knee: &Knee| {
-        let Caption { title, detail, .. } = words::knee(&knee.title());
+        let Caption { title, detail, .. } = words::latency(&knee.title());
         let rate = match knee.highest_rate {
             Some(rate) => format!("{} records a second", Thousands(rate)),
             None => "None of the rates that were tried".to_owned(),

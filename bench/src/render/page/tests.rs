@@ -15,7 +15,7 @@ fn seen(page: &str) -> &str {
 /// Puts `text` in place of every name that a report has from outside.
 fn replace_text(value: &mut Value, text: &str) {
     /// Their values are among a few words.
-    const WORDS: [&str; 2] = ["until", "kind"];
+    const WORDS: [&str; 3] = ["until", "kind", "durability"];
     match value {
         Value::String(old) => *old = text.to_owned(),
         Value::Array(values) => values.iter_mut().for_each(|it| replace_text(it, text)),
@@ -113,7 +113,7 @@ fn the_headline_is_the_figure_with_its_share_and_that_all_came_back() {
 fn what_is_safe_on_the_disk_comes_before_what_is_faster() {
     let mut report = report();
     let mut safe = super::tests::report().throughput.remove(0);
-    safe.what = "produce, sync, 1 MiB".to_owned();
+    safe.what = "produce, sync, 1 MiB".into();
     safe.mb_per_s = 322.0;
     report.throughput.push(safe);
     let headline =
@@ -122,6 +122,18 @@ fn what_is_safe_on_the_disk_comes_before_what_is_faster() {
     // There are no acknowledgements at acks=0.
     report.settings.acks = "0".into();
     assert!(page(&report).contains("<h1>322 MB/s sent without waiting for an answer</h1>"));
+}
+
+#[test]
+fn a_latency_in_the_headline_is_of_the_strongest_durability_and_says_so() {
+    let mut report = report();
+    report.throughput.clear();
+    let mut weaker = super::tests::report().latency.remove(0);
+    weaker.what = "memory, one at a time".into();
+    weaker.measured.p50_us = 50.0;
+    report.latency.insert(0, weaker);
+    let headline = "<h1>Safe on the disk: half of the records took less than 400 µs</h1>";
+    assert!(page(&report).contains(headline), "{}", seen(&page(&report)));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Small charts of throughput over time.
 
-use corelog_testbed::quantity::Thousands;
+use corelog_testbed::quantity::Rate;
 
 use super::chart::{Chart, Line, MACHINE, Tick, colour, round_steps};
 use super::dips;
@@ -95,7 +95,7 @@ fn chart(course: &TimelineSeries<'_>, step_s: f64, highest: f64) -> String {
         lines,
         up: round_steps(top, 4)
             .into_iter()
-            .map(|rate| tick(rate / top, Thousands::of(rate).to_string()))
+            .map(|rate| tick(rate / top, Rate(rate).to_string()))
             .collect(),
         across: round_steps(seconds, 5)
             .into_iter()

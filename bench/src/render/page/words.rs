@@ -1,13 +1,11 @@
-//! Turns result names into prose.
-//!
-//! Reports of all versions name results like `produce, sync, 1 MiB`, with a workload's name in
-//! place of `produce`. Unrecognized names are shown unchanged.
+//! Describes rows in prose.
 
 use std::fmt;
 
+use corelog_protocol::Durability;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 
-use crate::results::{Latency, RateCeiling, Report, Throughput};
+use crate::results::{Activity, Label, Latency, RateCeiling, Report, RowName, Throughput};
 
 /// A result in words.
 pub(super) struct Caption {
@@ -27,9 +25,16 @@ impl Caption {
         }
     }
 
+    fn lasting(mut self, measured_s: Option<f64>) -> Self {
+        if let Some(seconds) = measured_s {
+            self.detail += &format!("; for {seconds:.1} s");
+        }
+        self
+    }
+
     /// Prefixes the title with the workload's name, unless that is `usual`.
-    pub(super) fn of_workload(mut self, name: &str, usual: &str) -> Self {
-        if !name.is_empty() && name != usual {
+    pub(super) fn of_workload(mut self, name: Option<&str>, usual: &str) -> Self {
+        if let Some(name) = name.filter(|name| *name != usual) {
             let mut title = self.title.chars();
             let first = title.next().map(|letter| letter.to_ascii_lowercase());
             self.title = format!("{name}: {}{}", first.unwrap_or_default(), title.as_str());
@@ -39,153 +44,174 @@ impl Caption {
 }
 
 /// `waits`: producers wait for an acknowledgement.
-pub(super) fn throughput(what: &str, waits: bool) -> Caption {
-    if let Some((name, durability, batch)) = produced(what) {
-        let batches = format!("batches of {batch}");
-        let words = match durability {
-            _ if !waits => Caption::new(
-                "Write without waiting for an answer",
-                batches,
-                "sent without waiting for an answer",
+pub(super) fn throughput(what: &RowName, waits: bool) -> Caption {
+    let label = &what.label;
+    let (caption, usual) = match label.activity {
+        Activity::Burst { batch_bytes } | Activity::Sustained { batch_bytes } => {
+            let batches = format!("batches of {}", ByteSize(batch_bytes));
+            (produced(label, &batches, waits), "produce")
+        }
+        Activity::ManyClients { clients } => {
+            let clients = format!(
+                "{} with one record in flight",
+                counted(clients as u64, "producer")
+            );
+            (produced(label, &clients, waits), "many-clients")
+        }
+        Activity::Acknowledged => (produced(label, "at the workload's rate", waits), ""),
+        Activity::Consumed => (
+            Caption::new("Read by the subscriptions", "all of them together", "read"),
+            "",
+        ),
+        Activity::Group { members } => (
+            Caption::new(
+                &format!(
+                    "Read as a consumer group of {}",
+                    counted(members as u64, "member")
+                ),
+                "each member has its share of the partitions",
+                "read by a consumer group",
             ),
-            "sync" => Caption::new(
-                "Write, each record safe on the disk",
-                format!("{batches}, flushed before the answer"),
-                "and every record is safe on the disk before its sender hears so",
+            "rebalance",
+        ),
+        Activity::Beginning => (
+            Caption::new(
+                "Read from the beginning",
+                "older records, which Corelog reads from the disk",
+                "read, from the first record on",
             ),
-            "written" if name.ends_with("sustained") => Caption::new(
-                "Write, flushed afterwards",
-                format!("{batches}; the time includes the flush"),
-                "written and flushed",
+            "consume",
+        ),
+        Activity::Tail => (
+            Caption::new(
+                "Read the newest records",
+                "from the broker's memory",
+                "read by consumers that keep up",
             ),
-            "written" => Caption::new(
-                "Write, not flushed",
-                format!("{batches}; survives the broker's death, not a power cut"),
-                "written, and every record survives the broker's death",
+            "consume",
+        ),
+        Activity::CatchUp => (
+            Caption::new(
+                "Read old records",
+                "while other consumers read the new ones",
+                "read of old records, while others read the new ones",
             ),
-            _ => Caption::new(
-                "Write into memory",
-                format!("{batches}; lost if the broker dies soon after"),
-                "taken into the broker's memory",
+            "",
+        ),
+        Activity::FanOut => (
+            Caption::new(
+                "Read by consumers that each want everything",
+                "all of them together",
+                "read by consumers that each want everything",
             ),
-        };
-        return words.of_workload(name, "produce");
-    }
-    if let Some(group) = what.strip_suffix(", from the beginning") {
-        let (name, members) = group.rsplit_once(", ").unwrap_or(("", group));
-        let title = format!("Read as a consumer group of {members}");
-        let detail = "each member has its share of the partitions";
-        return Caption::new(&title, detail, "read by a consumer group").of_workload(name, "");
-    }
-    if let Some(name) = what.strip_suffix(" from the beginning") {
-        return Caption::new(
-            "Read from the beginning",
-            "older records, which Corelog reads from the disk",
-            "read, from the first record on",
-        )
-        .of_workload(name, "consume");
-    }
-    if let Some(name) = what.strip_suffix(" from the tail") {
-        return Caption::new(
-            "Read the newest records",
-            "from the broker's memory",
-            "read by consumers that keep up",
-        )
-        .of_workload(name, "consume");
-    }
-    if let Some(name) = what.strip_suffix(", catching up") {
-        let name = name.rsplit_once(", ").map_or(name, |(name, _)| name);
-        return Caption::new(
-            "Read old records",
-            "while other consumers read the new ones",
-            "read of old records, while others read the new ones",
-        )
-        .of_workload(name, "");
-    }
-    match what.rsplit_once(", ") {
-        Some((name, "sync" | "written" | "memory")) => Caption::new(
-            "Read by consumers that each want everything",
-            "all of them together",
-            "read by consumers that each want everything",
-        )
-        .of_workload(name, "fan-out"),
-        _ => Caption::new(what, "", &format!("for “{what}”")),
-    }
+            "fan-out",
+        ),
+        Activity::Paced { .. }
+        | Activity::Steady { .. }
+        | Activity::Knee { .. }
+        | Activity::Unknown => {
+            return Caption::new(what, "", &format!("for “{what}”"));
+        }
+    };
+    caption.of_workload(label.workload.as_deref(), usual)
 }
 
-/// `produce, sync, 1 MiB`: the workload's name, the durability, and the batches' size.
-fn produced(what: &str) -> Option<(&str, &str, &str)> {
-    let (rest, batch) = what.rsplit_once(", ")?;
-    let (name, durability) = rest.rsplit_once(", ")?;
-    let is_one = matches!(durability, "sync" | "written" | "memory");
-    (is_one && batch.parse::<ByteSize>().is_ok()).then_some((name, durability, batch))
+/// `how`: how the records were sent.
+fn produced(label: &Label, how: &str, waits: bool) -> Caption {
+    let is_flushed = matches!(label.activity, Activity::Sustained { .. });
+    match label.durability {
+        _ if !waits => Caption::new(
+            "Write without waiting for an answer",
+            how,
+            "sent without waiting for an answer",
+        ),
+        Some(Durability::Sync) => Caption::new(
+            "Write, each record safe on the disk",
+            format!("{how}, flushed before the answer"),
+            "and every record is safe on the disk before its sender hears so",
+        ),
+        Some(Durability::Written) if is_flushed => Caption::new(
+            "Write, flushed afterwards",
+            format!("{how}; the time includes the flush"),
+            "written and flushed",
+        ),
+        Some(Durability::Written) => Caption::new(
+            "Write, not flushed",
+            format!("{how}; survives the broker's death, not a power cut"),
+            "written, and every record survives the broker's death",
+        ),
+        Some(Durability::Memory) | None => Caption::new(
+            "Write into memory",
+            format!("{how}; lost if the broker dies soon after"),
+            "taken into the broker's memory",
+        ),
+    }
 }
 
 impl Throughput {
     pub(super) fn is_produced(&self) -> bool {
-        produced(&self.what).is_some()
+        matches!(
+            self.what.label.activity,
+            Activity::Burst { .. }
+                | Activity::Sustained { .. }
+                | Activity::ManyClients { .. }
+                | Activity::Acknowledged
+        )
     }
 
     pub(super) fn is_safe(&self) -> bool {
-        produced(&self.what).is_some_and(|(_, durability, _)| durability == "sync")
+        self.is_produced() && self.what.label.durability == Some(Durability::Sync)
     }
 
     pub(super) fn words(&self, report: &Report) -> Caption {
-        let workloads = report.workloads.iter();
-        let whose = workloads.filter(|it| self.what.starts_with(&it.name));
-        let whose = whose.max_by_key(|it| it.name.len());
+        let mut workloads = report.workloads.iter();
+        let whose = workloads.find(|it| Some(&it.name) == self.what.label.workload.as_ref());
         let settings = whose.map_or(&report.settings, |it| &it.settings);
         let mut words = throughput(&self.what, settings.acks != "0");
         if self.is_burst() {
             words.detail += "; a burst";
         }
-        words
+        words.lasting(self.measured_s)
     }
 }
 
 /// The guarantee of an acknowledgement at this durability.
-fn promise(durability: &str) -> Option<&'static str> {
+pub(super) fn promise(durability: Durability) -> &'static str {
     match durability {
-        "sync" => Some("Safe on the disk"),
-        "written" => Some("Written, not flushed"),
-        "memory" => Some("In the broker's memory"),
-        _ => None,
+        Durability::Sync => "Safe on the disk",
+        Durability::Written => "Written, not flushed",
+        Durability::Memory => "In the broker's memory",
     }
 }
 
-/// `sync, one at a time`, with a workload's name before it.
-pub(super) fn latency(what: &str) -> Caption {
-    let Some((rest, pace)) = what.rsplit_once(", ") else {
+pub(super) fn latency(what: &RowName) -> Caption {
+    let label = &what.label;
+    let Some(durability) = label.durability else {
         return Caption::new(what, "", "");
     };
-    let (name, durability) = rest.rsplit_once(", ").unwrap_or(("", rest));
-    let Some(title) = promise(durability) else {
-        return Caption::new(what, "", "");
+    let detail = match label.activity {
+        Activity::Paced { rate: Some(rate) } | Activity::Steady { rate: Some(rate) } => {
+            format!("{} records a second", Thousands(rate))
+        }
+        Activity::Paced { rate: None } => "one record at a time".to_owned(),
+        Activity::Steady { rate: None } => "at half of the full speed".to_owned(),
+        Activity::ManyClients { clients } => format!("{} in flight", Thousands(clients as u64)),
+        Activity::Knee {
+            p99_bound_us: Some(bound),
+        } => format!(
+            "the highest rate at which 99 of 100 records take no longer than {}",
+            Time(bound)
+        ),
+        Activity::Acknowledged => "to the acknowledgement".to_owned(),
+        Activity::Consumed => "to the consumer".to_owned(),
+        _ => return Caption::new(what, "", ""),
     };
-    let rate = pace
-        .strip_suffix(" records/s")
-        .and_then(|it| it.parse().ok());
-    let pace = match rate {
-        Some(rate) => format!("{} records a second", Thousands(rate)),
-        None => pace.replace("one at", "one record at"),
-    };
-    Caption::new(title, pace, "").of_workload(name, "")
-}
-
-/// `sync, p99 within 10.0 ms`: the highest rate at which that is so.
-pub(super) fn knee(what: &str) -> Caption {
-    let (what, bound) = what
-        .split_once(", p99 within ")
-        .unwrap_or((what, "the bound"));
-    let (name, durability) = what.rsplit_once(", ").unwrap_or(("", what));
-    let title = promise(durability).unwrap_or(durability);
-    let detail = format!("the highest rate at which 99 of 100 records take no longer than {bound}");
-    Caption::new(title, detail, "").of_workload(name, "")
+    Caption::new(promise(durability), detail, "").of_workload(label.workload.as_deref(), "")
 }
 
 impl Latency {
     pub(super) fn words(&self) -> Caption {
-        latency(&self.what)
+        latency(&self.what).lasting(self.measured_s)
     }
 }
 

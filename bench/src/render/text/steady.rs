@@ -99,7 +99,7 @@ fn write_cpu(loads: &[Steady], width: usize, out: &mut String) -> fmt::Result {
 
 /// The broker's row, and the bare loop's below it.
 fn rows(load: &Steady) -> Vec<(&str, &LatencyOverTime)> {
-    let mut rows = vec![(load.what.as_str(), &load.broker)];
+    let mut rows = vec![(&*load.what, &load.broker)];
     rows.extend(load.bare_loop.as_ref().map(|it| ("  bare loop", it)));
     rows
 }

@@ -79,6 +79,9 @@ pub(in crate::render) fn report() -> Report {
         throughput: vec![Throughput {
             what: "produce, written, 1 MiB".into(),
             mb_per_s: 750.0,
+            measured_s: None,
+            disk_bytes_per_byte: None,
+            limit: None,
             records_per_s: 732_421.0,
             ceiling: Some(RateCeiling::new("bare loop", 1_000.0, 750.0)),
             acknowledged_after: Some(latency(900.0)),
@@ -107,6 +110,7 @@ pub(in crate::render) fn report() -> Report {
             what: "sync, one at a time".into(),
             until: Until::Consumed,
             rate: None,
+            measured_s: None,
             sent: 1.0,
             measured: latency(400.0),
             ceiling: Some(LatencyCeiling::new(
@@ -118,6 +122,8 @@ pub(in crate::render) fn report() -> Report {
         }],
         knees: Vec::new(),
         group: None,
+        openmessaging: None,
+        is_short: false,
         verdict: Verdict {
             sent: 1_234_567,
             acknowledged: 1_234_567,
@@ -160,6 +166,9 @@ fn group() -> Group {
         throughput: Throughput {
             what: "4 members, from the beginning".into(),
             mb_per_s: 630.0,
+            measured_s: None,
+            disk_bytes_per_byte: None,
+            limit: None,
             records_per_s: 615_234.0,
             ceiling: Some(RateCeiling::new("plain consumer", 700.0, 630.0)),
             acknowledged_after: None,

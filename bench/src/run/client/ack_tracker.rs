@@ -58,6 +58,6 @@ impl<'a> AckTracker<'a> {
     }
 
     pub(super) fn into_latencies(self) -> Latencies {
-        self.latencies.unwrap_or_else(Latencies::new)
+        self.latencies.unwrap_or_default()
     }
 }

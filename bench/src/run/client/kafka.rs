@@ -1,18 +1,23 @@
 //! librdkafka, for any broker that speaks Kafka's protocol.
 
+mod connection_error;
+pub(super) mod group_member;
 mod leaders;
+mod log_dirs;
 mod polled_producer;
 pub(super) mod security;
+pub(super) mod timed_producer;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Context, Error, Result, bail, ensure};
 use corelog_client::{Offset, PartitionIndex, TopicPartition};
 use corelog_protocol::{Durability, ErrorCode};
 use corelog_testbed::latency::Latencies;
+use corelog_testbed::payload::KEY;
 use corelog_testbed::replication::Replication;
 use corelog_testbed::topics::Change;
 use futures_util::FutureExt;
@@ -40,8 +45,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const SETTINGS: Duration = Duration::from_secs(10);
 /// Records of one poll, at most.
 const POLL_RECORDS: usize = 5_000;
-/// Backoff while the producer's queue is full.
-const QUEUE_FULL_BACKOFF: Duration = Duration::from_millis(1);
 /// Producer queue size in KiB.
 const QUEUE_KIB: usize = 64 << 10;
 
@@ -50,16 +53,14 @@ const FLUSH: &str = "flush.messages";
 const NEVER: &str = "9223372036854775807";
 
 /// State updated by the delivery callbacks.
-#[derive(Default)]
 struct DeliveryReports {
     acknowledged: AtomicU64,
     /// Acknowledgement times of timed records, in arrival order.
-    timed: Mutex<VecDeque<(usize, Instant)>>,
-    failed: Mutex<Option<KafkaError>>,
+    timed: mpsc::Sender<(usize, Instant)>,
+    failed: OnceLock<KafkaError>,
     news: Notify,
 }
 
-#[derive(Clone, Default)]
 struct Acknowledgements(Arc<DeliveryReports>);
 
 impl ClientContext for Acknowledgements {}
@@ -71,19 +72,11 @@ impl ProducerContext<NoCustomPartitioner> for Acknowledgements {
     fn delivery(&self, result: &DeliveryResult<'_>, timed: usize) {
         let reported = &self.0;
         if let Err((error, _)) = result {
-            let mut failed = reported
-                .failed
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
-            failed.get_or_insert(error.clone());
+            reported.failed.get_or_init(|| error.clone());
         }
         if timed > 0 {
-            let now = Instant::now();
-            let mut seen = reported
-                .timed
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
-            seen.push_back((timed, now));
+            // Nobody listens once the sender is dropped.
+            let _sent = reported.timed.send((timed, Instant::now()));
         }
         reported.acknowledged.fetch_add(1, Ordering::Release);
         reported.news.notify_one();
@@ -92,8 +85,10 @@ impl ProducerContext<NoCustomPartitioner> for Acknowledgements {
 
 /// A producer that tracks its acknowledgements.
 pub(crate) struct KafkaSender<'a> {
-    producer: PolledProducer,
+    producer: PolledProducer<Acknowledgements>,
+    has_keys: bool,
     told: Arc<DeliveryReports>,
+    acknowledged_at: mpsc::Receiver<(usize, Instant)>,
     sent: u64,
     acknowledged: u64,
     pauses: Pauses,
@@ -112,31 +107,21 @@ impl<'a> KafkaSender<'a> {
         options: &SenderOptions,
         progress: &'a AtomicU64,
     ) -> Result<Self> {
-        let mut config = config(servers);
-        config
-            .set("acks", options.acks.name())
-            .set("compression.type", options.compression.name())
-            .set("batch.size", options.batch_size.to_string())
-            .set("batch.num.messages", "1000000")
-            .set("message.max.bytes", options.largest.to_string())
-            .set("linger.ms", options.linger_ms.to_string())
-            .set("queue.buffering.max.messages", "1000000")
-            .set("queue.buffering.max.kbytes", QUEUE_KIB.to_string())
-            // With idempotence, librdkafka holds each batch until the previous one is sent,
-            // regardless of the in-flight limit.
-            .set("enable.idempotence", "false")
-            .set("queue.buffering.backpressure.threshold", "10")
-            .set(
-                "max.in.flight.requests.per.connection",
-                IN_FLIGHT.to_string(),
-            );
-        let context = Acknowledgements::default();
-        let told = Arc::clone(&context.0);
-        let producer = config.create_with_context(context);
+        let (timed, acknowledged_at) = mpsc::channel();
+        let told = Arc::new(DeliveryReports {
+            acknowledged: AtomicU64::new(0),
+            timed,
+            failed: OnceLock::new(),
+            news: Notify::new(),
+        });
+        let context = Acknowledgements(Arc::clone(&told));
+        let producer = producer_config(servers, options).create_with_context(context);
         let producer = producer.context("cannot start a producer")?;
         Ok(Self {
             producer: PolledProducer::new(producer, options.producers)?,
+            has_keys: options.has_keys,
             told,
+            acknowledged_at,
             sent: 0,
             acknowledged: 0,
             pauses: Pauses::since(Instant::now()),
@@ -173,23 +158,11 @@ impl<'a> KafkaSender<'a> {
             }
             None => 0,
         };
-        let mut record = BaseRecord::<(), [u8], usize>::with_opaque_to(topic, timed).payload(value);
-        if let Some(partition) = partition {
-            record = record.partition(partition.get());
-        }
-        loop {
-            match self.producer.get().send(record) {
-                Ok(()) => break,
-                Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), back)) => {
-                    record = back;
-                    tokio::time::sleep(QUEUE_FULL_BACKOFF).await;
-                }
-                Err((error, _)) => {
-                    let number = self.sent;
-                    return Err(error).with_context(|| format!("record {number} was refused"));
-                }
-            }
-        }
+        let mut record = BaseRecord::with_opaque_to(topic, timed).payload(value);
+        record.key = self.has_keys.then(|| &value[..KEY]);
+        record.partition = partition.map(PartitionIndex::get);
+        let sent = self.producer.send(record).await;
+        sent.with_context(|| format!("record {} was refused", self.sent))?;
         self.sent += 1;
         Ok(())
     }
@@ -213,23 +186,12 @@ impl<'a> KafkaSender<'a> {
         self.pauses.record(news, Instant::now());
         self.progress
             .fetch_add(news * self.record_bytes, Ordering::Relaxed);
-        let mut timed = self
-            .told
-            .timed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        for (number, at) in timed.drain(..) {
+        for (number, at) in self.acknowledged_at.try_iter() {
             if let Some(sent_at) = self.sent_at.remove(&number) {
                 self.latencies.record(at.saturating_duration_since(sent_at));
             }
         }
-        drop(timed);
-        let failed = self
-            .told
-            .failed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        match &*failed {
+        match self.told.failed.get() {
             Some(error) => Err(error.clone()).context("a record was not acknowledged"),
             None => Ok(()),
         }
@@ -406,19 +368,31 @@ impl Levels {
 }
 
 /// Creates and deletes topics.
-pub(crate) struct KafkaAdmin(AdminClient<DefaultClientContext>);
+pub(crate) struct KafkaAdmin {
+    client: AdminClient<DefaultClientContext>,
+    servers: String,
+}
 
 impl KafkaAdmin {
     pub(crate) fn new(servers: &str, timeout: Duration) -> Result<Self> {
         let admin: AdminClient<DefaultClientContext> =
             config(servers).create().context("cannot start a client")?;
         let answered = admin.inner().fetch_metadata(None, timeout);
-        answered.context("cannot reach the brokers")?;
-        Ok(Self(admin))
+        if let Err(error) = answered {
+            let reason = connection_error::find(config(servers));
+            bail!(
+                "cannot reach the brokers: {}",
+                reason.unwrap_or_else(|| error.to_string())
+            );
+        }
+        Ok(Self {
+            client: admin,
+            servers: servers.to_owned(),
+        })
     }
 
     pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
-        let reported = self.0.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
+        let reported = self.client.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
         let Some(found) = reported.topics().iter().find(|it| it.name() == name) else {
             return Ok(None);
         };
@@ -437,7 +411,7 @@ impl KafkaAdmin {
     }
 
     pub(crate) fn replication(&self, topic: &str) -> Result<Replication> {
-        let reported = self.0.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
+        let reported = self.client.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
         let found = reported.topics().iter().find(|it| it.name() == topic);
         let partition = found.and_then(|it| it.partitions().first());
         Ok(Replication {
@@ -446,10 +420,29 @@ impl KafkaAdmin {
         })
     }
 
+    /// librdkafka has no DescribeLogDirs, so only brokers without TLS and SASL can be asked.
+    pub(crate) fn free_disk_bytes(&self) -> Option<u64> {
+        let mut settings = security::settings(&self.servers);
+        if settings
+            .any(|(name, it)| name == "security.protocol" && !it.eq_ignore_ascii_case("plaintext"))
+        {
+            return None;
+        }
+        let metadata = self
+            .client
+            .inner()
+            .fetch_metadata(None, RESPONSE_TIMEOUT)
+            .ok()?;
+        let brokers = metadata.brokers().iter();
+        brokers
+            .map(|it| log_dirs::usable_bytes(it.host(), it.port().try_into().ok()?))
+            .sum()
+    }
+
     /// Detects the supported durabilities from the broker's reported settings. Creating a topic
     /// proves nothing, because some brokers accept unknown settings.
     pub(crate) async fn levels(&self) -> Result<Levels> {
-        let reported = self.0.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
+        let reported = self.client.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
         let broker = reported
             .brokers()
             .first()
@@ -469,7 +462,7 @@ impl KafkaAdmin {
     /// `None` if the broker does not expose its settings.
     async fn settings(&self, of: ResourceSpecifier<'_>) -> Result<Option<ConfigResource>> {
         let options = AdminOptions::new().request_timeout(Some(SETTINGS));
-        match self.0.describe_configs([&of], &options).await {
+        match self.client.describe_configs([&of], &options).await {
             Ok(mut described) => Ok(described.pop().and_then(Result::ok)),
             // librdkafka waits in vain for a broker that has no such API.
             Err(KafkaError::AdminOp(
@@ -487,7 +480,7 @@ impl KafkaAdmin {
         ensure!(levels.have(topic.durability), "{}", levels.why());
         // Not every single broker understands -1 as its default replication factor (KIP-464).
         let brokers = self
-            .0
+            .client
             .inner()
             .fetch_metadata(None, RESPONSE_TIMEOUT)?
             .brokers()
@@ -511,19 +504,24 @@ impl KafkaAdmin {
             Some(_) => Change::CreateTaken,
             None => Change::Create,
         };
-        let ask = || self.0.create_topics([&new], &options).map(outcome);
+        let ask = || self.client.create_topics([&new], &options).map(outcome);
         change.carry_out(ask, code_of).await?;
         leaders::wait_for_leaders(
-            self.0.inner(),
+            self.client.inner(),
             topic.name,
             topic.partitions,
             RESPONSE_TIMEOUT,
         )
     }
 
+    pub(crate) async fn try_delete_groups(&self, groups: &[&str]) {
+        let options = AdminOptions::new().request_timeout(Some(SETTINGS));
+        let _deleted = self.client.delete_groups(groups, &options).await;
+    }
+
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
         let options = AdminOptions::new().operation_timeout(Some(RESPONSE_TIMEOUT));
-        let ask = || self.0.delete_topics(&[name], &options).map(outcome);
+        let ask = || self.client.delete_topics(&[name], &options).map(outcome);
         Change::Delete.carry_out(ask, code_of).await
     }
 }
@@ -538,6 +536,28 @@ fn outcome(response: KafkaResult<Vec<TopicResult>>) -> Result<()> {
 fn code_of(error: &Error) -> Option<ErrorCode> {
     let code = *error.downcast_ref::<RDKafkaErrorCode>()?;
     ErrorCode::from_code(code as i16)
+}
+
+fn producer_config(servers: &str, options: &SenderOptions) -> ClientConfig {
+    let mut config = config(servers);
+    config
+        .set("acks", options.acks.name())
+        .set("compression.type", options.compression.name())
+        .set("batch.size", options.batch_size.to_string())
+        .set("batch.num.messages", "1000000")
+        .set("message.max.bytes", options.largest.to_string())
+        .set("linger.ms", options.linger_ms.to_string())
+        .set("queue.buffering.max.messages", "1000000")
+        .set("queue.buffering.max.kbytes", QUEUE_KIB.to_string())
+        // With idempotence, librdkafka holds each batch until the previous one is sent,
+        // regardless of the in-flight limit.
+        .set("enable.idempotence", "false")
+        .set("queue.buffering.backpressure.threshold", "10")
+        .set(
+            "max.in.flight.requests.per.connection",
+            IN_FLIGHT.to_string(),
+        );
+    config
 }
 
 fn config(servers: &str) -> ClientConfig {

@@ -2,6 +2,7 @@
 //! and read from given offsets.
 
 mod ack_tracker;
+pub(crate) mod group_member;
 #[cfg(feature = "kafka")]
 pub(crate) mod kafka;
 pub(crate) mod native;
@@ -10,6 +11,7 @@ pub(crate) mod nats;
 mod pauses;
 #[cfg(feature = "redis")]
 pub(crate) mod redis;
+pub(crate) mod timed_producer;
 
 use std::time::{Duration, Instant};
 
@@ -55,6 +57,8 @@ pub(crate) struct SenderOptions {
     pub(crate) linger_ms: u32,
     /// Bytes of each record's value.
     pub(crate) record_size: usize,
+    /// Whether a record's key is the start of its value. NATS and Redis have no keys.
+    pub(crate) has_keys: bool,
     /// How many producers run at a time.
     #[cfg(feature = "kafka")]
     pub(crate) producers: usize,
@@ -86,13 +90,17 @@ impl TopicOptions<'_> {
     fn retention_configs(&self) -> Vec<(String, String)> {
         /// With smaller segments, a load on many partitions would mostly measure rolling.
         const LEAST_SEGMENT: usize = 16 << 20;
+        const MOST_SEGMENT: usize = 1 << 30;
         let Some(bytes) = self.retention_bytes else {
             return Vec::new();
         };
         // Active segments must still fit the disk space that a run asks for.
         let least = LEAST_SEGMENT.min(bytes * 7 / 4);
         // Only whole segments are deleted, and a batch must fit into one.
-        let segment = (bytes / 4).max(2 * self.largest).max(least);
+        let segment = (bytes / 4)
+            .max(2 * self.largest)
+            .max(least)
+            .min(MOST_SEGMENT);
         vec![
             ("retention.bytes".to_owned(), bytes.to_string()),
             ("segment.bytes".to_owned(), segment.to_string()),
@@ -293,9 +301,34 @@ impl Admin {
             .with_context(|| format!("cannot count the replicas of topic {topic}"))
     }
 
+    /// The free space of all brokers' disks; `None` if they do not tell it.
+    pub(crate) async fn free_disk_bytes(&self) -> Option<u64> {
+        match self {
+            Self::Native(client) => client.free_disk_bytes().await,
+            #[cfg(feature = "kafka")]
+            Self::Kafka(client) => client.free_disk_bytes(),
+            #[cfg(feature = "nats")]
+            Self::Nats(_) => None,
+            #[cfg(feature = "redis")]
+            Self::Redis(_) => None,
+        }
+    }
+
     pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
         let created = each!(self, client => client.create_topic(topic).await);
         created.with_context(|| format!("cannot create topic {}", topic.name))
+    }
+
+    pub(crate) async fn try_delete_groups(&self, groups: &[&str]) {
+        match self {
+            Self::Native(client) => client.try_delete_groups(groups).await,
+            #[cfg(feature = "kafka")]
+            Self::Kafka(client) => client.try_delete_groups(groups).await,
+            #[cfg(feature = "nats")]
+            Self::Nats(_) => {}
+            #[cfg(feature = "redis")]
+            Self::Redis(_) => {}
+        }
     }
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {

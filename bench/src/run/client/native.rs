@@ -10,6 +10,7 @@ use corelog_client::{
     ProducerRecord, SeekTo, SettledRecords, Timestamp, TopicPartition,
 };
 use corelog_testbed::latency::Latencies;
+use corelog_testbed::payload::KEY;
 use corelog_testbed::replication::Replication;
 use corelog_testbed::topics;
 use futures_util::future::join;
@@ -26,14 +27,15 @@ const LEAST_BUFFER: usize = 32 << 20;
 pub(crate) const MAX_POLL_RECORDS: usize = 5_000;
 
 /// Batches of one poll, at most.
-const BATCHES: usize = 64;
+pub(super) const BATCHES: usize = 64;
 
 /// How long a producer may take to end.
-const CLOSING: Duration = Duration::from_secs(30);
+pub(super) const CLOSING: Duration = Duration::from_secs(30);
 
 /// A producer that tracks its acknowledgements.
 pub(crate) struct NativeSender<'a> {
     producer: Producer,
+    has_keys: bool,
     /// The acknowledgements awaited, in the order of sending.
     pending: Deliveries,
     ack_tracker: AckTracker<'a>,
@@ -49,17 +51,9 @@ impl<'a> NativeSender<'a> {
         options: &SenderOptions,
         progress: &'a AtomicU64,
     ) -> Result<Self> {
-        let config = config
-            .set("acks", options.acks)
-            .set("compression.type", options.compression)
-            .set("batch.size", options.batch_size)
-            .set("linger.ms", options.linger_ms)
-            .set("buffer.memory", LEAST_BUFFER.max(16 * options.largest))
-            .set("max.request.size", options.largest.max(1 << 20))
-            .set("max.in.flight.requests.per.connection", IN_FLIGHT);
-        let producer = Producer::new(&config).await;
         Ok(Self {
-            producer: producer.context("cannot start a producer")?,
+            producer: producer(config, options).await?,
+            has_keys: options.has_keys,
             pending: Deliveries::new(),
             ack_tracker: AckTracker::new(options.record_size, progress),
             time: None,
@@ -90,6 +84,7 @@ impl<'a> NativeSender<'a> {
     ) -> Result<()> {
         let records = records.map(|(partition, value)| ProducerRecord {
             partition,
+            key: self.has_keys.then(|| &value[..KEY]),
             timestamp: self.time,
             ..ProducerRecord::to(topic).value(value)
         });
@@ -162,6 +157,19 @@ impl<'a> NativeSender<'a> {
             errors => bail!("{errors} records were not acknowledged"),
         }
     }
+}
+
+pub(super) async fn producer(config: ClientConfig, options: &SenderOptions) -> Result<Producer> {
+    let config = config
+        .set("acks", options.acks)
+        .set("compression.type", options.compression)
+        .set("batch.size", options.batch_size)
+        .set("linger.ms", options.linger_ms)
+        .set("buffer.memory", LEAST_BUFFER.max(16 * options.largest))
+        .set("max.request.size", options.largest.max(1 << 20))
+        .set("max.in.flight.requests.per.connection", IN_FLIGHT);
+    let producer = Producer::new(&config).await;
+    producer.context("cannot start a producer")
 }
 
 /// How many records were acknowledged together.
@@ -265,6 +273,11 @@ impl NativeAdmin {
         Replication::of_topic(&self.0, topic).await
     }
 
+    pub(crate) async fn free_disk_bytes(&self) -> Option<u64> {
+        let disks = self.0.describe_replica_logs(Some(&[])).await.ok()?.disks;
+        (!disks.is_empty()).then(|| disks.values().map(|it| it.free_bytes).sum())
+    }
+
     pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
         let largest = topic.largest.max(LEAST_MESSAGE).to_string();
         let retention = topic.retention_configs();
@@ -283,6 +296,10 @@ impl NativeAdmin {
 
     pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
         topics::delete(&self.0, name).await
+    }
+
+    pub(crate) async fn try_delete_groups(&self, groups: &[&str]) {
+        self.0.delete_groups(groups).await;
     }
 
     /// Deletes a group that all members have left.

@@ -16,7 +16,9 @@ use super::Suite;
 use super::slice::Slice;
 use super::throughput::LINGER_MS;
 use crate::plan::{GroupPlan, Part};
-use crate::results::{Group, RateCeiling, Rebalance, Throughput, Verdict, median};
+use crate::results::{
+    Activity, Group, RateCeiling, Rebalance, RowName, Throughput, Verdict, median,
+};
 use crate::run::workload::clients;
 use crate::run::workload::consume::{Consumed, OffsetRange};
 use crate::run::workload::group::GroupRun;
@@ -106,8 +108,7 @@ impl Suite<'_> {
             }
         }
         let members = plan.members;
-        let plural = if members == 1 { "" } else { "s" };
-        let what = format!("{members} member{plural}, from the beginning");
+        let what = RowName::new(None, None, Activity::Group { members });
         let plain: Vec<f64> = plain.iter().map(|it| it.transfer.mb_per_s()).collect();
         let name = match self.plan.consumers {
             1 => "plain consumer",

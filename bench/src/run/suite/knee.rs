@@ -13,7 +13,7 @@ use corelog_testbed::latency::LatencySummary;
 use super::latency::SendWindow;
 use super::{Suite, durabilities};
 use crate::plan::{KneePlan, Part};
-use crate::results::{Knee, KneeStep, SENT_IN_TIME};
+use crate::results::{Activity, Knee, KneeStep, SENT_IN_TIME};
 
 /// Records per second of the first step.
 const FIRST: u64 = 1_000;
@@ -104,7 +104,7 @@ impl Suite<'_> {
             });
         }
         Ok(Some(Knee {
-            what: self.subtitle(durability.to_string()),
+            what: self.row(Some(durability), Activity::Knee { p99_bound_us: None }),
             p99_bound_us: plan.p99.as_secs_f64() * 1e6,
             highest_rate: search.sustained,
             steps,

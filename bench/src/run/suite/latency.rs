@@ -13,7 +13,7 @@ use corelog_testbed::payload::{Epoch, Payloads};
 
 use super::Suite;
 use super::slice::Slice;
-use crate::results::{Latency, LatencyCeiling, Until};
+use crate::results::{Activity, Latency, LatencyCeiling, RowName, Until};
 use crate::run::workload::clients;
 use crate::run::workload::consume::{Consumed, OffsetRange, read_repeatedly, share_out};
 use crate::run::workload::end_to_end::{LatencyRun, OnArrival, Pace, Sent, receive, send};
@@ -58,7 +58,7 @@ enum Outcome {
 impl Suite<'_> {
     pub(super) fn measure_latency(&mut self, durability: Durability) -> Result<Option<Latency>> {
         let rate = self.plan.rate;
-        let what = self.subtitle(pace(durability, rate));
+        let what = self.row(Some(durability), Activity::Paced { rate });
         let time = SendWindow {
             batch_bytes: BATCH,
             warm_up: self.plan.times.warm_up,
@@ -77,7 +77,7 @@ impl Suite<'_> {
     /// Builds the report row, without its ceiling.
     pub(super) fn latency(
         &mut self,
-        what: String,
+        what: RowName,
         began: Instant,
         exchanged: LatencyResult,
     ) -> Latency {
@@ -89,6 +89,7 @@ impl Suite<'_> {
             what,
             until: self.plan.until,
             rate: self.plan.rate,
+            measured_s: Some(self.plan.times.measured().as_secs_f64()),
             sent: sent.min(1.0),
             measured,
             ceiling: None,
@@ -258,13 +259,5 @@ impl Suite<'_> {
         let measured = figure.measured.p50_us;
         let ceiling = LatencyCeiling::new(name, &shortest, measured);
         Ok(Some(ceiling))
-    }
-}
-
-/// The name of a result at this rate.
-pub(super) fn pace(durability: Durability, rate: Option<u64>) -> String {
-    match rate {
-        Some(rate) => format!("{durability}, {rate} records/s"),
-        None => format!("{durability}, one at a time"),
     }
 }

@@ -2,16 +2,15 @@
 
 use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use corelog_protocol::Durability;
-use corelog_testbed::embedded;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 
 use super::slice::{Slice, span};
 use super::{Measurements, Suite};
 use crate::plan::workload::{Kind, Workload};
-use crate::results::{Latency, LatencyCeiling, RateCeiling};
+use crate::results::{Activity, Latency, LatencyCeiling, RateCeiling};
 use crate::run::ceilings::{Transfer, echo};
 use crate::run::workload::clients;
 use crate::run::workload::many_clients::ManyClients;
@@ -19,36 +18,20 @@ use crate::run::workload::session::Topic;
 
 const ECHO: &str = "loopback echo";
 
-/// Open files for everything but the producers.
-const OTHER_FILES: u64 = 256;
-
 /// The share of their cores' time above which the clients limit the throughput.
 const SATURATED: f64 = 0.95;
 
 impl Suite<'_> {
-    /// Raises the limit of open files for many clients, and fails if the hard limit is too low.
     pub(super) fn check_open_files(&self, workload: &Workload) -> Result<()> {
         if workload.kind != Kind::ManyClients {
             return Ok(());
         }
-        let limit = embedded::raise_open_files_limit();
-        let limit = limit.context("cannot raise the limit of open files")?;
-        let servers = self.session.servers();
-        // A producer may keep its bootstrap connection, and librdkafka has pipes for its threads.
-        let of_client: u64 = match servers.plain_streams() {
-            Some(_) => 1,
-            None if servers.are_native() => 2,
-            None => 7,
-        };
-        let of_broker = if self.plan.brokers.is_none() { 2 } else { 0 };
-        let (name, producers) = (&workload.name, workload.plan.producers);
-        let needed = producers as u64 * (of_client + of_broker) + OTHER_FILES;
-        ensure!(
-            needed <= limit,
-            "workload `{name}`: {producers} producers need about {needed} open files, and the limit \
-             is {limit}: raise it with `ulimit -n {needed}`, or lower --producers"
+        let checked = self.session.ensure_open_files(
+            workload.plan.producers,
+            "producers",
+            "lower --producers",
         );
-        Ok(())
+        checked.with_context(|| format!("workload `{}`", workload.name))
     }
 
     pub(super) fn measure_many_clients(
@@ -60,7 +43,12 @@ impl Suite<'_> {
             return Ok(());
         }
         let plan = self.plan;
-        let what = self.subtitle(format!("{durability}, {} in flight", plan.producers));
+        let what = self.row(
+            Some(durability),
+            Activity::ManyClients {
+                clients: plan.producers,
+            },
+        );
         let topic = self.topic(durability, plan.partitions)?;
         let began = Instant::now();
         let measured = self.many_clients_slice(&topic, &what)?;
@@ -78,6 +66,7 @@ impl Suite<'_> {
             what,
             until: plan.until,
             rate: None,
+            measured_s: throughput.measured_s,
             sent: 1.0,
             measured: latencies.summary(),
             ceiling: None,
@@ -85,7 +74,7 @@ impl Suite<'_> {
         };
         self.keep(&latency.what, began, latencies);
         if self.scratch.is_some() {
-            let time = plan.times.latency - plan.times.warm_up;
+            let time = plan.times.measured();
             self.progress.step(ECHO, time);
             let (served, echoed) = echo::run(&plan.cores, plan.producers, plan.record_size, time)?;
             let ceiling = served.transfer.mb_per_s();

@@ -10,6 +10,7 @@ mod latency;
 mod limits;
 mod many_clients;
 mod read_back;
+mod short;
 mod slice;
 mod steady;
 mod sustained;
@@ -17,24 +18,23 @@ mod tail;
 mod throughput;
 mod workloads;
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use corelog_protocol::Durability;
-use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
-use corelog_testbed::machine::{CpuTimes, Machine, others_before_load};
 use corelog_testbed::progress::Progress;
 use corelog_testbed::scratch::Scratch;
 
 use crate::plan::{GroupPlan, KneePlan, Part, Plan};
-use crate::results::timeline;
 use crate::results::{
-    Ceilings, Group, Knee, Latency, Recording, Report, Settings, Steady, Throughput, Verdict,
+    Ceilings, Group, Knee, Latency, Recording, Report, RowName, Settings, Steady, Throughput,
+    Verdict,
 };
 use crate::run::ceilings::Served;
 use crate::run::ceilings::disk::ZeroFilled;
 use crate::run::disk_flushes::DiskFlushes;
+use crate::run::observation::{self, Observation};
 use crate::run::workload::clients;
 use crate::run::workload::session::{Session, Topic};
 use crate::servers::Servers;
@@ -61,7 +61,6 @@ pub(crate) struct Suite<'a> {
     /// The read ceiling's slices, paired with `read_back`.
     read_loop: Vec<Served>,
     recordings: Vec<Recording>,
-    others_before: Option<f64>,
     began: Instant,
 }
 
@@ -82,7 +81,6 @@ impl<'a> Suite<'a> {
     pub(crate) fn new(plan: &'a Plan, servers: Servers, scratch: Option<&'a Scratch>) -> Self {
         Self {
             plan,
-            others_before: plan.brokers.is_some().then(others_before_load),
             session: Session::new(plan, servers),
             progress: Progress::start(planned(plan)),
             scratch,
@@ -100,10 +98,38 @@ impl<'a> Suite<'a> {
 
     /// Measures everything; after an interrupt, reports what was measured until then.
     pub(crate) fn run(mut self) -> Result<Report> {
-        let started = SystemTime::now().duration_since(UNIX_EPOCH);
-        let cpu = CpuTimes::now();
+        let observation = Observation::begin(self.plan);
+        let figures = self.measure();
+        if figures.is_err() {
+            let session = &self.session;
+            clients::runtime()?.block_on(session.delete_leftover_topics());
+        }
+        let figures = figures?;
+        Ok(Report {
+            replication: self.session.replication(),
+            workloads: self.plan.workloads.iter().map(|it| self.ran(it)).collect(),
+            sustained: figures.sustained,
+            steady: figures.steady,
+            throughput: figures.throughput,
+            latency: figures.latency,
+            knees: figures.knees,
+            group: figures.group,
+            is_short: self.plan.is_short,
+            verdict: self.verdict,
+            notes: figures.notes,
+            ceilings: self.ceilings.take(),
+            recordings: std::mem::take(&mut self.recordings),
+            ..observation.end(self.settings(self.plan), self.scratch)
+        })
+    }
+
+    fn measure(&mut self) -> Result<Measurements> {
         let mut figures = Measurements::default();
         let possible = self.all_possible(&mut figures)?;
+        if self.plan.is_short {
+            self.measure_short(&possible, &mut figures)?;
+            return Ok(figures);
+        }
         if let Some(scratch) = self.scratch {
             self.measure_ceilings(scratch)?;
         }
@@ -111,33 +137,7 @@ impl<'a> Suite<'a> {
             true => self.measure_everything(&possible[0], &mut figures)?,
             false => self.run_workloads(&possible, &mut figures)?,
         }
-        let cpu_now = CpuTimes::now();
-        Ok(Report {
-            version: env!("CARGO_PKG_VERSION").into(),
-            command: command_line(),
-            started_unix_s: started.map_or(0, |since| since.as_secs()),
-            machine: Machine::observe(self.scratch.map(Scratch::path)),
-            settings: self.settings(self.plan),
-            replication: self.session.replication(),
-            workloads: self.plan.workloads.iter().map(|it| self.ran(it)).collect(),
-            ceilings: self.ceilings,
-            timeline_step_s: timeline::STEP.as_secs_f64(),
-            sustained: figures.sustained,
-            steady: figures.steady,
-            throughput: figures.throughput,
-            latency: figures.latency,
-            knees: figures.knees,
-            group: figures.group,
-            verdict: self.verdict,
-            notes: figures.notes,
-            broker: None,
-            steal: cpu_now.steal_since(&cpu),
-            others: cpu_now.others_since(&cpu),
-            others_before: self.others_before,
-            elapsed_s: self.began.elapsed().as_secs_f64(),
-            interrupted: interrupt::requested(),
-            recordings: self.recordings,
-        })
+        Ok(figures)
     }
 
     /// Connects to the brokers and validates the plan as [`Suite::run`] does, without measuring.
@@ -146,7 +146,7 @@ impl<'a> Suite<'a> {
         Ok(())
     }
 
-    /// Runs the default suite.
+    /// Runs the full report.
     fn measure_everything(&mut self, parts: &[Part], figures: &mut Measurements) -> Result<()> {
         for part in parts {
             figures.throughput.extend(self.produce(part)?);
@@ -165,7 +165,7 @@ impl<'a> Suite<'a> {
         Ok(())
     }
 
-    /// The parts that the target supports, per workload or for the default suite. Checked up front,
+    /// The parts that the target supports, per workload or for the full report. Checked up front,
     /// because a later error would discard earlier results.
     fn all_possible(&mut self, figures: &mut Measurements) -> Result<Vec<Vec<Part>>> {
         let session = &self.session;
@@ -218,9 +218,9 @@ impl<'a> Suite<'a> {
     }
 
     /// Saves a result's histogram.
-    fn keep(&mut self, what: &str, began: Instant, latencies: Latencies) {
+    fn keep(&mut self, what: &RowName, began: Instant, latencies: Latencies) {
         self.recordings.push(Recording {
-            what: what.to_owned(),
+            what: what.clone(),
             began: began.duration_since(self.began),
             took: began.elapsed(),
             latencies,
@@ -228,33 +228,15 @@ impl<'a> Suite<'a> {
     }
 
     fn settings(&self, plan: &Plan) -> Settings {
-        let Plan { cores, brokers, .. } = plan;
-        let layout = match brokers {
-            Some(brokers) => format!("brokers {brokers}"),
-            None => cores.to_string(),
-        };
-        Settings {
-            brokers: brokers
-                .as_ref()
-                .map_or_else(|| "embedded".into(), Servers::to_string),
-            broker_cores: cores.broker.clone(),
-            client_cores: cores.clients.clone(),
-            cores_shared: brokers.is_none() && cores.shared,
-            partitions: match &self.existing {
-                Some(topic) => topic.partitions,
-                None => plan.partitions,
-            },
-            record_bytes: plan.record_size,
-            producers: plan.producers,
-            consumers: plan.consumers,
-            acks: plan.acks.name().into(),
-            compression: plan.compression.name().into(),
-            layout,
+        let mut settings = observation::settings(plan);
+        if let Some(topic) = &self.existing {
+            settings.partitions = topic.partitions;
         }
+        settings
     }
 }
 
-/// What the default suite measures with a flush: one slice at each durability. None with
+/// What the full report measures with a flush: one slice at each durability. None with
 /// `--records`, which asks for a burst.
 fn sustained_parts(parts: &[Part]) -> Vec<Part> {
     parts
@@ -275,26 +257,15 @@ fn durabilities(parts: &[Part]) -> Vec<Durability> {
     durabilities
 }
 
-/// The command that this process was started with.
-pub(crate) fn command_line() -> String {
-    quoted(std::env::args())
-}
-
-/// Quotes arguments for a shell.
-fn quoted(arguments: impl Iterator<Item = String>) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_=+.,:/@%".contains(letter);
-    let quoted =
-        arguments.map(
-            |argument| match !argument.is_empty() && argument.chars().all(is_plain) {
-                true => argument,
-                false => format!("'{}'", argument.replace('\'', r"'\''")),
-            },
-        );
-    quoted.collect::<Vec<_>>().join(" ")
-}
-
 /// About how long the run takes, for the progress bar.
 fn planned(plan: &Plan) -> Duration {
+    if plan.is_short {
+        let time = |it: &Plan| {
+            let each = it.parts[0].slice.expected() + it.parts[0].warm_up + it.times.latency;
+            (each + it.times.ceiling / 2) * it.parts.len() as u32
+        };
+        return plan.workloads.iter().map(|it| time(&it.plan)).sum();
+    }
     if !plan.workloads.is_empty() {
         let workloads: Duration = plan.workloads.iter().map(workloads::expected).sum();
         return plan.times.ceiling * 7 + workloads;
@@ -317,16 +288,4 @@ fn planned(plan: &Plan) -> Duration {
         + plan.times.tail * 2
         + plan.times.latency * 2 * 5 / 4
         + group.unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::quoted;
-
-    #[test]
-    fn a_command_line_can_be_given_again() {
-        let arguments = ["bench", "--topic", "it's a", "", "0,2-3"].map(str::to_owned);
-        let line = quoted(arguments.into_iter());
-        assert_eq!(line, r"bench --topic 'it'\''s a' '' 0,2-3");
-    }
 }

@@ -7,7 +7,7 @@ use corelog_testbed::payload::Payloads;
 use super::Suite;
 use super::slice::{Slice, middle_of};
 use crate::plan::Part;
-use crate::results::{RateCeiling, Throughput};
+use crate::results::{Activity, RateCeiling, Throughput};
 use crate::run::workload::clients;
 use crate::run::workload::consume::{Consumed, OffsetRange, read_back, share_out};
 use crate::run::workload::tracker::RecordTracker;
@@ -79,7 +79,7 @@ impl Suite<'_> {
         if self.read_back.is_empty() {
             return None;
         }
-        let what = format!("{} from the beginning", self.title("consume"));
+        let what = self.row(None, Activity::Beginning);
         let mut figure = self.figure(what, &self.read_back, |reached| {
             let ceiling = middle_of(&self.read_loop)?;
             Some(RateCeiling::new("direct read, send", ceiling, reached))

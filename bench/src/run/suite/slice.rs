@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use corelog_testbed::cpu_time::{CpuTime, ThreadTimes};
 use corelog_testbed::embedded::is_broker_thread;
-use corelog_testbed::latency::Distribution;
 use corelog_testbed::machine::CpuTimes;
 
 use super::Suite;
 use crate::results::timeline::{self, Timeline};
-use crate::results::{Busy, CpuPerGb, RateCeiling, Throughput, median};
+use crate::results::{Busy, CpuPerGb, RateCeiling, RowName, Throughput, median};
 use crate::run::ceilings::{Served, Transfer};
 use crate::run::timelines::Timelines;
 use crate::run::workload::consume::Consumed;
@@ -27,8 +26,12 @@ pub(super) struct Slice {
 /// CPU use and timelines sampled during a slice.
 pub(super) struct Observed {
     pub(super) busy: Busy,
+    /// Of the busiest core on each side.
+    pub(super) busiest: Busy,
     /// Of the broker's threads; zero if it is not in this process.
     pub(super) broker_cpu: CpuTime,
+    /// The share of the client threads' time that this process ran, if the brokers are external.
+    pub(super) own_busy: f64,
     pub(super) course: Timelines,
 }
 
@@ -86,13 +89,23 @@ impl Suite<'_> {
         let (threads, before) = at_start.get().unwrap_or(&at_call);
         let after = CpuTimes::now();
         let broker_cpu = ThreadTimes::of_named(is_broker_thread).since(threads);
+        let threads_used = cores.client_threads().min(clients.max(1)) as f64;
         let busy = Busy {
             broker: after.busy_since(before, &cores.broker),
             clients: after.busy_since(before, &cores.clients),
         };
+        let busiest = |cores: &[usize]| {
+            let shares = cores.iter().map(|it| after.busy_since(before, &[*it]));
+            shares.fold(0.0, f64::max)
+        };
         let observed = Observed {
             busy,
+            busiest: Busy {
+                broker: busiest(&cores.broker),
+                clients: busiest(&cores.clients),
+            },
             broker_cpu,
+            own_busy: after.own_since(before).div_duration_f64(started.elapsed()) / threads_used,
             course: course.since(started - called),
         };
         Ok((done?, observed))
@@ -101,7 +114,7 @@ impl Suite<'_> {
     /// The medians of the slices. `ceiling` gets the megabytes per second.
     pub(super) fn figure(
         &self,
-        what: String,
+        what: RowName,
         slices: &[Slice],
         ceiling: impl FnOnce(f64) -> Option<RateCeiling>,
     ) -> Throughput {
@@ -112,11 +125,13 @@ impl Suite<'_> {
         };
         let own_cores = self.plan.brokers.is_none() && !self.plan.cores.shared;
         Throughput {
-            what,
-            mb_per_s,
-            records_per_s: middle(Slice::records_per_s),
+            measured_s: Some(
+                slices
+                    .iter()
+                    .map(|it| it.transfer.elapsed.as_secs_f64())
+                    .sum(),
+            ),
             ceiling: ceiling(mb_per_s),
-            acknowledged_after: None,
             busy: own_cores.then(|| Busy {
                 broker: middle(|slice| slice.observed.busy.broker),
                 clients: middle(|slice| slice.observed.busy.clients),
@@ -133,11 +148,9 @@ impl Suite<'_> {
                 .iter()
                 .map(|slice| slice.transfer.mb_per_s())
                 .collect(),
-            ceiling_slices_mb_per_s: Vec::new(),
             timeline_mb_per_s: joined(|course| &course.mb_per_s),
-            longest_pause_us: None,
             timeline_flushed_s: joined(|course| &course.flushed_s),
-            acknowledgements: Distribution::default(),
+            ..Throughput::new(what, mb_per_s, middle(Slice::records_per_s))
         }
     }
 
@@ -150,6 +163,12 @@ impl Suite<'_> {
 }
 
 impl Throughput {
+    pub(super) fn compare_with_bare_loop(&mut self, bare_loop: &[Served]) {
+        let ceiling = middle_of(bare_loop);
+        self.ceiling = ceiling.map(|it| RateCeiling::new("bare loop", it, self.mb_per_s));
+        self.stands_beside(bare_loop);
+    }
+
     /// Attaches the ceiling slices that alternated with this result's.
     pub(super) fn stands_beside(&mut self, ceiling: &[Served]) {
         let rates = ceiling.iter().map(|it| it.transfer.mb_per_s());

@@ -7,12 +7,12 @@ use anyhow::{Context, Result, ensure};
 use corelog_testbed::interrupt;
 use corelog_testbed::machine;
 
-use super::latency::{SendWindow, pace};
+use super::latency::SendWindow;
 use super::limits::on_core;
 use super::{Measurements, Suite};
 use crate::plan::Part;
 use crate::results::seconds::{LatencyOverTime, Seconds};
-use crate::results::{ProcessMemory, Steady, SteadyCpu};
+use crate::results::{Activity, ProcessMemory, RowName, Steady, SteadyCpu};
 use crate::run::ceilings::steady_writes;
 use crate::run::workload::tracker::MOST_RECORDS;
 
@@ -27,22 +27,39 @@ impl Suite<'_> {
         rate: Option<u64>,
         figures: &mut Measurements,
     ) -> Result<()> {
-        let durability = part.durability;
-        let (rate, load) = match rate {
-            Some(rate) => (rate, pace(durability, Some(rate))),
-            None => {
-                let Some(sustained) = self.measure_sustained(part, figures)? else {
-                    return Ok(());
-                };
-                // Runs are compared by name, so it leaves out the measured rate.
-                let half = ((sustained / 2.0) as u64).max(1);
-                (half, format!("{durability}, half load"))
-            }
-        };
+        match rate {
+            Some(rate) => self.hold_rate(part, rate, Some(rate), figures),
+            None => match self.measure_sustained(part, figures)? {
+                Some(sustained) => self.measure_at_half(part, sustained, figures),
+                None => Ok(()),
+            },
+        }
+    }
+
+    pub(super) fn measure_at_half(
+        &mut self,
+        part: &Part,
+        records_per_s: f64,
+        figures: &mut Measurements,
+    ) -> Result<()> {
+        // Runs are compared by name, so the name leaves out the measured rate.
+        self.hold_rate(part, ((records_per_s / 2.0) as u64).max(1), None, figures)
+    }
+
+    fn hold_rate(
+        &mut self,
+        part: &Part,
+        rate: u64,
+        rate_in_name: Option<u64>,
+        figures: &mut Measurements,
+    ) -> Result<()> {
         if interrupt::requested() {
             return Ok(());
         }
-        let what = format!("{}, {load}", self.title("steady"));
+        let what = self.row(
+            Some(part.durability),
+            Activity::Steady { rate: rate_in_name },
+        );
         let records = rate * (self.plan.times.latency.as_secs() + 1);
         ensure!(
             records < MOST_RECORDS * self.plan.producers as u64,
@@ -50,8 +67,9 @@ impl Suite<'_> {
              lower --duration or --rate, or raise --producers"
         );
         let partitions = usize::try_from(self.plan.partitions)?;
-        self.session
-            .set_retention(Some(RETENTION_BYTES / partitions));
+        // On a fast machine, consumers may still lag by two seconds.
+        let retained = RETENTION_BYTES.max(2 * usize::try_from(rate)? * self.plan.record_size);
+        self.session.set_retention(Some(retained / partitions));
         let measured = self.run_steady(part, rate, what, figures);
         self.session.set_retention(None);
         measured
@@ -71,7 +89,7 @@ impl Suite<'_> {
         &mut self,
         part: &Part,
         rate: u64,
-        what: String,
+        what: RowName,
         figures: &mut Measurements,
     ) -> Result<()> {
         let durability = part.durability;
@@ -85,13 +103,13 @@ impl Suite<'_> {
         let (memory_at_start, memory_at_end) = (OnceLock::new(), OnceLock::new());
         // Before the clients free their buffers, which would hide growth.
         let near_the_end = measured.mul_f64(0.99);
-        let on_arrival = |arrived: Duration, latency: Duration| {
+        let on_arrival = |arrived: Duration, latencies: &[Duration]| {
             memory_at_start.get_or_init(machine::memory_bytes);
             if arrived >= near_the_end {
                 memory_at_end.get_or_init(machine::memory_bytes);
             }
             let mut seconds = seconds.lock().unwrap_or_else(PoisonError::into_inner);
-            seconds.record(arrived, latency);
+            latencies.iter().for_each(|it| seconds.record(arrived, *it));
         };
         let topic = self.topic(durability, self.plan.partitions)?;
         if let Some(scratch) = self.scratch {

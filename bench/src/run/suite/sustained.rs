@@ -7,10 +7,9 @@ use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 use corelog_testbed::latency::Latencies;
 
-use super::slice::middle_of;
 use super::{Measurements, Suite};
 use crate::plan::{Part, Slice};
-use crate::results::RateCeiling;
+use crate::results::Activity;
 
 impl Suite<'_> {
     /// Adds the result to `figures` and returns its records per second; `None` if interrupted.
@@ -48,11 +47,14 @@ impl Suite<'_> {
             slices.push(slice);
         }
         let (durability, batch_size) = (part.durability, part.batch_size);
-        let what = self.subtitle(format!("sustained, {durability}, {batch_size}"));
-        let mut figure = self.figure(what, &slices, |reached| {
-            middle_of(&bare_loop).map(|ceiling| RateCeiling::new("bare loop", ceiling, reached))
-        });
-        figure.stands_beside(&bare_loop);
+        let what = self.row(
+            Some(durability),
+            Activity::Sustained {
+                batch_bytes: batch_size.0,
+            },
+        );
+        let mut figure = self.figure(what, &slices, |_| None);
+        figure.compare_with_bare_loop(&bare_loop);
         let records_per_s = figure.records_per_s;
         if part.includes_flush || durability == Durability::Sync {
             figures.sustained.push(figure);

@@ -17,7 +17,7 @@ use corelog_testbed::payload::{Epoch, Payloads, Stamp};
 use super::Suite;
 use super::slice::{Slice, middle_of};
 use super::throughput::LINGER_MS;
-use crate::results::Throughput;
+use crate::results::{Activity, Throughput};
 use crate::run::client::Sender;
 use crate::run::workload::clients;
 use crate::run::workload::consume::{
@@ -81,8 +81,8 @@ impl Suite<'_> {
             return Ok(None);
         }
         let what = match readers {
-            Readers::Share => format!("{} from the tail", self.title("consume")),
-            Readers::All => format!("{}, {durability}", self.title("fan-out")),
+            Readers::Share => self.row(None, Activity::Tail),
+            Readers::All => self.row(Some(durability), Activity::FanOut),
         };
         if let (Some(ceilings), Some(stream)) = (&mut self.ceilings, middle_of(&streams)) {
             ceilings.loopback_stream_mb_per_s = stream;

@@ -11,7 +11,7 @@ use corelog_testbed::payload::{Epoch, Payloads};
 use super::Suite;
 use super::slice::{Slice, middle_of, span};
 use crate::plan::{self, OnePartition, Part};
-use crate::results::{RateCeiling, Throughput, Verdict};
+use crate::results::{Activity, RateCeiling, Throughput, Verdict};
 use crate::run::ceilings::{Served, Transfer};
 use crate::run::workload::clients;
 use crate::run::workload::consume::OffsetRange;
@@ -69,8 +69,8 @@ impl Suite<'_> {
             return Ok(None);
         }
         let ceiling = middle_of(&bare_loop);
-        let name = self.title("produce");
-        let what = format!("{name}, {}, {}", part.durability, part.batch_size);
+        let batch_bytes = part.batch_size.0;
+        let what = self.row(Some(part.durability), Activity::Burst { batch_bytes });
         let mut figure = self.figure(what, &slices, |reached| match ceiling {
             Some(ceiling) => {
                 let name = part.against_one.map_or("bare loop", |_| "one partition");
@@ -171,7 +171,7 @@ impl Suite<'_> {
     /// Writes one slice for repeated reading, and returns what readers must see.
     pub(super) fn write_once(&self, part: &Part, topic: &Topic) -> Result<Written> {
         let before = self.ends(topic)?;
-        let name = self.title("a group");
+        let name = self.plan.name.as_deref().unwrap_or("a group");
         let step = format!("produce, for {name}");
         self.progress.step(step, part.slice.expected());
         let produced = self.produce_as(part, topic, 0, None)?;

@@ -4,14 +4,15 @@ use std::slice;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use corelog_protocol::Durability;
 use corelog_testbed::interrupt;
 
-use super::latency::{SendWindow, pace};
+use super::latency::SendWindow;
 use super::tail::Readers;
 use super::{Measurements, Suite};
 use crate::plan::workload::{Kind, Workload};
 use crate::plan::{GroupPlan, KneePlan, Part};
-use crate::results::{RateCeiling, WorkloadSummary};
+use crate::results::{Activity, RateCeiling, RowName, WorkloadSummary};
 
 impl Suite<'_> {
     /// `possible`: what can be measured of each.
@@ -105,7 +106,7 @@ impl Suite<'_> {
             total: self.plan.times.latency,
         };
         let rate = self.plan.rate;
-        let what = self.subtitle(pace(durability, rate));
+        let what = self.row(Some(durability), Activity::Paced { rate });
         let before = self.shortest_way(durability)?;
         let began = Instant::now();
         let exchanged = self.exchange_on(&topic, &backlog.stretches, rate, time, &what, None)?;
@@ -117,7 +118,7 @@ impl Suite<'_> {
             .verdict(&tracker)
             .context("the records to catch up on")?;
         self.verdict.add(verdict);
-        let caught_up = self.subtitle(format!("{durability}, catching up"));
+        let caught_up = self.row(Some(durability), Activity::CatchUp);
         let mut caught_up = self.figure(
             caught_up,
             slice::from_ref(&exchanged.caught_up),
@@ -145,17 +146,8 @@ impl Suite<'_> {
         }
     }
 
-    /// The workload's name, or `usual` in the default suite.
-    pub(super) fn title(&self, usual: &'static str) -> &str {
-        self.plan.name.as_deref().unwrap_or(usual)
-    }
-
-    /// As [`Suite::title`], for what needs no name in the whole report.
-    pub(super) fn subtitle(&self, what: String) -> String {
-        match &self.plan.name {
-            Some(name) => format!("{name}, {what}"),
-            None => what,
-        }
+    pub(super) fn row(&self, durability: Option<Durability>, activity: Activity) -> RowName {
+        RowName::new(self.plan.name.as_deref(), durability, activity)
     }
 }
 

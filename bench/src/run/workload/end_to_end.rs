@@ -26,6 +26,9 @@ const TIMER_STEP: Duration = Duration::from_millis(2);
 
 const POLL: Duration = Duration::from_millis(50);
 
+/// All threads share the progress bar's histogram, so it gets one record in this many.
+const PROGRESS_STRIDE: usize = 64;
+
 /// How long consumers wait for records after the last one was acknowledged, and producers for the
 /// first to arrive.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,8 +42,8 @@ pub(crate) enum Pace {
     Every(Duration),
 }
 
-/// Takes how long after the warm-up a record arrived, and its latency.
-pub(crate) type OnArrival<'a> = &'a (dyn Fn(Duration, Duration) + Sync);
+/// Takes how long after the warm-up the records of one poll arrived, and their latencies.
+pub(crate) type OnArrival<'a> = &'a (dyn Fn(Duration, &[Duration]) + Sync);
 
 /// What producers and consumers of one measurement share.
 pub(crate) struct LatencyRun<'a> {
@@ -55,6 +58,7 @@ pub(crate) struct LatencyRun<'a> {
     pub(crate) awaited: AtomicUsize,
     /// Producers that may still send, each holding a [`ProducerGuard`].
     pub(crate) sending: AtomicUsize,
+    /// Each producer adds its first record at once, and the others at its end.
     pub(crate) sent: AtomicU64,
     /// Distinct records received.
     pub(crate) received: AtomicU64,
@@ -75,13 +79,13 @@ impl LatencyRun<'_> {
         started.is_some_and(|started| self.epoch.at(due) >= started + self.warm_up)
     }
 
-    fn report_arrival(&self, due: Duration, now: Duration) {
+    fn report_arrival(&self, now: Duration, latencies: &[Duration]) {
         if let Some(on_arrival) = self.on_arrival
             && let Some(started) = self.line.started()
             && self.is_measured(now)
         {
             let arrived = self.epoch.at(now) - (started + self.warm_up);
-            on_arrival(arrived, now.saturating_sub(due));
+            on_arrival(arrived, latencies);
         }
     }
 
@@ -139,6 +143,7 @@ pub(crate) async fn send(
     };
     let whose = (topic, number);
     let now = exchange.epoch.elapsed();
+    exchange.sent.fetch_add(1, Ordering::AcqRel);
     responses.send(now, whose, payloads, sender).await?;
     sender.flush().await?;
     if exchange.latencies_end == Until::Consumed {
@@ -167,6 +172,7 @@ pub(crate) async fn send(
         }
     }
     let sent = responses.sent;
+    exchange.sent.fetch_add(sent - 1, Ordering::AcqRel);
     let due = match pace {
         Pace::OneAtATime => sent,
         Pace::Every(gap) => {
@@ -213,7 +219,6 @@ impl PendingAcks<'_> {
             sequence: self.sent,
             due,
         });
-        self.exchange.sent.fetch_add(1, Ordering::AcqRel);
         self.expect(due, sender);
         sender.send(topic, None, value).await
     }
@@ -269,6 +274,7 @@ pub(crate) async fn receive(
     let mut latencies = Latencies::new();
     let mut tracker = RecordTracker::default();
     start_at(receiver, stretches, |stretch| stretch.end).await?;
+    let mut of_poll = Vec::new();
     let mut ready = false;
     let mut moved_at = Instant::now();
     loop {
@@ -279,14 +285,18 @@ pub(crate) async fn receive(
             let stamp = payloads.check(value);
             received += u64::from(tracker.enter(partition.get(), stamp));
             let Some(stamp) = stamp else { return };
-            exchange.report_arrival(stamp.due, now);
+            let latency = now.saturating_sub(stamp.due);
+            of_poll.push(latency);
             if exchange.is_measured(stamp.due) {
-                let latency = now.saturating_sub(stamp.due);
                 latencies.record(latency);
-                exchange.recent.record(latency);
             }
         });
         polled.await?;
+        if let Some(now) = now.filter(|_| !of_poll.is_empty()) {
+            exchange.report_arrival(now, &of_poll);
+            let samples = of_poll.drain(..).step_by(PROGRESS_STRIDE);
+            samples.for_each(|it| exchange.recent.record(it));
+        }
         if !ready {
             // An empty poll has told the broker where to continue from.
             ready = true;

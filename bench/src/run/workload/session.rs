@@ -1,20 +1,23 @@
 //! The cluster under test: its topics, and clients with the run's settings.
 
-use std::sync::OnceLock;
+mod openmessaging;
+
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use corelog_client::{ClientConfig, GroupConsumer, TopicPartition};
 use corelog_protocol::{Acks, Compression, Durability, PartitionIndex};
-use corelog_testbed::interrupt;
 use corelog_testbed::replication::Replication;
 use corelog_testbed::security::client_config;
+use corelog_testbed::{embedded, interrupt};
+use futures_util::future::join_all;
 
 use super::consume::OffsetRange;
 use crate::plan::{Part, Plan};
 #[cfg(feature = "kafka")]
-use crate::run::client::kafka::{KafkaAdmin, KafkaReceiver, KafkaSender};
+use crate::run::client::kafka::{KafkaAdmin, KafkaReceiver, KafkaSender, Levels};
 use crate::run::client::native::{MAX_POLL_RECORDS, NativeAdmin, NativeReceiver, NativeSender};
 #[cfg(feature = "nats")]
 use crate::run::client::nats::{NatsAdmin, NatsReceiver, NatsSender};
@@ -40,6 +43,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const ARRIVAL: Duration = Duration::from_secs(30);
 const SHOWN: Duration = Duration::from_secs(5);
 
+/// Topics that are created or deleted concurrently.
+const TOPICS_AT_ONCE: usize = 32;
+
 /// Between checks of the ends.
 const ARRIVAL_STEP: Duration = Duration::from_millis(5);
 
@@ -49,6 +55,8 @@ pub(crate) struct Session<'a> {
     /// Numbers the topics created.
     topics: AtomicU32,
     groups: AtomicU32,
+    /// The topics that the run has created and not deleted.
+    created: Mutex<Vec<String>>,
     /// Keeps the topics and groups of two runs on one cluster apart.
     run: u32,
     retention_bytes: Option<usize>,
@@ -64,6 +72,13 @@ pub(crate) struct Topic {
     existing: bool,
 }
 
+impl Topic {
+    fn partitions_of(name: &str, count: i32) -> Vec<TopicPartition> {
+        let indexes = (0..count).map(PartitionIndex::new);
+        indexes.map(|it| TopicPartition::new(name, it)).collect()
+    }
+}
+
 impl<'a> Session<'a> {
     pub(crate) fn new(plan: &'a Plan, servers: Servers) -> Self {
         Self {
@@ -71,6 +86,7 @@ impl<'a> Session<'a> {
             servers,
             topics: AtomicU32::new(0),
             groups: AtomicU32::new(0),
+            created: Mutex::default(),
             run: rand::random(),
             retention_bytes: None,
             replication: OnceLock::new(),
@@ -89,6 +105,30 @@ impl<'a> Session<'a> {
 
     pub(crate) fn servers(&self) -> &Servers {
         &self.servers
+    }
+
+    /// Raises the limit of open files for this many clients, and fails if the hard limit is too low.
+    pub(crate) fn ensure_open_files(&self, clients: usize, what: &str, remedy: &str) -> Result<()> {
+        /// For everything but the clients.
+        const OTHER_FILES: u64 = 256;
+        let limit = embedded::raise_open_files_limit();
+        let limit = limit.context("cannot raise the limit of open files")?;
+        // A client may keep its bootstrap connection, and librdkafka has pipes for its threads.
+        let of_client: u64 = match self.servers.plain_streams() {
+            Some(_) => 1,
+            None if self.servers.are_native() => 2,
+            None => 7,
+        };
+        let of_broker = if self.plan.brokers.is_none() { 2 } else { 0 };
+        let needed = (clients as u64)
+            .saturating_mul(of_client + of_broker)
+            .saturating_add(OTHER_FILES);
+        ensure!(
+            needed <= limit,
+            "{clients} {what} need about {needed} open files, and the limit is {limit}: raise it with \
+             `ulimit -n {needed}`, or {remedy}"
+        );
+        Ok(())
     }
 
     /// Of the run's first topic.
@@ -113,18 +153,7 @@ impl<'a> Session<'a> {
         linger_ms: u32,
         progress: &'p AtomicU64,
     ) -> Result<Sender<'p>> {
-        let options = SenderOptions {
-            acks: self.plan.acks,
-            compression: self.plan.compression,
-            batch_size,
-            largest: batch_size.max(self.plan.record_size) + BATCH_OVERHEAD,
-            linger_ms,
-            record_size: self.plan.record_size,
-            #[cfg(feature = "kafka")]
-            producers: self.plan.producers,
-            #[cfg(feature = "redis")]
-            retention_bytes: self.retention_bytes,
-        };
+        let options = self.sender_options(batch_size, linger_ms);
         Ok(match &self.servers {
             Servers::Native(_) => {
                 let sender = NativeSender::new(self.config(), &options, progress);
@@ -143,6 +172,22 @@ impl<'a> Session<'a> {
                 Sender::Redis(RedisSender::new(server, &options, progress).await?)
             }
         })
+    }
+
+    fn sender_options(&self, batch_size: usize, linger_ms: u32) -> SenderOptions {
+        SenderOptions {
+            acks: self.plan.acks,
+            compression: self.plan.compression,
+            batch_size,
+            largest: batch_size.max(self.plan.record_size) + BATCH_OVERHEAD,
+            linger_ms,
+            record_size: self.plan.record_size,
+            has_keys: self.plan.has_keys,
+            #[cfg(feature = "kafka")]
+            producers: self.plan.producers,
+            #[cfg(feature = "redis")]
+            retention_bytes: self.retention_bytes,
+        }
     }
 
     pub(crate) async fn receiver(&self) -> Result<Receiver> {
@@ -275,23 +320,97 @@ impl<'a> Session<'a> {
             Some(name) => format!("{name}-{number}"),
             None => format!("corelog-bench-{:08x}-{number}", self.run),
         };
-        let largest = self.plan.largest_batch().max(self.plan.record_size) + BATCH_OVERHEAD;
         let admin = self.admin(RESPONSE_TIMEOUT).await?;
+        self.create_named(&admin, &name, durability, partitions)
+            .await?;
+        Ok(Topic {
+            name,
+            partitions,
+            existing: false,
+        })
+    }
+
+    async fn create_named(
+        &self,
+        admin: &Admin,
+        name: &str,
+        durability: Durability,
+        partitions: i32,
+    ) -> Result<()> {
+        let largest = self.plan.largest_batch().max(self.plan.record_size) + BATCH_OVERHEAD;
         let created = admin.create_topic(TopicOptions {
-            name: &name,
+            name,
             partitions,
             replication_factor: self.plan.replication_factor,
             durability,
             largest,
             retention_bytes: self.retention_bytes,
         });
+        // A creation that fails may leave the topic. A name that the user chose may be taken.
+        if self.plan.topic.is_none() {
+            self.created().push(name.to_owned());
+        }
         created.await?;
-        self.observe_replication(&admin, &name).await;
-        Ok(Topic {
-            name,
-            partitions,
-            existing: false,
-        })
+        if self.plan.topic.is_some() {
+            self.created().push(name.to_owned());
+        }
+        self.observe_replication(admin, name).await;
+        Ok(())
+    }
+
+    fn created(&self) -> MutexGuard<'_, Vec<String>> {
+        self.created.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Deletes every topic that this run has created and not deleted. True if there were some, and
+    /// all are gone.
+    pub(crate) async fn delete_leftover_topics(&self) -> bool {
+        let names = std::mem::take(&mut *self.created());
+        !names.is_empty() && self.delete_topics(&names).await
+    }
+
+    /// Tries all of them, and warns if some are left.
+    pub(crate) async fn delete_topics(&self, names: &[String]) -> bool {
+        let delete_all = async {
+            // Fails early if the brokers are gone.
+            self.admin(FIRST_CONTACT).await?;
+            let admin = &self.admin(RESPONSE_TIMEOUT).await?;
+            let delete = |name| async move {
+                match admin.delete_topic(name).await {
+                    // Its creation may have failed.
+                    Err(_) if admin.topic(name).await?.is_none() => Ok(()),
+                    deleted => deleted,
+                }
+            };
+            let mut outcome = anyhow::Ok(());
+            for names in names.chunks(TOPICS_AT_ONCE) {
+                let deleted = join_all(names.iter().map(|it| delete(it.as_str()))).await;
+                outcome = deleted.into_iter().fold(outcome, Result::and);
+            }
+            outcome
+        };
+        let deleted = delete_all.await;
+        if let (Err(error), Some(first)) = (&deleted, names.first()) {
+            tracing::warn!("topics of this run, such as {first}, may be left: {error:#}");
+        }
+        deleted.is_ok()
+    }
+
+    /// Of all brokers together; `None` if they do not tell.
+    pub(crate) async fn free_disk_bytes(&self) -> Result<Option<u64>> {
+        Ok(self.admin(RESPONSE_TIMEOUT).await?.free_disk_bytes().await)
+    }
+
+    /// What an acknowledgement promises on these brokers unless a topic says otherwise.
+    pub(crate) async fn default_durability(&self) -> Result<Durability> {
+        #[cfg(feature = "kafka")]
+        if let Servers::Kafka(servers) = &self.servers {
+            let levels = KafkaAdmin::new(servers, RESPONSE_TIMEOUT)?.levels().await?;
+            if !matches!(levels, Levels::All) {
+                return Ok(Durability::Written);
+            }
+        }
+        Ok(Durability::Sync)
     }
 
     /// Deletes a topic that this run created.
@@ -300,15 +419,14 @@ impl<'a> Session<'a> {
             return Ok(());
         }
         let admin = self.admin(RESPONSE_TIMEOUT).await?;
-        admin.delete_topic(&topic.name).await
+        admin.delete_topic(&topic.name).await?;
+        self.created().retain(|it| *it != topic.name);
+        Ok(())
     }
 
     /// Each partition's end offset, as an empty range.
     pub(crate) async fn ends(&self, topic: &Topic) -> Result<Vec<OffsetRange>> {
-        let name = &topic.name;
-        let partitions: Vec<TopicPartition> = (0..topic.partitions)
-            .map(|index| TopicPartition::new(name.as_str(), PartitionIndex::new(index)))
-            .collect();
+        let partitions = Topic::partitions_of(&topic.name, topic.partitions);
         ends_of(&self.receiver().await?, partitions).await
     }
 

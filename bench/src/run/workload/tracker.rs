@@ -1,6 +1,5 @@
 //! Tracks which of the sent records were read back.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt;
 use std::ops::Range;
@@ -8,6 +7,7 @@ use std::ops::Range;
 use anyhow::Result;
 use corelog_testbed::payload::Stamp;
 use corelog_testbed::quantity::Thousands;
+use foldhash::HashMap;
 
 use crate::results::Verdict;
 

@@ -9,21 +9,21 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use rdkafka::producer::BaseProducer;
-
-use super::Acknowledgements;
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::producer::{BaseProducer, BaseRecord, ProducerContext};
 
 const MIN_POLL: Duration = Duration::from_millis(100);
 const POLL_PER_PRODUCER: Duration = Duration::from_millis(5);
+const QUEUE_FULL_BACKOFF: Duration = Duration::from_millis(1);
 
-pub(super) struct PolledProducer {
-    producer: Arc<BaseProducer<Acknowledgements>>,
+pub(super) struct PolledProducer<C: ProducerContext> {
+    producer: Arc<BaseProducer<C>>,
     thread: JoinHandle<()>,
 }
 
-impl PolledProducer {
+impl<C: ProducerContext + 'static> PolledProducer<C> {
     /// `producers` is how many run at a time.
-    pub(super) fn new(producer: BaseProducer<Acknowledgements>, producers: usize) -> Result<Self> {
+    pub(super) fn new(producer: BaseProducer<C>, producers: usize) -> Result<Self> {
         let timeout = MIN_POLL.max(POLL_PER_PRODUCER * u32::try_from(producers)?);
         let producer = Arc::new(producer);
         let polled = Arc::downgrade(&producer);
@@ -33,8 +33,24 @@ impl PolledProducer {
         Ok(Self { producer, thread })
     }
 
-    pub(super) fn get(&self) -> &BaseProducer<Acknowledgements> {
+    pub(super) fn get(&self) -> &BaseProducer<C> {
         &self.producer
+    }
+
+    /// Queues a record, waiting while the queue is full.
+    pub(super) async fn send(
+        &self,
+        mut record: BaseRecord<'_, [u8], [u8], C::DeliveryOpaque>,
+    ) -> KafkaResult<()> {
+        loop {
+            match self.producer.send(record) {
+                Err((KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull), back)) => {
+                    record = back;
+                    tokio::time::sleep(QUEUE_FULL_BACKOFF).await;
+                }
+                sent => return sent.map_err(|(error, _)| error),
+            }
+        }
     }
 
     /// Waits for the current poll to end, without blocking other producers.
@@ -46,7 +62,7 @@ impl PolledProducer {
     }
 }
 
-fn poll_until_dropped(producer: &Weak<BaseProducer<Acknowledgements>>, timeout: Duration) {
+fn poll_until_dropped<C: ProducerContext>(producer: &Weak<BaseProducer<C>>, timeout: Duration) {
     while let Some(producer) = producer.upgrade() {
         producer.poll(timeout);
     }
