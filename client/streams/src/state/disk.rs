@@ -147,14 +147,39 @@ fn read_mark(database: &Database, format: &str) -> Result<Option<Mark>, Error> {
         .ok_or_else(|| Error::Corrupted("it has no valid mark".to_owned()))
 }
 
-/// A full disk or a lack of file descriptors is no reason to discard a file.
+/// A full disk or a lack of file descriptors is no reason to discard a file, nor is an error that a
+/// later version of redb adds.
 fn is_caused_by_content(error: &Error) -> bool {
     match error {
         Error::Io(error) => matches!(
             error.kind(),
             ErrorKind::InvalidData | ErrorKind::UnexpectedEof
         ),
-        Error::DatabaseAlreadyOpen => false,
-        _ => true,
+        Error::Corrupted(_)
+        | Error::UpgradeRequired(_)
+        | Error::TableDoesNotExist(_)
+        | Error::TableIsMultimap(_)
+        | Error::TableTypeMismatch(_)
+        | Error::TypeDefinitionChanged(_) => true,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_its_content_is_a_reason_to_delete_a_file() {
+        assert!(is_caused_by_content(&Error::Corrupted(String::new())));
+        for error in [
+            Error::Io(ErrorKind::StorageFull.into()),
+            Error::DatabaseAlreadyOpen,
+            Error::LockProtocolMismatch,
+            Error::PreviousIo,
+            Error::Unsupported,
+        ] {
+            assert!(!is_caused_by_content(&error), "{error}");
+        }
     }
 }
