@@ -93,8 +93,39 @@ pub enum StreamsError {
         /// Its name.
         topic: String,
     },
-    /// A task has state but no committed offsets, so it might apply its input twice.
-    #[error("store {store} has state, but {partition} has no committed offset: it expired or was deleted, or the source is new; set one with `corelog group reset-offsets`, or {}", reset(.application_id))]
+    /// A changelog is another topic than the one that got the state.
+    #[error("the changelog {} was deleted and created again, although its input was processed; {}; or, if it is a whole copy, accept it with `corelog group reset-offsets {application_id} --all-topics --to-current`", .topics.join(" or "), reset(.application_id))]
+    #[non_exhaustive]
+    ChangelogRecreated {
+        /// `application.id`.
+        application_id: String,
+        /// The changelogs of one task, of which it is at least one.
+        topics: Vec<String>,
+    },
+    /// Records that a restore needs were deleted from a changelog, by retention or by a tool.
+    #[error("the changelog {partition} has lost its records before offset {log_start_offset}, and no state file here has them; run the task where its file is, or {}", reset(.application_id))]
+    #[non_exhaustive]
+    ChangelogTrimmed {
+        /// `application.id`.
+        application_id: String,
+        /// A partition of the changelog.
+        partition: TopicPartition,
+        /// The first offset that is left.
+        log_start_offset: Offset,
+    },
+    /// An aggregate or a join was added to a table that has rows already.
+    #[error("store {store} is new, and would miss the rows that table {table} has already; run the earlier topology, or {}", reset(.application_id))]
+    #[non_exhaustive]
+    StoreAddedToTable {
+        /// `application.id`.
+        application_id: String,
+        /// The name of the new store.
+        store: String,
+        /// The name of the table's store.
+        table: String,
+    },
+    /// A task has or feeds state but has no committed offsets, so it might apply its input twice.
+    #[error("store {store} has state, but {partition} has no committed offset: it expired or was deleted, or the source is new; set the offsets to where processing had stopped with `corelog group reset-offsets {application_id} --topic {}`, since earlier ones count input twice and later ones skip it, or {}", .topics.join(" --topic "), reset(.application_id))]
     #[non_exhaustive]
     OffsetsLost {
         /// `application.id`.
@@ -103,6 +134,8 @@ pub enum StreamsError {
         partition: TopicPartition,
         /// The store's name.
         store: String,
+        /// All that is known to lack offsets, each as `topic` or `topic:partition`.
+        topics: Vec<String>,
     },
     /// Unprocessed records were deleted from a repartition topic or, with `auto.offset.reset=none`,
     /// from any source.

@@ -123,16 +123,47 @@
 //!
 //! # Changing a program
 //!
-//! You name all stores and internal topics, so stateless operators and sinks can come and go, and a
-//! grace period can change. A stored type can get fields with `#[serde(default)]`.
+//! You name all stores and internal topics, so the state outlives a change of the program. Stop all
+//! instances first: the old program cannot continue after the new one.
 //!
-//! You can add stores. Stop all instances first: the old program cannot continue after the new one.
-//! A new store starts empty, at the committed offsets.
+//! | change | outcome |
+//! |---|---|
+//! | stateless operators or sinks come or go; a grace period changes | safe |
+//! | a stored type gets fields with `#[serde(default)]` | safe |
+//! | a store is added to a stream | safe: it starts empty, at the committed offsets |
+//! | a sub-topology is added on topics of its own | safe: it starts at `auto.offset.reset` |
+//! | a repartition without state behind it is renamed or removed | safe once it is read to its end, else refused |
+//! | an aggregate or a join of tables is added to a table that has taken input | refused: it would miss the present rows |
+//! | a store, or the repartition before it, is removed or renamed; a window size changes | refused |
+//! | a sub-topology gets or loses a source | refused |
+//! | a key's type, or the meaning of a stored value, changes; so does a closure between a table and its aggregate | **wrong results**: the library cannot tell |
 //!
-//! If a sub-topology's sources have changed, or a store is removed, renamed or has another window
-//! size, the application refuses its old state: take a new `application.id`, or run
-//! `corelog streams reset`. Do that too when a key's type, or the meaning of a stored value, changes;
-//! the library cannot tell.
+//! ```
+//! # use corelog_streams::*;
+//! # let builder = StreamsBuilder::new();
+//! // The first version.
+//! let accounts = builder.table::<String, i64>("accounts", Text, "accounts");
+//! accounts.clone().to("balances", Text);
+//!
+//! // Safe to add: it counts the updates from now on.
+//! accounts.clone().updates().group_by_key().count("updates").to("activity", Text);
+//!
+//! // Refused if added: it would subtract balances that it has never added.
+//! accounts
+//!     .group_by("all", |_, cents| ("all".to_owned(), *cents))
+//!     .reduce("total", |sum, cents| *sum += cents, |sum, cents| *sum -= cents)
+//!     .to("total", Text);
+//! # builder.build()?;
+//! # Ok::<(), BoxError>(())
+//! ```
+//!
+//! After a refusal the old program still runs. For the new one, take a new `application.id`, or run
+//! `corelog streams reset`: both compute all results again from the sources. To drop the state of
+//! one sub-topology and keep the rest, delete its internal topics and its offsets.
+//!
+//! The application also refuses to go on if a changelog was [deleted](StreamsError::ChangelogLost),
+//! [recreated](StreamsError::ChangelogRecreated) or [trimmed](StreamsError::ChangelogTrimmed), or if
+//! its [offsets are gone](StreamsError::OffsetsLost).
 //!
 //! # Coming from Kafka Streams
 //!

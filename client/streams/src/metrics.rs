@@ -18,8 +18,9 @@ pub struct StreamsMetrics {
     pub workers: Vec<WorkerMetrics>,
     /// This instance's tasks, sorted by id.
     pub tasks: Vec<TaskMetrics>,
-    /// By store, the records that a global table, or a table's restore from its own topic, has left
-    /// out since the start: for a null key, or by a handler's answer. They leave no dead letters.
+    /// By store, the records that a global table, or a table that is loaded from its source for
+    /// lack of a changelog, has left out since the start: for a null key, or by a handler's answer.
+    /// They leave no dead letters.
     pub skipped_rows: BTreeMap<String, u64>,
 }
 

@@ -60,14 +60,10 @@ impl StreamsBuilder {
         KStream::at(&self.draft, self.draft.add_source(topic, recipe))
     }
 
-    /// Reads a compacted topic as a table: each key's last value by offset, where null deletes.
+    /// Reads a topic as a table: each key's last value by offset, where null deletes.
     ///
-    /// The topic is the store's changelog, and `codec` its codec. For a topic that is not
-    /// compacted, use [`KStream::to_table`], which has a changelog of its own.
-    ///
-    /// Use that too if records may be rejected, because a restore judges them anew and tells no
-    /// operator downstream: it leaves out a row that no longer decodes, with a warning in place of a
-    /// dead letter, and loads one that is no longer too far ahead of the clock.
+    /// `codec` is also the store's codec. The store has a changelog of its own, so neither
+    /// compaction nor retention of the topic changes the rows that the table has taken.
     pub fn table<K: Key, V: 'static>(
         &self,
         topic: &str,

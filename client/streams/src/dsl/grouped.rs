@@ -70,11 +70,18 @@ impl<K: Key, V: 'static> KGroupedStream<K, V> {
 /// A table's rows in groups. A change subtracts the old row from its group, then adds the new one
 /// to its own. As in Kafka, a group keeps its aggregate when its last row leaves.
 #[must_use = "a grouping does nothing until it is aggregated"]
-pub struct KGroupedTable<K, V>(pub(super) KStream<K, Change<V>>);
+pub struct KGroupedTable<K, V> {
+    pub(super) changes: KStream<K, Change<V>>,
+    /// The stores that hold the rows.
+    pub(super) tables: Vec<usize>,
+}
 
 impl<K, V: Clone + 'static> Clone for KGroupedTable<K, V> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self {
+            changes: self.changes.clone(),
+            tables: self.tables.clone(),
+        }
     }
 }
 
@@ -84,7 +91,7 @@ impl<K: Key, V: 'static> KGroupedTable<K, V> {
         let counter = of_changes(from_default(count), |_, _, count| {
             *count = count.saturating_sub(1)
         });
-        fold(self.0, "count", store.store_options(), counter)
+        self.fold("count", store.store_options(), counter)
     }
 
     /// Starts with each group's first value, and adds and subtracts the later ones.
@@ -98,7 +105,7 @@ impl<K: Key, V: 'static> KGroupedTable<K, V> {
         V: Clone,
     {
         let reducer = of_changes(from_first(add), move |_, row, total| subtract(total, row));
-        fold(self.0, "reduce", store.store_options(), reducer)
+        self.fold("reduce", store.store_options(), reducer)
     }
 
     /// Starts each group with `A::default()`, and adds and subtracts its rows, in place.
@@ -119,12 +126,23 @@ impl<K: Key, V: 'static> KGroupedTable<K, V> {
         add: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
         subtract: impl Fn(&K, &V, &mut A) + Send + Sync + 'static,
     ) -> KTable<K, A> {
-        fold(
-            self.0,
+        self.fold(
             "aggregate",
             store.store_options(),
             of_changes(from_initial(init, add), subtract),
         )
+    }
+
+    fn fold<A: 'static>(
+        self,
+        kind: &str,
+        options: StoreOptions<A>,
+        fold: impl Fold<K, Change<V>, A>,
+    ) -> KTable<K, A> {
+        let Self { changes, tables } = self;
+        let store = changes.draft.add_table_store::<K, A>(options);
+        changes.draft.graph().stores[store].follows = tables;
+        changes.into_table(kind, store, by_key(store, fold))
     }
 }
 

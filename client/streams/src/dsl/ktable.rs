@@ -175,7 +175,10 @@ impl<K: Key, V: 'static> KTable<K, V> {
         } = topic.topic_options();
         let topic = input.draft.graph().add_topic_of_changes(&name, partitions);
         let changes = KStream::of(&input.draft, input.consumer("group_by", recipe));
-        KGroupedTable(changes.through(topic, Arc::new(ChangeCodec(codec))))
+        KGroupedTable {
+            changes: changes.through(topic, Arc::new(ChangeCodec(codec))),
+            tables: self.view.stores,
+        }
     }
 }
 

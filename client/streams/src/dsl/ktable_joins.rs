@@ -103,6 +103,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
         let store = draft.add_table_store::<K, R>(options);
         // Lookups bypass the store, which is behind until both sides have sent their changes.
         let view = table_join::joined_view(self.view.clone(), other.view.clone(), joiner);
+        draft.graph().stores[store].follows.clone_from(&view.stores);
         let recipe = table_join::table_with_table(store, (self.view, other.view), view.clone());
         let node = Node::new(
             draft.named_after("join", store),

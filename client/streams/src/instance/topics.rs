@@ -11,6 +11,7 @@ use corelog_client::{
 use tracing::warn;
 
 use super::CommittedOffsets;
+use super::continuity::Continuity;
 use super::partition_counts::task_counts;
 use crate::Topology;
 use crate::error::StreamsError;
@@ -39,14 +40,14 @@ pub(crate) struct Topic {
     pub(crate) name: Arc<str>,
     pub(crate) id: TopicId,
     pub(crate) partitions: usize,
-    is_compacted: bool,
+    pub(crate) is_compacted: bool,
     pub(crate) delete_retention_ms: i64,
     /// Whether the broker deletes records by their age or size.
     has_retention: bool,
     max_message_bytes: Option<usize>,
 }
 
-type Existing = BTreeMap<String, Topic>;
+pub(super) type Existing = BTreeMap<String, Topic>;
 
 impl Topics {
     pub(super) async fn prepare(
@@ -64,6 +65,15 @@ impl Topics {
             plan.check_external(&existing)?;
             plan.check_offsets(&existing, &committed)?;
             let missing = plan.missing_internal(&existing)?;
+            if attempts == 0 {
+                let continuity = Continuity {
+                    plan: &plan,
+                    admin,
+                    existing: &existing,
+                    committed: &committed,
+                };
+                continuity.check().await?;
+            }
             if missing.is_empty() {
                 plan.raise_size_limits(admin, &existing).await?;
                 return Ok(plan.finish(&existing));
@@ -134,11 +144,11 @@ pub(crate) fn checked_metadata(
 }
 
 /// The names of the topics that a topology needs.
-struct Plan<'a> {
-    topology: &'a Topology,
-    settings: &'a Settings,
-    by_id: Vec<String>,
-    of_stores: Vec<String>,
+pub(super) struct Plan<'a> {
+    pub(super) topology: &'a Topology,
+    pub(super) settings: &'a Settings,
+    pub(super) by_id: Vec<String>,
+    pub(super) of_stores: Vec<String>,
 }
 
 impl<'a> Plan<'a> {
@@ -146,8 +156,10 @@ impl<'a> Plan<'a> {
         let application_id = settings.application_id();
         let by_id = Vec::from_iter(topology.topics().iter().map(|it| it.name(application_id)));
         let of_stores = topology.stores().iter().map(|store| match store.origin {
-            Origin::Changelog => format!("{application_id}-{}-changelog", store.name),
-            Origin::Source { topic } | Origin::Global { topic } => by_id[topic].clone(),
+            Origin::Changelog | Origin::Source { .. } => {
+                format!("{application_id}-{}-changelog", store.name)
+            }
+            Origin::Global { topic } => by_id[topic].clone(),
         });
         Self {
             topology,
@@ -199,7 +211,7 @@ impl<'a> Plan<'a> {
             let lost = |metadata: TaskMetadata| {
                 let stores = subtopology.stores.iter();
                 stores
-                    .filter(|it| metadata.has_store(&self.topology.stores()[**it]))
+                    .filter(|it| metadata.has_changelog(&self.topology.stores()[**it]))
                     .map(|it| &self.of_stores[*it])
                     .find(|it| !existing.contains_key(*it))
             };
@@ -311,7 +323,7 @@ impl<'a> Plan<'a> {
             .topology
             .stores()
             .iter()
-            .map(|it| it.origin == Origin::Changelog);
+            .map(|it| it.global_topic().is_none());
         let changes = self.size_limits().map(|(name, value)| ConfigChange {
             name: name.to_owned(),
             value: Some(value),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::drops_null_key;
 use crate::task::{Context, Flow, NextTable, Wiring};
-use crate::topology::{Origin, Recipe};
+use crate::topology::Recipe;
 use crate::working_set::{Backing, Entry, KeyValueSet, Row, Update, Updates};
 use crate::{Key, StateError};
 
@@ -75,14 +75,13 @@ pub(crate) fn latest<K: Key, I: 'static, V: 'static>(
 ) -> Recipe {
     Arc::new(move |wiring| {
         let table = Table::new(wiring, store);
-        let is_logged = wiring.params.topology.stores()[store].origin == Origin::Changelog;
         wiring.on_record::<K, I>(0, move |cx, key, value, time| {
             if drops_null_key(cx, &*key) {
                 return Ok(());
             }
             let row = row_of(value);
             let measure = |row| table.set.borrow().backing().stored_bytes(row);
-            if is_logged && cx.drops_oversized(&*key, || row.as_ref().map_or(Ok(0), measure))? {
+            if cx.drops_oversized(&*key, || row.as_ref().map_or(Ok(0), measure))? {
                 return Ok(());
             }
             table.put(cx, &*key, row, time)

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use corelog_client::{
@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::layers::Layers;
-use super::mark::{Mark, Position, Targets};
+use super::mark::{Position, Targets};
 use super::{StateStore, blocking, checkpoint, progress_record};
 use crate::RecordPosition;
 use crate::canary::{Canary, is_planted};
 use crate::error::{StreamsError, retrying};
 use crate::instance::{Instance, Topic};
-use crate::topology::{Layout, Origin, StoreSpec, StoredRow};
+use crate::topology::{Layout, StoreSpec, StoredRow};
 
 /// On the first changelog record of a commit: the time before which windows had expired (8 bytes,
 /// big-endian). It keeps a restore from piling up all the windows that the changelog still holds.
@@ -37,6 +37,10 @@ pub(crate) struct Restorer<'a> {
     id: usize,
     spec: &'a StoreSpec,
     topic: &'a Topic,
+    /// Otherwise `topic` has rows as their producers wrote them.
+    is_changelog: bool,
+    /// An offset among those rows had no record.
+    has_gap: AtomicBool,
     store: &'a Arc<StateStore>,
 }
 
@@ -47,8 +51,44 @@ impl<'a> Restorer<'a> {
             id,
             spec: &instance.topology.stores()[id],
             topic: &instance.topics.of_stores[id],
+            is_changelog: instance.topology.stores()[id].global_topic().is_none(),
+            has_gap: AtomicBool::new(false),
             store,
         }
+    }
+
+    /// Restores a task's table from its source instead of its changelog, up to the committed offset.
+    pub(crate) async fn load_table(
+        mut self,
+        source: &'a Topic,
+        partition: TopicPartition,
+        committed: Offset,
+        left: &AtomicU64,
+    ) -> Result<(), StreamsError> {
+        (self.topic, self.is_changelog) = (source, false);
+        let index = partition.partition;
+        let is_at_end = || {
+            self.position(index)
+                .is_some_and(|it| it.offset == committed)
+        };
+        // Whatever its age, and whatever the source has lost, this file is what the task has taken.
+        if is_at_end() && !self.store.has_records_of_other_than(source.id) {
+            return Ok(());
+        }
+        let partitions = [partition];
+        self.restore(&partitions, Some(committed), left).await?;
+        let log = retrying(|| self.targets(&partitions, None)).await?;
+        let is_whole =
+            committed == Offset::ZERO || is_at_end() && !self.has_gap.load(Ordering::Relaxed);
+        // Compaction takes a row that the task had only for a record that the task has yet to read.
+        let may_be_replaced = source.is_compacted && log[&index].end > committed;
+        if !is_whole && (may_be_replaced || log[&index].start > Offset::ZERO) {
+            warn!(
+                store = self.spec.name, partition = %partitions[0], %committed,
+                "a table without a changelog or a current file is loaded from its source, where compaction or retention may have removed rows that it had: if aggregates of it must be exact, run `corelog streams reset`"
+            );
+        }
+        Ok(())
     }
 
     /// Restores up to `end`, or else up to where the logs end now. Rebuilds a store that does not
@@ -62,7 +102,7 @@ impl<'a> Restorer<'a> {
         loop {
             let began = Timestamp::now();
             let targets = retrying(|| self.targets(partitions, end)).await?;
-            if self.spec.origin == Origin::Changelog
+            if self.spec.global_topic().is_none()
                 && self.store.read().mark.is_at_last_marker(&targets)
             {
                 // However old the store is, it has missed no tombstone.
@@ -74,11 +114,20 @@ impl<'a> Restorer<'a> {
                 .read()
                 .mark
                 .defect(self.topic.id, &targets, oldest);
+            let is_rebuilt = defect.is_some() || !self.store.has_records();
+            // Only expired windows are purged. The check comes first, since a file may be the only copy.
+            if is_rebuilt && self.spec.layout == Layout::KeyValue {
+                self.check_untrimmed(&targets)?;
+            }
             if let Some(reason) = defect {
                 self.discard(partitions, &reason);
             }
             match retrying(|| self.read(&targets, left)).await {
                 Ok(()) => {
+                    // A purge leaves the last record.
+                    if !self.store.has_records() {
+                        self.check_untrimmed(&targets)?;
+                    }
                     self.store.write().renew_mark(began);
                     return Ok(());
                 }
@@ -90,6 +139,18 @@ impl<'a> Restorer<'a> {
                 }
                 Err(error) => return Err(error),
             }
+        }
+    }
+
+    /// Compaction does not move the start of a log.
+    fn check_untrimmed(&self, targets: &Targets) -> Result<(), StreamsError> {
+        match targets.iter().find(|(_, it)| it.start > Offset::ZERO) {
+            Some((index, target)) if self.is_changelog => Err(StreamsError::ChangelogTrimmed {
+                application_id: self.instance.settings.application_id().to_owned(),
+                partition: self.topic.partition(*index),
+                log_start_offset: target.start,
+            }),
+            _ => Ok(()),
         }
     }
 
@@ -151,7 +212,7 @@ impl<'a> Restorer<'a> {
             store = self.spec.name,
             from, reason, "a store is discarded, and rebuilt from its topic"
         );
-        self.store.write().clear(Mark::empty(self.topic.id));
+        self.store.clear(self.topic.id);
     }
 
     async fn read(&self, targets: &Targets, left: &AtomicU64) -> Result<(), StreamsError> {
@@ -222,7 +283,7 @@ impl<'a> Restorer<'a> {
     fn apply(&self, batch: &ConsumerBatch, end: Offset) -> Result<(), StreamsError> {
         let mut next = None;
         let (mut layers, decoded);
-        if self.spec.origin == Origin::Changelog {
+        if self.is_changelog {
             layers = self.store.write();
             decoded = batch.for_each_record(|record| {
                 if record.offset < end {
@@ -233,8 +294,14 @@ impl<'a> Restorer<'a> {
         } else {
             // Codecs and handlers run before the lock is taken: workers are reading a global store.
             let (mut rows, mut result, latest) = (Vec::new(), Ok(()), self.latest_time());
+            let first = self
+                .position(batch.partition)
+                .map_or(Offset::ZERO, |it| it.offset);
             decoded = batch.for_each_record(|record| {
                 if record.offset < end && result.is_ok() {
+                    if record.offset != next.unwrap_or(first) {
+                        self.has_gap.store(true, Ordering::Relaxed);
+                    }
                     result = self.row_of(batch, record, latest).map(|it| rows.extend(it));
                     next = record.offset.checked_add(1);
                 }

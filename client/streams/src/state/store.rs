@@ -74,6 +74,15 @@ impl StateStore {
         !self.read().mark.positions.is_empty()
     }
 
+    pub(crate) fn has_records_of_other_than(&self, topic_id: TopicId) -> bool {
+        self.has_records() && self.read().mark.topic_id != topic_id
+    }
+
+    /// Empties it, to be restored from this topic.
+    pub(crate) fn clear(&self, topic_id: TopicId) {
+        self.write().clear(Mark::empty(topic_id));
+    }
+
     /// The stream time that its changelog has.
     pub(crate) fn progress(&self) -> Progress {
         self.read().mark.progress.unwrap_or_default()

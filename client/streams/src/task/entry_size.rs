@@ -9,7 +9,7 @@ use corelog_client::ProducerRecord;
 use super::context::Environment;
 use super::{Context, Flow, Output};
 use crate::codec::escaped_length;
-use crate::topology::{Layout, Origin};
+use crate::topology::Layout;
 use crate::working_set::WorkingSet;
 use crate::{BoxError, Key, StateError, TaskErrorKind};
 
@@ -59,9 +59,6 @@ impl Environment {
         output: &mut dyn Output,
     ) -> Result<(), StateError> {
         let spec = &self.topology.stores()[store];
-        if spec.origin != Origin::Changelog {
-            return set.write_changes(output);
-        }
         let limit = self.settings.max_record_bytes;
         let mut measured = MeasuredOutput {
             output,

@@ -1,5 +1,5 @@
 //! What a task commits beside its offsets, as text: `v1 SOURCES ACCEPTED TIME`, then ` ID` for each
-//! store, or ` ID,TIME` if it is windowed.
+//! store, or ` ID,TIME` if it is windowed, then ` +CHANGELOGS` if the task has stores.
 //!
 //! | field | content |
 //! |---|---|
@@ -7,13 +7,17 @@
 //! | `ACCEPTED` | how many input records were decoded and had a believable time, modulo 2³² |
 //! | `ID` | 16 hex digits: 8 of a hash of the store's name, 8 of one of its kind and window size |
 //! | `TIME` | `SEEN,HORIZON`, followed by `,CLOSED,SENT` while results are due: see [`Progress`] |
+//! | `CHANGELOGS` | 16 hex digits: a hash of the topic ids of the listed stores' changelogs |
+//!
+//! The release that wrote no `CHANGELOGS` takes them for a store that it lacks. So it refuses to
+//! continue, and cannot leave a table's changelog behind.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::Topology;
 use crate::time::{MAX_TIME, NO_TIME, Progress};
-use crate::topology::{StoreSpec, Subtopology};
+use crate::topology::{Origin, StoreSpec, Subtopology};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TaskMetadata {
@@ -22,6 +26,8 @@ pub(crate) struct TaskMetadata {
     pub(super) task: Progress,
     /// By fingerprint.
     pub(super) stores: BTreeMap<u64, Option<Progress>>,
+    /// Added by the worker, since a task knows no topic ids.
+    pub(crate) changelogs: Option<u64>,
 }
 
 impl TaskMetadata {
@@ -68,6 +74,28 @@ impl TaskMetadata {
         self.stores.contains_key(&store.fingerprint)
     }
 
+    pub(crate) fn has_stores(&self) -> bool {
+        !self.stores.is_empty()
+    }
+
+    /// Whether the store's changelog has all that the task has committed.
+    pub(crate) fn has_changelog(&self, store: &StoreSpec) -> bool {
+        self.has_store(store) && (store.origin == Origin::Changelog || self.changelogs.is_some())
+    }
+
+    /// Makes metadata [of stores](Self::of_stores) fit their sub-topology.
+    pub(crate) fn adopt(&mut self, subtopology: &Subtopology) {
+        self.sources = subtopology.fingerprint;
+    }
+
+    pub(crate) fn add_table(&mut self, store: &StoreSpec) {
+        self.stores.insert(store.fingerprint, None);
+    }
+
+    pub(crate) fn remove_store(&mut self, store: &StoreSpec) {
+        self.stores.remove(&store.fingerprint);
+    }
+
     pub(crate) fn progress_of(&self, store: &StoreSpec) -> Progress {
         self.stores
             .get(&store.fingerprint)
@@ -88,8 +116,13 @@ impl TaskMetadata {
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let hash = |text| u64::from_str_radix(text, 16).ok();
+        let (text, changelogs) = match text.split_once(" +") {
+            Some((text, changelogs)) => (text, Some(hash(changelogs)?)),
+            None => (text, None),
+        };
         let mut fields = text.strip_prefix("v1 ")?.split(' ');
         Some(Self {
+            changelogs,
             sources: hash(fields.next()?)?,
             accepted: fields.next()?.parse().ok()?,
             task: parse_progress(fields.next()?)?,
@@ -144,7 +177,8 @@ impl fmt::Display for TaskMetadata {
                 write_progress(f, progress)?;
             }
         }
-        Ok(())
+        self.changelogs
+            .map_or(Ok(()), |it| write!(f, " +{it:016x}"))
     }
 }
 
@@ -173,6 +207,7 @@ mod tests {
                 accepted: u32::MAX,
                 task,
                 stores: stores.collect(),
+                changelogs: Some(u64::MAX),
             };
             let text = metadata.to_string();
             assert!(text.len() <= 4096, "{}", text.len());

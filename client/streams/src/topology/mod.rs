@@ -68,6 +68,18 @@ impl Topology {
         order
     }
 
+    /// A store of the sub-topology, or else one that it feeds.
+    pub(crate) fn first_store_from(&self, index: usize) -> Option<&StoreSpec> {
+        let all = &self.subtopologies;
+        let fed =
+            (0..all.len()).filter(|it| subtopology::with_upstream(all, &[*it]).contains(&index));
+        let store = [index]
+            .into_iter()
+            .chain(fed)
+            .find_map(|it| all[it].stores.first());
+        store.map(|it| &self.stores()[*it])
+    }
+
     pub(crate) fn time_dependencies(&self) -> &TimeDependencies {
         &self.time_dependencies
     }

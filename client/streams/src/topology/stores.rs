@@ -25,6 +25,8 @@ pub(crate) struct StoreSpec {
     pub(crate) in_memory: bool,
     pub(crate) layout: Layout,
     pub(crate) origin: Origin,
+    /// The stores of the tables whose rows it aggregates or joins. It hears only of their changes.
+    pub(crate) follows: Vec<usize>,
     /// False for what joins and suppression keep for themselves.
     pub(crate) queryable: bool,
     /// `None` for a global store.
@@ -71,8 +73,14 @@ pub(crate) struct OpenStore {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     Changelog,
-    Source { topic: usize },
-    Global { topic: usize },
+    /// Its changelog too: compaction takes rows from the source that the task has yet to subtract.
+    /// The source only supplies the rows that are older than the changelog.
+    Source {
+        topic: usize,
+    },
+    Global {
+        topic: usize,
+    },
 }
 
 /// Where a stored key has its time. `working_set` shows the bytes.
@@ -121,6 +129,7 @@ impl StoreSpec {
             in_memory,
             layout: Layout::KeyValue,
             origin: Origin::Changelog,
+            follows: Vec::new(),
             queryable: true,
             subtopology: None,
             types: format!("<{}, {}>", type_name::<K>(), type_name::<V>()),

@@ -83,14 +83,6 @@ impl Source {
             .filter(|_| offset <= self.last_batch.offset);
         Position { offset, epoch }
     }
-
-    /// The mark of a table that this source restores.
-    pub(super) fn mark(&self) -> Position {
-        Position {
-            offset: self.next.min(self.last_batch.offset),
-            ..self.last_batch
-        }
-    }
 }
 
 impl ActiveTask {
@@ -104,6 +96,7 @@ impl ActiveTask {
             sources,
             stores,
             metadata,
+            ..
         } = restored;
         let task = Task::new(TaskParams {
             topology: &instance.topology,

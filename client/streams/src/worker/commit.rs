@@ -16,7 +16,6 @@ use crate::canary::{Canary, is_planted};
 use crate::error::{StreamsError, retrying};
 use crate::state::{EXPIRED_BEFORE_HEADER, Position, progress_record};
 use crate::time::Progress;
-use crate::topology::Origin;
 
 /// What the transaction holds of one store partition.
 struct Staged {
@@ -86,6 +85,7 @@ impl Worker {
             .get_mut(&id)
             .expect("no task is closed during a commit");
         let metadata = active.task.flush(&mut self.outbox, now)?;
+        let metadata = self.instance.with_changelogs(id, metadata);
         let mut changes = std::mem::take(&mut self.outbox.changes);
         self.outbox.drain().await?;
         let producer = &self.outbox.producer;
@@ -101,11 +101,9 @@ impl Worker {
                 progress: (spec.grace.is_some() && has_changed).then_some(progress),
                 delivery: None,
             };
-            if spec.origin == Origin::Changelog {
-                staged
-                    .send(producer, &self.instance.topics.of_stores[store].name, now)
-                    .await?;
-            }
+            staged
+                .send(producer, &self.instance.topics.of_stores[store].name, now)
+                .await?;
             all.push(staged);
         }
         // Also if no offset has moved: it is by these that the group refuses a fenced worker.
@@ -144,11 +142,7 @@ impl Worker {
                 let offset = delivery.await?.offset.and_then(|it| it.checked_add(1));
                 offset.map(|offset| Position { offset, epoch })
             }
-            None => active
-                .sources
-                .iter()
-                .find(|it| it.partition.topic == *topic)
-                .map(|it| it.mark()),
+            None => None,
         };
         let mut store = active.stores[&staged.store].write();
         for [key, value] in staged.changes.iter() {

@@ -88,8 +88,12 @@ impl Worker {
             let Some(restoring) = self.restoring.remove(&id) else {
                 continue;
             };
-            let active =
-                ActiveTask::new(&self.instance, self.index, id, restoring.finish().await?)?;
+            let restored = restoring.finish().await?;
+            if !restored.tables_to_copy.is_empty() {
+                self.copy_tables(id, restored).await?;
+                continue;
+            }
+            let active = ActiveTask::new(&self.instance, self.index, id, restored)?;
             self.active.insert(id, active);
             self.assign_sources().await?;
             for source in &self.active[&id].sources {

@@ -15,6 +15,7 @@ mod poll;
 mod recovery;
 mod restoring_task;
 mod source_end;
+mod table_copy;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use corelog_client::{ConsumeError, OffsetQuery, TopicPartition};
+use corelog_client::{ConsumeError, Offset, OffsetQuery, TopicPartition};
 use futures_util::future::try_join_all;
 use tokio::task::JoinHandle;
 
 use super::active_task::Source;
 use super::source_end::SourceEnd;
 use crate::error::{StreamsError, joined, retrying};
-use crate::instance::{CommittedOffsets, Instance, checked_metadata};
+use crate::instance::{CommittedOffsets, Instance, Topic, checked_metadata};
 use crate::state::{Position, Restorer, StateStore};
 use crate::task::TaskMetadata;
 use crate::topology::{Origin, Subtopology};
@@ -32,6 +32,8 @@ pub(super) struct Restored {
     pub(super) sources: Vec<Source>,
     pub(super) stores: Stores,
     pub(super) metadata: TaskMetadata,
+    /// The stores that were loaded from their sources, and have yet to be copied to their changelogs.
+    pub(super) tables_to_copy: Vec<usize>,
 }
 
 impl RestoringTask {
@@ -107,13 +109,17 @@ impl Job {
             )?);
         }
         let mut sources = retrying(|| self.sources()).await?;
-        let mut restores = Vec::new();
+        let (mut restores, mut tables_to_copy) = (Vec::new(), Vec::new());
         for (store, left) in self.subtopology().stores.iter().zip(&*left) {
-            restores.push(self.restore(*store, &sources, left));
+            let unlogged = self.unlogged_rows(*store, metadata.as_ref()).await?;
+            tables_to_copy.extend(unlogged.map(|_| *store));
+            restores.push(self.restore(*store, unlogged, metadata.as_ref(), left));
         }
         let stores = Stores::from_iter(try_join_all(restores).await?);
+        let mut logged = stores.clone();
+        logged.retain(|id, _| !tables_to_copy.contains(id));
         for source in &sources {
-            self.check_offset_exists(&source.partition, &stores).await?;
+            self.check_offset_exists(&source.partition, &logged).await?;
         }
         // A source that was at its end before a long restore must not count as caught up.
         let partitions = self.instance.sources_of(self.id);
@@ -129,6 +135,7 @@ impl Job {
             sources,
             stores,
             metadata,
+            tables_to_copy,
         })
     }
 
@@ -138,10 +145,7 @@ impl Job {
 
     async fn sources(&self) -> Result<Vec<Source>, ConsumeError> {
         let Instance {
-            topology,
-            topics,
-            settings,
-            ..
+            topology, settings, ..
         } = &*self.instance;
         let partitions = self.instance.sources_of(self.id);
         let starts = self
@@ -158,7 +162,8 @@ impl Job {
             .iter()
             .zip(partitions)
             .map(|(spec, partition)| {
-                let is_table = topics.of_stores.iter().any(|it| it.name == partition.topic);
+                let origin = Origin::Source { topic: spec.topic };
+                let is_table = topology.stores().iter().any(|it| it.origin == origin);
                 let is_read_whole = is_table || topology.topics()[spec.topic].internal;
                 let (start, end) = (starts[&partition], ends[&partition]);
                 let (offset, epoch) = match (self.committed.get(&partition), settings.offset_reset)
@@ -179,10 +184,39 @@ impl Job {
         sources.collect()
     }
 
+    /// For a table whose changelog lacks the rows before the committed offset: its source, and that
+    /// offset.
+    async fn unlogged_rows(
+        &self,
+        store: usize,
+        metadata: Option<&TaskMetadata>,
+    ) -> Result<Option<(&Topic, Offset)>, StreamsError> {
+        let spec = &self.instance.topology.stores()[store];
+        let Origin::Source { topic } = spec.origin else {
+            return Ok(None);
+        };
+        let source = &self.instance.topics.by_id[topic];
+        let Some(committed) = self.committed.get(&source.partition(self.id.partition)) else {
+            return Ok(None);
+        };
+        let is_logged = match metadata {
+            Some(metadata) => metadata.has_changelog(spec),
+            None => !self.has_empty_changelog(store).await?,
+        };
+        Ok((!is_logged).then_some((source, committed.offset)))
+    }
+
+    async fn has_empty_changelog(&self, store: usize) -> Result<bool, StreamsError> {
+        let changelog = [self.instance.topics.of_stores[store].partition(self.id.partition)];
+        let ends = retrying(|| self.instance.list_offsets(&changelog, OffsetQuery::Latest)).await?;
+        Ok(ends[&changelog[0]] == Offset::ZERO)
+    }
+
     async fn restore(
         &self,
         id: usize,
-        sources: &[Source],
+        unlogged: Option<(&Topic, Offset)>,
+        metadata: Option<&TaskMetadata>,
         left: &AtomicU64,
     ) -> Result<(usize, Arc<StateStore>), StreamsError> {
         let Instance {
@@ -191,7 +225,8 @@ impl Job {
             directory,
             ..
         } = &*self.instance;
-        let (spec, topic) = (&topology.stores()[id], &topics.of_stores[id]);
+        let spec = &topology.stores()[id];
+        let topic = unlogged.map_or(&topics.of_stores[id], |(source, _)| source);
         let store = match self.open.get(&id) {
             Some(store) => Arc::clone(store),
             None => {
@@ -201,14 +236,22 @@ impl Job {
             }
         };
         let partition = topic.partition(self.id.partition);
-        // A table that its source restores must not get ahead of the task.
-        let end = sources
-            .iter()
-            .find(|it| it.partition == partition)
-            .map(|it| it.committed.offset);
-        Restorer::new(&self.instance, id, &store)
-            .restore(&[partition], end, left)
-            .await?;
+        let restorer = Restorer::new(&self.instance, id, &store);
+        if let Some((source, end)) = unlogged {
+            restorer.load_table(source, partition, end, left).await?;
+            return Ok((id, store));
+        }
+        // Where the offsets do not identify the changelogs, only a file shows that there was another.
+        if metadata.is_some_and(|it| it.changelogs.is_none() && it.has_changelog(spec))
+            && store.has_records_of_other_than(topic.id)
+            && self.has_empty_changelog(id).await?
+        {
+            return Err(StreamsError::ChangelogRecreated {
+                application_id: self.instance.settings.application_id().to_owned(),
+                topics: vec![topic.name.to_string()],
+            });
+        }
+        restorer.restore(&[partition], None, left).await?;
         Ok((id, store))
     }
 
@@ -225,9 +268,7 @@ impl Job {
             ..
         } = &*self.instance;
         let specs = topology.stores();
-        let logged = stores
-            .iter()
-            .find(|(id, it)| matches!(specs[**id].origin, Origin::Changelog) && it.has_records());
+        let logged = stores.iter().find(|(_, it)| it.has_records());
         let Some((store, _)) = logged.filter(|_| !self.committed.contains_key(source)) else {
             return Ok(());
         };
@@ -243,6 +284,7 @@ impl Job {
             application_id: group.to_owned(),
             partition: source.clone(),
             store: specs[*store].name.clone(),
+            topics: vec![format!("{}:{}", source.topic, source.partition)],
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use corelog_client::ProducerRecord;
+use corelog_client::{Offset, ProducerRecord};
 use corelog_streams::{Codec, StreamsBuilder, Text, TimeWindows, Timestamp, Topology};
 
 use super::harness::{Cluster, TIMEOUT, assert_mentions, failure, start, until_running};
@@ -84,8 +84,8 @@ async fn an_oversized_aggregate_is_named_and_fits_once_the_setting_is_raised() {
     streams.close(TIMEOUT).await.unwrap();
 }
 
-/// A new version of the program cannot decode a row that the old one took. A restore must not leave
-/// it out unasked.
+/// A table is loaded from its source, up to an offset that a tool has set. It must not leave out a
+/// row unasked.
 #[tokio::test]
 async fn a_row_that_cannot_be_loaded_goes_to_the_handler_and_is_counted() {
     fn tables<V: 'static>() -> Topology
@@ -102,9 +102,7 @@ async fn a_row_that_cannot_be_loaded_goes_to_the_handler_and_is_counted() {
     let cluster = Cluster::with_topics(&[("in", 1), ("global", 1), ("out", 1), ("dead", 1)]).await;
     cluster.send(ProducerRecord::to("in").value("0")).await;
     cluster.write("in", ["a=1", "b=1000"]).await;
-    let streams = start(&tables::<u64>(), &cluster.config("a")).await;
-    cluster.read("out", 2).await;
-    streams.close_and_leave(TIMEOUT).await.unwrap();
+    cluster.set_offset("in", Offset::new(3)).await;
 
     let (topology, config) = (tables::<u8>(), cluster.config("b"));
     assert_mentions(

@@ -42,7 +42,16 @@ impl Cluster {
         options: &[&str],
         client: ClientConfig,
     ) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        Self::in_directory(tempfile::tempdir().unwrap(), topics, options, client).await
+    }
+
+    /// `dir` may hold the data of a `broker`, and the `state.dir` of each instance.
+    pub(super) async fn in_directory(
+        dir: TempDir,
+        topics: &[(&str, i32)],
+        options: &[&str],
+        client: ClientConfig,
+    ) -> Self {
         let options = [BROKER_OPTIONS.as_slice(), options].concat();
         let broker = StandaloneBroker::start(&dir.path().join("broker"), 1, &options);
         let connection = client
@@ -138,6 +147,39 @@ impl Cluster {
                 .remove_group_member("app", &member.member_id)
                 .await
                 .unwrap();
+        }
+    }
+
+    /// Commits without metadata, as tools do.
+    pub(super) async fn set_offset(&self, topic: &str, offset: Offset) {
+        let offsets = [(first_partition(topic), offset.into())].into();
+        self.admin
+            .alter_group_offsets("app", &offsets)
+            .await
+            .unwrap();
+    }
+
+    pub(super) async fn create(&self, topic: &str) {
+        let topic = NewTopic {
+            name: topic.to_owned(),
+            partitions: Some(1),
+            replication_factor: None,
+            configs: Vec::new(),
+        };
+        self.admin
+            .create_topics(&[topic])
+            .await
+            .unwrap()
+            .remove(0)
+            .unwrap();
+    }
+
+    /// Waits until the last committed record of partition 0 is this one.
+    pub(super) async fn until_last(&self, topic: &str, expected: &str) {
+        for count in 1.. {
+            if self.read(topic, count).await.last().unwrap() == expected {
+                return;
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! Instances against a real broker process.
 
 mod bad_input;
+mod changes;
 mod exactly_once;
 mod harness;
 mod limits;
@@ -10,5 +11,6 @@ mod queries;
 mod restoring;
 mod retention;
 mod starting;
+mod tables;
 mod time;
 mod warnings;

@@ -133,7 +133,7 @@ async fn a_restore_waits_for_what_an_open_transaction_hides() {
 }
 
 #[tokio::test]
-async fn a_table_is_restored_from_its_source_only_up_to_the_committed_offset() {
+async fn a_table_is_restored_only_up_to_the_committed_offset() {
     let cluster = Cluster::with_topics(&[("in", 1), ("prices", 1), ("out", 1)]).await;
     let builder = StreamsBuilder::new();
     let prices = builder.table::<String, u64>("prices", Text, "prices");

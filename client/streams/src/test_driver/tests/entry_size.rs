@@ -43,8 +43,11 @@ fn input_of_any_size_is_stored_or_goes_to_the_handler() {
 }
 
 #[test]
-fn a_table_without_a_changelog_takes_any_row_of_its_topic() {
-    let mut driver = driver_with(LIMIT, |builder| drop(table(builder, "in")));
+fn a_row_that_is_too_large_for_its_changelog_goes_to_the_handler() {
+    let mut driver = driver_with(LIMIT, |builder| {
+        builder.on_encode_error(|_| ErrorResponse::Skip);
+        drop(table(builder, "in"));
+    });
     driver.send("in", "k", &"x".repeat(2048), 0);
-    assert_eq!(driver.store::<String, String>("in").unwrap().len(), 1);
+    assert_eq!(driver.dropped(DropReason::Skipped), 1);
 }

@@ -1,0 +1,167 @@
+//! Changes of a topology, or of what the cluster keeps for it, that would lose state or count twice.
+
+use std::time::Duration;
+
+use corelog_client::{Offset, OffsetQuery};
+use corelog_streams::{KTable, StreamsBuilder, Text, TimeWindows, Topology};
+
+use super::harness::{
+    CHANGELOG, Cluster, TIMEOUT, assert_mentions, counting, failure, first_partition, start,
+};
+use super::tables::summing;
+
+const RESET: &str = "corelog streams reset app";
+const REPARTITION: &str = "app-views-repartition";
+
+fn topology(add: impl FnOnce(&StreamsBuilder)) -> Topology {
+    let builder = StreamsBuilder::new();
+    add(&builder);
+    builder.build().unwrap()
+}
+
+fn counting_values(name: &str) -> Topology {
+    topology(|builder| {
+        let input = builder.stream::<(), String>("in", Text);
+        input
+            .group_by(name, |(), it| it.clone())
+            .count(name)
+            .to("out", Text);
+    })
+}
+
+/// Runs the instance `a` for one more record, until it has this result.
+async fn run(cluster: &Cluster, topology: &Topology, input: &str, result: &str) {
+    cluster.write("in", [input]).await;
+    let streams = start(topology, &cluster.config("a")).await;
+    cluster.until_last("out", result).await;
+    streams.close_and_leave(TIMEOUT).await.unwrap();
+}
+
+async fn cluster() -> Cluster {
+    Cluster::with_topics(&[("in", 1), ("out", 1)]).await
+}
+
+#[tokio::test]
+async fn a_renamed_or_removed_grouping_is_refused_until_its_offsets_are_deleted() {
+    let cluster = cluster().await;
+    let config = cluster.config("a");
+    run(&cluster, &counting_values("views"), "k=home", "home=1").await;
+    let removed = topology(|it| it.stream::<String, String>("in", Text).to("out", Text));
+    for changed in [&counting_values("renamed"), &removed] {
+        let message = failure(changed, &config).await;
+        assert_mentions(
+            &message,
+            &[REPARTITION, "gone or renamed", "delete-offsets", RESET],
+        );
+    }
+    run(&cluster, &counting_values("views"), "k=home", "home=2").await;
+
+    let abandoned = [first_partition(REPARTITION)].into();
+    cluster
+        .admin
+        .delete_group_offsets("app", &abandoned)
+        .await
+        .unwrap();
+    run(&cluster, &counting_values("renamed"), "k=shop", "shop=1").await;
+}
+
+#[tokio::test]
+async fn a_repartition_can_be_renamed_only_when_it_is_read_to_its_end() {
+    let cluster = cluster().await;
+    let through = |name| {
+        topology(|it| {
+            it.stream::<String, String>("in", Text)
+                .repartition(name)
+                .to("out", Text)
+        })
+    };
+    run(&cluster, &through("first"), "a=", "a=").await;
+    run(&cluster, &through("views"), "b=", "b=").await;
+    cluster.write(REPARTITION, ["c="]).await;
+    let message = failure(&through("third"), &cluster.config("a")).await;
+    assert_mentions(&message, &[REPARTITION, "more records"]);
+}
+
+#[tokio::test]
+async fn a_recreated_changelog_is_refused_with_and_without_the_file() {
+    let cluster = cluster().await;
+    run(&cluster, &counting("counts"), "k=", "k=1").await;
+    cluster.admin.delete_topics(&[CHANGELOG]).await.unwrap();
+    cluster.create(CHANGELOG).await;
+    for instance in ["a", "b"] {
+        let message = failure(&counting("counts"), &cluster.config(instance)).await;
+        assert_mentions(&message, &[CHANGELOG, "created again", RESET]);
+    }
+}
+
+#[tokio::test]
+async fn a_trimmed_changelog_restores_no_store() {
+    let windowed = topology(|builder| {
+        let grouped = builder.stream::<String, String>("in", Text).group_by_key();
+        let counts = grouped
+            .windowed_by(TimeWindows::tumbling(Duration::from_secs(60)))
+            .count("counts");
+        counts.updates().map_values(|it| it.value).to("out", Text);
+    });
+    for (topology, is_emptied) in [(counting("counts"), false), (windowed, true)] {
+        let cluster = cluster().await;
+        run(&cluster, &topology, "k=", "k=1").await;
+        cluster
+            .configure(CHANGELOG, "cleanup.policy", "delete")
+            .await;
+        let end = cluster.offset(CHANGELOG, OffsetQuery::Latest).await;
+        cluster
+            .delete_before(CHANGELOG, if is_emptied { end } else { Offset::new(1) })
+            .await;
+        let message = failure(&topology, &cluster.config("b")).await;
+        assert_mentions(&message, &[CHANGELOG, "has lost its records", RESET]);
+    }
+}
+
+#[tokio::test]
+async fn a_store_can_be_added_to_a_stream_but_not_to_a_table_with_rows() {
+    let cluster = cluster().await;
+    let with_table = |add: fn(KTable<String, i64>)| {
+        topology(|builder| {
+            let table = builder.table("in", Text, "rows");
+            table.clone().to("out", Text);
+            add(table);
+        })
+    };
+    run(&cluster, &with_table(drop), "a=100", "a=100").await;
+    let joined = with_table(|it| drop(it.clone().join(it, "sum", |_, a, b| a + b)));
+    for added in [summing(), joined] {
+        let message = failure(&added, &cluster.config("a")).await;
+        assert_mentions(&message, &["store sum is new", "table rows", RESET]);
+    }
+    let counted = with_table(|it| it.updates().group_by_key().count("updates").to("out", Text));
+    cluster.write("in", ["b=30"]).await;
+    let streams = start(&counted, &cluster.config("a")).await;
+    let mut results = cluster.read("out", 3).await;
+    results.sort();
+    assert_eq!(results, ["a=100", "b=1", "b=30"]);
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+/// The offsets have expired. If the task before the repartition started anyway, it would send all
+/// of its input to the counts again, while the operator mends the topic that has the state.
+#[tokio::test]
+async fn no_task_runs_until_all_lost_offsets_are_set() {
+    let cluster = cluster().await;
+    let (topology, config) = (counting_values("views"), cluster.config("a"));
+    run(&cluster, &topology, "k=home", "home=1").await;
+    cluster
+        .admin
+        .delete_groups(&["app"])
+        .await
+        .remove(0)
+        .unwrap();
+    let both = format!("--topic in --topic {REPARTITION}`");
+    for (advice, topic) in [(&*both, REPARTITION), ("--topic in`", "in")] {
+        assert_mentions(&failure(&topology, &config).await, &["store views", advice]);
+        let end = cluster.offset(topic, OffsetQuery::Latest).await;
+        cluster.set_offset(topic, end).await;
+    }
+    run(&cluster, &topology, "k=shop", "shop=1").await;
+    assert_eq!(cluster.read("out", 2).await, ["home=1", "shop=1"]);
+}

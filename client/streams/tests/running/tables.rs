@@ -1,0 +1,98 @@
+//! A table has the rows that its task has taken, whatever becomes of its source.
+
+use corelog_client::{Offset, OffsetQuery, ProducerRecord};
+use corelog_streams::{ErrorResponse, StreamsBuilder, Text, Timestamp, Topology};
+
+use super::harness::{Cluster, TIMEOUT, failure, start, until_running};
+use super::warnings::Warnings;
+
+/// Writes the sum of the table `in`.
+pub(super) fn summing() -> Topology {
+    let builder = StreamsBuilder::new();
+    builder.on_decode_error(|_| ErrorResponse::Skip);
+    builder
+        .table::<String, i64>("in", Text, "rows")
+        .group_by("all", |_, it| ("sum".to_owned(), *it))
+        .reduce("sum", |sum, it| *sum += it, |sum, it| *sum -= it)
+        .to("out", Text);
+    builder.build().unwrap()
+}
+
+/// While the application is stopped, its source loses the old rows, as by compaction. It returns
+/// without its files, and must still subtract them. A row that it had skipped as too far ahead of the
+/// clock would be accepted now, but was never added.
+#[tokio::test]
+async fn a_restore_has_the_rows_that_were_added_and_no_others() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let ahead = Timestamp::now().saturating_add(1_800_000);
+    let skipped = ProducerRecord::to("in").key("c").value("500");
+    cluster.write("in", ["a=10"]).await;
+    cluster.send(skipped.timestamp(ahead)).await;
+    cluster.write("in", ["b=10"]).await;
+    let streams = start(
+        &summing(),
+        &cluster.config("a").set("max.timestamp.ahead.ms", 60_000),
+    )
+    .await;
+    cluster.until_last("out", "sum=20").await;
+    streams.close_and_leave(TIMEOUT).await.unwrap();
+
+    cluster.write("in", ["a=11", "b", "c=1"]).await;
+    cluster.delete_before("in", Offset::new(1)).await;
+    let config = cluster.config("b");
+    let streams = start(&summing(), &config).await;
+    cluster.until_last("out", "sum=12").await;
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+/// The rows before an offset that a tool has set are copied to the changelog, in several
+/// transactions. One is too large, so the first copy ends half way, and must not pass for whole.
+#[tokio::test]
+async fn an_interrupted_copy_of_a_table_starts_again() {
+    const CHANGELOG: &str = "app-rows-changelog";
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    builder
+        .table::<String, String>("in", Text, "rows")
+        .changes()
+        .map_values(|it| it.old.map_or(0, |it| it.len()))
+        .to("out", Text);
+    let topology = builder.build().unwrap();
+    let row = |key, bytes| format!("{key}={}", "x".repeat(bytes));
+    cluster
+        .write("in", (10..40).map(|it| row(it, 50_000)))
+        .await;
+    cluster.write("in", [row(40, 200_000), row(41, 1)]).await;
+    cluster.set_offset("in", Offset::new(32)).await;
+    let config = cluster.config("a").set("max.request.size", 100_000);
+    failure(&topology, &config).await;
+    assert!(cluster.offset(CHANGELOG, OffsetQuery::Latest).await.get() > 20);
+
+    let streams = start(&topology, &cluster.config("a")).await;
+    until_running(&streams, 1).await;
+    streams.close_and_leave(TIMEOUT).await.unwrap();
+    cluster.delete_before("in", Offset::new(32)).await;
+    cluster.write("in", ["10=", "40=", "41="]).await;
+    let streams = start(&topology, &cluster.config("b")).await;
+    assert_eq!(
+        cluster.read("out", 3).await,
+        ["10=50000", "40=200000", "41=1"]
+    );
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_source_that_may_have_lost_rows_before_their_copy_is_named() {
+    let cluster = Cluster::with_topics(&[("trimmed", 1)]).await;
+    cluster.write("trimmed", ["a=1", "b=2"]).await;
+    cluster.delete_before("trimmed", Offset::new(1)).await;
+    cluster.set_offset("trimmed", Offset::new(2)).await;
+    let builder = StreamsBuilder::new();
+    drop(builder.table::<String, u64>("trimmed", Text, "rows"));
+    let warnings = Warnings::record();
+    let streams = start(&builder.build().unwrap(), &cluster.config("a")).await;
+    warnings
+        .until_one_mentions(&["trimmed-0", "may have removed rows"])
+        .await;
+    streams.close(TIMEOUT).await.unwrap();
+}
