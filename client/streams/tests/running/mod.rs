@@ -8,6 +8,7 @@ mod limits;
 mod logging_in;
 mod out_of_range;
 mod queries;
+mod released;
 mod restoring;
 mod retention;
 mod starting;
