@@ -9,7 +9,6 @@ use tracing::warn;
 
 use super::{Instance, Topic};
 use crate::error::StreamsError;
-use crate::state::StateStore;
 
 /// By store and partition, the offset before which a changelog has expired.
 type ExpiredUntil = BTreeMap<(usize, PartitionIndex), Offset>;
@@ -21,8 +20,8 @@ type Deletion<'a> = (&'a Topic, PartitionIndex, Offset);
 pub(crate) struct ExpiredRecords(Mutex<ExpiredUntil>);
 
 impl ExpiredRecords {
-    pub(crate) fn report(&self, id: usize, partition: PartitionIndex, store: &StateStore) {
-        if let Some(until) = store.expired_until() {
+    pub(crate) fn report(&self, id: usize, partition: PartitionIndex, until: Offset) {
+        if until > Offset::ZERO {
             self.lock().insert((id, partition), until);
         }
     }

@@ -32,6 +32,11 @@ impl BucketOffsets {
         self.0.front().map(|(_, offset)| *offset)
     }
 
+    /// What [`first`](Self::first) will be once the buckets before this one have expired.
+    pub(super) fn first_from(&self, bucket: i64) -> Option<Offset> {
+        self.0.iter().find(|it| it.0 >= bucket).map(|it| it.1)
+    }
+
     /// For each pair: bucket (8 bytes), offset (8), big-endian.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         for (bucket, offset) in &self.0 {

@@ -63,12 +63,13 @@ impl Mark {
         self.buckets.expire_before(bucket);
     }
 
-    /// In the changelog of a windowed store, all records before this offset have expired.
-    pub(super) fn expired_until(&self) -> Option<Offset> {
+    /// In the changelog of a windowed store, all records before this offset have expired, or are of
+    /// buckets before this one.
+    pub(super) fn expired_until(&self, bucket: i64) -> Option<Offset> {
         let position = self.positions.values().next()?;
         // The last record stays, since it has the stream time.
         let last = Offset::new(position.offset.get() - i64::from(self.progress.is_some()));
-        Some(self.buckets.first().unwrap_or(last))
+        Some(self.buckets.first_from(bucket).unwrap_or(last))
     }
 
     /// Whether a changelog has nothing beyond the mark but the marker of its last transaction.

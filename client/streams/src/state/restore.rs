@@ -41,6 +41,8 @@ pub(crate) struct Restorer<'a> {
     is_changelog: bool,
     /// An offset among those rows had no record.
     has_gap: AtomicBool,
+    /// The latest offset at which a changelog may start, if that is known.
+    purge_offset: Option<Offset>,
     store: &'a Arc<StateStore>,
 }
 
@@ -53,8 +55,17 @@ impl<'a> Restorer<'a> {
             topic: &instance.topics.of_stores[id],
             is_changelog: instance.topology.stores()[id].global_topic().is_none(),
             has_gap: AtomicBool::new(false),
+            // Compaction does not move the start of a log.
+            purge_offset: (instance.topology.stores()[id].layout == Layout::KeyValue)
+                .then_some(Offset::ZERO),
             store,
         }
+    }
+
+    /// For a windowed store: the offset before which its task has let the changelog be purged.
+    pub(crate) fn purged_until(mut self, offset: Option<Offset>) -> Self {
+        self.purge_offset = self.purge_offset.or(offset);
+        self
     }
 
     /// Restores a task's table from its source instead of its changelog, up to the committed offset.
@@ -115,9 +126,9 @@ impl<'a> Restorer<'a> {
                 .mark
                 .defect(self.topic.id, &targets, oldest);
             let is_rebuilt = defect.is_some() || !self.store.has_records();
-            // Only expired windows are purged. The check comes first, since a file may be the only copy.
-            if is_rebuilt && self.spec.layout == Layout::KeyValue {
-                self.check_untrimmed(&targets)?;
+            // Before the discard, since the file may be the only copy.
+            if is_rebuilt && let Some(offset) = self.purge_offset {
+                self.check_start(&targets, offset)?;
             }
             if let Some(reason) = defect {
                 self.discard(partitions, &reason);
@@ -126,8 +137,11 @@ impl<'a> Restorer<'a> {
                 Ok(()) => {
                     // A purge leaves the last record.
                     if !self.store.has_records() {
-                        self.check_untrimmed(&targets)?;
+                        self.check_start(&targets, Offset::ZERO)?;
                     }
+                    let start = targets.values().map(|it| it.start).next();
+                    self.store
+                        .set_purge_offset(self.purge_offset.or(start).unwrap_or(Offset::ZERO));
                     self.store.write().renew_mark(began);
                     return Ok(());
                 }
@@ -142,9 +156,8 @@ impl<'a> Restorer<'a> {
         }
     }
 
-    /// Compaction does not move the start of a log.
-    fn check_untrimmed(&self, targets: &Targets) -> Result<(), StreamsError> {
-        match targets.iter().find(|(_, it)| it.start > Offset::ZERO) {
+    fn check_start(&self, targets: &Targets, latest: Offset) -> Result<(), StreamsError> {
+        match targets.iter().find(|(_, it)| it.start > latest) {
             Some((index, target)) if self.is_changelog => Err(StreamsError::ChangelogTrimmed {
                 application_id: self.instance.settings.application_id().to_owned(),
                 partition: self.topic.partition(*index),

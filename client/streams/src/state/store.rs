@@ -5,6 +5,7 @@
 
 use std::mem;
 use std::ops::{ControlFlow, Range};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use corelog_client::{Offset, TopicId};
@@ -15,7 +16,7 @@ use super::directory::FileLease;
 use super::disk::StoreFile;
 use super::layers::Layers;
 use super::mark::Mark;
-use super::tables::{TableKind, format_of};
+use super::tables::{TableKind, bucket_of, format_of};
 use crate::BoxError;
 use crate::error::StreamsError;
 use crate::time::Progress;
@@ -26,6 +27,9 @@ pub(crate) struct StateStore {
     // Dropped in this order: the file's readers, the file, its lease.
     layers: RwLock<Layers>,
     file: Option<(Mutex<StoreFile>, FileLease)>,
+    /// The committed offset before which its changelog may be purged. Estimates differ between a
+    /// task's owners, so each continues from this one.
+    purge_offset: AtomicI64,
 }
 
 impl StateStore {
@@ -41,6 +45,7 @@ impl StateStore {
         Self {
             layers: RwLock::new(layers),
             file: None,
+            purge_offset: AtomicI64::new(0),
         }
     }
 
@@ -88,11 +93,17 @@ impl StateStore {
         self.read().mark.progress.unwrap_or_default()
     }
 
-    /// The offset before which its changelog has only expired windows, if it has any.
-    pub(crate) fn expired_until(&self) -> Option<Offset> {
+    /// For a commit that lets the windows before `time` expire: the offset before which the
+    /// changelog then has only expired ones.
+    pub(crate) fn next_purge_offset(&self, time: Option<i64>) -> Offset {
         let layers = self.read();
-        let until = layers.mark.expired_until();
-        until.filter(|it| layers.layout != Layout::KeyValue && *it > Offset::ZERO)
+        let until = layers.mark.expired_until(bucket_of(layers.layout, time));
+        let committed = Offset::new(self.purge_offset.load(Ordering::Relaxed));
+        until.map_or(committed, |it| it.max(committed))
+    }
+
+    pub(crate) fn set_purge_offset(&self, committed: Offset) {
+        self.purge_offset.store(committed.get(), Ordering::Relaxed);
     }
 
     /// The memory of the changes that wait for a checkpoint.

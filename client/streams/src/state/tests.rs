@@ -279,9 +279,11 @@ fn a_changelog_has_expired_up_to_the_first_commit_with_an_unexpired_bucket() {
     store.write_checkpoint().unwrap();
     drop(store);
     let store = open(&directory, WINDOWS);
-    for (bucket, until) in (0..).zip([None, Some(2), Some(2), Some(5), Some(7)]) {
-        store.write().expire_before(bucket * BUCKET_MS);
-        assert_eq!(store.expired_until(), until.map(Offset::new), "{bucket}");
+    for (bucket, until) in (0..).zip([0, 2, 2, 5, 7]) {
+        let time = bucket * BUCKET_MS;
+        assert_eq!(store.next_purge_offset(Some(time)).get(), until, "{bucket}");
+        store.write().expire_before(time);
+        assert_eq!(store.next_purge_offset(None).get(), until, "{bucket}");
     }
 }
 
@@ -325,6 +327,6 @@ fn a_mark_keeps_the_stream_time_and_its_record_from_the_purge() {
         [&[255, 255, 255, 254][..], &[255; 24], &[0; 8]].concat(),
     );
     assert_eq!(mark.encode(), bytes);
-    assert_eq!(mark.expired_until(), Some(Offset::new(4)));
+    assert_eq!(mark.expired_until(0), Some(Offset::new(4)));
     assert_eq!(Mark::decode(&bytes), Some(mark));
 }

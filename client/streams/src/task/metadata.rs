@@ -1,5 +1,6 @@
 //! What a task commits beside its offsets, as text: `v1 SOURCES ACCEPTED TIME`, then ` ID` for each
-//! store, or ` ID,TIME` if it is windowed, then ` +CHANGELOGS` if the task has stores.
+//! store, or ` ID,TIME` if it is windowed, then ` +CHANGELOGS` if the task has stores, and ` +PURGE`
+//! for each windowed one if there is room.
 //!
 //! | field | content |
 //! |---|---|
@@ -8,12 +9,15 @@
 //! | `ID` | 16 hex digits: 8 of a hash of the store's name, 8 of one of its kind and window size |
 //! | `TIME` | `SEEN,HORIZON`, followed by `,CLOSED,SENT` while results are due: see [`Progress`] |
 //! | `CHANGELOGS` | 16 hex digits: a hash of the topic ids of the listed stores' changelogs |
+//! | `PURGE` | in hex, the offset before which the changelog has only expired windows, and may be purged |
 //!
 //! The release that wrote no `CHANGELOGS` takes them for a store that it lacks. So it refuses to
 //! continue, and cannot leave a table's changelog behind.
 
 use std::collections::BTreeMap;
 use std::fmt;
+
+use corelog_client::Offset;
 
 use crate::Topology;
 use crate::time::{MAX_TIME, NO_TIME, Progress};
@@ -28,10 +32,14 @@ pub(crate) struct TaskMetadata {
     pub(super) stores: BTreeMap<u64, Option<Progress>>,
     /// Added by the worker, since a task knows no topic ids.
     pub(crate) changelogs: Option<u64>,
+    /// Likewise. By fingerprint, for all windowed stores or for none.
+    pub(super) purge_offsets: BTreeMap<u64, Offset>,
 }
 
 impl TaskMetadata {
-    /// So many fit into the default `offset.metadata.max.bytes`.
+    /// The default `offset.metadata.max.bytes`.
+    const MAX_BYTES: usize = 4096;
+    /// So many fit into that.
     pub(crate) const MAX_STORES: usize = 228;
     /// A windowed store takes the room of so many others.
     pub(crate) const WINDOWED_STORE_WEIGHT: usize = 6;
@@ -83,6 +91,18 @@ impl TaskMetadata {
         self.has_store(store) && (store.origin == Origin::Changelog || self.changelogs.is_some())
     }
 
+    pub(crate) fn purge_offset_of(&self, store: &StoreSpec) -> Option<Offset> {
+        self.purge_offsets.get(&store.fingerprint).copied()
+    }
+
+    /// Takes one for each windowed store, unless they do not fit.
+    pub(crate) fn set_purge_offsets(&mut self, by_fingerprint: BTreeMap<u64, Offset>) {
+        self.purge_offsets = by_fingerprint;
+        if !self.purge_offsets.is_empty() && self.to_string().len() > Self::MAX_BYTES {
+            self.purge_offsets.clear();
+        }
+    }
+
     /// Makes metadata [of stores](Self::of_stores) fit their sub-topology.
     pub(crate) fn adopt(&mut self, subtopology: &Subtopology) {
         self.sources = subtopology.fingerprint;
@@ -116,13 +136,9 @@ impl TaskMetadata {
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let hash = |text| u64::from_str_radix(text, 16).ok();
-        let (text, changelogs) = match text.split_once(" +") {
-            Some((text, changelogs)) => (text, Some(hash(changelogs)?)),
-            None => (text, None),
-        };
-        let mut fields = text.strip_prefix("v1 ")?.split(' ');
-        Some(Self {
-            changelogs,
+        let mut parts = text.split(" +");
+        let mut fields = parts.next()?.strip_prefix("v1 ")?.split(' ');
+        let mut metadata = Self {
             sources: hash(fields.next()?)?,
             accepted: fields.next()?.parse().ok()?,
             task: parse_progress(fields.next()?)?,
@@ -132,7 +148,17 @@ impl TaskMetadata {
                     None => Some((hash(field)?, None)),
                 })
                 .collect::<Option<_>>()?,
-        })
+            ..Self::default()
+        };
+        if let Some(changelogs) = parts.next() {
+            metadata.changelogs = Some(hash(changelogs)?);
+        }
+        let windowed = metadata.stores.iter().filter(|(_, it)| it.is_some());
+        for ((store, _), offset) in windowed.zip(parts) {
+            let offset = Offset::from_sentinel(hash(offset)?.try_into().ok()?)?;
+            metadata.purge_offsets.insert(*store, offset);
+        }
+        Some(metadata)
     }
 }
 
@@ -177,8 +203,13 @@ impl fmt::Display for TaskMetadata {
                 write_progress(f, progress)?;
             }
         }
-        self.changelogs
-            .map_or(Ok(()), |it| write!(f, " +{it:016x}"))
+        if let Some(changelogs) = self.changelogs {
+            write!(f, " +{changelogs:016x}")?;
+            for offset in self.purge_offsets.values() {
+                write!(f, " +{:x}", offset.get())?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -202,13 +233,16 @@ mod tests {
             let stores = (0..)
                 .map(|id| (id, store))
                 .take(TaskMetadata::MAX_STORES / weight);
-            let metadata = TaskMetadata {
+            let mut metadata = TaskMetadata {
                 sources: u64::MAX,
                 accepted: u32::MAX,
                 task,
                 stores: stores.collect(),
                 changelogs: Some(u64::MAX),
+                purge_offsets: BTreeMap::new(),
             };
+            let windowed = metadata.stores.keys().filter(|_| store.is_some());
+            metadata.set_purge_offsets(windowed.map(|it| (*it, Offset::MAX)).collect());
             let text = metadata.to_string();
             assert!(text.len() <= 4096, "{}", text.len());
             assert_eq!(parse(&text), metadata);
@@ -226,6 +260,15 @@ mod tests {
         };
         assert_eq!(parse(text).stores[&0xc], Some(progress));
         assert_eq!(parse(text).to_string(), text);
+    }
+
+    #[test]
+    fn changelogs_and_purge_offsets_keep_their_format() {
+        let text = "v1 000000000000000a 7 30,25 000000000000000b 000000000000000c,30,20 +00000000000000ff +1f";
+        let metadata = parse(text);
+        assert_eq!(metadata.changelogs, Some(0xff));
+        assert_eq!(metadata.purge_offsets, [(0xc, Offset::new(31))].into());
+        assert_eq!(metadata.to_string(), text);
     }
 
     #[test]

@@ -269,7 +269,7 @@ impl Task {
             accepted: self.environment.accepted,
             task: self.environment.time.progress(),
             stores: stores.collect(),
-            changelogs: None,
+            ..TaskMetadata::default()
         }
     }
 

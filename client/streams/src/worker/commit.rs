@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use corelog_client::{
-    Delivery, Header, PartitionInfo, Producer, ProducerRecord, Timestamp, TransactionError,
+    Delivery, Header, Offset, PartitionInfo, Producer, ProducerRecord, Timestamp, TransactionError,
 };
 use tokio::time::Instant;
 
@@ -25,6 +25,8 @@ struct Staged {
     expired_before: Option<i64>,
     /// Of a windowed store, unless neither that nor an entry has changed.
     progress: Option<Progress>,
+    /// Of a windowed store.
+    purge_offset: Option<Offset>,
     /// Of the last changelog record.
     delivery: Option<Delivery>,
 }
@@ -85,7 +87,8 @@ impl Worker {
             .get_mut(&id)
             .expect("no task is closed during a commit");
         let metadata = active.task.flush(&mut self.outbox, now)?;
-        let metadata = self.instance.with_changelogs(id, metadata);
+        let mut metadata = self.instance.with_changelogs(id, metadata);
+        let mut purge_offsets = BTreeMap::new();
         let mut changes = std::mem::take(&mut self.outbox.changes);
         self.outbox.drain().await?;
         let producer = &self.outbox.producer;
@@ -93,11 +96,17 @@ impl Worker {
             let spec = &self.instance.topology.stores()[store];
             let progress = metadata.progress_of(spec);
             let has_changed = changes.contains_key(&store) || progress != committed.progress();
+            let expired_before = active.task.expired_before(store);
+            let purge_offset = spec
+                .grace
+                .map(|_| committed.next_purge_offset(expired_before));
+            purge_offsets.extend(purge_offset.map(|it| (spec.fingerprint, it)));
             let mut staged = Staged {
                 task: id,
                 store,
                 changes: changes.remove(&store).unwrap_or_default(),
-                expired_before: active.task.expired_before(store),
+                expired_before,
+                purge_offset,
                 progress: (spec.grace.is_some() && has_changed).then_some(progress),
                 delivery: None,
             };
@@ -106,6 +115,7 @@ impl Worker {
                 .await?;
             all.push(staged);
         }
+        metadata.set_purge_offsets(purge_offsets);
         // Also if no offset has moved: it is by these that the group refuses a fenced worker.
         if active.has_moved() || !is_planted(Canary::UnchangedOffsetsNotSent) {
             let leading = &active.sources[0].partition;
@@ -159,8 +169,11 @@ impl Worker {
         }
         store.renew_mark(now);
         drop(store);
-        let expired = &self.instance.expired_records;
-        expired.report(staged.store, partition, &active.stores[&staged.store]);
+        if let Some(offset) = staged.purge_offset {
+            active.stores[&staged.store].set_purge_offset(offset);
+            let expired = &self.instance.expired_records;
+            expired.report(staged.store, partition, offset);
+        }
         Ok(())
     }
 }

@@ -251,8 +251,28 @@ impl Job {
                 topics: vec![topic.name.to_string()],
             });
         }
-        restorer.restore(&[partition], None, left).await?;
+        let partitions = [partition];
+        let restorer = restorer.purged_until(metadata.and_then(|it| it.purge_offset_of(spec)));
+        match restorer.restore(&partitions, None, left).await {
+            // The new owner has purged more, and the group refuses this worker's commits.
+            Err(StreamsError::ChangelogTrimmed { .. }) if self.is_taken_over().await? => {
+                let restorer = Restorer::new(&self.instance, id, &store);
+                restorer.restore(&partitions, None, left).await?;
+            }
+            result => result?,
+        }
         Ok((id, store))
+    }
+
+    /// Whether another worker has committed for the task since this one got it.
+    async fn is_taken_over(&self) -> Result<bool, StreamsError> {
+        let group = self.instance.settings.application_id();
+        let now = retrying(|| self.instance.admin.stable_group_offsets(group)).await?;
+        let mut then = self.committed.iter();
+        Ok(then.any(|(source, then)| {
+            now.get(source)
+                .is_some_and(|it| it.metadata != then.metadata)
+        }))
     }
 
     /// Every transaction that writes a changelog commits the offsets of all sources of its task.

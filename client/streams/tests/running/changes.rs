@@ -103,16 +103,13 @@ async fn a_trimmed_changelog_restores_no_store() {
             .count("counts");
         counts.updates().map_values(|it| it.value).to("out", Text);
     });
-    for (topology, is_emptied) in [(counting("counts"), false), (windowed, true)] {
+    for topology in [counting("counts"), windowed] {
         let cluster = cluster().await;
         run(&cluster, &topology, "k=", "k=1").await;
         cluster
             .configure(CHANGELOG, "cleanup.policy", "delete")
             .await;
-        let end = cluster.offset(CHANGELOG, OffsetQuery::Latest).await;
-        cluster
-            .delete_before(CHANGELOG, if is_emptied { end } else { Offset::new(1) })
-            .await;
+        cluster.delete_before(CHANGELOG, Offset::new(1)).await;
         let message = failure(&topology, &cluster.config("b")).await;
         assert_mentions(&message, &[CHANGELOG, "has lost its records", RESET]);
     }
