@@ -2,7 +2,7 @@
 //! and the file. A read looks at them in that order. A store in memory has only the first.
 
 use std::ops::{Bound, ControlFlow, RangeInclusive};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use corelog_client::{PartitionIndex, Timestamp};
 use redb::{ReadableTable, StorageError};
@@ -11,12 +11,13 @@ use smallvec::SmallVec;
 use super::byte_map::Change;
 use super::changes::Changes;
 use super::disk::Snapshot;
+use super::key_buckets::{KeyBuckets, MAX_UNINDEXED_BUCKETS};
 use super::mark::{Mark, Position};
 use super::table_writer::merge;
 use super::tables::{TableId, TableKind, bucket_of};
 use crate::time::Progress;
 use crate::topology::Layout;
-use crate::working_set::Visit;
+use crate::working_set::{Visit, prefix_end, without_order};
 
 type KeyBounds<'a> = (&'a [u8], Option<&'a [u8]>);
 
@@ -28,6 +29,8 @@ pub(crate) struct Layers {
     /// A restore has set changes aside that no layer shows.
     pub(super) is_spilled: bool,
     pub(super) file: Option<Snapshot>,
+    /// Built by the first read that needs it.
+    pub(super) key_buckets: OnceLock<KeyBuckets>,
 }
 
 impl Layers {
@@ -37,6 +40,9 @@ impl Layers {
         let bucket = bucket_of(self.layout, time);
         if time.is_some() {
             self.mark.note_bucket(bucket);
+        }
+        if let (Some(index), Some(_)) = (self.key_buckets.get_mut(), value) {
+            index.note(key, bucket);
         }
         self.set(TableKind::Entries.of(bucket), key, value);
         if let (Layout::TimeLast { indexed: true, .. }, Some(time)) = (self.layout, time) {
@@ -59,6 +65,14 @@ impl Layers {
         self.recent.expire_before(bucket);
         self.mark.expire_before(bucket);
         self.recent.expiry.first_time = time;
+        if let Some(mut index) = self.key_buckets.take()
+            && (self.entry_tables(bucket..=i64::MAX))
+                .nth(MAX_UNINDEXED_BUCKETS / 2)
+                .is_some()
+        {
+            index.expire_before(bucket);
+            self.key_buckets = index.into();
+        }
     }
 
     pub(crate) fn note_progress(&mut self, progress: Progress) {
@@ -77,6 +91,7 @@ impl Layers {
     pub(super) fn clear(&mut self, mark: Mark) {
         self.recent = Changes::default();
         self.recent.expire_before(i64::MAX);
+        self.key_buckets.take();
         self.mark = mark;
     }
 
@@ -120,6 +135,59 @@ impl Layers {
             bucket = table.bucket + 1;
         }
         Ok(())
+    }
+
+    /// Visits the entries that differ from `from` only in a later or equal time and tiebreak.
+    pub(super) fn scan_key(&self, from: &[u8], visit: Visit<'_>) -> Result<(), StorageError> {
+        assert!(!self.is_spilled, "a store is read during its restore");
+        let to = prefix_end(without_order(from));
+        let mut first = bucket_of(self.layout, self.layout.time_of(from));
+        if self.key_buckets.get().is_none() {
+            let mut tables = self.entry_tables(first..=i64::MAX);
+            for table in tables.by_ref().take(MAX_UNINDEXED_BUCKETS) {
+                if self
+                    .scan_table(table, (from, to.as_deref()), visit)?
+                    .is_break()
+                {
+                    return Ok(());
+                }
+            }
+            match tables.next() {
+                Some(table) => first = table.bucket,
+                None => return Ok(()),
+            }
+        }
+        let buckets = self.key_buckets()?.of(from, first);
+        for table in buckets.flat_map(|it| self.entry_tables(it)) {
+            if self
+                .scan_table(table, (from, to.as_deref()), visit)?
+                .is_break()
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn key_buckets(&self) -> Result<&KeyBuckets, StorageError> {
+        if let Some(index) = self.key_buckets.get() {
+            return Ok(index);
+        }
+        let mut index = KeyBuckets::default();
+        self.scan(TableKind::Entries, &[], None, &mut |key, _| {
+            index.note(key, bucket_of(self.layout, self.layout.time_of(key)));
+            ControlFlow::Continue(())
+        })?;
+        Ok(self.key_buckets.get_or_init(|| index))
+    }
+
+    fn entry_tables(&self, buckets: RangeInclusive<i64>) -> impl Iterator<Item = TableId> {
+        let (first, last) = buckets.into_inner();
+        let from = move |bucket| {
+            let among = TableKind::Entries.of(bucket)..=TableKind::Entries.of(last);
+            (bucket <= last).then(|| self.first_table(among))?
+        };
+        std::iter::successors(from(first), move |table| from(table.bucket + 1))
     }
 
     /// The bucket of a bound, where keys begin with their time.

@@ -9,6 +9,7 @@ mod changes;
 mod default_directory;
 mod directory;
 mod disk;
+mod key_buckets;
 mod layers;
 mod mark;
 pub(crate) mod progress_record;

@@ -5,7 +5,7 @@
 
 use std::mem;
 use std::ops::{ControlFlow, Range};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use corelog_client::{Offset, TopicId};
 
@@ -36,6 +36,7 @@ impl StateStore {
             recent: Changes::default(),
             writing: Arc::default(),
             is_spilled: false,
+            key_buckets: OnceLock::new(),
             file: None,
         };
         Self {
@@ -169,6 +170,10 @@ impl CommittedStore for Arc<StateStore> {
 
     fn scan(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<(), BoxError> {
         Ok(self.read().scan(TableKind::Entries, from, to, visit)?)
+    }
+
+    fn scan_key(&self, from: &[u8], visit: Visit<'_>) -> Result<(), BoxError> {
+        Ok(self.read().scan_key(from, visit)?)
     }
 
     fn keys_by_time(

@@ -186,6 +186,12 @@ impl<V: 'static> Backing<V> {
             .map_err(|cause| self.error(cause))
     }
 
+    pub(super) fn scan_key(&self, from: &[u8], visit: Visit<'_>) -> Result<(), StateError> {
+        self.committed
+            .scan_key(from, visit)
+            .map_err(|cause| self.error(cause))
+    }
+
     pub(super) fn first_key(
         &self,
         from: &[u8],

@@ -49,6 +49,11 @@ pub(crate) trait CommittedStore {
     /// Visits `from..to` in ascending order, or in any order for `Layout::TimeLast`.
     fn scan(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<(), BoxError>;
 
+    /// Visits one key's items in a [`TimelineSet`]'s store, from the stored key `from` on, in any order.
+    fn scan_key(&self, from: &[u8], visit: Visit<'_>) -> Result<(), BoxError> {
+        self.scan(from, prefix_end(without_order(from)).as_deref(), visit)
+    }
+
     /// Visits the keys of an indexed store whose time is in `times`, by time and then by key. Of
     /// the first of `times`, it leaves out the keys before `from`.
     fn keys_by_time(
@@ -121,6 +126,11 @@ pub struct StateError {
 pub(crate) fn split_value(mut stored: &[u8]) -> Result<(i64, &[u8]), BoxError> {
     let time = i64::from_be_bytes(take_array(&mut stored)?);
     Ok((time, stored))
+}
+
+/// A stored key of a [`TimelineSet`], without time and tiebreak.
+pub(crate) fn without_order(stored: &[u8]) -> &[u8] {
+    &stored[..stored.len().saturating_sub(size_of::<(i64, i64)>())]
 }
 
 /// The first key after all that start with `prefix`, if there is one.

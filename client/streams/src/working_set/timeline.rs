@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use super::cache::Cache;
 use super::timeline_items::{Item, NO_WINDOW, Timeline};
-use super::{Backing, Entry, Owner, StateError, Updates, Usage, WorkingSet, prefix_end};
+use super::{Backing, Entry, Owner, StateError, Updates, Usage, WorkingSet};
 use crate::codec::{put_terminated, take_array, take_terminated};
 use crate::task::Output;
 use crate::time::{NO_TIME, StreamTime, WindowedKey};
@@ -144,10 +144,9 @@ impl<K: Key, V: 'static, O: Owner<V>> TimelineSet<K, V, O> {
                 entry: self.backing.decode_entry(stored)?,
             })
         };
-        let end = prefix_end(&self.stored_key[..self.stored_key.len() - size_of::<(i64, i64)>()]);
         let mut items = Vec::new();
         self.backing
-            .scan(&self.stored_key, end.as_deref(), &mut |key, stored| {
+            .scan_key(&self.stored_key, &mut |key, stored| {
                 items.push(decode(key, stored));
                 ControlFlow::Continue(())
             })?;
