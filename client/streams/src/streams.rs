@@ -77,6 +77,9 @@ use crate::{
 /// `max.request.size` also bounds each entry of a store. A start raises `max.message.bytes` of the
 /// internal topics to fit it; sinks and the dead letter topic are left as they are.
 ///
+/// A table sends its changed keys at the commit. If the operators behind it would need more than
+/// about half a second for them, the worker commits early.
+///
 /// Beside the memory that these settings bound, a worker starts a checkpoint at 64 MiB of committed
 /// changes, and waits if as much again is still being written. Each file caches up to 8 MiB.
 #[must_use = "dropping it stops the instance"]

@@ -115,6 +115,7 @@ impl<K: Key, V: 'static> Emitter<K, V> {
         });
         if is_read && !node.every_update {
             let (emitter, set) = (Rc::clone(&emitter), wiring.store::<S>(store));
+            wiring.defer_updates_of(store);
             wiring.on_flush(move |cx| {
                 let mut updates = list(&mut set.borrow_mut(), emitter.with_old)?;
                 // One commit can span hours of old input, and a window may follow.

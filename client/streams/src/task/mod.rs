@@ -290,6 +290,16 @@ impl Task {
         self.usages().map(|usage| usage.uncommitted_bytes).sum()
     }
 
+    pub(crate) fn defers_updates(&self) -> bool {
+        !self.hooks.deferring_stores.is_empty()
+    }
+
+    /// How many updates its tables have left to a [`flush`](Self::flush) since the task was built.
+    pub(crate) fn deferred_updates(&self) -> u64 {
+        let stores = self.hooks.deferring_stores.iter();
+        stores.map(|it| self.working_set(*it).first_changes()).sum()
+    }
+
     pub(crate) fn cached_bytes(&self) -> usize {
         self.usages().map(|usage| usage.cached_bytes).sum()
     }

@@ -50,6 +50,8 @@ pub(super) struct Hooks {
     pub(super) after_record: Vec<Hook>,
     pub(super) tick: Vec<Hook>,
     pub(super) flush: Vec<Hook>,
+    /// The stores whose changes those send.
+    pub(super) deferring_stores: Vec<usize>,
 }
 
 pub(super) struct Hook {
@@ -224,6 +226,11 @@ impl<'a> Wiring<'a> {
     /// Runs between slices of work.
     pub(crate) fn on_tick(&mut self, run: impl Fn(&mut Context<'_>) -> Flow + 'static) {
         self.hooks.tick.insert(0, self.hook(run));
+    }
+
+    /// Says that each changed entry of a store is work for the next commit.
+    pub(crate) fn defer_updates_of(&mut self, store: usize) {
+        self.hooks.deferring_stores.push(store);
     }
 
     /// Runs before each commit.

@@ -214,26 +214,35 @@ impl ActiveTask {
         }
     }
 
-    /// Punctuates, then processes records for a slice. Returns whether it could go on.
+    /// Punctuates, then processes records for a slice, or until its tables have deferred `room`
+    /// more updates to the commit. Returns whether it could go on.
     pub(super) fn run_slice(
         &mut self,
         outbox: &mut Outbox,
         now: Timestamp,
+        mut room: u64,
     ) -> Result<bool, TaskError> {
+        if !self.task.defers_updates() {
+            room = u64::MAX;
+        }
+        let limit = self.task.deferred_updates().saturating_add(room);
         self.apply_observations();
         self.task.punctuate(outbox, now)?;
         let began = Instant::now();
         loop {
+            self.step = self.step.min(room.max(1).try_into().unwrap_or(usize::MAX));
             let taken = self.task.process(outbox, now, self.step)?;
             self.processed += taken as u64;
             let has_more = taken == self.step || self.task.is_closing();
             let elapsed = began.elapsed();
-            if elapsed >= 4 * SLICE {
+            room = limit.saturating_sub(self.task.deferred_updates());
+            // One record may change many keys, so steps also start small after an early commit.
+            if elapsed >= 4 * SLICE || room == 0 {
                 self.step = 1;
             } else if taken == self.step {
                 self.step = MAX_STEP_RECORDS.min(2 * self.step);
             }
-            if !has_more || elapsed >= SLICE || outbox.is_full() {
+            if !has_more || room == 0 || elapsed >= SLICE || outbox.is_full() {
                 return Ok(has_more || outbox.is_full());
             }
         }

@@ -70,6 +70,7 @@ impl Worker {
             self.metrics.commit_time += began.elapsed();
             self.limit_unwritten().await?;
         }
+        self.flush_limits.note_commit();
         self.next_commit = Instant::now() + self.instance.settings.commit_interval;
         Ok(())
     }
@@ -85,7 +86,10 @@ impl Worker {
             .active
             .get_mut(&id)
             .expect("no task is closed during a commit");
+        let began = Instant::now();
         let metadata = active.task.flush(&mut self.outbox, now)?;
+        self.flush_limits
+            .note_flush(id.subtopology, began.elapsed());
         let mut changes = std::mem::take(&mut self.outbox.changes);
         self.outbox.drain().await?;
         let producer = &self.outbox.producer;

@@ -6,6 +6,7 @@
 mod active_task;
 mod checkpoints;
 mod commit;
+mod flush_limits;
 mod handle;
 mod holds;
 mod membership;
@@ -33,6 +34,7 @@ use crate::error::StreamsError;
 use crate::instance::{Instance, Observation, Phase};
 use crate::task::TaskMetadata;
 use crate::{TaskId, WorkerMetrics};
+use flush_limits::FlushLimits;
 use output::Outbox;
 use restoring_task::RestoringTask;
 
@@ -52,6 +54,7 @@ pub(crate) struct Worker {
     restoring: BTreeMap<TaskId, RestoringTask>,
     /// The tasks that have not had their slice in this round.
     round: Vec<TaskId>,
+    flush_limits: FlushLimits,
     checkpoints: JoinSet<Result<(), StreamsError>>,
     upstream: watch::Receiver<Observation>,
     next_tick: Instant,
@@ -84,6 +87,10 @@ impl Worker {
             active: BTreeMap::new(),
             restoring: BTreeMap::new(),
             round: Vec::new(),
+            flush_limits: FlushLimits::new(
+                instance.topology.subtopologies().len(),
+                settings.flush_time,
+            ),
             checkpoints: JoinSet::new(),
             upstream: instance.upstream.subscribe(),
             next_tick: now,
@@ -153,14 +160,21 @@ impl Worker {
             let before = active.task.uncommitted_bytes();
             self.instance.workers[self.index].count_slice();
             active.track_sources(&self.consumer);
-            match active.run_slice(&mut self.outbox, Timestamp::now())? {
+            let (subtopology, deferred) = (active.id.subtopology, active.task.deferred_updates());
+            let room = self.flush_limits.room(subtopology);
+            match active.run_slice(&mut self.outbox, Timestamp::now(), room)? {
                 true => has_more = true,
                 false => awaits_input |= !active.task.is_exhausted(),
             }
             uncommitted = (uncommitted + active.task.uncommitted_bytes()).saturating_sub(before);
+            let deferred = active.task.deferred_updates() - deferred;
+            self.flush_limits.note_waiting(subtopology, deferred);
             self.outbox.drain().await?;
             let now = Instant::now();
-            if now >= self.next_commit || uncommitted >= self.instance.settings.uncommitted_bytes {
+            if now >= self.next_commit
+                || deferred >= room
+                || uncommitted >= self.instance.settings.uncommitted_bytes
+            {
                 self.commit().await?;
                 uncommitted = 0;
             }

@@ -23,6 +23,7 @@ impl Worker {
         }
         self.consecutive_aborts += 1;
         self.metrics.aborts += 1;
+        self.flush_limits.note_abort();
         if self.consecutive_aborts == MAX_CONSECUTIVE_ABORTS {
             return Err(StreamsError::NoProgress {
                 aborts: self.consecutive_aborts,

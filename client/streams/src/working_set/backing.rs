@@ -21,6 +21,7 @@ pub(crate) struct Backing<V> {
     codec: Arc<dyn Codec<V>>,
     buffer: RefCell<Vec<u8>>,
     changes: Cell<u64>,
+    pub(super) first_changes: Cell<u64>,
     /// The last sample of a new value, which stands for those that are not sampled.
     new_value_bytes: Cell<u32>,
     misses: Cell<u64>,
@@ -40,6 +41,7 @@ impl<V: 'static> Backing<V> {
             codec,
             buffer: RefCell::default(),
             changes: Cell::new(0),
+            first_changes: Cell::new(0),
             new_value_bytes: Cell::new(0),
             misses: Cell::new(0),
         }
@@ -223,6 +225,8 @@ impl<V: 'static> Backing<V> {
     ) -> Result<Resize, StateError> {
         let before = entry.bytes;
         let changes = self.changes.replace(self.changes.get() + 1);
+        self.first_changes
+            .set(self.first_changes.get() + u64::from(!entry.changed));
         match entry.get() {
             None => entry.bytes = 0,
             Some(value)

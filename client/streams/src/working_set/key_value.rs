@@ -201,6 +201,10 @@ impl<K: Key, V: 'static> WorkingSet for KeyValueSet<K, V> {
         })
     }
 
+    fn first_changes(&self) -> u64 {
+        self.backing.first_changes.get()
+    }
+
     fn usage(&self) -> Usage {
         self.cache.usage(self.backing.misses())
     }

@@ -74,6 +74,9 @@ pub(crate) trait WorkingSet {
 
     fn usage(&self) -> Usage;
 
+    /// How often an entry has changed for the first time since a commit. It only grows.
+    fn first_changes(&self) -> u64;
+
     /// Evicts unchanged entries, least recently used first, down to `keep_bytes`.
     fn evict(&mut self, keep_bytes: usize);
 

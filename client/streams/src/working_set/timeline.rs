@@ -299,6 +299,10 @@ impl<K: Key, V: 'static, O: Owner<V>> WorkingSet for TimelineSet<K, V, O> {
         Ok(())
     }
 
+    fn first_changes(&self) -> u64 {
+        self.backing.first_changes.get()
+    }
+
     fn usage(&self) -> Usage {
         self.cache.usage(self.backing.misses())
     }

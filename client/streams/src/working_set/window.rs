@@ -94,6 +94,10 @@ impl<K: Key, V: 'static> WorkingSet for WindowSet<K, V> {
         Ok(())
     }
 
+    fn first_changes(&self) -> u64 {
+        self.backing.first_changes.get()
+    }
+
     fn usage(&self) -> Usage {
         let mut total = Usage {
             misses: self.backing.misses(),

@@ -51,6 +51,34 @@ async fn output_beyond_the_producers_memory_leaves_in_order() {
     streams.close(TIMEOUT).await.unwrap();
 }
 
+/// All the keys together would take longer than a transaction may, however often it is tried.
+#[tokio::test]
+async fn a_slow_operator_behind_a_table_gets_its_updates_in_several_commits() {
+    const KEYS: usize = 5_000;
+    let cluster = Cluster::with_topics(TOPICS).await;
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>("in", Text)
+        .group_by_key()
+        .count("counts")
+        .updates()
+        .peek(|_, _| std::thread::sleep(std::time::Duration::from_millis(10)))
+        .to("out", Text);
+    cluster
+        .write("in", (0..KEYS).map(|it| format!("{it}=")))
+        .await;
+    let config = cluster.config("a").set("commit.interval.ms", 5_000);
+    let streams = start(&builder.build().unwrap(), &config).await;
+    // More than the first commit has.
+    let output = cluster.read("out", 40).await;
+    assert!(output.len() < KEYS);
+    assert_eq!(
+        output,
+        Vec::from_iter((0..output.len()).map(|it| format!("{it}=1")))
+    );
+    drop(streams);
+}
+
 #[tokio::test]
 async fn the_cache_is_evicted_to_its_limit() {
     let cluster = Cluster::with_topics(TOPICS).await;
