@@ -46,7 +46,7 @@ async fn main() -> anyhow::Result<()> {
     let streams = Streams::start(topology()?, &config).await?;
     tokio::select! {
         ended = streams.ended() => ended?,
-        pressed = tokio::signal::ctrl_c() => pressed?,
+        signal = corelog_streams::shutdown_signal() => signal?,
     }
-    Ok(streams.close(Duration::from_secs(30)).await?)
+    Ok(streams.close_and_leave(Duration::from_secs(30)).await?)
 }

@@ -58,9 +58,10 @@
 //!     let streams = Streams::start(topology()?, &config).await?;
 //!     tokio::select! {
 //!         ended = streams.ended() => ended?,
-//!         pressed = tokio::signal::ctrl_c() => pressed?,
+//!         signal = shutdown_signal() => signal?, // Ctrl-C or SIGTERM
 //!     }
-//!     streams.close(Duration::from_secs(30)).await?;
+//!     // Another instance gets the tasks at once. `close` keeps them for a restart in this `state.dir`.
+//!     streams.close_and_leave(Duration::from_secs(30)).await?;
 //!     Ok(())
 //! }
 //! ```
@@ -69,7 +70,7 @@
 //! [dependencies]
 //! corelog-streams = { path = "../corelog/client/streams" }
 //! serde = { version = "1", features = ["derive"] } # for types of your own
-//! tokio = { version = "1", features = ["macros", "rt", "signal"] }
+//! tokio = { version = "1", features = ["macros", "rt"] }
 //! tracing-subscriber = "0.3"
 //! ```
 //!
@@ -179,6 +180,7 @@ mod metrics;
 mod operator;
 mod query;
 mod settings;
+mod signal;
 mod state;
 mod streams;
 mod task;
@@ -206,6 +208,7 @@ pub use operator::{
     ProcessorContext,
 };
 pub use query::{QueryError, ReadOnlyStore, ReadOnlyWindowStore, StoreRange};
+pub use signal::shutdown_signal;
 pub use streams::Streams;
 pub use test_driver::{TestDriver, TestDriverError, TestRecord};
 pub use time::{
