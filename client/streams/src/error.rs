@@ -48,7 +48,7 @@ pub enum StreamsError {
         /// Their names.
         topics: Vec<String>,
     },
-    /// A topic was recreated, or got more partitions, while it was read.
+    /// A topic was recreated while it was read, or one that feeds a store got more partitions.
     #[error(
         "{topic} was recreated or got more partitions since the start; restart the application, after `corelog streams reset` if it has state of that topic"
     )]

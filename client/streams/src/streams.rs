@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use corelog_client::ClientConfig;
 
-use crate::instance::{Instance, Lifecycle, Phase, state_thread};
+use crate::instance::{Instance, Lifecycle, Phase, TaskCounts, state_thread};
 use crate::settings::Settings;
 use crate::state::SkippedRows;
 use crate::worker::WorkerHandle;
@@ -37,6 +37,12 @@ use crate::{
 /// While an instance is away, its tasks wait for the broker's `group.consumer.session.timeout.ms`
 /// (45 s), unless it ended with [`close_and_leave`](Self::close_and_leave). A task that moves is
 /// restored before it runs: there are no standby replicas.
+///
+/// When a source gets more partitions, a sub-topology without stores reads them from their
+/// beginning, with new tasks; repartition topics keep their size. Topics that it merges must all grow
+/// within a minute. A sub-topology with stores, or a global table, ends the instance with
+/// [`StreamsError::TopicChanged`], since keys would miss their state: if the source may grow,
+/// [`repartition`](crate::KStream::repartition) it first.
 ///
 /// `corelog group describe APPLICATION_ID` shows where tasks run, and their lag. After a change to a
 /// sub-topology's topics or stores, `corelog streams reset APPLICATION_ID` lets the application start
@@ -89,7 +95,7 @@ pub struct Streams {
     instance: Weak<Instance>,
     workers: Arc<[WorkerHandle]>,
     skipped_rows: Arc<SkippedRows>,
-    total_tasks: usize,
+    task_counts: Arc<TaskCounts>,
 }
 
 struct HaltOnDrop(Arc<Lifecycle>);
@@ -116,7 +122,7 @@ impl Streams {
             instance: Arc::downgrade(&instance),
             workers: Arc::clone(&instance.workers),
             skipped_rows: Arc::clone(&instance.skipped_rows),
-            total_tasks: instance.leading_topics().map(|it| it.partitions).sum(),
+            task_counts: Arc::clone(&instance.task_counts),
         })
     }
 
@@ -178,7 +184,7 @@ impl Streams {
         tasks.sort_by_key(|it| it.id);
         tasks.dedup_by_key(|it| it.id);
         StreamsMetrics {
-            total_tasks: self.total_tasks,
+            total_tasks: self.task_counts.total(),
             workers,
             tasks,
             skipped_rows: self.skipped_rows.counts(),

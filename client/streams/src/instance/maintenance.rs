@@ -55,17 +55,16 @@ async fn check_topics(instance: &Instance) -> Result<(), StreamsError> {
                 "topics are missing, and their tasks cannot commit"
             ),
         }
-        let sources = instance
-            .topology
-            .subtopologies()
-            .iter()
-            .flat_map(|it| &it.sources);
-        for topic in sources
-            .map(|it| &topics.by_id[it.topic])
-            .chain(&topics.of_stores)
-        {
+        let subtopologies = instance.topology.subtopologies().iter().enumerate();
+        let sources = subtopologies.flat_map(|(id, subtopology)| {
+            let sources = subtopology.sources.iter();
+            sources.map(move |it| (&topics.by_id[it.topic], instance.can_grow(id)))
+        });
+        for (topic, can_grow) in sources.chain(topics.of_stores.iter().map(|it| (it, false))) {
             let now = listed.iter().find(|it| *it.name == *topic.name);
-            if now.is_some_and(|now| now.id != topic.id || now.partitions > topic.partitions) {
+            if now.is_some_and(|now| {
+                now.id != topic.id || (now.partitions > topic.partitions && !can_grow)
+            }) {
                 return Err(StreamsError::TopicChanged {
                     topic: topic.name.to_string(),
                 });

@@ -1,5 +1,6 @@
 //! What the threads of one running [`Streams`](crate::Streams) share.
 
+mod growth;
 mod lifecycle;
 mod listed_ends;
 mod maintenance;
@@ -13,10 +14,13 @@ mod upstream;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use corelog_client::{Admin, CommittedOffset, ConsumeError, Offset, OffsetQuery, TopicPartition};
+use corelog_client::{
+    Admin, CommittedOffset, ConsumeError, Offset, OffsetQuery, PartitionIndex, TopicPartition,
+};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
+pub(crate) use growth::TaskCounts;
 pub(crate) use lifecycle::{Lifecycle, Phase};
 pub(crate) use topics::{Topic, Topics, checked_metadata};
 pub(crate) use upstream::{Hold, Observation};
@@ -34,6 +38,7 @@ pub(crate) struct Instance {
     pub(crate) topology: Topology,
     pub(crate) settings: Settings,
     pub(crate) topics: Topics,
+    pub(crate) task_counts: Arc<TaskCounts>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) workers: Arc<[WorkerHandle]>,
     pub(crate) state_thread: Handle,
@@ -67,7 +72,9 @@ impl Instance {
     }
 
     pub(crate) fn tasks_of(&self, subtopology: usize) -> impl Iterator<Item = TaskId> {
-        let partitions = self.leading_topic(subtopology).indexes();
+        let partitions = (0..)
+            .take(self.task_counts.of(subtopology))
+            .map(PartitionIndex::new);
         partitions.map(move |partition| TaskId {
             subtopology,
             partition,

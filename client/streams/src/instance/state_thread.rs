@@ -14,7 +14,8 @@ use tokio::time::timeout;
 use tracing::info;
 
 use super::{
-    ExpiredRecords, Instance, Lifecycle, MemberCache, Phase, Topics, maintenance, upstream,
+    ExpiredRecords, Instance, Lifecycle, MemberCache, Phase, TaskCounts, Topics, growth,
+    maintenance, upstream,
 };
 use crate::Topology;
 use crate::error::StreamsError;
@@ -83,6 +84,7 @@ async fn prepare(
     }
     let instance = Instance {
         skipped_rows: Arc::new(SkippedRows::new(&topology)),
+        task_counts: TaskCounts::new(&topology, &topics),
         topology,
         settings,
         topics,
@@ -147,7 +149,10 @@ async fn serve(instance: &Arc<Instance>) -> Result<(), StreamsError> {
         global_stores.map(async |(id, store)| Restorer::new(instance, *id, store).follow().await);
     tokio::try_join!(
         try_join_all(feeds),
-        upstream::observe(instance),
+        instance
+            .task_counts
+            .restarting(|| upstream::observe(instance)),
+        growth::follow(instance),
         maintenance::run(instance)
     )?;
     Ok(())

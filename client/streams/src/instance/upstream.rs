@@ -56,8 +56,8 @@ pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
     if !is_needed {
         return Ok(());
     }
-    let partitions =
-        Vec::from_iter(sources().flat_map(|it| instance.topics.by_id[it.topic].all_partitions()));
+    let tasks = (0..subtopologies.len()).flat_map(|it| instance.tasks_of(it));
+    let partitions = Vec::from_iter(tasks.flat_map(|it| instance.sources_of(it)));
     let mut lister = EndLister::new(&settings.admin, partitions).await?;
     let mut observer = Observer {
         instance,

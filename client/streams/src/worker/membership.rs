@@ -66,17 +66,14 @@ impl Worker {
             self.member.pause(&assigned)?;
             let mut topics = self.instance.leading_topics().enumerate();
             // The group is about to revoke any other topic, which an earlier topology read.
-            if let Some((subtopology, topic)) = topics.find(|(_, it)| it.name == assigned.topic) {
-                let partition = assigned.partition;
-                if !topic.indexes().any(|it| it == partition) {
-                    return Err(StreamsError::TopicChanged {
-                        topic: topic.name.to_string(),
-                    });
-                }
-                tasks.insert(TaskId {
+            if let Some((subtopology, _)) = topics.find(|(_, it)| it.name == assigned.topic) {
+                let task = TaskId {
                     subtopology,
-                    partition,
-                });
+                    partition: assigned.partition,
+                };
+                if self.instance.knows_task(task)? {
+                    tasks.insert(task);
+                }
             }
         }
         Ok(tasks)

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod exactly_once;
+mod growth;
 mod harness;
 mod limits;
 mod logging_in;

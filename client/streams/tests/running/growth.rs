@@ -1,0 +1,67 @@
+//! Sources that get more partitions while tasks without state read them.
+
+use corelog_client::{MorePartitions, PartitionIndex, ProducerRecord};
+use corelog_streams::{StreamsBuilder, Text};
+
+use super::harness::{Cluster, TIMEOUT, assert_mentions, start, until_running};
+
+async fn cluster(topics: &[(&str, i32)]) -> Cluster {
+    let options = [
+        "--set=group.consumer.min.heartbeat.interval.ms=100",
+        "--set=group.consumer.heartbeat.interval.ms=100",
+    ];
+    Cluster::with_broker_options(topics, &options).await
+}
+
+async fn grow(cluster: &Cluster, topic: &str, count: i32) {
+    let name = topic.to_owned();
+    let more = [MorePartitions { name, count }];
+    cluster.admin.create_partitions(&more).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_new_partition_before_a_repartition_is_read_from_its_beginning() {
+    let cluster = cluster(&[("in", 1), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<(), String>("in", Text)
+        .group_by("by-value", |(), value| value.clone())
+        .count("counts")
+        .emit_every_update()
+        .to("out", Text);
+    let config = cluster.config("a").set("auto.offset.reset", "latest");
+    let streams = start(&builder.build().unwrap(), &config).await;
+    until_running(&streams, 2).await;
+    grow(&cluster, "in", 2).await;
+    for partition in [1, 0].map(PartitionIndex::new) {
+        let record = ProducerRecord::to("in").partition(partition);
+        cluster.send(record.value("k")).await;
+    }
+    assert_eq!(cluster.read("out", 2).await, ["k=1", "k=2"]);
+    assert_eq!(streams.metrics().total_tasks, 3);
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn merged_topics_must_both_grow() {
+    let cluster = cluster(&[("left", 1), ("right", 1), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    let [left, right] = ["left", "right"].map(|it| builder.stream::<(), String>(it, Text));
+    left.merge(right).to("out", Text);
+    let topology = builder.build().unwrap();
+    let streams = start(&topology, &cluster.config("a")).await;
+    until_running(&streams, 1).await;
+    grow(&cluster, "left", 2).await;
+    grow(&cluster, "right", 2).await;
+    until_running(&streams, 2).await;
+    streams.close(TIMEOUT).await.unwrap();
+
+    let config = cluster.config("a").set("metadata.max.age.ms", 100);
+    let streams = start(&topology, &config).await;
+    grow(&cluster, "right", 3).await;
+    let ended = tokio::time::timeout(TIMEOUT, streams.ended()).await;
+    assert_mentions(
+        &ended.unwrap().unwrap_err().to_string(),
+        &["left has 2, right has 3"],
+    );
+}
