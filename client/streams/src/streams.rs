@@ -87,7 +87,8 @@ use crate::{
 /// about half a second for them, the worker commits early.
 ///
 /// Beside the memory that these settings bound, a worker starts a checkpoint at 64 MiB of committed
-/// changes, and waits if as much again is still being written. Each file caches up to 8 MiB.
+/// changes, and waits if as much again is still being written. Each file caches up to 8 MiB. One
+/// of 32 MiB or more is compacted in the background when three quarters of it are free.
 #[must_use = "dropping it stops the instance"]
 pub struct Streams {
     lifecycle: HaltOnDrop,

@@ -53,6 +53,7 @@ impl StateDirectory {
             },
             TryLockError::Error(error) => failed(error),
         })?;
+        super::compaction::delete_unfinished(path).map_err(failed)?;
         Ok(Self {
             path: path.to_owned(),
             process_id: process_id(&path.join("process-id")).map_err(failed)?,

@@ -9,9 +9,10 @@ use std::path::Path;
 use redb::{
     Database, Error, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
 };
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::changes::Changes;
+use super::compaction::{FileUse, compact, is_large};
 use super::mark::Mark;
 use super::spill::Spill;
 use super::table_writer::TableWriter;
@@ -20,9 +21,9 @@ use crate::topology::Layout;
 
 /// redb's default is meant for one file in a process. Hot entries are in the working sets, and the
 /// kernel caches the file too.
-const PAGE_CACHE_BYTES: usize = 8 << 20;
+pub(super) const PAGE_CACHE_BYTES: usize = 8 << 20;
 
-const STORE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("store");
+pub(super) const STORE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("store");
 const FORMAT: &str = "format";
 const MARK: &str = "mark";
 
@@ -35,6 +36,7 @@ pub(super) struct StoreFile {
     database: Database,
     format: String,
     spill: Option<Spill>,
+    usage: FileUse,
     /// The mark of the last checkpoint.
     pub(super) mark: Option<Mark>,
 }
@@ -67,6 +69,7 @@ impl StoreFile {
             format: format.to_owned(),
             database,
             spill: None,
+            usage: FileUse::new(),
         })
     }
 
@@ -79,6 +82,24 @@ impl StoreFile {
             }
         }
         Ok(snapshot)
+    }
+
+    /// Compacts a file that is mostly free. It then returns the old database, which must stay open
+    /// as long as its snapshots are read.
+    pub(super) fn compact_if_due(&mut self, path: &Path) -> Result<Option<Database>, Error> {
+        if !is_large(path) || !self.usage.is_mostly_free(path, &self.snapshot()?)? {
+            return Ok(None);
+        }
+        match compact(&self.database, path) {
+            Ok(new) => {
+                info!(file = %path.display(), "a store is compacted");
+                Ok(Some(std::mem::replace(&mut self.database, new)))
+            }
+            Err(error) => {
+                warn!(file = %path.display(), %error, "a store is not compacted this time");
+                Ok(None)
+            }
+        }
     }
 
     /// Sets changes aside for the next write, unless too many are. Returns whether it did.

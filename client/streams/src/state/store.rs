@@ -153,6 +153,11 @@ impl StateStore {
         layers.is_spilled = false;
         layers.file = Some(snapshot);
         layers.writing = Arc::default();
+        drop(layers);
+        if let Some(_old) = file.compact_if_due(&lease.path).map_err(failed)? {
+            let snapshot = file.snapshot().map_err(failed)?;
+            self.write().file = Some(snapshot);
+        }
         Ok(())
     }
 }

@@ -203,6 +203,38 @@ fn a_damaged_file_is_whole_or_empty_and_without_a_mark() {
 }
 
 #[test]
+fn a_file_shrinks_when_most_of_it_has_expired() {
+    let (dir, directory) = directory();
+    let length = || fs::metadata(dir.path().join("s-0.redb")).unwrap().len();
+    let store = open(&directory, INDEXED);
+    store.write().mark = mark();
+    for numbers in [0..200, 200..204] {
+        for number in numbers {
+            store.write().apply(&key(number), Some(&[number; 30_000]));
+        }
+        store.write_checkpoint().unwrap();
+    }
+    let before = length();
+    store.write().expire_before(50 * BUCKET_MS);
+    store.write_checkpoint().unwrap();
+    assert!(length() < before / 4, "{} of {before} bytes", length());
+
+    let expected = Vec::from_iter((200..205).map(|it| (key(it), vec![it; 30_000])));
+    assert!(scan(&store, &[], None) == expected[..4]);
+    store.write().apply(&key(204), Some(&[204; 30_000]));
+    store.write_checkpoint().unwrap();
+    let mark = store.read().mark.clone();
+    drop((store, directory));
+    let unfinished = dir.path().join("s-0.compacting");
+    fs::write(&unfinished, "left by a crash").unwrap();
+    let store = open(&StateDirectory::open(dir.path()).unwrap(), INDEXED);
+    assert!(scan(&store, &[], None) == expected);
+    assert_eq!(keys_by_time(&store, 0..i64::MAX, &[]).len(), 5);
+    assert_eq!(store.read().mark, mark);
+    assert!(!unfinished.exists());
+}
+
+#[test]
 fn a_file_with_other_buckets_is_discarded() {
     let (_dir, directory) = directory();
     write_file(&directory);
