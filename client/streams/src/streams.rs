@@ -27,7 +27,8 @@ use crate::{
 /// # Restarts and scaling
 ///
 /// An instance is identified by its `state.dir`. One that restarts there has its tasks at once, even
-/// after a crash. It verifies its files, and replays the changelogs from the last checkpoint. A file
+/// after a crash. It replays the changelogs from the last checkpoint. It first verifies its files,
+/// which reads them whole, except those that are untouched since a close without a failure. A file
 /// that is damaged, too old or of another topic is rebuilt.
 ///
 /// State expires by stream time alone, so no stop is too long for it. But the broker deletes the

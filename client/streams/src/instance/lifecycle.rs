@@ -127,7 +127,7 @@ impl Lifecycle {
         self.result()
     }
 
-    fn result(&self) -> Result<(), StreamsError> {
+    pub(super) fn result(&self) -> Result<(), StreamsError> {
         self.failure.get().cloned().map_or(Ok(()), Err)
     }
 }

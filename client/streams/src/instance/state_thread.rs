@@ -164,5 +164,9 @@ async fn close(instance: &Instance) -> Result<(), StreamsError> {
     }
     // Every run of the application may be shorter than the purge interval.
     timeout(LAST_PURGE_TIMEOUT, instance.purge()).await.ok();
-    checkpoint(instance.global_stores.values().cloned().collect()).await
+    checkpoint(instance.global_stores.values().cloned().collect()).await?;
+    if instance.lifecycle.result().is_ok() {
+        instance.directory.note_clean_close();
+    }
+    Ok(())
 }

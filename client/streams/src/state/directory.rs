@@ -1,4 +1,5 @@
-//! `<state.dir>/<application.id>`: a lock, the process id, and the stores' files.
+//! `<state.dir>/<application.id>`: a lock, the process id, the stores' files, and the list of those
+//! that were closed in good order.
 
 use std::collections::HashMap;
 use std::fs::{self, DirBuilder, File, TryLockError};
@@ -12,6 +13,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tracing::{info, warn};
 use uuid::Uuid;
 
+use super::closed_files::ClosedFiles;
 use super::{StateStore, blocking};
 use crate::error::StreamsError;
 use crate::topology::StoreSpec;
@@ -23,12 +25,17 @@ pub(crate) struct StateDirectory {
     pub(crate) process_id: Uuid,
     /// A lock for each file, around the time since which the file is unused.
     files: Mutex<HashMap<PathBuf, Arc<AsyncMutex<Instant>>>>,
+    /// Before the lock, so that it is written while that is held.
+    closed: Arc<ClosedFiles>,
     _lock: File,
 }
 
 /// The exclusive use of a file. A task that moves between workers waits for its last checkpoint.
 pub(super) struct FileLease {
     pub(super) path: PathBuf,
+    /// It is as a store closed it, or a store has verified it since.
+    pub(super) is_verified: bool,
+    closed: Arc<ClosedFiles>,
     unused_since: OwnedMutexGuard<Instant>,
 }
 
@@ -58,6 +65,7 @@ impl StateDirectory {
             path: path.to_owned(),
             process_id: process_id(&path.join("process-id")).map_err(failed)?,
             files: Mutex::default(),
+            closed: Arc::new(ClosedFiles::take(path).map_err(failed)?),
             _lock: lock,
         })
     }
@@ -80,10 +88,18 @@ impl StateDirectory {
 
     pub(super) async fn lease(&self, name: &str) -> FileLease {
         let path = self.path.join(format!("{name}.{EXTENSION}"));
+        let unused_since = self.lock_of(&path).lock_owned().await;
         FileLease {
-            unused_since: self.lock_of(&path).lock_owned().await,
+            is_verified: self.closed.remove(&path),
+            closed: Arc::clone(&self.closed),
+            unused_since,
             path,
         }
+    }
+
+    /// For an instance that ends without a failure: the next one need not verify its files.
+    pub(crate) fn note_clean_close(&self) {
+        self.closed.keep();
     }
 
     fn lock_of(&self, path: &Path) -> Arc<AsyncMutex<Instant>> {
@@ -100,6 +116,7 @@ impl StateDirectory {
                 && let Ok(unused_since) = self.lock_of(&path).try_lock()
                 && unused_since.elapsed() >= delay
             {
+                self.closed.remove(&path);
                 fs::remove_file(&path)?;
                 info!(file = %path.display(), "a store is deleted: no task used it for state.cleanup.delay.ms");
             }
@@ -110,6 +127,9 @@ impl StateDirectory {
 
 impl Drop for FileLease {
     fn drop(&mut self) {
+        if self.is_verified {
+            self.closed.add(&self.path);
+        }
         *self.unused_since = Instant::now();
     }
 }

@@ -43,8 +43,8 @@ pub(super) struct StoreFile {
 
 impl StoreFile {
     /// Opens or creates a file. One that is damaged or has another format is replaced by an empty one.
-    pub(super) fn open(path: &Path, format: &str) -> Result<Self, Error> {
-        match Self::open_verified(path, format) {
+    pub(super) fn open(path: &Path, format: &str, verifies: bool) -> Result<Self, Error> {
+        match Self::try_open(path, format, verifies) {
             Err(error) if is_caused_by_content(&error) => {
                 let reason = match error {
                     Error::Corrupted(reason) => reason,
@@ -52,17 +52,17 @@ impl StoreFile {
                 };
                 warn!(file = %path.display(), reason, "a store is discarded, and rebuilt from its topic");
                 std::fs::remove_file(path)?;
-                Self::open_verified(path, format)
+                Self::try_open(path, format, true)
             }
             opened => opened,
         }
     }
 
-    fn open_verified(path: &Path, format: &str) -> Result<Self, Error> {
+    fn try_open(path: &Path, format: &str, verifies: bool) -> Result<Self, Error> {
         // Reads verify no checksums, so this is the only check.
         let database = Database::builder()
             .set_cache_size(PAGE_CACHE_BYTES)
-            .set_check_integrity_on_open(true)
+            .set_check_integrity_on_open(verifies)
             .create(path)?;
         Ok(Self {
             mark: read_mark(&database, format)?,

@@ -49,15 +49,17 @@ impl StateStore {
     pub(super) fn on_disk(
         layout: Layout,
         topic_id: TopicId,
-        lease: FileLease,
+        mut lease: FileLease,
     ) -> Result<Self, StreamsError> {
         let failed = |error| StreamsError::storage(&lease.path, error);
-        let file = StoreFile::open(&lease.path, &format_of(layout)).map_err(failed)?;
+        let verifies = !mem::take(&mut lease.is_verified);
+        let file = StoreFile::open(&lease.path, &format_of(layout), verifies).map_err(failed)?;
         let mut store = Self::in_memory(layout, topic_id);
         store.write().file = Some(file.snapshot().map_err(failed)?);
         if let Some(mark) = &file.mark {
             store.write().mark = mark.clone();
         }
+        lease.is_verified = true;
         store.file = Some((Mutex::new(file), lease));
         Ok(store)
     }

@@ -203,6 +203,31 @@ fn a_damaged_file_is_whole_or_empty_and_without_a_mark() {
 }
 
 #[test]
+fn a_file_is_verified_unless_it_is_untouched_since_a_clean_close() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("s-0.redb");
+    let skips_verification = |ends_cleanly| {
+        let directory = StateDirectory::open(dir.path()).unwrap();
+        let lease = directory.lease("s-0").now_or_never().unwrap();
+        let skips = lease.is_verified;
+        let store = Arc::new(StateStore::on_disk(INDEXED, TOPIC, lease).unwrap());
+        assert_eq!(scan(&store, &[], None), entries());
+        drop(store);
+        if ends_cleanly {
+            directory.note_clean_close();
+        }
+        skips
+    };
+    write_file(&StateDirectory::open(dir.path()).unwrap());
+    assert_eq!(
+        [true, true, false, true].map(skips_verification),
+        [false, true, true, false]
+    );
+    fs::write(&path, fs::read(&path).unwrap()).unwrap();
+    assert_eq!([true, true].map(skips_verification), [false, true]);
+}
+
+#[test]
 fn a_file_shrinks_when_most_of_it_has_expired() {
     let (dir, directory) = directory();
     let length = || fs::metadata(dir.path().join("s-0.redb")).unwrap().len();

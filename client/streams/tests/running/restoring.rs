@@ -6,7 +6,7 @@ use corelog_client::{OffsetQuery, Producer, ProducerRecord};
 use corelog_streams::{StreamsBuilder, Text, Timestamp};
 use redb::{Database, ReadableTable, TableDefinition};
 
-use super::harness::{CHANGELOG, Cluster, TIMEOUT, counting, start, until};
+use super::harness::{CHANGELOG, Cluster, TIMEOUT, counting, failure, start, until};
 use super::warnings::Warnings;
 
 /// Runs the instance `a` for one more record, which must get this count.
@@ -46,6 +46,20 @@ async fn an_older_truncated_zeroed_or_missing_file_is_brought_up_to_date() {
     warnings
         .until_one_mentions(&["discarded", CHANGELOG, "tombstones may be gone"])
         .await;
+}
+
+/// A failure may come from a damaged file, which the next start has to find.
+#[tokio::test]
+async fn files_are_listed_as_closed_in_good_order_only_without_a_failure() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let list = cluster.file("a", "closed-files");
+    count_to(&cluster, 1).await;
+    assert!(fs::read_to_string(&list).unwrap().contains("counts-0.redb"));
+    cluster
+        .send(ProducerRecord::to("in").key(&[0xff]).value(""))
+        .await;
+    failure(&counting("counts"), &cluster.config("a")).await;
+    assert!(!list.exists());
 }
 
 #[tokio::test]
