@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use corelog_client::ClientConfig;
 
-use crate::instance::{Instance, Lifecycle, Phase, state_thread};
+use crate::instance::{Instance, Lifecycle, Phase, TaskCounts, state_thread};
 use crate::settings::Settings;
 use crate::state::SkippedRows;
 use crate::worker::WorkerHandle;
@@ -27,7 +27,8 @@ use crate::{
 /// # Restarts and scaling
 ///
 /// An instance is identified by its `state.dir`. One that restarts there has its tasks at once, even
-/// after a crash. It verifies its files, and replays the changelogs from the last checkpoint. A file
+/// after a crash. It replays the changelogs from the last checkpoint. It first verifies its files,
+/// which reads them whole, except those that are untouched since a close without a failure. A file
 /// that is damaged, too old or of another topic is rebuilt.
 ///
 /// State expires by stream time alone, so no stop is too long for it. But the broker deletes the
@@ -37,6 +38,12 @@ use crate::{
 /// While an instance is away, its tasks wait for the broker's `group.consumer.session.timeout.ms`
 /// (45 s), unless it ended with [`close_and_leave`](Self::close_and_leave). A task that moves is
 /// restored before it runs: there are no standby replicas.
+///
+/// When a source gets more partitions, a sub-topology without stores reads them from their
+/// beginning, with new tasks; repartition topics keep their size. Topics that it merges must all grow
+/// within a minute. A sub-topology with stores, or a global table, ends the instance with
+/// [`StreamsError::TopicChanged`], since keys would miss their state: if the source may grow,
+/// [`repartition`](crate::KStream::repartition) it first.
 ///
 /// `corelog group describe APPLICATION_ID` shows where tasks run, and their lag. After a change to a
 /// sub-topology's topics or stores, `corelog streams reset APPLICATION_ID` lets the application start
@@ -77,8 +84,12 @@ use crate::{
 /// `max.request.size` also bounds each entry of a store. A start raises `max.message.bytes` of the
 /// internal topics to fit it; sinks and the dead letter topic are left as they are.
 ///
+/// A table sends its changed keys at the commit. If the operators behind it would need more than
+/// about half a second for them, the worker commits early.
+///
 /// Beside the memory that these settings bound, a worker starts a checkpoint at 64 MiB of committed
-/// changes, and waits if as much again is still being written. Each file caches up to 8 MiB.
+/// changes, and waits if as much again is still being written. Each file caches up to 8 MiB. One
+/// of 32 MiB or more is compacted in the background when three quarters of it are free.
 #[must_use = "dropping it stops the instance"]
 pub struct Streams {
     lifecycle: HaltOnDrop,
@@ -86,7 +97,7 @@ pub struct Streams {
     instance: Weak<Instance>,
     workers: Arc<[WorkerHandle]>,
     skipped_rows: Arc<SkippedRows>,
-    total_tasks: usize,
+    task_counts: Arc<TaskCounts>,
 }
 
 struct HaltOnDrop(Arc<Lifecycle>);
@@ -113,7 +124,7 @@ impl Streams {
             instance: Arc::downgrade(&instance),
             workers: Arc::clone(&instance.workers),
             skipped_rows: Arc::clone(&instance.skipped_rows),
-            total_tasks: instance.leading_topics().map(|it| it.partitions).sum(),
+            task_counts: Arc::clone(&instance.task_counts),
         })
     }
 
@@ -175,7 +186,7 @@ impl Streams {
         tasks.sort_by_key(|it| it.id);
         tasks.dedup_by_key(|it| it.id);
         StreamsMetrics {
-            total_tasks: self.total_tasks,
+            total_tasks: self.task_counts.total(),
             workers,
             tasks,
             skipped_rows: self.skipped_rows.counts(),

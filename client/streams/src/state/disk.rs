@@ -9,9 +9,10 @@ use std::path::Path;
 use redb::{
     Database, Error, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition, TableHandle,
 };
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::changes::Changes;
+use super::compaction::{FileUse, compact, is_large};
 use super::mark::Mark;
 use super::spill::Spill;
 use super::table_writer::TableWriter;
@@ -20,9 +21,9 @@ use crate::topology::Layout;
 
 /// redb's default is meant for one file in a process. Hot entries are in the working sets, and the
 /// kernel caches the file too.
-const PAGE_CACHE_BYTES: usize = 8 << 20;
+pub(super) const PAGE_CACHE_BYTES: usize = 8 << 20;
 
-const STORE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("store");
+pub(super) const STORE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("store");
 const FORMAT: &str = "format";
 const MARK: &str = "mark";
 
@@ -35,14 +36,15 @@ pub(super) struct StoreFile {
     database: Database,
     format: String,
     spill: Option<Spill>,
+    usage: FileUse,
     /// The mark of the last checkpoint.
     pub(super) mark: Option<Mark>,
 }
 
 impl StoreFile {
     /// Opens or creates a file. One that is damaged or has another format is replaced by an empty one.
-    pub(super) fn open(path: &Path, format: &str) -> Result<Self, Error> {
-        match Self::open_verified(path, format) {
+    pub(super) fn open(path: &Path, format: &str, verifies: bool) -> Result<Self, Error> {
+        match Self::try_open(path, format, verifies) {
             Err(error) if is_caused_by_content(&error) => {
                 let reason = match error {
                     Error::Corrupted(reason) => reason,
@@ -50,23 +52,24 @@ impl StoreFile {
                 };
                 warn!(file = %path.display(), reason, "a store is discarded, and rebuilt from its topic");
                 std::fs::remove_file(path)?;
-                Self::open_verified(path, format)
+                Self::try_open(path, format, true)
             }
             opened => opened,
         }
     }
 
-    fn open_verified(path: &Path, format: &str) -> Result<Self, Error> {
+    fn try_open(path: &Path, format: &str, verifies: bool) -> Result<Self, Error> {
         // Reads verify no checksums, so this is the only check.
         let database = Database::builder()
             .set_cache_size(PAGE_CACHE_BYTES)
-            .set_check_integrity_on_open(true)
+            .set_check_integrity_on_open(verifies)
             .create(path)?;
         Ok(Self {
             mark: read_mark(&database, format)?,
             format: format.to_owned(),
             database,
             spill: None,
+            usage: FileUse::new(),
         })
     }
 
@@ -79,6 +82,24 @@ impl StoreFile {
             }
         }
         Ok(snapshot)
+    }
+
+    /// Compacts a file that is mostly free. It then returns the old database, which must stay open
+    /// as long as its snapshots are read.
+    pub(super) fn compact_if_due(&mut self, path: &Path) -> Result<Option<Database>, Error> {
+        if !is_large(path) || !self.usage.is_mostly_free(path, &self.snapshot()?)? {
+            return Ok(None);
+        }
+        match compact(&self.database, path) {
+            Ok(new) => {
+                info!(file = %path.display(), "a store is compacted");
+                Ok(Some(std::mem::replace(&mut self.database, new)))
+            }
+            Err(error) => {
+                warn!(file = %path.display(), %error, "a store is not compacted this time");
+                Ok(None)
+            }
+        }
     }
 
     /// Sets changes aside for the next write, unless too many are. Returns whether it did.

@@ -6,9 +6,12 @@
 mod bucket_offsets;
 mod byte_map;
 mod changes;
+mod closed_files;
+mod compaction;
 mod default_directory;
 mod directory;
 mod disk;
+mod key_buckets;
 mod layers;
 mod mark;
 pub(crate) mod progress_record;

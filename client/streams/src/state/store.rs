@@ -6,7 +6,7 @@
 use std::mem;
 use std::ops::{ControlFlow, Range};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use corelog_client::{Offset, TopicId};
 
@@ -40,6 +40,7 @@ impl StateStore {
             recent: Changes::default(),
             writing: Arc::default(),
             is_spilled: false,
+            key_buckets: OnceLock::new(),
             file: None,
         };
         Self {
@@ -53,15 +54,17 @@ impl StateStore {
     pub(super) fn on_disk(
         layout: Layout,
         topic_id: TopicId,
-        lease: FileLease,
+        mut lease: FileLease,
     ) -> Result<Self, StreamsError> {
         let failed = |error| StreamsError::storage(&lease.path, error);
-        let file = StoreFile::open(&lease.path, &format_of(layout)).map_err(failed)?;
+        let verifies = !mem::take(&mut lease.is_verified);
+        let file = StoreFile::open(&lease.path, &format_of(layout), verifies).map_err(failed)?;
         let mut store = Self::in_memory(layout, topic_id);
         store.write().file = Some(file.snapshot().map_err(failed)?);
         if let Some(mark) = &file.mark {
             store.write().mark = mark.clone();
         }
+        lease.is_verified = true;
         store.file = Some((Mutex::new(file), lease));
         Ok(store)
     }
@@ -172,6 +175,11 @@ impl StateStore {
         layers.is_spilled = false;
         layers.file = Some(snapshot);
         layers.writing = Arc::default();
+        drop(layers);
+        if let Some(_old) = file.compact_if_due(&lease.path).map_err(failed)? {
+            let snapshot = file.snapshot().map_err(failed)?;
+            self.write().file = Some(snapshot);
+        }
         Ok(())
     }
 }
@@ -189,6 +197,10 @@ impl CommittedStore for Arc<StateStore> {
 
     fn scan(&self, from: &[u8], to: Option<&[u8]>, visit: Visit<'_>) -> Result<(), BoxError> {
         Ok(self.read().scan(TableKind::Entries, from, to, visit)?)
+    }
+
+    fn scan_key(&self, from: &[u8], visit: Visit<'_>) -> Result<(), BoxError> {
+        Ok(self.read().scan_key(from, visit)?)
     }
 
     fn keys_by_time(

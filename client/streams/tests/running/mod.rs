@@ -3,6 +3,7 @@
 mod bad_input;
 mod changes;
 mod exactly_once;
+mod growth;
 mod harness;
 mod limits;
 mod logging_in;
