@@ -179,6 +179,24 @@ impl Producer {
         config: &ClientConfig,
         partitioner: impl Fn(&ProducerRecord<'_>, usize) -> PartitionIndex + Send + Sync + 'static,
     ) -> Result<Self, ConnectError> {
+        Self::with_optional_partitioner(config, move |record, partitions| {
+            Some(partitioner(record, partitions))
+        })
+        .await
+    }
+
+    /// Like [`with_partitioner`](Self::with_partitioner), where `None` leaves a record to the
+    /// `partitioner` setting and key hashing.
+    ///
+    /// # Errors
+    /// See [`new`](Self::new).
+    pub async fn with_optional_partitioner(
+        config: &ClientConfig,
+        partitioner: impl Fn(&ProducerRecord<'_>, usize) -> Option<PartitionIndex>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Result<Self, ConnectError> {
         Self::start(ProducerSettings::read(config)?, Some(Box::new(partitioner))).await
     }
 

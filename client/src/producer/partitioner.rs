@@ -11,8 +11,9 @@ use crate::error::ProduceError;
 use crate::record::ProducerRecord;
 
 /// Maps a record without an explicit partition, and the topic's partition count, to a partition.
+/// `None` leaves the choice to the `partitioner` setting.
 pub(super) type CustomPartitioner =
-    Box<dyn Fn(&ProducerRecord<'_>, usize) -> PartitionIndex + Send + Sync>;
+    Box<dyn Fn(&ProducerRecord<'_>, usize) -> Option<PartitionIndex> + Send + Sync>;
 
 /// Where a record goes.
 pub(super) struct Choice {
@@ -65,7 +66,7 @@ pub(super) fn choose(
     };
     let named = record
         .partition
-        .or_else(|| custom.map(|custom| custom(record, count)));
+        .or_else(|| custom.and_then(|custom| custom(record, count)));
     if let Some(partition) = named {
         return usize::try_from(partition.get())
             .ok()

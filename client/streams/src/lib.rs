@@ -83,6 +83,41 @@
 //! All workers share an operator's closure. It cannot await and should not block. What needs state
 //! of its own is a [`Processor`].
 //!
+//! # Partitioners
+//!
+//! A task reads one partition of each of its topics, so a join needs equal keys in equal partitions.
+//! Clients disagree on where a key belongs: Java's and Corelog's hash it with murmur2, and librdkafka
+//! (Python, Go, .NET, kcat) with CRC-32. Declare the [`StreamPartitioner`] of a topic that is not
+//! placed by murmur2:
+//!
+//! ```
+//! # use corelog_streams::*;
+//! let builder = StreamsBuilder::new();
+//! builder.set_partitioner("customers", StreamPartitioner::Crc32); // librdkafka writes it
+//! builder.set_partitioner("invoices", StreamPartitioner::Crc32); // and this sink shall match it
+//! let customers = builder.table::<String, String>("customers", Text, "names");
+//! builder
+//!     .stream::<String, String>("orders", Text)
+//!     .map(|order, customer| (customer, order))
+//!     .repartition("by-customer") // follows `customers`, with which it is joined
+//!     .join_table(&customers, |_, order, name| format!("{order} for {name}"))
+//!     .to("invoices", Text);
+//! builder.build()?;
+//! # Ok::<(), TopologyError>(())
+//! ```
+//!
+//! - Repartition topics, foreign-key joins and queries follow the sources whose keys they meet.
+//!   [`Repartition::partitioner`] and [`ReadOnlyStore::with_partitioner`] name a partitioner directly.
+//! - Two sources with different partitioners cannot be joined as they are: `repartition` one. For a
+//!   table, read its topic as a stream with a [`Nullable`] codec, repartition that, and call
+//!   [`to_table_with_deletions`](KStream::to_table_with_deletions).
+//! - A task checks where the keys of its joins lie, and a sample of those of its aggregations and
+//!   stores. One in the wrong partition is still processed, with a warning that names the topic and
+//!   the remedy, and counts in [`TaskMetrics::misplaced_keys`]. Undeclared sources that agree with
+//!   each other on CRC-32 are accepted.
+//! - A repartition topic that gets another partitioner would leave its state in the wrong tasks, so
+//!   the application refuses that state until `corelog streams reset`.
+//!
 //! # Time
 //!
 //! Each windowed operator of each task has a *stream time*: the largest record time that has reached
@@ -150,6 +185,7 @@
 //! | a cache size of 0 | [`emit_every_update`](KTable::emit_every_update) |
 //! | the overloads of `join` | [`join`](KStream::join), [`join_table`](KStream::join_table), [`join_global`](KStream::join_global), [`join_on`](KTable::join_on) |
 //! | null keys and values | `Option<K>`, [`Nullable`] |
+//! | `Produced.streamPartitioner` | [`set_partitioner`](StreamsBuilder::set_partitioner) |
 //! | `TimestampExtractor` | [`stream_with_time`](StreamsBuilder::stream_with_time) |
 //!
 //! Some results differ from those of Kafka Streams 4.4:
@@ -177,6 +213,7 @@ mod handlers;
 mod instance;
 mod metrics;
 mod operator;
+mod partitioner;
 mod query;
 mod settings;
 mod state;
@@ -205,6 +242,7 @@ pub use operator::{
     FixedKeyProcessor, FixedKeyProcessorContext, InitContext, KeyValueStore, Processor,
     ProcessorContext,
 };
+pub use partitioner::StreamPartitioner;
 pub use query::{QueryError, ReadOnlyStore, ReadOnlyWindowStore, StoreRange};
 pub use streams::Streams;
 pub use test_driver::{TestDriver, TestDriverError, TestRecord};

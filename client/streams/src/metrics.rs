@@ -69,6 +69,9 @@ pub struct TaskMetrics {
     pub processed: u64,
     /// Offsets of its sources that are not processed, as of the last fetch. 0 while restoring.
     pub lag: u64,
+    /// Keys that it has found in [another partition](crate#partitioners) than expected. If there
+    /// are any, its joins and aggregations can miss records.
+    pub misplaced_keys: u64,
     /// Offsets of its changelogs that are not restored.
     pub left_to_restore: u64,
     /// Its queued input, which `buffered.bytes.per.partition` bounds.
@@ -127,7 +130,7 @@ impl StreamsMetrics {
     /// | labels | names |
     /// |---|---|
     /// | `worker` | `commits_total`, `aborts_total`, `commit_seconds_total` |
-    /// | `task` | `task_running`, `task_processed_total`, `task_lag_offsets`, `task_restore_offsets`, `task_buffered_bytes`, `task_cached_bytes`, `task_behind_seconds`, `task_held_seconds` |
+    /// | `task` | `task_running`, `task_processed_total`, `task_lag_offsets`, `task_restore_offsets`, `task_buffered_bytes`, `task_cached_bytes`, `task_behind_seconds`, `task_held_seconds`, `task_misplaced_keys_total` |
     /// | `task`, `operator` | `operator_processed_total`, and by `reason` `operator_dropped_total` |
     /// | `task`, `store` | `store_cache_misses_total` |
     /// | `store` | `store_skipped_rows_total` |
@@ -159,6 +162,7 @@ const COMMIT_TIME: Family = ("commit_seconds_total", "Time spent committing.");
 const RUNNING: Family = ("task_running", "1 once the task is restored.");
 const TAKEN: Family = ("task_processed_total", "Records taken from sources.");
 const LAG: Family = ("task_lag_offsets", "Source offsets left to process.");
+const MISPLACED: Family = ("task_misplaced_keys_total", "Keys in a wrong partition.");
 const BUFFERED: Family = ("task_buffered_bytes", "Queued input.");
 const CACHED: Family = ("task_cached_bytes", "Decoded store entries.");
 const RESTORE: Family = ("task_restore_offsets", "Offsets left to restore.");
@@ -181,6 +185,7 @@ impl Exposition {
         self.add(RUNNING, &labels, u8::from(task.state == TaskState::Running));
         self.add(TAKEN, &labels, task.processed);
         self.add(LAG, &labels, task.lag);
+        self.add(MISPLACED, &labels, task.misplaced_keys);
         self.add(BUFFERED, &labels, task.buffered_bytes);
         self.add(CACHED, &labels, task.cached_bytes);
         self.add(RESTORE, &labels, task.left_to_restore);

@@ -11,10 +11,12 @@ use crate::codec::decode_value;
 use crate::operator::source::{TimeExtractor, source};
 use crate::operator::table;
 use crate::topology::Origin;
-use crate::{Codec, Decode, ErrorResponse, Key, TaskError, Topology, TopologyError};
+use crate::{
+    Codec, Decode, ErrorResponse, Key, StreamPartitioner, TaskError, Topology, TopologyError,
+};
 
 /// The shape of the stores that processors may write.
-pub(super) const PROCESSOR_STORE: &str = "processor";
+pub(crate) const PROCESSOR_STORE: &str = "processor";
 
 /// Collects sources and operators into a [`Topology`]. Mistakes show at [`build`](Self::build).
 ///
@@ -32,8 +34,8 @@ impl StreamsBuilder {
 
     /// Reads a topic as a stream, whose records have the topic's timestamps.
     ///
-    /// The topic is taken to be partitioned by key, as Java's default partitioner does it. If it
-    /// is not, [`repartition`](KStream::repartition) it before aggregating or joining.
+    /// The topic is taken to be [partitioned by key](crate#partitioners). If it is not,
+    /// [`repartition`](KStream::repartition) it before aggregating or joining.
     pub fn stream<K: Key, V: 'static>(&self, topic: &str, codec: impl Decode<V>) -> KStream<K, V> {
         self.read(topic, codec, None)
     }
@@ -114,6 +116,14 @@ impl StreamsBuilder {
             ),
             types: PhantomData,
         }
+    }
+
+    /// Says where a topic has its keys: where its producers put them if it is a source, and where
+    /// this application puts them if it is a sink. The [guide](crate#partitioners) has an example.
+    pub fn set_partitioner(&self, topic: &str, partitioner: StreamPartitioner) {
+        let mut graph = self.draft.graph();
+        let topic = graph.add_topic(topic);
+        graph.topics[topic].partitioner = Some(partitioner);
     }
 
     /// Adds a key-value store, which later calls of [`KStream::process`] can name. Processors that

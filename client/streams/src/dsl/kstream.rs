@@ -188,9 +188,11 @@ impl<K: Key, V: 'static> KStream<K, V> {
         let TopicOptions {
             name,
             partitions,
+            partitioner,
             codec,
         } = topic.topic_options();
         let topic = self.draft.graph().add_internal_topic(&name, partitions);
+        self.draft.graph().topics[topic].partitioner = partitioner;
         self.through(topic, codec)
     }
 
@@ -260,7 +262,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
         Node::new(name.to_owned(), &[input], recipe).using(&stores)
     }
 
-    /// Writes the stream to a topic, partitioned by key.
+    /// Writes the stream to a topic, [partitioned by key](crate#partitioners).
     pub fn to(self, topic: &str, codec: impl Encode<V>) {
         let topic = self.draft.graph().add_topic(topic);
         self.draft.graph().topics[topic].has_window_in_value |= self.has_window_in_value;
@@ -330,6 +332,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
     }
 
     fn with_changed_key(self) -> Self {
+        self.draft.graph().nodes[self.port.node].changes_key = true;
         Self {
             key_changed_by: Some(self.port.node),
             has_window_in_value: false,

@@ -171,9 +171,11 @@ impl<K: Key, V: 'static> KTable<K, V> {
         let TopicOptions {
             name,
             partitions,
+            partitioner,
             codec,
         } = topic.topic_options();
         let topic = input.draft.graph().add_topic_of_changes(&name, partitions);
+        input.draft.graph().topics[topic].partitioner = partitioner;
         let changes = KStream::of(&input.draft, input.consumer("group_by", recipe));
         KGroupedTable(changes.through(topic, Arc::new(ChangeCodec(codec))))
     }

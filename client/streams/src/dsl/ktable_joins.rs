@@ -136,6 +136,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
         let responses = draft
             .graph()
             .add_topic_of_changes(&format!("{name}-responses"), None);
+        draft.graph().topics[responses].has_explicit_partitions = true;
         let subscribers = StoreSpec::key_value::<Subscriber<F, K>, _>(
             subscribers,
             "subscriptions",

@@ -14,6 +14,7 @@ mod repartition;
 mod store;
 mod windowed;
 
+pub(crate) use builder::PROCESSOR_STORE;
 pub use builder::StreamsBuilder;
 pub use change::Change;
 pub use grouped::{KGroupedStream, KGroupedTable};

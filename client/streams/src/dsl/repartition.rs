@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{Codec, MessagePack};
+use crate::{Codec, MessagePack, StreamPartitioner};
 
 /// The name and options of the topic `<application.id>-<name>-repartition`. Where the defaults do,
 /// pass just the name.
@@ -14,6 +14,7 @@ use crate::{Codec, MessagePack};
 pub struct Repartition<C = MessagePack> {
     name: String,
     partitions: Option<u32>,
+    partitioner: Option<StreamPartitioner>,
     codec: C,
 }
 
@@ -24,6 +25,7 @@ impl Repartition {
         Self {
             name: name.into(),
             partitions: None,
+            partitioner: None,
             codec: MessagePack,
         }
     }
@@ -38,11 +40,21 @@ impl<C> Repartition<C> {
         }
     }
 
+    /// Sets where keys go. By default they follow the [partitioner](crate#partitioners) of the
+    /// topics that they are joined with, or else murmur2.
+    pub fn partitioner(self, partitioner: StreamPartitioner) -> Self {
+        Self {
+            partitioner: Some(partitioner),
+            ..self
+        }
+    }
+
     /// Writes values with another codec.
     pub fn with_codec<D>(self, codec: D) -> Repartition<D> {
         Repartition {
             name: self.name,
             partitions: self.partitions,
+            partitioner: self.partitioner,
             codec,
         }
     }
@@ -66,6 +78,7 @@ impl<V, C: Codec<V>> Repartitioned<V> for Repartition<C> {
         TopicOptions {
             name: self.name,
             partitions: self.partitions,
+            partitioner: self.partitioner,
             codec: Arc::new(self.codec),
         }
     }
@@ -75,5 +88,6 @@ impl<V, C: Codec<V>> Repartitioned<V> for Repartition<C> {
 pub struct TopicOptions<V> {
     pub(super) name: String,
     pub(super) partitions: Option<u32>,
+    pub(super) partitioner: Option<StreamPartitioner>,
     pub(super) codec: Arc<dyn Codec<V>>,
 }

@@ -25,6 +25,8 @@ pub(crate) fn source<K: Key, V: 'static>(
         let source = Decoder {
             decode,
             extractor: extractor.clone(),
+            topic,
+            checked_group: wiring.params.checked_group(topic),
             internal,
             head: Cell::new(None),
             next: wiring.next(0),
@@ -36,6 +38,8 @@ pub(crate) fn source<K: Key, V: 'static>(
 struct Decoder<K: Key, V, D> {
     decode: Arc<D>,
     extractor: Option<TimeExtractor<K, V>>,
+    topic: usize,
+    checked_group: Option<usize>,
     internal: bool,
     /// The record that was last decoded for its time, until it is processed.
     head: Cell<Option<(Offset, K, V, i64)>>,
@@ -88,6 +92,9 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<
         };
         if let Err(cause) = self.check_time(cx, time) {
             return cx.reject(TaskErrorKind::Timestamp, cause);
+        }
+        if let Some(group) = self.checked_group {
+            cx.check_placement(group, self.topic, &key);
         }
         cx.advance_task_time(time);
         self.next.send(cx, Cow::Owned(key), value, time)

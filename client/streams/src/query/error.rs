@@ -3,7 +3,7 @@
 use corelog_client::PartitionIndex;
 use thiserror::Error;
 
-use crate::{StateError, TaskId};
+use crate::{StateError, StreamPartitioner, TaskId};
 
 /// Why a query has no answer.
 #[derive(Clone, Debug, Error)]
@@ -61,6 +61,17 @@ pub enum QueryError {
     /// The store cannot be read, or a codec failed.
     #[error(transparent)]
     State(#[from] StateError),
+    /// The key was not found, and the store's other keys show that it may be in another partition.
+    #[error(
+        "the keys of store {store} are not where {partitioner:?} puts them: declare its source's partitioner with StreamsBuilder::set_partitioner (librdkafka's default is StreamPartitioner::Crc32)"
+    )]
+    #[non_exhaustive]
+    WrongPartitioner {
+        /// Its name.
+        store: String,
+        /// The one by which the key was sought.
+        partitioner: StreamPartitioner,
+    },
 }
 
 impl QueryError {

@@ -16,7 +16,7 @@ pub use error::QueryError;
 use crate::instance::Instance;
 use crate::topology::Layout;
 use crate::working_set::split_value;
-use crate::{Codec, Key, Windowed};
+use crate::{Codec, Key, StreamPartitioner, Windowed};
 use route::Route;
 
 /// The entries that a range takes from a worker at a time.
@@ -102,9 +102,16 @@ impl<K: Key, V: 'static> ReadOnlyStore<K, V> {
         })
     }
 
-    /// Queries only this partition. Otherwise a key is sought where Kafka's default partitioner
-    /// (murmur2) puts it, which is wrong for input that is partitioned in another way, and for a
-    /// processor that stores other keys than those of its input. A global store ignores it.
+    /// Seeks keys where this partitioner puts them, instead of the
+    /// [one of the store's input](crate#partitioners).
+    #[must_use]
+    pub fn with_partitioner(mut self, partitioner: StreamPartitioner) -> Self {
+        self.route.partitioner = partitioner;
+        self
+    }
+
+    /// Queries only this partition, as a processor needs that stores other keys than those of its
+    /// input. A global store ignores it.
     #[must_use]
     pub fn with_partition(mut self, partition: PartitionIndex) -> Self {
         self.route.partition = Some(partition);
@@ -123,13 +130,17 @@ impl<K: Key, V: 'static> ReadOnlyStore<K, V> {
     /// The value of a key.
     ///
     /// # Errors
-    /// The key's task is not running on this instance, or its worker is busy.
+    /// The key's task is not running on this instance, its worker is busy, or the store's keys are
+    /// placed by another partitioner.
     pub async fn get(&self, key: &K) -> Result<Option<V>, QueryError> {
         let key = self.encode(key)?;
         let found = self
             .route
             .ask(self.route.partition_of(&key), move |it| it.get(&key))
             .await?;
+        if found.is_none() {
+            self.route.check_partitioner().await?;
+        }
         found.map(|it| self.decode(&it)).transpose()
     }
 
@@ -206,6 +217,12 @@ impl<K: Key, V: 'static> ReadOnlyWindowStore<K, V> {
         ReadOnlyStore::find_kind(instance, name, true).map(Self)
     }
 
+    /// See [`ReadOnlyStore::with_partitioner`].
+    #[must_use]
+    pub fn with_partitioner(self, partitioner: StreamPartitioner) -> Self {
+        Self(self.0.with_partitioner(partitioner))
+    }
+
     /// See [`ReadOnlyStore::with_partition`].
     #[must_use]
     pub fn with_partition(self, partition: PartitionIndex) -> Self {
@@ -238,6 +255,9 @@ impl<K: Key, V: 'static> ReadOnlyWindowStore<K, V> {
         let windows = route
             .ask(route.partition_of(&key), move |it| it.windows(&key, starts))
             .await?;
+        if windows.is_empty() {
+            route.check_partitioner().await?;
+        }
         let windows = windows
             .into_iter()
             .map(|(window, value)| Ok(Windowed::new(window, self.0.decode(&value)?)));

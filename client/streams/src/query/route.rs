@@ -6,7 +6,6 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
 use corelog_client::{IsolationLevel, PartitionIndex};
-use corelog_protocol::partition_for_key;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -14,9 +13,10 @@ use crate::instance::Instance;
 use crate::settings::SERVER_SEPARATOR;
 use crate::state::StateStore;
 use crate::task::Task;
+use crate::topology::StoreSpec;
 use crate::worker::ActiveTask;
 use crate::working_set::{CommittedStore, StoredEntries};
-use crate::{BoxError, QueryError, StateError, StreamsError, TaskId, Window};
+use crate::{BoxError, QueryError, StateError, StreamPartitioner, StreamsError, TaskId, Window};
 
 #[derive(Clone)]
 pub(super) struct Route {
@@ -27,6 +27,9 @@ pub(super) struct Route {
     /// `None` for a global store, which the caller's thread reads itself.
     subtopology: Option<usize>,
     partitions: usize,
+    pub(super) partitioner: StreamPartitioner,
+    /// Others have placed the store's keys, perhaps not by `partitioner`.
+    has_external_topic: bool,
     pub(super) partition: Option<PartitionIndex>,
     pub(super) isolation: IsolationLevel,
 }
@@ -42,7 +45,13 @@ pub(super) struct StoreView<'a> {
 impl Route {
     pub(super) fn new(instance: &Arc<Instance>, id: usize) -> Self {
         let spec = &instance.topology.stores()[id];
+        let mut groups = instance.topology.copartitioned().iter();
+        let group = groups.find(|it| it.stores.contains(&id));
         Self {
+            partitioner: group
+                .and_then(|it| it.partitioner.clone())
+                .unwrap_or_default(),
+            has_external_topic: group.is_some_and(|it| it.has_external_topic),
             instance: Arc::downgrade(instance),
             id,
             name: spec.name.as_str().into(),
@@ -54,9 +63,37 @@ impl Route {
     }
 
     pub(super) fn partition_of(&self, key: &[u8]) -> PartitionIndex {
-        let partitions = i32::try_from(self.partitions).unwrap_or(i32::MAX);
         self.partition
-            .unwrap_or_else(|| partition_for_key(key, partitions))
+            .unwrap_or_else(|| self.partitioner.partition(key, self.partitions))
+    }
+
+    /// For a key that was not found: fails if a sample of the stored keys shows that it may have been
+    /// sought in the wrong partition.
+    pub(super) async fn check_partitioner(&self) -> Result<(), QueryError> {
+        if !self.has_external_topic || self.partition.is_some() || self.partitions == 1 {
+            return Ok(());
+        }
+        let (mut sampled, mut misplaced) = (0, 0);
+        for partition in self.local_partitions()? {
+            if sampled >= StoreSpec::SAMPLED_KEYS {
+                break;
+            }
+            let (topology, id) = (self.instance()?.topology.clone(), self.id);
+            let sample = move |it: StoreView<'_>| topology.stores()[id].sample_keys(it.committed);
+            // That another task is not ready must not fail a query.
+            let keys = self.ask(partition, sample).await.unwrap_or_default();
+            sampled += keys.len();
+            let elsewhere = keys.iter().filter(|it| self.partition_of(it) != partition);
+            misplaced += elsewhere.count();
+        }
+        // Another partitioner moves at least half of the keys. A few strays are the tasks' to report.
+        match misplaced > sampled / 8 {
+            true => Err(QueryError::WrongPartitioner {
+                store: self.name.to_string(),
+                partitioner: self.partitioner.clone(),
+            }),
+            false => Ok(()),
+        }
     }
 
     pub(super) fn local_partitions(&self) -> Result<Vec<PartitionIndex>, QueryError> {

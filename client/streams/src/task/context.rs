@@ -9,6 +9,7 @@ use corelog_client::RecordHeader;
 use corelog_protocol::record::{Header, Record};
 use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 
+use super::placement::Placement;
 use super::{NO_OPERATOR, Output, TaskMetadata, TaskParams, TaskSettings};
 use crate::time::{NO_TIME, StreamTime, millis};
 use crate::{
@@ -221,6 +222,8 @@ pub(super) struct Environment {
     pub(super) position: Option<(usize, Offset)>,
     /// The position of the last input record that became a dead letter.
     pub(super) last_dead_letter: Option<(usize, Offset)>,
+    /// For each group of copartitioned topics.
+    pub(super) placements: Vec<Placement>,
     /// Where sinks encode.
     pub(super) buffer: Vec<u8>,
     operator: usize,
@@ -249,6 +252,9 @@ impl Environment {
             counters: vec![Counters::default(); topology.nodes().len()],
             position: None,
             last_dead_letter: None,
+            placements: (topology.copartitioned().iter())
+                .map(|group| Placement::new(group, params.partitions))
+                .collect(),
             buffer: Vec::new(),
             operator: topology.subtopologies()[params.subtopology].nodes[0],
             running: Arc::clone(&params.running),

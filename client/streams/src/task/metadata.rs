@@ -53,7 +53,7 @@ impl TaskMetadata {
         let stores = subtopology.stores.iter().map(|&it| &topology.stores()[it]);
         let unknown = Vec::from_iter(stores.filter(|it| !self.has_store(it)).map(|it| &*it.name));
         if self.sources != subtopology.fingerprint {
-            "its task had other source topics".to_owned()
+            "its task had other source topics, or repartitioned by another partitioner".to_owned()
         } else if unknown.is_empty() {
             "it had a store that is gone".to_owned()
         } else {

@@ -10,6 +10,7 @@ mod idleness;
 mod metadata;
 mod next;
 mod operator_time;
+mod placement;
 mod queue;
 mod sink;
 mod wiring;
@@ -59,6 +60,8 @@ pub(crate) struct TaskParams<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) subtopology: usize,
     pub(crate) partition: PartitionIndex,
+    /// How many each of its sources has.
+    pub(crate) partitions: usize,
     pub(crate) settings: &'a TaskSettings,
     /// That of the committed offsets, which must [fit](TaskMetadata::fits).
     pub(crate) metadata: Option<TaskMetadata>,
@@ -111,6 +114,7 @@ impl Task {
         let (queues, hooks) = environment.guarded(|environment| {
             for &store in &subtopology.stores {
                 environment.enter_owner_of(store);
+                environment.check_stored_keys(&params, store)?;
                 let spec = &params.topology.stores()[store];
                 let (progress, grace) = (flushed.progress_of(spec), spec.grace.unwrap_or(0));
                 let time = StreamTime::of_store(progress, grace, params.now);

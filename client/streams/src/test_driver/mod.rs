@@ -319,6 +319,7 @@ impl TestDriver {
             topology: &self.topology,
             subtopology,
             partition: PartitionIndex::ZERO,
+            partitions: 1,
             settings: &self.settings,
             metadata: TaskMetadata::parse(&self.metadata[subtopology]),
             now: self.clock,

@@ -54,6 +54,8 @@ pub(crate) struct Node {
     /// The topic of a source.
     pub(crate) reads: Option<usize>,
     pub(crate) writes: Vec<usize>,
+    /// Its results may have other keys than its input.
+    pub(crate) changes_key: bool,
     /// For each output whose stream was cloned, a `fn(&V) -> V`.
     pub(crate) clone_value: [Option<Arc<dyn Any + Send + Sync>>; 2],
     /// A table that sends each update, instead of one for each key and commit.
@@ -73,6 +75,7 @@ impl Node {
             stores: Vec::new(),
             reads: None,
             writes: Vec::new(),
+            changes_key: false,
             clone_value: [None, None],
             every_update: false,
             sends_old: false,

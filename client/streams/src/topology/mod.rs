@@ -3,6 +3,7 @@
 //! A topology is immutable and shared by all workers. Operators, topics and stores are known by
 //! their indexes in it, which are never stored: they change when the program does.
 
+mod copartitioning;
 mod describe;
 mod error;
 mod graph;
@@ -14,6 +15,7 @@ mod topics;
 use std::fmt;
 use std::sync::Arc;
 
+pub(crate) use copartitioning::Copartitioned;
 pub use error::TopologyError;
 pub(crate) use graph::{Graph, Node, Port, Recipe, recipe};
 pub(crate) use stores::{Layout, OpenStore, Origin, StoreSpec, StoredRow};
@@ -30,6 +32,7 @@ use crate::{ConfigError, ErrorResponse, RecordPosition, TaskError};
 #[derive(Clone)]
 pub struct Topology {
     graph: Arc<Graph>,
+    copartitioned: Arc<[Copartitioned]>,
     subtopologies: Arc<[Subtopology]>,
     time_dependencies: Arc<TimeDependencies>,
 }
@@ -37,6 +40,7 @@ pub struct Topology {
 impl Topology {
     pub(crate) fn new(mut graph: Graph) -> Result<Self, TopologyError> {
         graph.check()?;
+        let copartitioned = copartitioning::resolve(&mut graph)?;
         let subtopologies = subtopology::split(&graph)?;
         for (index, subtopology) in subtopologies.iter().enumerate() {
             for &store in &subtopology.stores {
@@ -47,6 +51,7 @@ impl Topology {
         Ok(Self {
             time_dependencies: Arc::new(time_dependencies),
             graph: Arc::new(graph),
+            copartitioned: copartitioned.into(),
             subtopologies: subtopologies.into(),
         })
     }
@@ -70,6 +75,10 @@ impl Topology {
 
     pub(crate) fn time_dependencies(&self) -> &TimeDependencies {
         &self.time_dependencies
+    }
+
+    pub(crate) fn copartitioned(&self) -> &[Copartitioned] {
+        &self.copartitioned
     }
 
     pub(crate) fn topics(&self) -> &[TopicSpec] {

@@ -3,6 +3,7 @@
 use std::any::{Any, TypeId, type_name};
 use std::borrow::Cow;
 use std::cell::RefCell;
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use corelog_protocol::record::Record;
 use siphasher::sip::SipHasher24;
 
 use crate::codec::{decode_key, take_terminated};
-use crate::dsl::StoreOptions;
+use crate::dsl::{PROCESSOR_STORE, StoreOptions};
 use crate::time::{StreamTime, WindowKind, check_time};
 use crate::working_set::{
     Backing, CommittedStore, KeyValueSet, Owner, StateError, TimelineSet, TimelineSpans, WindowSet,
@@ -104,6 +105,8 @@ impl Layout {
 }
 
 impl StoreSpec {
+    pub(crate) const SAMPLED_KEYS: usize = 64;
+
     fn new<K: Key, V: 'static, S: WorkingSet + 'static>(
         options: StoreOptions<V>,
         shape: &str,
@@ -234,6 +237,21 @@ impl StoreSpec {
             Origin::Global { topic } => Some(topic),
             Origin::Changelog | Origin::Source { .. } => None,
         }
+    }
+
+    /// The program's keys among a few stored ones, if they are those of the records that it got.
+    pub(crate) fn sample_keys(&self, store: &dyn CommittedStore) -> Result<Vec<Vec<u8>>, BoxError> {
+        let mut keys = Vec::new();
+        if self.queryable && self.shape != PROCESSOR_STORE {
+            store.scan(&[], None, &mut |key, _| {
+                keys.extend(self.layout.key_of(key).map(Cow::into_owned));
+                match keys.len() < Self::SAMPLED_KEYS {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(()),
+                }
+            })?;
+        }
+        Ok(keys)
     }
 
     pub(super) fn global_source_name(&self) -> String {

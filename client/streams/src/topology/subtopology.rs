@@ -15,7 +15,7 @@ pub(crate) struct Subtopology {
     /// All but the global ones, by name.
     pub(crate) stores: Vec<usize>,
     pub(crate) sinks: Vec<usize>,
-    /// A hash of the sources' names.
+    /// A hash of the sources' names, and of the internal ones' partitioners.
     pub(crate) fingerprint: u64,
 }
 
@@ -144,8 +144,13 @@ impl Subtopology {
 }
 
 fn fingerprint(graph: &Graph, sources: &[usize]) -> u64 {
-    let sources = sources
-        .iter()
-        .map(|&topic| format!("source {}\n", graph.topics[topic].short_name));
+    let sources = sources.iter().map(|&topic| {
+        let topic = &graph.topics[topic];
+        // Declaring where others have always put an external topic's keys moves no state.
+        match topic.special_partitioner().filter(|_| topic.internal) {
+            Some(partitioner) => format!("source {} by {}\n", topic.short_name, partitioner.name()),
+            None => format!("source {}\n", topic.short_name),
+        }
+    });
     SipHasher24::new().hash(sources.collect::<String>().as_bytes())
 }

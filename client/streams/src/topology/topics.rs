@@ -1,5 +1,7 @@
 //! The topics that sources read and sinks write.
 
+use crate::StreamPartitioner;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TopicSpec {
     /// Without the application id of an internal topic.
@@ -7,6 +9,9 @@ pub(crate) struct TopicSpec {
     pub(crate) internal: bool,
     /// The count that the program asked for.
     pub(crate) partitions: Option<u32>,
+    pub(crate) partitioner: Option<StreamPartitioner>,
+    /// It is internal, and its writers name each record's partition.
+    pub(crate) has_explicit_partitions: bool,
     /// It is internal, and has a table's changes, each of which builds on those before.
     pub(crate) carries_changes: bool,
     /// It gets results of windows under plain keys, so compaction would keep one window of each.
@@ -14,6 +19,12 @@ pub(crate) struct TopicSpec {
 }
 
 impl TopicSpec {
+    /// Its partitioner, unless that is the producer's own.
+    pub(crate) fn special_partitioner(&self) -> Option<&StreamPartitioner> {
+        let partitioner = self.partitioner.as_ref();
+        partitioner.filter(|it| !matches!(it, StreamPartitioner::Murmur2))
+    }
+
     pub(crate) fn name(&self, application_id: &str) -> String {
         if self.internal {
             format!("{application_id}-{}", self.short_name)

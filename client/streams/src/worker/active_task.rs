@@ -109,6 +109,7 @@ impl ActiveTask {
             topology: &instance.topology,
             subtopology: id.subtopology,
             partition: id.partition,
+            partitions: instance.leading_topic(id.subtopology).partitions,
             settings: &instance.settings.task,
             metadata: Some(metadata),
             now: Timestamp::now(),
@@ -310,6 +311,7 @@ impl ActiveTask {
             state: TaskState::Running,
             processed: self.processed,
             lag: lags.flat_map(u64::try_from).sum(),
+            misplaced_keys: self.task.misplaced_keys(),
             left_to_restore: 0,
             buffered_bytes: (0..self.sources.len())
                 .map(|it| self.task.buffered_bytes(it))

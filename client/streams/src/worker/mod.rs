@@ -12,6 +12,7 @@ mod membership;
 mod out_of_range;
 mod output;
 mod poll;
+mod producer;
 mod recovery;
 mod restoring_task;
 mod source_end;
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_client::{Consumer, GroupConsumer, Producer, Remedy, Timestamp};
+use corelog_client::{Consumer, GroupConsumer, Remedy, Timestamp};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -73,7 +74,7 @@ impl Worker {
     ) -> Result<Self, StreamsError> {
         let (settings, id) = (&instance.settings, instance.member_id(index));
         // The group cannot tell this worker from its predecessor, so that one is fenced first.
-        let producer = Producer::new(&settings.producer(&id)).await?;
+        let producer = producer::connect(&instance, &id).await?;
         producer.begin()?;
         let now = Instant::now();
         Ok(Self {

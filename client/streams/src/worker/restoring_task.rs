@@ -70,6 +70,7 @@ impl RestoringTask {
             state: TaskState::Restoring,
             processed: 0,
             lag: 0,
+            misplaced_keys: 0,
             buffered_bytes: 0,
             cached_bytes: 0,
             left_to_restore: self.left.iter().map(|it| it.load(Ordering::Relaxed)).sum(),

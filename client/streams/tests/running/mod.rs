@@ -6,6 +6,7 @@ mod harness;
 mod limits;
 mod logging_in;
 mod out_of_range;
+mod partitioners;
 mod queries;
 mod restoring;
 mod retention;
