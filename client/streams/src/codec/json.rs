@@ -9,6 +9,8 @@ use super::{Decode, Encode, Key};
 use crate::BoxError;
 
 /// The codec that writes any serde type as JSON.
+///
+/// Finite floats come back exactly. JSON has no others, so NaN and the infinities become `null`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Json;
 

@@ -1,6 +1,8 @@
 //! How keys and values become bytes.
 
 mod change;
+mod human_readable;
+mod internal;
 mod json;
 mod key;
 mod message_pack;
@@ -8,6 +10,7 @@ mod plain;
 mod terminated;
 
 pub(crate) use change::ChangeCodec;
+pub(crate) use internal::Internal;
 pub use json::{Json, JsonKey};
 pub use key::Key;
 pub(crate) use key::decode_key;
@@ -25,6 +28,12 @@ pub trait Encode<T>: Send + Sync + 'static {
     /// Whether a sink writes this value as null, instead of calling [`encode`](Self::encode).
     fn is_null(&self, _value: &T) -> bool {
         false
+    }
+
+    /// Not part of the API: the form for stores and repartition topics.
+    #[doc(hidden)]
+    fn encode_internal(&self, value: &T, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        self.encode(value, out)
     }
 }
 

@@ -78,12 +78,16 @@ impl Decode<Vec<u8>> for Raw {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Nullable<C>(pub C);
 
+const NULL_VALUE: &str = "null cannot be stored: choose a codec without `Nullable`";
+
 impl<T, C: Encode<T>> Encode<Option<T>> for Nullable<C> {
     fn encode(&self, value: &Option<T>, out: &mut Vec<u8>) -> Result<(), BoxError> {
-        let value = value
-            .as_ref()
-            .ok_or("null cannot be stored: choose a codec without `Nullable`")?;
-        self.0.encode(value, out)
+        self.0.encode(value.as_ref().ok_or(NULL_VALUE)?, out)
+    }
+
+    fn encode_internal(&self, value: &Option<T>, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        self.0
+            .encode_internal(value.as_ref().ok_or(NULL_VALUE)?, out)
     }
 
     fn is_null(&self, value: &Option<T>) -> bool {

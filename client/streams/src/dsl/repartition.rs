@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::codec::Internal;
 use crate::{Codec, MessagePack, StreamPartitioner};
 
 /// The name and options of the topic `<application.id>-<name>-repartition`. Where the defaults do,
@@ -79,7 +80,7 @@ impl<V, C: Codec<V>> Repartitioned<V> for Repartition<C> {
             name: self.name,
             partitions: self.partitions,
             partitioner: self.partitioner,
-            codec: Arc::new(self.codec),
+            codec: Arc::new(Internal(Arc::new(self.codec))),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::codec::Internal;
 use crate::time::millis;
 use crate::{Codec, MessagePack};
 
@@ -52,7 +53,8 @@ impl<C> Store<C> {
         }
     }
 
-    /// Stores values with another codec. Decoding must give back what was encoded.
+    /// Stores values with another codec. Decoding must give back what was encoded: a task
+    /// tries that on a sample, and fails before it commits a value that does not decode.
     pub fn with_codec<D>(self, codec: D) -> Store<D> {
         let Self {
             name,
@@ -93,7 +95,7 @@ impl<V, C: Codec<V>> Materialized<V> for Store<C> {
             name: self.name.clone(),
             in_memory: self.in_memory,
             retention: self.retention.map(millis),
-            codec: self.codec.clone(),
+            codec: Arc::new(Internal(Arc::clone(&self.codec))),
         }
     }
 }

@@ -14,6 +14,9 @@ use crate::{BoxError, Codec, Key};
 /// are all sampled.
 const SAMPLE_INTERVAL: u64 = 127;
 
+/// So many written values are decoded again, and from then on one in `SAMPLE_INTERVAL`.
+const FIRST_READ_BACK: u64 = 64;
+
 pub(crate) struct Backing<V> {
     store: usize,
     name: Arc<str>,
@@ -21,6 +24,7 @@ pub(crate) struct Backing<V> {
     codec: Arc<dyn Codec<V>>,
     buffer: RefCell<Vec<u8>>,
     changes: Cell<u64>,
+    writes: Cell<u64>,
     /// The last sample of a new value, which stands for those that are not sampled.
     new_value_bytes: Cell<u32>,
     misses: Cell<u64>,
@@ -40,6 +44,7 @@ impl<V: 'static> Backing<V> {
             codec,
             buffer: RefCell::default(),
             changes: Cell::new(0),
+            writes: Cell::new(0),
             new_value_bytes: Cell::new(0),
             misses: Cell::new(0),
         }
@@ -251,6 +256,7 @@ impl<V: 'static> Backing<V> {
             let mut buffer = self.buffer.borrow_mut();
             self.encode(value, entry.time, &mut buffer)?;
             entry.bytes = Self::memory_of(&buffer);
+            self.read_back(&buffer)?;
             output.change(self.store, key, Some(&buffer));
         } else if entry.stored {
             output.change(self.store, key, None);
@@ -258,6 +264,23 @@ impl<V: 'static> Backing<V> {
         entry.stored = entry.value.is_some();
         entry.changed = false;
         Ok(())
+    }
+
+    /// Otherwise a type that its codec cannot read would show only at a restart, with its state lost.
+    fn read_back(&self, stored: &[u8]) -> Result<(), StateError> {
+        let writes = self.writes.replace(self.writes.get() + 1);
+        if writes >= FIRST_READ_BACK && !writes.is_multiple_of(SAMPLE_INTERVAL) {
+            return Ok(());
+        }
+        let decoded = split_value(stored).and_then(|(_, bytes)| self.codec.decode(bytes));
+        decoded.map(drop).map_err(|cause| {
+            let message = format!(
+                "its codec cannot read back a {} that it has written: {cause}; change the type, \
+                 or choose another codec with `Store::with_codec`",
+                type_name::<V>()
+            );
+            self.error(message.into())
+        })
     }
 
     /// Takes the encoded length for what the value owns, and adds what surrounds it.

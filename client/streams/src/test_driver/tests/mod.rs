@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod codecs;
 mod dead_letters;
 mod dsl;
 mod entry_size;

@@ -1,0 +1,102 @@
+//! What is written comes back.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+use super::*;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Access {
+    Login { from: IpAddr, note: String },
+    Proxied(Request),
+    Probe { from: Ipv4Addr },
+    Paid { cents: u128 },
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Request {
+    #[serde(flatten)]
+    origin: Origin,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Origin {
+    peers: Vec<SocketAddr>,
+}
+
+fn accesses() -> Vec<Access> {
+    let login = |from: &str| Access::Login {
+        from: from.parse().unwrap(),
+        note: "V4".repeat(200),
+    };
+    let peers = ["10.0.0.1:80", "[::1]:443"].map(|it| it.parse().unwrap());
+    let origin = Origin {
+        peers: peers.repeat(10),
+    };
+    vec![
+        login("127.0.0.1"),
+        login("2001:db8::1"),
+        Access::Proxied(Request { origin }),
+    ]
+}
+
+#[test]
+fn types_with_two_forms_come_back_from_repartition_topics_and_stores() {
+    let mut driver = driver(|builder| {
+        builder
+            .stream::<String, Access>("in", Json)
+            .repartition("moved")
+            .group_by_key()
+            .aggregate("all", |_, it, all: &mut Vec<Access>| all.push(it.clone()));
+    });
+    let mut all = accesses();
+    all.push(Access::Probe {
+        from: Ipv4Addr::LOCALHOST,
+    });
+    for access in &all {
+        driver.pipe("in", Json, "k".to_owned(), access, 1).unwrap();
+        driver.restart().unwrap();
+    }
+    assert_eq!(driver.store("all").unwrap(), [("k".to_owned(), all)]);
+}
+
+#[test]
+fn compact_addresses_of_sinks_and_earlier_versions_are_read() {
+    let value = (accesses(), IpAddr::from(Ipv4Addr::LOCALHOST), 0.5, -1);
+    let compact = rmp_serde::to_vec_named(&value).unwrap();
+    let mut written = Vec::new();
+    MessagePack.encode(&value, &mut written).unwrap();
+    assert_eq!(written, compact);
+    let read: (Vec<Access>, IpAddr, f64, i32) = MessagePack.decode(&compact).unwrap();
+    assert_eq!(read, value);
+    for length in 0..compact.len() {
+        let read = Decode::<(Vec<Access>, IpAddr, f64, i32)>::decode;
+        assert!(read(&MessagePack, &compact[..length]).is_err());
+    }
+}
+
+#[test]
+fn a_value_that_cannot_be_read_back_is_not_committed() {
+    let mut driver = driver(|builder| {
+        // Serde cannot read 128 bits within a tagged enum.
+        let paid = stream(builder, "in").map_values(|_| Access::Paid { cents: 1 });
+        paid.to_table("latest");
+    });
+    let error = driver.pipe("in", Text, "k".to_owned(), "", 1).unwrap_err();
+    let message = error.to_string();
+    assert!(
+        message.contains("latest") && message.contains("read back"),
+        "{message}"
+    );
+}
+
+#[test]
+fn json_keeps_every_digit_of_a_float() {
+    for step in 1..2_000 {
+        let number = f64::from(step).sqrt() * 3.0;
+        let read: f64 = Json.decode(number.to_string().as_bytes()).unwrap();
+        assert_eq!(read.to_bits(), number.to_bits(), "{number}");
+    }
+}
