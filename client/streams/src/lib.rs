@@ -78,7 +78,9 @@
 //! The type of a [`Key`] decides its bytes, so a join of different key types does not compile.
 //! Values take a codec at each source and sink: [`Json`], [`Text`], [`Number`], [`Raw`], or your own
 //! [`Encode`] and [`Decode`]. Stores and internal topics use [`MessagePack`], unless a [`Store`] or
-//! [`Repartition`] says otherwise.
+//! [`Repartition`] says otherwise. A codec of your own can see a record's
+//! [topic and headers](Decode::decode_record), and a closure its
+//! [time](KStream::map_values_with_time).
 //!
 //! All workers share an operator's closure. It cannot await and should not block. What needs state
 //! of its own is a [`Processor`].
@@ -226,7 +228,8 @@ mod worker;
 mod working_set;
 
 pub use codec::{
-    Codec, Decode, Encode, Json, JsonKey, Key, MessagePack, Nullable, Number, Raw, Text,
+    Codec, Decode, DecodeContext, Encode, EncodeContext, Json, JsonKey, Key, MessagePack, Nullable,
+    Number, Raw, Text,
 };
 pub use dsl::{
     Change, FixedWindows, GlobalKTable, JoinStore, Joined, KGroupedStream, KGroupedTable, KStream,

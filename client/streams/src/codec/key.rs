@@ -2,6 +2,8 @@
 
 use std::hash::Hash;
 
+use uuid::Uuid;
+
 use crate::BoxError;
 
 /// The key of a record. Its type decides its bytes, so equal keys meet in one partition.
@@ -11,6 +13,8 @@ use crate::BoxError;
 /// | `String` | UTF-8 |
 /// | `Vec<u8>` | unchanged |
 /// | integers of 16, 32 and 64 bits | big-endian, like Kafka's serializers |
+/// | `uuid::Uuid` | 36 characters in lower case, like Kafka's `UUIDSerializer` |
+/// | tuples of 2 to 6 keys | each part's, with 0 written as 0, 255, and then 0, 0; a null part is 0, 1 |
 /// | [`JsonKey<T>`](crate::JsonKey) | JSON |
 /// | `Option<K>` | those of `K`, or null |
 /// | `()` | ignores any key, and writes null |
@@ -69,6 +73,18 @@ impl Key for Vec<u8> {
     #[inline]
     fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
         Ok(bytes.to_vec())
+    }
+}
+
+impl Key for Uuid {
+    fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        let mut text = Self::encode_buffer();
+        out.extend_from_slice(self.hyphenated().encode_lower(&mut text).as_bytes());
+        Ok(())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
+        Ok(Self::try_parse_ascii(bytes)?)
     }
 }
 

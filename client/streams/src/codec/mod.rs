@@ -1,6 +1,7 @@
 //! How keys and values become bytes.
 
 mod change;
+mod context;
 mod human_readable;
 mod internal;
 mod json;
@@ -8,8 +9,11 @@ mod key;
 mod message_pack;
 mod plain;
 mod terminated;
+mod tuple;
 
 pub(crate) use change::ChangeCodec;
+pub use context::{DecodeContext, EncodeContext};
+pub(crate) use context::{borrowed_header, owned_header};
 pub(crate) use internal::Internal;
 pub use json::{Json, JsonKey};
 pub use key::Key;
@@ -24,6 +28,39 @@ use crate::BoxError;
 pub trait Encode<T>: Send + Sync + 'static {
     /// Appends the bytes of `value` to `out`, leaving what `out` holds already.
     fn encode(&self, value: &T, out: &mut Vec<u8>) -> Result<(), BoxError>;
+
+    /// What a sink calls: [`encode`](Self::encode) for a codec that needs the topic, or reads or
+    /// sets headers. Stores and repartition topics call `encode`.
+    ///
+    /// ```
+    /// # use corelog_streams::*;
+    /// struct Labelled;
+    ///
+    /// impl Encode<u64> for Labelled {
+    ///     fn encode(&self, value: &u64, out: &mut Vec<u8>) -> Result<(), BoxError> {
+    ///         Json.encode(value, out)
+    ///     }
+    ///
+    ///     fn encode_record(
+    ///         &self,
+    ///         value: &u64,
+    ///         record: &mut EncodeContext<'_>,
+    ///         out: &mut Vec<u8>,
+    ///     ) -> Result<(), BoxError> {
+    ///         record.set_header("content-type", b"application/json");
+    ///         self.encode(value, out)
+    ///     }
+    /// }
+    /// ```
+    #[inline]
+    fn encode_record(
+        &self,
+        value: &T,
+        _record: &mut EncodeContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), BoxError> {
+        self.encode(value, out)
+    }
 
     /// Whether a sink writes this value as null, instead of calling [`encode`](Self::encode).
     fn is_null(&self, _value: &T) -> bool {
@@ -42,6 +79,17 @@ pub trait Decode<T>: Send + Sync + 'static {
     /// Reads one value from all of `bytes`.
     fn decode(&self, bytes: &[u8]) -> Result<T, BoxError>;
 
+    /// What the source of a stream calls: [`decode`](Self::decode) for a codec that needs the topic
+    /// or the headers.
+    ///
+    /// Stores and repartition topics call `decode`. So do [`table`](crate::StreamsBuilder::table)
+    /// and [`global_table`](crate::StreamsBuilder::global_table), which store a topic's values
+    /// without their headers: read a stream and call [`to_table`](crate::KStream::to_table) instead.
+    #[inline]
+    fn decode_record(&self, bytes: &[u8], _record: &DecodeContext<'_>) -> Result<T, BoxError> {
+        self.decode(bytes)
+    }
+
     /// The value that null stands for in a stream. With `None`, null is a decoding error.
     fn null(&self) -> Option<T> {
         None
@@ -56,9 +104,10 @@ impl<T, C: Encode<T> + Decode<T>> Codec<T> for C {}
 pub(crate) fn decode_value<T: 'static>(
     codec: &dyn Decode<T>,
     bytes: Option<&[u8]>,
+    record: &DecodeContext<'_>,
 ) -> Result<T, BoxError> {
     match bytes {
-        Some(bytes) => codec.decode(bytes),
+        Some(bytes) => codec.decode_record(bytes, record),
         None => codec
             .null()
             .ok_or_else(|| "the value is null, which only a `Nullable` codec accepts".into()),

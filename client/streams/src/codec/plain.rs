@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::Write;
 use std::str::FromStr;
 
-use super::{Decode, Encode};
+use super::{Decode, DecodeContext, Encode, EncodeContext};
 use crate::BoxError;
 
 /// The codec of UTF-8 text, through `Display` and `FromStr`: strings, and numbers in decimal.
@@ -85,6 +85,16 @@ impl<T, C: Encode<T>> Encode<Option<T>> for Nullable<C> {
         self.0.encode(value.as_ref().ok_or(NULL_VALUE)?, out)
     }
 
+    fn encode_record(
+        &self,
+        value: &Option<T>,
+        record: &mut EncodeContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), BoxError> {
+        self.0
+            .encode_record(value.as_ref().ok_or(NULL_VALUE)?, record, out)
+    }
+
     fn encode_internal(&self, value: &Option<T>, out: &mut Vec<u8>) -> Result<(), BoxError> {
         self.0
             .encode_internal(value.as_ref().ok_or(NULL_VALUE)?, out)
@@ -98,6 +108,14 @@ impl<T, C: Encode<T>> Encode<Option<T>> for Nullable<C> {
 impl<T, C: Decode<T>> Decode<Option<T>> for Nullable<C> {
     fn decode(&self, bytes: &[u8]) -> Result<Option<T>, BoxError> {
         self.0.decode(bytes).map(Some)
+    }
+
+    fn decode_record(
+        &self,
+        bytes: &[u8],
+        record: &DecodeContext<'_>,
+    ) -> Result<Option<T>, BoxError> {
+        self.0.decode_record(bytes, record).map(Some)
     }
 
     fn null(&self) -> Option<Option<T>> {

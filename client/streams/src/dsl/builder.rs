@@ -58,7 +58,11 @@ impl StreamsBuilder {
         extractor: Option<TimeExtractor<K, V>>,
     ) -> KStream<K, V> {
         let topic = self.draft.graph().add_topic(topic);
-        let recipe = source(topic, move |bytes| decode_value(&codec, bytes), extractor);
+        let recipe = source(
+            topic,
+            move |bytes, record| decode_value(&codec, bytes, record),
+            extractor,
+        );
         KStream::at(&self.draft, self.draft.add_source(topic, recipe))
     }
 
@@ -85,7 +89,7 @@ impl StreamsBuilder {
                 .add_key_value_store::<K, V>(options, &shape, Origin::Source { topic });
         let recipe = source::<K, _>(
             topic,
-            move |bytes| bytes.map(|bytes| codec.decode(bytes)).transpose(),
+            move |bytes, _| bytes.map(|bytes| codec.decode(bytes)).transpose(),
             None,
         );
         KStream::<K, Option<V>>::at(&self.draft, self.draft.add_source(topic, recipe)).into_table(

@@ -198,7 +198,11 @@ impl<K: Key, V: 'static> KStream<K, V> {
 
     pub(super) fn through(self, topic: usize, codec: Arc<dyn Codec<V>>) -> Self {
         self.sink(topic, Arc::clone(&codec));
-        let recipe = source::<K, V>(topic, move |bytes| decode_value(&*codec, bytes), None);
+        let recipe = source::<K, V>(
+            topic,
+            move |bytes, record| decode_value(&*codec, bytes, record),
+            None,
+        );
         Self::at(&self.draft, self.draft.add_source(topic, recipe))
     }
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::convert::Infallible;
 
 use super::KStream;
-use crate::{BoxError, Key, TaskErrorKind};
+use crate::{BoxError, Key, TaskErrorKind, Timestamp};
 
 /// # Mapping values
 ///
@@ -44,6 +44,18 @@ impl<K: Key, V: 'static> KStream<K, V> {
                 Ok(value) => next.send(cx, key, value, time),
                 Err(cause) => cx.reject(TaskErrorKind::Process, cause.into()),
             }
+        })
+    }
+
+    /// A [`map_values`](Self::map_values) that sees the key and the record's time. To use the time in
+    /// a filter, an aggregation or a join, put it into the value with this.
+    pub fn map_values_with_time<W: 'static>(
+        self,
+        map: impl Fn(&K, V, Timestamp) -> W + Send + Sync + 'static,
+    ) -> KStream<K, W> {
+        self.stateless("map_values", move |cx, next, key, value, time| {
+            let value = map(&key, value, Timestamp::new(time));
+            next.send(cx, key, value, time)
         })
     }
 

@@ -150,7 +150,11 @@ impl<K: Key, V: 'static> KTable<K, V> {
 
         let input = draft.add_source(
             subscriptions,
-            source::<F, _>(subscriptions, Subscription::<K>::decode, None),
+            source::<F, _>(
+                subscriptions,
+                |bytes, _| Subscription::<K>::decode(bytes),
+                None,
+            ),
         );
         let recipe = foreign_key_join::respond::<K, F, W>(
             responses,
@@ -171,7 +175,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
 
         let recipe = source::<K, _>(
             responses,
-            move |bytes| Response::<F, W>::decode(&*codec, bytes),
+            move |bytes, _| Response::<F, W>::decode(&*codec, bytes),
             None,
         );
         let input = draft.add_source(responses, recipe);

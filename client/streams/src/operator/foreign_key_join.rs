@@ -22,7 +22,7 @@ use crate::codec::{put_optional, put_sized, take_array, take_optional, take_size
 use crate::task::Context;
 use crate::topology::{Recipe, recipe};
 use crate::working_set::{KeyValueSet, Scan};
-use crate::{BoxError, Codec, Decode, Encode, Key};
+use crate::{BoxError, Codec, Decode, Encode, EncodeContext, Key};
 
 /// Gives a left row's foreign key, which is never null.
 pub(crate) type ForeignKey<K, V, F> = Arc<dyn Fn(&K, &V) -> Option<F> + Send + Sync>;
@@ -78,7 +78,7 @@ pub(crate) fn subscribe<K: Key, V: 'static, F: Key>(
             let partition = cx.partition();
             for (foreign, instruction) in [(abandoned, unsubscribe), (new, subscribe)] {
                 let Some(foreign) = foreign else { continue };
-                let encode = |out: &mut Vec<u8>| {
+                let encode = |_: &mut EncodeContext<'_>, out: &mut Vec<u8>| {
                     out.push(instruction as u8);
                     PartitionCodec.encode(&partition, out)?;
                     key.encode(out)
@@ -104,7 +104,7 @@ pub(crate) fn respond<K: Key, F: Key, W: 'static>(
                             instruction: Instruction,
                             row: Option<&W>,
                             time| {
-            let encode = |out: &mut Vec<u8>| {
+            let encode = |_: &mut EncodeContext<'_>, out: &mut Vec<u8>| {
                 out.push(instruction as u8);
                 put_optional(out, &**codec, row)?;
                 to.foreign.encode(out)

@@ -11,13 +11,13 @@ use crate::codec::decode_key;
 use crate::task::{Context, Flow, Next, Source};
 use crate::time::{MAX_TIME, check_time};
 use crate::topology::{Recipe, recipe};
-use crate::{BoxError, Key, TaskErrorKind};
+use crate::{BoxError, DecodeContext, Key, TaskErrorKind};
 
 pub(crate) type TimeExtractor<K, V> = Arc<dyn Fn(&K, &V) -> Timestamp + Send + Sync>;
 
 pub(crate) fn source<K: Key, V: 'static>(
     topic: usize,
-    decode: impl Fn(Option<&[u8]>) -> Result<V, BoxError> + Send + Sync + 'static,
+    decode: impl Fn(Option<&[u8]>, &DecodeContext<'_>) -> Result<V, BoxError> + Send + Sync + 'static,
     extractor: Option<TimeExtractor<K, V>>,
 ) -> Recipe {
     recipe(decode, move |decode, wiring| {
@@ -46,15 +46,22 @@ struct Decoder<K: Key, V, D> {
     next: Next<K, V>,
 }
 
-impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Decoder<K, V, D> {
-    fn decode(&self, record: &Record<'_>) -> Result<(K, V, i64), BoxError> {
+impl<K: Key, V, D: Fn(Option<&[u8]>, &DecodeContext<'_>) -> Result<V, BoxError>> Decoder<K, V, D> {
+    fn decode(&self, cx: &Context<'_>, record: &Record<'_>) -> Result<(K, V, i64), BoxError> {
         if self.extractor.is_some()
             && let Some((offset, key, value, time)) = self.head.take()
             && offset == record.offset
         {
             return Ok((key, value, time));
         }
-        let (key, value) = (decode_key(record.key)?, (self.decode)(record.value)?);
+        let context = DecodeContext {
+            topic: cx.topic_name(self.topic),
+            headers: record.headers,
+        };
+        let (key, value) = (
+            decode_key(record.key)?,
+            (self.decode)(record.value, &context)?,
+        );
         let time = self
             .extractor
             .as_ref()
@@ -71,11 +78,13 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Decoder<K, V, D> {
     }
 }
 
-impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<K, V, D> {
+impl<K: Key, V, D: Fn(Option<&[u8]>, &DecodeContext<'_>) -> Result<V, BoxError>> Source
+    for Decoder<K, V, D>
+{
     fn time_of(&self, cx: &Context<'_>, record: &Record<'_>) -> Option<i64> {
         let time = match self.extractor {
             Some(_) => {
-                let (key, value, time) = self.decode(record).ok()?;
+                let (key, value, time) = self.decode(cx, record).ok()?;
                 self.head.set(Some((record.offset, key, value, time)));
                 time
             }
@@ -85,7 +94,7 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<
     }
 
     fn process(&self, cx: &mut Context<'_>, record: &Record<'_>) -> Flow {
-        let (key, value, time) = match self.decode(record) {
+        let (key, value, time) = match self.decode(cx, record) {
             Ok(decoded) => decoded,
             Err(cause) if self.internal => return cx.reject_internal(TaskErrorKind::Decode, cause),
             Err(cause) => return cx.reject(TaskErrorKind::Decode, cause),

@@ -9,7 +9,7 @@ use crate::task::{Context, Flow, Next};
 use crate::time::StreamTime;
 use crate::time::WindowedKey;
 use crate::working_set::{ClosingWindow, WindowSet};
-use crate::{Key, TimeWindows, Window, Windowed};
+use crate::{Key, TimeWindows, Windowed};
 
 impl<K: Key, A: 'static> Windowing<K, A> for TimeWindows {
     type Set = WindowSet<K, A>;
@@ -30,8 +30,8 @@ impl<K: Key, A: 'static> Windowing<K, A> for TimeWindows {
             let update = set
                 .window(start)?
                 .update(record.key, record.emitter.folding(record.time, &fold))??;
-            record.emit(cx, Window::of_millis(start, start + self.size), update)?;
-            start += self.advance;
+            record.emit(cx, self.starting_at(start), update)?;
+            start = self.start_after(start);
         }
         Ok(start > first)
     }
@@ -55,14 +55,11 @@ impl<K: Key, A: 'static> Windowing<K, A> for TimeWindows {
                 time.close_to(time.horizon());
                 return Ok(false);
             };
-            time.close_to(start + self.size - 1);
+            time.close_to(self.starting_at(start).end.get() - 1);
             *closing = Some(ClosingWindow::new(start, set.window(start)?)?);
             return Ok(true);
         };
-        let (window, index) = (
-            Window::of_millis(rows.start, rows.start + self.size),
-            rows.rows_read,
-        );
+        let (window, index) = (self.starting_at(rows.start), rows.rows_read);
         let Some((key, value, latest)) = rows.next(set.window(rows.start)?)? else {
             time.close_to(window.end.get());
             *closing = None;

@@ -114,6 +114,11 @@ impl<'a> Context<'a> {
         self.environment.position()
     }
 
+    #[inline]
+    pub(crate) fn topic_name(&self, topic: usize) -> &str {
+        &self.environment.topics[topic]
+    }
+
     pub(crate) fn partition(&self) -> PartitionIndex {
         self.environment.partition
     }

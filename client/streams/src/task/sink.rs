@@ -6,7 +6,7 @@ use corelog_protocol::{PartitionIndex, Timestamp};
 use smallvec::SmallVec;
 
 use super::{Context, Flow};
-use crate::{BoxError, Encode, Key, TaskError, TaskErrorKind};
+use crate::{BoxError, Encode, EncodeContext, Key, TaskError, TaskErrorKind};
 
 /// A decoder's message may quote its input, and the dead letter must still fit into a batch.
 const MAX_MESSAGE_CHARS: usize = 1024;
@@ -22,7 +22,11 @@ impl Context<'_> {
         time: i64,
     ) -> Flow {
         let value = value.filter(|value| !codec.is_null(value));
-        let encode = value.map(|value| move |out: &mut Vec<u8>| codec.encode(value, out));
+        let encode = value.map(|value| {
+            move |record: &mut EncodeContext<'_>, out: &mut Vec<u8>| {
+                codec.encode_record(value, record, out)
+            }
+        });
         self.write_with(topic, None, key, encode, time)
     }
 
@@ -31,10 +35,12 @@ impl Context<'_> {
         topic: usize,
         partition: Option<PartitionIndex>,
         key: &impl Key,
-        encode_value: Option<impl FnOnce(&mut Vec<u8>) -> Result<(), BoxError>>,
+        encode_value: Option<
+            impl FnOnce(&mut EncodeContext<'_>, &mut Vec<u8>) -> Result<(), BoxError>,
+        >,
         time: i64,
     ) -> Flow {
-        let headers: SmallVec<[_; 8]> = self.headers().collect();
+        let inherited: SmallVec<[_; 8]> = self.headers().collect();
         let (has_key, has_value) = (!key.is_null(), encode_value.is_some());
         let buffer = &mut self.environment.buffer;
         buffer.clear();
@@ -42,16 +48,18 @@ impl Context<'_> {
             return self.reject_result(topic, cause);
         }
         let key_length = buffer.len();
-        if let Some(Err(cause)) = encode_value.map(|encode| encode(buffer)) {
+        let mut context = EncodeContext::new(&self.environment.topics[topic], &inherited);
+        if let Some(Err(cause)) = encode_value.map(|encode| encode(&mut context, buffer)) {
             return self.reject_result(topic, cause);
         }
+        let changed = (context.has_changed_headers()).then(|| Vec::from_iter(context.headers()));
         let (key, value) = buffer.split_at(key_length);
         let record = ProducerRecord {
             topic: &self.environment.topics[topic],
             partition,
             key: has_key.then_some(key),
             value: has_value.then_some(value),
-            headers: &headers,
+            headers: changed.as_deref().unwrap_or(&inherited),
             timestamp: Some(Timestamp::new(time)),
         };
         let (bytes, limit) = (

@@ -144,7 +144,7 @@ impl TestDriver {
                 "the topology does not read it",
             ));
         }
-        let record = RawRecord::encode(record, &codec)
+        let record = RawRecord::encode(topic, record, &codec)
             .map_err(|cause| TestDriverError::topic(topic, cause))?;
         self.step(|driver| driver.deliver(vec![(topic.to_owned(), record)]))
     }
@@ -161,7 +161,10 @@ impl TestDriver {
             .and_then(|topic| topic.unread.as_mut());
         let unread = unread
             .ok_or_else(|| TestDriverError::topic(topic, "the topology does not write it"))?;
-        let records: Result<_, _> = unread.iter().map(|record| record.decode(&codec)).collect();
+        let records: Result<_, _> = unread
+            .iter()
+            .map(|record| record.decode(topic, &codec))
+            .collect();
         let records = records.map_err(|cause| TestDriverError::topic(topic, cause))?;
         unread.clear();
         Ok(records)

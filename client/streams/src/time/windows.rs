@@ -67,7 +67,7 @@ impl<V> Windowed<V> {
     }
 }
 
-/// Windows `[start, start + size)`, aligned to 1970-01-01 UTC.
+/// Windows `[start, start + size)`, aligned to 1970-01-01 UTC or to an [offset](Self::offset) from it.
 ///
 /// A window closes when stream time reaches its end plus the grace period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +75,8 @@ impl<V> Windowed<V> {
 pub struct TimeWindows {
     pub(crate) size: i64,
     pub(crate) advance: i64,
+    /// Less than `advance`.
+    pub(crate) offset: i64,
     pub(crate) grace: i64,
 }
 
@@ -89,6 +91,7 @@ impl TimeWindows {
         Self {
             size: millis(size),
             advance: millis(advance),
+            offset: 0,
             grace: 0,
         }
     }
@@ -101,10 +104,43 @@ impl TimeWindows {
         }
     }
 
+    /// Starts every window this much later. Days in UTC-5 have an offset of 5 hours, those in UTC+8
+    /// one of 16, and weeks from Monday one of 4 days.
+    ///
+    /// No window starts before 1970, so with an offset the very first one is shorter.
+    pub fn offset(self, offset: Duration) -> Self {
+        Self {
+            offset: millis(offset) % self.advance.max(1),
+            ..self
+        }
+    }
+
     /// The start of the first window that ends after `time`.
     #[inline]
     pub(crate) fn first_ending_after(&self, time: i64) -> i64 {
-        (time - self.size + self.advance).max(0) / self.advance * self.advance
+        match time - self.size + self.advance - self.offset {
+            ..0 => 0,
+            shifted => shifted / self.advance * self.advance + self.offset,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn start_after(&self, start: i64) -> i64 {
+        self.uncut(start) + self.advance
+    }
+
+    #[inline]
+    pub(crate) fn starting_at(&self, start: i64) -> Window {
+        Window::of_millis(start, self.uncut(start) + self.size)
+    }
+
+    /// Where a window would start if times could be negative.
+    #[inline]
+    fn uncut(&self, start: i64) -> i64 {
+        match start < self.offset {
+            true => self.offset - self.advance,
+            false => start,
+        }
     }
 }
 

@@ -166,13 +166,18 @@ impl StoreSpec {
         let TimeWindows {
             size,
             advance,
+            offset,
             grace,
         } = windows;
+        let shape = match offset {
+            0 => format!("windows {size} {advance}"),
+            _ => format!("windows {size} {advance} {offset}"),
+        };
         let open = move |backing, time| {
             Ok(WindowSet::<K, V>::new(
                 backing,
                 time,
-                size,
+                windows,
                 retention_ms - grace,
             ))
         };
@@ -180,7 +185,7 @@ impl StoreSpec {
             layout: Layout::TimeFirst { retention_ms },
             grace: Some(grace),
             kind: Some(WindowKind::Time(windows)),
-            ..Self::new::<K, V, _>(options, &format!("windows {size} {advance}"), open)
+            ..Self::new::<K, V, _>(options, &shape, open)
         }
     }
 

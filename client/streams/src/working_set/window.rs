@@ -9,24 +9,29 @@ use super::{Backing, KeyValueSet, StateError, Updates, Usage, WorkingSet};
 use crate::codec::take_array;
 use crate::task::Output;
 use crate::time::{StreamTime, WindowedKey};
-use crate::{BoxError, Key, Window};
+use crate::{BoxError, Key, TimeWindows, Window};
 
 pub(crate) struct WindowSet<K, V> {
     backing: Rc<Backing<V>>,
     windows: BTreeMap<i64, KeyValueSet<K, V>>,
     time: Rc<StreamTime>,
-    size: i64,
+    bounds: TimeWindows,
     /// A window expires when the horizon is this far past its start.
     kept: i64,
 }
 
 impl<K: Key, V: 'static> WindowSet<K, V> {
-    pub(crate) fn new(backing: Backing<V>, time: Rc<StreamTime>, size: i64, kept: i64) -> Self {
+    pub(crate) fn new(
+        backing: Backing<V>,
+        time: Rc<StreamTime>,
+        bounds: TimeWindows,
+        kept: i64,
+    ) -> Self {
         Self {
             backing: Rc::new(backing),
             windows: BTreeMap::new(),
             time,
-            size,
+            bounds,
             kept,
         }
     }
@@ -72,7 +77,7 @@ impl<K: Key, V: 'static> WindowSet<K, V> {
     ) -> Result<Updates<WindowedKey<K>, V>, StateError> {
         let mut updates = Vec::new();
         for (&start, set) in &mut self.windows {
-            let window = Window::of_millis(start, start + self.size);
+            let window = self.bounds.starting_at(start);
             let of_window = set.updates(with_old)?.into_iter();
             updates.extend(of_window.map(|(key, update)| (WindowedKey { window, key }, update)));
         }
@@ -90,7 +95,7 @@ impl<K: Key, V: 'static> WorkingSet for WindowSet<K, V> {
             set.write_changes(output)?;
         }
         self.windows
-            .retain(|start, _| start + self.size > self.time.closed());
+            .retain(|&start, _| self.bounds.starting_at(start).end.get() > self.time.closed());
         Ok(())
     }
 
@@ -138,7 +143,7 @@ impl<K: Key, V: 'static> WorkingSet for WindowSet<K, V> {
                     .backing
                     .read_bytes(&[&start.to_be_bytes(), key].concat())?,
             };
-            found.extend(value.map(|value| (Window::of_millis(start, start + self.size), value)));
+            found.extend(value.map(|value| (self.bounds.starting_at(start), value)));
             from = start + 1;
         }
         Ok(found)

@@ -100,3 +100,65 @@ fn json_keeps_every_digit_of_a_float() {
         assert_eq!(read.to_bits(), number.to_bits(), "{number}");
     }
 }
+
+/// Text in the radix of the header `radix`: binary in the topic `in`, and else hexadecimal.
+struct InRadix;
+
+impl Decode<u32> for InRadix {
+    fn decode(&self, _: &[u8]) -> Result<u32, BoxError> {
+        Err("no headers".into())
+    }
+
+    fn decode_record(&self, bytes: &[u8], record: &DecodeContext<'_>) -> Result<u32, BoxError> {
+        assert_eq!(record.header("topic"), Some(record.topic().as_bytes()));
+        let radix = record.header("radix").ok_or("no radix")?[0];
+        Ok(u32::from_str_radix(str::from_utf8(bytes)?, radix.into())?)
+    }
+}
+
+impl Encode<u32> for InRadix {
+    fn encode(&self, _: &u32, _: &mut Vec<u8>) -> Result<(), BoxError> {
+        Err("no headers".into())
+    }
+
+    fn encode_record(
+        &self,
+        value: &u32,
+        record: &mut EncodeContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), BoxError> {
+        let (radix, text) = match record.topic() {
+            "in" => (2, format!("{value:b}")),
+            _ => (16, format!("{value:x}")),
+        };
+        record.set_header("topic", record.topic().as_bytes());
+        record.set_header("radix", &[radix]);
+        Text.encode(&text, out)
+    }
+}
+
+#[test]
+fn codecs_of_sources_and_sinks_see_the_topic_and_read_and_set_headers() {
+    let mut driver = driver(|builder| {
+        let numbers = builder.stream::<String, Option<u32>>("in", Nullable(InRadix));
+        numbers.to("out", Nullable(InRadix));
+    });
+    let mut record = TestRecord::new("k".to_owned(), 42, 1);
+    record.headers.push(RecordHeader {
+        key: "trace".to_owned(),
+        value: None,
+    });
+    driver.pipe_record("in", InRadix, record).unwrap();
+    let out = driver.read::<String, u32>("out", InRadix).unwrap();
+    assert_eq!(out[0].value, 42);
+    let headers = out[0]
+        .headers
+        .iter()
+        .map(|it| (&*it.key, it.value.as_deref()));
+    let expected = [
+        ("trace", None),
+        ("topic", Some(&b"out"[..])),
+        ("radix", Some(&[16])),
+    ];
+    assert_eq!(Vec::from_iter(headers), expected);
+}

@@ -11,8 +11,9 @@ fn merged(builder: &StreamsBuilder) {
 
 /// Queues one batch from offset 0, whose values are the source's index.
 fn push(driver: &mut TestDriver, source: usize, times: &[i64], position: i64) {
-    let record =
-        |&time| RawRecord::encode(TestRecord::new(String::new(), source, time), &Text).unwrap();
+    let record = |&time| {
+        RawRecord::encode("in", TestRecord::new(String::new(), source, time), &Text).unwrap()
+    };
     let batch = batch_of(&times.iter().map(record).collect::<Vec<_>>(), Offset::ZERO).unwrap();
     driver.tasks[0].push(source, batch, Offset::new(position));
 }

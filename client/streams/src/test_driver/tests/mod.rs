@@ -9,10 +9,12 @@ mod entry_size;
 mod failures;
 mod formats;
 mod input;
+mod keys;
 mod schedules;
 mod state;
 mod time;
 mod topologies;
+mod window_offset;
 
 use std::time::Duration;
 

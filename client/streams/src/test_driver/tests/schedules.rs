@@ -213,7 +213,10 @@ fn log_of(inputs: &[Input]) -> Log {
         .enumerate()
         .map(|(index, &(topic, key, time))| {
             let record = TestRecord::new(key.to_owned(), index, time);
-            (topic.to_owned(), RawRecord::encode(record, &Text).unwrap())
+            (
+                topic.to_owned(),
+                RawRecord::encode(topic, record, &Text).unwrap(),
+            )
         });
     records.collect()
 }

@@ -1,0 +1,53 @@
+//! Keys of tuples and UUIDs.
+
+use uuid::Uuid;
+
+use super::*;
+
+fn bytes_of(key: &impl Key) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    key.encode(&mut bytes).unwrap();
+    bytes
+}
+
+#[test]
+fn tuples_and_uuids_have_their_documented_bytes() {
+    let text = "67e55044-10b1-426f-9247-bb680e5fe0c8";
+    let id: Uuid = Key::decode(text.to_uppercase().as_bytes()).unwrap();
+    assert_eq!(bytes_of(&id), text.as_bytes());
+    let tuple = ("a".to_owned(), None::<String>, 1_u16);
+    assert_eq!(bytes_of(&tuple), b"a\0\0\0\x01\0\xff\x01\0\0");
+    assert!(<(String, Option<String>)>::decode(&bytes_of(&tuple)).is_err());
+    assert!(<(String, String, u16)>::decode(&bytes_of(&tuple)).is_err());
+}
+
+#[test]
+fn tuples_stay_apart_and_sort_by_their_parts() {
+    let mut driver = driver(|builder| {
+        let part = |it: &String| (it != "null").then(|| it.clone());
+        stream(builder, "in")
+            .group_by("pairs", move |key, value| {
+                (key.clone(), (part(value), 0_u32))
+            })
+            .count("counts");
+    });
+    let sorted = [
+        ("", "ab"),
+        ("a", ""),
+        ("a", "null"),
+        ("a", "b"),
+        ("a\0", "b"),
+        ("ab", ""),
+    ];
+    for (key, value) in sorted.iter().rev().chain(&sorted) {
+        driver.send("in", key, value, 1);
+        driver.restart().unwrap();
+    }
+    let counts = driver.store::<(String, (Option<String>, u32)), u64>("counts");
+    let counts = counts.unwrap();
+    let found = counts.iter().map(|((key, (part, _)), count)| {
+        assert_eq!(*count, 2);
+        (key.as_str(), part.as_deref().unwrap_or("null"))
+    });
+    assert_eq!(Vec::from_iter(found), sorted);
+}
