@@ -82,8 +82,9 @@
 //! [topic and headers](Decode::decode_record), and a closure its
 //! [time](KStream::map_values_with_time).
 //!
-//! All workers share an operator's closure. It cannot await and should not block. What needs state
-//! of its own is a [`Processor`].
+//! All workers share an operator's closure. What needs state of its own is a [`Processor`]. To call
+//! a service for each record, use [`map_async`](KStream::map_async). A closure may also wait, with
+//! [`block_on`] or tokio's, but its worker does nothing else meanwhile.
 //!
 //! # Partitioners
 //!
@@ -203,6 +204,7 @@
 //! must be Corelog's.
 #![warn(missing_docs)]
 
+mod async_runtime;
 #[cfg(feature = "__canaries")]
 #[doc(hidden)]
 pub mod canary;
@@ -227,6 +229,7 @@ mod topology;
 mod worker;
 mod working_set;
 
+pub use async_runtime::block_on;
 pub use codec::{
     Codec, Decode, DecodeContext, Encode, EncodeContext, Json, JsonKey, Key, MessagePack, Nullable,
     Number, Raw, Text,

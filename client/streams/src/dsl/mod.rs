@@ -6,6 +6,7 @@ mod draft;
 mod grouped;
 mod join_store;
 mod kstream;
+mod kstream_async;
 mod kstream_joins;
 mod kstream_values;
 mod ktable;

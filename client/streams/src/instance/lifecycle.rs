@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tracing::{debug, error};
 
+use super::event_loop;
 use crate::error::StreamsError;
 
 /// How long the other workers get for their last commit after a failure.
@@ -50,7 +51,7 @@ impl Lifecycle {
                 .enable_all()
                 .thread_name("streams-io")
                 .max_blocking_threads(8);
-            runtime.build().map_err(refused)?.block_on(work())
+            event_loop::run(&runtime.build().map_err(refused)?, async { work().await })
         };
         self.threads.fetch_add(1, Ordering::AcqRel);
         let spawned = std::thread::Builder::new().name(name).spawn(move || {

@@ -1,5 +1,6 @@
 //! What the threads of one running [`Streams`](crate::Streams) share.
 
+mod event_loop;
 mod lifecycle;
 mod listed_ends;
 mod maintenance;

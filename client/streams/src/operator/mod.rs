@@ -5,6 +5,7 @@ pub(crate) mod aggregate;
 mod fixed_key;
 pub(crate) mod foreign_key_join;
 mod key_value_store;
+pub(crate) mod map_async;
 pub(crate) mod process;
 pub(crate) mod session;
 pub(crate) mod sliding;

@@ -307,7 +307,10 @@ impl Environment {
     ) -> Result<T, TaskError> {
         self.position = None;
         // Nobody sees what a panic leaves half done: a task that failed is dropped.
-        let outcome = catch_unwind(AssertUnwindSafe(|| work(self)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            let _runtime = crate::async_runtime::handle().enter();
+            work(self)
+        }));
         self.running.store(NO_OPERATOR, Ordering::Relaxed);
         match outcome {
             Ok(Ok(result)) => Ok(result),

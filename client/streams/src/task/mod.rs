@@ -12,6 +12,7 @@ mod next;
 mod operator_time;
 mod placement;
 mod queue;
+mod saved_input;
 mod sink;
 mod wiring;
 
@@ -33,6 +34,7 @@ pub(crate) use context::{Context, Counters, Flow, Halt};
 pub(crate) use metadata::TaskMetadata;
 pub(crate) use next::{Next, NextTable};
 use queue::{Queue, choose};
+pub(crate) use saved_input::SavedInput;
 use wiring::{Hook, Hooks};
 pub(crate) use wiring::{Source, Wiring};
 

@@ -56,6 +56,8 @@ pub(crate) struct Node {
     pub(crate) writes: Vec<usize>,
     /// Its results may have other keys than its input.
     pub(crate) changes_key: bool,
+    /// Its results leave when they are ready, between any later records of the task.
+    pub(crate) is_async: bool,
     /// For each output whose stream was cloned, a `fn(&V) -> V`.
     pub(crate) clone_value: [Option<Arc<dyn Any + Send + Sync>>; 2],
     /// A table that sends each update, instead of one for each key and commit.
@@ -76,6 +78,7 @@ impl Node {
             reads: None,
             writes: Vec::new(),
             changes_key: false,
+            is_async: false,
             clone_value: [None, None],
             every_update: false,
             sends_old: false,

@@ -3,6 +3,7 @@
 //! A topology is immutable and shared by all workers. Operators, topics and stores are known by
 //! their indexes in it, which are never stored: they change when the program does.
 
+mod async_results;
 mod copartitioning;
 mod describe;
 mod error;
@@ -40,6 +41,7 @@ pub struct Topology {
 impl Topology {
     pub(crate) fn new(mut graph: Graph) -> Result<Self, TopologyError> {
         graph.check()?;
+        async_results::check(&graph)?;
         let copartitioned = copartitioning::resolve(&mut graph)?;
         let subtopologies = subtopology::split(&graph)?;
         for (index, subtopology) in subtopologies.iter().enumerate() {

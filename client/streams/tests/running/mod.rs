@@ -1,5 +1,6 @@
 //! Instances against a real broker process.
 
+mod awaiting;
 mod bad_input;
 mod exactly_once;
 mod harness;

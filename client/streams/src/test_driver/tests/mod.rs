@@ -10,6 +10,7 @@ mod failures;
 mod formats;
 mod input;
 mod keys;
+mod map_async;
 mod schedules;
 mod state;
 mod time;

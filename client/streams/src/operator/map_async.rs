@@ -1,0 +1,95 @@
+//! Runs a future for each record, several at once, and sends their results in the records' order.
+//!
+//! A commit waits for all of them, so none is in any state.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::panic::resume_unwind;
+use std::rc::Rc;
+
+use tokio::task::{JoinError, JoinHandle};
+
+use crate::task::{Context, Flow, Next, SavedInput};
+use crate::topology::{Recipe, recipe};
+use crate::{BoxError, Key, TaskErrorKind, async_runtime};
+
+pub(crate) fn map_async<K, V, W, E, F>(
+    limit: usize,
+    map: impl Fn(K, V) -> F + Send + Sync + 'static,
+) -> Recipe
+where
+    K: Key,
+    V: 'static,
+    W: Send + 'static,
+    E: Into<BoxError>,
+    F: Future<Output = Result<W, E>> + Send + 'static,
+{
+    recipe(map, move |map, wiring| {
+        let calls = Rc::new(Calls::<K, W> {
+            pending: RefCell::default(),
+            next: wiring.next(0),
+        });
+        let (on_tick, on_flush) = (Rc::clone(&calls), Rc::clone(&calls));
+        wiring.on_tick(move |cx| on_tick.send_results(cx, limit));
+        wiring.on_flush(move |cx| on_flush.send_results(cx, 0));
+        wiring.on_record::<K, V>(0, move |cx, key, value, time| {
+            calls.send_results(cx, limit - 1)?;
+            let key = key.into_owned();
+            let future = map(key.clone(), value);
+            let result = async_runtime::handle().spawn(async { future.await.map_err(E::into) });
+            cx.note_work();
+            calls.pending.borrow_mut().push_back(Call {
+                key,
+                time,
+                input: cx.save_input(),
+                result: AbortOnDrop(result),
+            });
+            Ok(())
+        });
+    })
+}
+
+struct Calls<K: Key, W> {
+    pending: RefCell<VecDeque<Call<K, W>>>,
+    next: Next<K, W>,
+}
+
+struct Call<K, W> {
+    key: K,
+    time: i64,
+    input: SavedInput,
+    result: AbortOnDrop<Result<W, BoxError>>,
+}
+
+/// A task that has failed or is given up leaves no future running.
+struct AbortOnDrop<T>(JoinHandle<T>);
+
+impl<K: Key, W> Calls<K, W> {
+    /// Sends the results that are ready in order, and waits until at most `keep` calls are left.
+    fn send_results(&self, cx: &mut Context<'_>, keep: usize) -> Flow {
+        while let Some(mut call) = self.take_first(keep) {
+            let result = async_runtime::block_on(&mut call.result.0);
+            cx.with_input(&call.input, |cx| {
+                match result.map_err(JoinError::try_into_panic) {
+                    Ok(Ok(value)) => self.next.send(cx, Cow::Owned(call.key), value, call.time),
+                    Ok(Err(cause)) => cx.reject(TaskErrorKind::Process, cause),
+                    Err(panic) => resume_unwind(panic.expect("only a drop cancels a call")),
+                }
+            })?;
+        }
+        Ok(())
+    }
+
+    fn take_first(&self, keep: usize) -> Option<Call<K, W>> {
+        let mut pending = self.pending.borrow_mut();
+        let is_due = pending.len() > keep || pending.front()?.result.0.is_finished();
+        is_due.then(|| pending.pop_front()).flatten()
+    }
+}
+
+impl<T> Drop for AbortOnDrop<T> {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
