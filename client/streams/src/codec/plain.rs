@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::Write;
 use std::str::FromStr;
 
-use super::{Decode, Encode};
+use super::{Decode, DecodeContext, Encode, EncodeContext};
 use crate::BoxError;
 
 /// The codec of UTF-8 text, through `Display` and `FromStr`: strings, and numbers in decimal.
@@ -78,12 +78,26 @@ impl Decode<Vec<u8>> for Raw {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Nullable<C>(pub C);
 
+const NULL_VALUE: &str = "null cannot be stored: choose a codec without `Nullable`";
+
 impl<T, C: Encode<T>> Encode<Option<T>> for Nullable<C> {
     fn encode(&self, value: &Option<T>, out: &mut Vec<u8>) -> Result<(), BoxError> {
-        let value = value
-            .as_ref()
-            .ok_or("null cannot be stored: choose a codec without `Nullable`")?;
-        self.0.encode(value, out)
+        self.0.encode(value.as_ref().ok_or(NULL_VALUE)?, out)
+    }
+
+    fn encode_record(
+        &self,
+        value: &Option<T>,
+        record: &mut EncodeContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), BoxError> {
+        self.0
+            .encode_record(value.as_ref().ok_or(NULL_VALUE)?, record, out)
+    }
+
+    fn encode_internal(&self, value: &Option<T>, out: &mut Vec<u8>) -> Result<(), BoxError> {
+        self.0
+            .encode_internal(value.as_ref().ok_or(NULL_VALUE)?, out)
     }
 
     fn is_null(&self, value: &Option<T>) -> bool {
@@ -94,6 +108,14 @@ impl<T, C: Encode<T>> Encode<Option<T>> for Nullable<C> {
 impl<T, C: Decode<T>> Decode<Option<T>> for Nullable<C> {
     fn decode(&self, bytes: &[u8]) -> Result<Option<T>, BoxError> {
         self.0.decode(bytes).map(Some)
+    }
+
+    fn decode_record(
+        &self,
+        bytes: &[u8],
+        record: &DecodeContext<'_>,
+    ) -> Result<Option<T>, BoxError> {
+        self.0.decode_record(bytes, record).map(Some)
     }
 
     fn null(&self) -> Option<Option<T>> {

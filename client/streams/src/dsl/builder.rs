@@ -11,10 +11,12 @@ use crate::codec::decode_value;
 use crate::operator::source::{TimeExtractor, source};
 use crate::operator::table;
 use crate::topology::Origin;
-use crate::{Codec, Decode, ErrorResponse, Key, TaskError, Topology, TopologyError};
+use crate::{
+    Codec, Decode, ErrorResponse, Key, StreamPartitioner, TaskError, Topology, TopologyError,
+};
 
 /// The shape of the stores that processors may write.
-pub(super) const PROCESSOR_STORE: &str = "processor";
+pub(crate) const PROCESSOR_STORE: &str = "processor";
 
 /// Collects sources and operators into a [`Topology`]. Mistakes show at [`build`](Self::build).
 ///
@@ -32,8 +34,8 @@ impl StreamsBuilder {
 
     /// Reads a topic as a stream, whose records have the topic's timestamps.
     ///
-    /// The topic is taken to be partitioned by key, as Java's default partitioner does it. If it
-    /// is not, [`repartition`](KStream::repartition) it before aggregating or joining.
+    /// The topic is taken to be [partitioned by key](crate#partitioners). If it is not,
+    /// [`repartition`](KStream::repartition) it before aggregating or joining.
     pub fn stream<K: Key, V: 'static>(&self, topic: &str, codec: impl Decode<V>) -> KStream<K, V> {
         self.read(topic, codec, None)
     }
@@ -56,7 +58,11 @@ impl StreamsBuilder {
         extractor: Option<TimeExtractor<K, V>>,
     ) -> KStream<K, V> {
         let topic = self.draft.graph().add_topic(topic);
-        let recipe = source(topic, move |bytes| decode_value(&codec, bytes), extractor);
+        let recipe = source(
+            topic,
+            move |bytes, record| decode_value(&codec, bytes, record),
+            extractor,
+        );
         KStream::at(&self.draft, self.draft.add_source(topic, recipe))
     }
 
@@ -79,7 +85,7 @@ impl StreamsBuilder {
                 .add_key_value_store::<K, V>(options, &shape, Origin::Source { topic });
         let recipe = source::<K, _>(
             topic,
-            move |bytes| bytes.map(|bytes| codec.decode(bytes)).transpose(),
+            move |bytes, _| bytes.map(|bytes| codec.decode(bytes)).transpose(),
             None,
         );
         KStream::<K, Option<V>>::at(&self.draft, self.draft.add_source(topic, recipe)).into_table(
@@ -110,6 +116,14 @@ impl StreamsBuilder {
             ),
             types: PhantomData,
         }
+    }
+
+    /// Says where a topic has its keys: where its producers put them if it is a source, and where
+    /// this application puts them if it is a sink. The [guide](crate#partitioners) has an example.
+    pub fn set_partitioner(&self, topic: &str, partitioner: StreamPartitioner) {
+        let mut graph = self.draft.graph();
+        let topic = graph.add_topic(topic);
+        graph.topics[topic].partitioner = Some(partitioner);
     }
 
     /// Adds a key-value store, which later calls of [`KStream::process`] can name. Processors that

@@ -188,15 +188,21 @@ impl<K: Key, V: 'static> KStream<K, V> {
         let TopicOptions {
             name,
             partitions,
+            partitioner,
             codec,
         } = topic.topic_options();
         let topic = self.draft.graph().add_internal_topic(&name, partitions);
+        self.draft.graph().topics[topic].partitioner = partitioner;
         self.through(topic, codec)
     }
 
     pub(super) fn through(self, topic: usize, codec: Arc<dyn Codec<V>>) -> Self {
         self.sink(topic, Arc::clone(&codec));
-        let recipe = source::<K, V>(topic, move |bytes| decode_value(&*codec, bytes), None);
+        let recipe = source::<K, V>(
+            topic,
+            move |bytes, record| decode_value(&*codec, bytes, record),
+            None,
+        );
         Self::at(&self.draft, self.draft.add_source(topic, recipe))
     }
 
@@ -260,7 +266,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
         Node::new(name.to_owned(), &[input], recipe).using(&stores)
     }
 
-    /// Writes the stream to a topic, partitioned by key.
+    /// Writes the stream to a topic, [partitioned by key](crate#partitioners).
     pub fn to(self, topic: &str, codec: impl Encode<V>) {
         let topic = self.draft.graph().add_topic(topic);
         self.draft.graph().topics[topic].has_window_in_value |= self.has_window_in_value;
@@ -330,6 +336,7 @@ impl<K: Key, V: 'static> KStream<K, V> {
     }
 
     fn with_changed_key(self) -> Self {
+        self.draft.graph().nodes[self.port.node].changes_key = true;
         Self {
             key_changed_by: Some(self.port.node),
             has_window_in_value: false,

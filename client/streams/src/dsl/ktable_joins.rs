@@ -137,6 +137,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
         let responses = draft
             .graph()
             .add_topic_of_changes(&format!("{name}-responses"), None);
+        draft.graph().topics[responses].has_explicit_partitions = true;
         let subscribers = StoreSpec::key_value::<Subscriber<F, K>, _>(
             subscribers,
             "subscriptions",
@@ -150,7 +151,11 @@ impl<K: Key, V: 'static> KTable<K, V> {
 
         let input = draft.add_source(
             subscriptions,
-            source::<F, _>(subscriptions, Subscription::<K>::decode, None),
+            source::<F, _>(
+                subscriptions,
+                |bytes, _| Subscription::<K>::decode(bytes),
+                None,
+            ),
         );
         let recipe = foreign_key_join::respond::<K, F, W>(
             responses,
@@ -171,7 +176,7 @@ impl<K: Key, V: 'static> KTable<K, V> {
 
         let recipe = source::<K, _>(
             responses,
-            move |bytes| Response::<F, W>::decode(&*codec, bytes),
+            move |bytes, _| Response::<F, W>::decode(&*codec, bytes),
             None,
         );
         let input = draft.add_source(responses, recipe);

@@ -6,6 +6,7 @@ mod draft;
 mod grouped;
 mod join_store;
 mod kstream;
+mod kstream_async;
 mod kstream_joins;
 mod kstream_values;
 mod ktable;
@@ -14,6 +15,7 @@ mod repartition;
 mod store;
 mod windowed;
 
+pub(crate) use builder::PROCESSOR_STORE;
 pub use builder::StreamsBuilder;
 pub use change::Change;
 pub use grouped::{KGroupedStream, KGroupedTable};

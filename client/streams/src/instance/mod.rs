@@ -1,6 +1,7 @@
 //! What the threads of one running [`Streams`](crate::Streams) share.
 
 mod continuity;
+mod event_loop;
 mod growth;
 mod lifecycle;
 mod listed_ends;

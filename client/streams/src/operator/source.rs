@@ -11,13 +11,13 @@ use crate::codec::decode_key;
 use crate::task::{Context, Flow, Next, Source};
 use crate::time::{MAX_TIME, check_time};
 use crate::topology::{Recipe, recipe};
-use crate::{BoxError, Key, TaskErrorKind};
+use crate::{BoxError, DecodeContext, Key, TaskErrorKind};
 
 pub(crate) type TimeExtractor<K, V> = Arc<dyn Fn(&K, &V) -> Timestamp + Send + Sync>;
 
 pub(crate) fn source<K: Key, V: 'static>(
     topic: usize,
-    decode: impl Fn(Option<&[u8]>) -> Result<V, BoxError> + Send + Sync + 'static,
+    decode: impl Fn(Option<&[u8]>, &DecodeContext<'_>) -> Result<V, BoxError> + Send + Sync + 'static,
     extractor: Option<TimeExtractor<K, V>>,
 ) -> Recipe {
     recipe(decode, move |decode, wiring| {
@@ -25,6 +25,8 @@ pub(crate) fn source<K: Key, V: 'static>(
         let source = Decoder {
             decode,
             extractor: extractor.clone(),
+            topic,
+            checked_group: wiring.params.checked_group(topic),
             internal,
             head: Cell::new(None),
             next: wiring.next(0),
@@ -36,21 +38,30 @@ pub(crate) fn source<K: Key, V: 'static>(
 struct Decoder<K: Key, V, D> {
     decode: Arc<D>,
     extractor: Option<TimeExtractor<K, V>>,
+    topic: usize,
+    checked_group: Option<usize>,
     internal: bool,
     /// The record that was last decoded for its time, until it is processed.
     head: Cell<Option<(Offset, K, V, i64)>>,
     next: Next<K, V>,
 }
 
-impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Decoder<K, V, D> {
-    fn decode(&self, record: &Record<'_>) -> Result<(K, V, i64), BoxError> {
+impl<K: Key, V, D: Fn(Option<&[u8]>, &DecodeContext<'_>) -> Result<V, BoxError>> Decoder<K, V, D> {
+    fn decode(&self, cx: &Context<'_>, record: &Record<'_>) -> Result<(K, V, i64), BoxError> {
         if self.extractor.is_some()
             && let Some((offset, key, value, time)) = self.head.take()
             && offset == record.offset
         {
             return Ok((key, value, time));
         }
-        let (key, value) = (decode_key(record.key)?, (self.decode)(record.value)?);
+        let context = DecodeContext {
+            topic: cx.topic_name(self.topic),
+            headers: record.headers,
+        };
+        let (key, value) = (
+            decode_key(record.key)?,
+            (self.decode)(record.value, &context)?,
+        );
         let time = self
             .extractor
             .as_ref()
@@ -67,11 +78,13 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Decoder<K, V, D> {
     }
 }
 
-impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<K, V, D> {
+impl<K: Key, V, D: Fn(Option<&[u8]>, &DecodeContext<'_>) -> Result<V, BoxError>> Source
+    for Decoder<K, V, D>
+{
     fn time_of(&self, cx: &Context<'_>, record: &Record<'_>) -> Option<i64> {
         let time = match self.extractor {
             Some(_) => {
-                let (key, value, time) = self.decode(record).ok()?;
+                let (key, value, time) = self.decode(cx, record).ok()?;
                 self.head.set(Some((record.offset, key, value, time)));
                 time
             }
@@ -81,13 +94,16 @@ impl<K: Key, V, D: Fn(Option<&[u8]>) -> Result<V, BoxError>> Source for Decoder<
     }
 
     fn process(&self, cx: &mut Context<'_>, record: &Record<'_>) -> Flow {
-        let (key, value, time) = match self.decode(record) {
+        let (key, value, time) = match self.decode(cx, record) {
             Ok(decoded) => decoded,
             Err(cause) if self.internal => return cx.reject_internal(TaskErrorKind::Decode, cause),
             Err(cause) => return cx.reject(TaskErrorKind::Decode, cause),
         };
         if let Err(cause) = self.check_time(cx, time) {
             return cx.reject(TaskErrorKind::Timestamp, cause);
+        }
+        if let Some(group) = self.checked_group {
+            cx.check_placement(group, self.topic, &key);
         }
         cx.advance_task_time(time);
         self.next.send(cx, Cow::Owned(key), value, time)

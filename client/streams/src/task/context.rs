@@ -9,6 +9,7 @@ use corelog_client::RecordHeader;
 use corelog_protocol::record::{Header, Record};
 use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 
+use super::placement::Placement;
 use super::{NO_OPERATOR, Output, TaskMetadata, TaskParams, TaskSettings};
 use crate::time::{NO_TIME, StreamTime, millis};
 use crate::{
@@ -111,6 +112,11 @@ impl<'a> Context<'a> {
 
     pub(crate) fn position(&self) -> Option<RecordPosition> {
         self.environment.position()
+    }
+
+    #[inline]
+    pub(crate) fn topic_name(&self, topic: usize) -> &str {
+        &self.environment.topics[topic]
     }
 
     pub(crate) fn partition(&self) -> PartitionIndex {
@@ -221,6 +227,8 @@ pub(super) struct Environment {
     pub(super) position: Option<(usize, Offset)>,
     /// The position of the last input record that became a dead letter.
     pub(super) last_dead_letter: Option<(usize, Offset)>,
+    /// For each group of copartitioned topics.
+    pub(super) placements: Vec<Placement>,
     /// Where sinks encode.
     pub(super) buffer: Vec<u8>,
     operator: usize,
@@ -249,6 +257,9 @@ impl Environment {
             counters: vec![Counters::default(); topology.nodes().len()],
             position: None,
             last_dead_letter: None,
+            placements: (topology.copartitioned().iter())
+                .map(|group| Placement::new(group, params.partitions))
+                .collect(),
             buffer: Vec::new(),
             operator: topology.subtopologies()[params.subtopology].nodes[0],
             running: Arc::clone(&params.running),
@@ -296,7 +307,10 @@ impl Environment {
     ) -> Result<T, TaskError> {
         self.position = None;
         // Nobody sees what a panic leaves half done: a task that failed is dropped.
-        let outcome = catch_unwind(AssertUnwindSafe(|| work(self)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            let _runtime = crate::async_runtime::handle().enter();
+            work(self)
+        }));
         self.running.store(NO_OPERATOR, Ordering::Relaxed);
         match outcome {
             Ok(Ok(result)) => Ok(result),

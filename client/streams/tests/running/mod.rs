@@ -1,5 +1,6 @@
 //! Instances against a real broker process.
 
+mod awaiting;
 mod bad_input;
 mod changes;
 mod exactly_once;
@@ -8,6 +9,7 @@ mod harness;
 mod limits;
 mod logging_in;
 mod out_of_range;
+mod partitioners;
 mod queries;
 mod released;
 mod restoring;

@@ -2,16 +2,20 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod codecs;
 mod dead_letters;
 mod dsl;
 mod entry_size;
 mod failures;
 mod formats;
 mod input;
+mod keys;
+mod map_async;
 mod schedules;
 mod state;
 mod time;
 mod topologies;
+mod window_offset;
 
 use std::time::Duration;
 
