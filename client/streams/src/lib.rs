@@ -90,12 +90,45 @@
 //! [`JoinWindows`]. A record whose windows are all closed is late: it is counted, and dropped or
 //! [written to a topic](WindowedStream::late_to).
 //!
+//! If each partition of the input is in the order of time, no record is late behind a repartition
+//! or a merge, and the final results are the same live as on a backlog. Here a view that comes out
+//! of order counts within the grace period, and is dropped after it:
+//!
+//! ```
+//! # use std::time::Duration;
+//! # use corelog_streams::*;
+//! let builder = StreamsBuilder::new();
+//! builder
+//!     .stream::<String, String>("views", Text)
+//!     .filter(|_, page| page != "/health")
+//!     .group_by_key()
+//!     .windowed_by(TimeWindows::tumbling(Duration::from_secs(60)).grace(Duration::from_secs(10)))
+//!     .count("counts")
+//!     .on_window_close()
+//!     .map_values(|count| count.value)
+//!     .to("out", Text);
+//!
+//! let mut driver = TestDriver::new(builder.build()?)?;
+//! for (page, second) in [
+//!     ("/home", 5),
+//!     ("/home", 65),   // the first minute is open until stream time is 70
+//!     ("/health", 99), // does not reach the window, and so does not move its time
+//!     ("/home", 50),   // counts
+//!     ("/home", 70),   // closes the first minute
+//!     ("/home", 55),   // is late
+//! ] {
+//!     driver.pipe("views", Text, "ann".to_owned(), page, second * 1000)?;
+//! }
+//! assert_eq!(driver.read::<String, u64>("out", Text)?[0].value, 2);
+//! assert_eq!(driver.dropped(DropReason::Late), 1);
+//! # Ok::<(), BoxError>(())
+//! ```
+//!
 //! - Stream time is committed with the offsets. A large window closes in several transactions, and
 //!   each final result leaves once, whenever the program restarts. Closed windows stay closed even
 //!   if the offsets are reset; only stream-time punctuations start anew then.
 //! - Behind a repartition, it waits for the slowest task upstream, except one that has accepted no
-//!   record for `source.idle.ms`. A topic that leads back to the sub-topology that wrote it, as those
-//!   of a foreign-key join do, holds nothing. [`TaskMetrics::held_back`] shows the wait.
+//!   record for `source.idle.ms`. [`TaskMetrics::held_back`] shows the wait.
 //! - Tasks learn each other's times once a second. So behind a repartition, runs can differ in which
 //!   records beyond the grace period are dropped, in what [`at_most_every`](KTable::at_most_every)
 //!   leaves out, and in when stream-time punctuations fire.
@@ -107,12 +140,28 @@
 //!   During a backlog it stays as far behind its own task's input.
 //! - Otherwise stream time stands still without records, and the last windows stay open. With
 //!   `stream.time.idle.ms` it follows the clock at that distance, which makes older records late. It
-//!   does so once a second, if the brokers confirm that the task has read everything.
+//!   does so once a second, if the brokers confirm that the task has read everything. Behind a
+//!   filter it does so while the task has other input too, but never passes that input's time.
 //! - An outage is not idleness: once a source was out of reach for a few seconds, both idle periods
 //!   start anew at its return.
 //! - A record without a time, or more than `max.timestamp.ahead.ms` ahead of the clock, is an
 //!   [error](#errors) and moves no stream time. One that is less far ahead makes its successors
 //!   late, so lower the setting if your producers' clocks allow it.
+//!
+//! ## Joins with a table
+//!
+//! A task takes the earliest record of its sources, so [`join_table`](KStream::join_table) gives
+//! each record the row as it was at the record's time. Where a side is repartitioned, the task sorts
+//! that topic by time, and waits until its writers have passed the record's time or processed their
+//! input. That delays records by a few tenths of a second. The row can be of another time:
+//!
+//! | if | then | remedy |
+//! |---|---|---|
+//! | the writers are further apart than `repartition.sort.max.bytes` holds | it may be newer, with a warning | raise that |
+//! | the stream comes through a *cycle*: a repartition that its own task feeds, as when a table is joined before and after one | it may be newer, with a warning unless the table's `filter` hides it | read a copy of the table's topic for the second join |
+//! | the table comes through a cycle, as a foreign-key join's result does | it may be newer or missing; the start warns | build the table in an application of its own |
+//! | the records are final results, which leave later than their times say | it is the row of when they leave | join before the window |
+//! | two producers write live within milliseconds | it depends on which record is fetched first | set `max.task.idle.ms` |
 //!
 //! # Errors
 //!

@@ -183,6 +183,7 @@ fn read_task(reader: &mut ConfigReader<'_>) -> Result<TaskSettings, ConfigError>
             0..=MAX_EVENT_MS,
         )?,
         source_idle: reader.millis("source.idle.ms", 10_000, 0..=MAX_MS)?,
+        sort_bytes: reader.number("repartition.sort.max.bytes", 64 << 20, 1..=usize::MAX)?,
         closing_step: TaskSettings::CLOSING_STEP,
         stream_time_idle: u64::try_from(idle_ms).ok().map(Duration::from_millis),
     })

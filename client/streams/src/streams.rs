@@ -60,8 +60,9 @@ use crate::{
 /// | `replication.factor` | -1: the broker's | of new internal topics |
 /// | `max.task.idle.ms` | 0 | how long a task waits for a source that has no more records |
 /// | `max.timestamp.ahead.ms` | 3600000 | a record further ahead of the clock is an error, and moves no stream time |
+/// | `repartition.sort.max.bytes` | 64 MiB | how much of a repartition topic's partition a task may hold, to [sort it for a join](crate#time) with a table |
 /// | `source.idle.ms` | 10000 | a task or operator without a record for this long no longer [holds back](crate#time) stream time downstream |
-/// | `stream.time.idle.ms` | -1: off | after this long without input, stream time follows the clock at this distance |
+/// | `stream.time.idle.ms` | -1: off | after this long without a record, an operator's stream time follows the clock at this distance |
 /// | `buffered.bytes.per.partition` | 1048576 | queued input at which a partition is paused |
 /// | `statestore.cache.max.bytes` | 268435456 | decoded entries of the instance, divided among its workers |
 /// | `statestore.uncommitted.max.bytes` | 67108864 | changes at which a worker commits early |

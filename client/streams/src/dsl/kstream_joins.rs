@@ -79,7 +79,8 @@ impl<K: Key, V: 'static> KStream<K, V> {
     }
 
     /// Joins each record with its key's row, as the task's earlier records have left the table.
-    /// A record without a row gives no result, and neither does a change of the table.
+    /// A record without a row gives no result, and neither does a change of the table. Behind a
+    /// repartition, each side [waits for the other](crate#time).
     pub fn join_table<W: 'static, R: 'static>(
         self,
         table: &KTable<K, W>,
@@ -200,7 +201,9 @@ impl<K: Key, V: 'static> KStream<K, V> {
         let recipe = table_join::stream_with_table(table.view.clone(), joiner);
         KStream::of(
             &self.draft,
-            Node::new(name, &[input], recipe).using(&table.view.stores),
+            Node::new(name, &[input], recipe)
+                .using(&table.view.stores)
+                .looking_up(table.changes.port),
         )
     }
 

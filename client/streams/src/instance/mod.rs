@@ -9,6 +9,7 @@ mod purge;
 pub(crate) mod state_thread;
 mod topics;
 mod upstream;
+mod writers;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! Times are read first, and the ends of the logs after them. So a task that has read up to those
 //! ends has all that was sent before those times.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,20 +14,28 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::listed_ends::{EndLister, Ends};
+use super::writers::{CycleLag, Writers, Written};
 use super::{CommittedOffsets, Instance};
-use crate::TaskId;
 use crate::error::{StreamsError, retrying};
 use crate::task::{CommittedTask, CommittedTimes, Slowest, TaskMetadata};
+use crate::topology::JoinRole;
+use crate::{TaskId, Topology};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Where a join waits for the writers of a topic, its records are two observations late.
+const JOIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A hold is logged when it has not moved in so many observations, and then ever less often.
-const LASTING: u64 = 64;
+/// A hold is logged when it has not moved for about so long, and then ever less often.
+const LASTING: Duration = Duration::from_secs(50);
 
 #[derive(Default)]
 pub(crate) struct Observation {
     /// For each sub-topology.
     pub(crate) holds: Vec<Hold>,
+    /// For each topic in a cycle.
+    pub(crate) cycle_holds: BTreeMap<usize, i64>,
+    /// For each internal topic, if a join waits for any.
+    pub(crate) written: BTreeMap<usize, Written>,
     /// See [`CommittedTimes::idle_times`].
     pub(crate) idle_times: Arc<[i64]>,
     /// The clock before `ends` were asked for.
@@ -49,7 +57,7 @@ pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
     } = instance;
     let subtopologies = topology.subtopologies();
     let sources = || subtopologies.iter().flat_map(|it| &it.sources);
-    let is_needed = sources().any(|it| it.holds_time)
+    let is_needed = sources().any(|it| !it.writers.is_empty())
         || subtopologies.iter().any(|it| it.sources.len() > 1)
         || !topology.time_dependencies().waits.is_empty()
         || settings.task.stream_time_idle.is_some();
@@ -59,8 +67,16 @@ pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
     let partitions =
         Vec::from_iter(sources().flat_map(|it| instance.topics.by_id[it.topic].all_partitions()));
     let mut lister = EndLister::new(&settings.admin, partitions).await?;
+    warn_of_unordered_joins(topology);
+    let feeds = topology.feeds();
+    let interval = match feeds.awaited.is_empty() {
+        true => INTERVAL,
+        false => JOIN_INTERVAL,
+    };
+    let (mut writers, mut lags) = (Writers::default(), BTreeMap::new());
     let mut observer = Observer {
         instance,
+        lasting: LASTING.div_duration_f64(interval) as u64,
         activity: HashMap::new(),
         slowest: vec![(None, 0); subtopologies.len()],
     };
@@ -76,23 +92,41 @@ pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
                 .map(|it| observer.task(it, &committed, &ends, began))
                 .collect()
         });
-        let times = CommittedTimes {
-            topology,
-            tasks: tasks.collect(),
-        };
+        let times = CommittedTimes::with_lag(topology, tasks.collect(), |topic, slowest| {
+            let partitions = instance.topics.by_id[topic].all_partitions();
+            lags.entry(topic)
+                .or_insert_with(|| CycleLag::new(feeds.readers[&topic]))
+                .passed_on(slowest, &partitions, &committed, &ends)
+        });
+        let cycle_holds = feeds.cycles.iter().map(|&it| (it, times.cycle_hold(it)));
         let holds = (0..subtopologies.len()).map(|it| observer.hold_on(it, &times));
         instance.upstream.send_replace(Observation {
             holds: holds.collect(),
+            cycle_holds: cycle_holds.collect(),
+            written: writers.observe(instance, &times, &committed, &ends),
             idle_times: times.idle_times().into(),
             asked_at,
             ends,
         });
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(interval).await;
+    }
+}
+
+fn warn_of_unordered_joins(topology: &Topology) {
+    let joins = topology.feeds().unordered_joins.iter();
+    for &(join, topic, _) in joins.filter(|it| it.2 == JoinRole::Table) {
+        warn!(
+            operator = topology.operator_name(join),
+            topic = topology.topics()[topic].short_name,
+            "a join cannot wait for its table, which comes through a topic that the join's own task feeds, so records may miss rows, most on a backlog: build the table in an application of its own, and start that first"
+        );
     }
 }
 
 struct Observer<'a> {
     instance: &'a Instance,
+    /// [`LASTING`] in observations.
+    lasting: u64,
     /// With the instant at which its idle clock started.
     activity: HashMap<TaskId, (Activity, Instant)>,
     /// For each sub-topology, who holds it, and for how many observations already.
@@ -118,8 +152,12 @@ impl Observer<'_> {
                 is_idle: false,
             };
         }
+        // What comes through a cycle does not keep the task's own input from being idle.
+        let specs = &self.instance.topology.subtopologies()[task.subtopology].sources;
         let offsets = sources
             .iter()
+            .zip(specs)
+            .filter_map(|(it, spec)| (!spec.is_in_cycle()).then_some(it))
             .map(|it| (committed.get(it).map(|it| it.offset), ends[it].offset));
         let now = Activity {
             accepted: metadata.accepted,
@@ -149,7 +187,7 @@ impl Observer<'_> {
         let Some(slowest) = slowest else {
             return Hold::Idle;
         };
-        if *count >= LASTING && count.is_power_of_two() {
+        if *count >= self.lasting && count.is_power_of_two() {
             log_lasting_hold(subtopology, slowest, times);
         }
         Hold::At(Timestamp::new(slowest.time))

@@ -25,6 +25,9 @@ impl<K: Key, V: 'static> Table<K, V> {
 
     /// Sets or deletes a row.
     pub(super) fn put(&self, cx: &mut Context<'_>, key: &K, value: Option<V>, time: i64) -> Flow {
+        if value.is_none() {
+            cx.note_deletion(time);
+        }
         let mut set = self.set.borrow_mut();
         if !self.emitter.every_update {
             set.put(key, value, time)?;

@@ -1,6 +1,6 @@
 //! Joins that look a key up in a table: of a stream, and of another table.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -36,8 +36,15 @@ pub(crate) fn stream_with_table<K: Key, V: 'static, W: 'static, R: 'static>(
 ) -> Recipe {
     recipe(joiner, move |joiner, wiring| {
         let (lookup, next) = (table.lookup(wiring), wiring.next(0));
+        let newer_rows = NewerRows::of(wiring);
         wiring.on_record::<K, V>(0, move |cx, key, value, time| {
             let row = if key.is_null() { None } else { lookup(&key)? };
+            if let Some(newer_rows) = &newer_rows {
+                newer_rows.check(
+                    time,
+                    row.as_ref().map_or(cx.latest_deletion(), |it| it.time),
+                );
+            }
             let Some(result) = joiner(&key, value, row.map(|row| row.value).as_deref()) else {
                 drops_null_key(cx, &*key);
                 return Ok(());
@@ -45,6 +52,40 @@ pub(crate) fn stream_with_table<K: Key, V: 'static, W: 'static, R: 'static>(
             next.send(cx, key, result, time)
         });
     })
+}
+
+/// Reports the records that find their table changed after their time, in a join that cannot wait
+/// because a side comes through a cycle. Another run may give them an earlier row.
+struct NewerRows {
+    operator: String,
+    count: Cell<u64>,
+}
+
+impl NewerRows {
+    fn of(wiring: &Wiring<'_>) -> Option<Self> {
+        let (topology, name) = (wiring.params.topology, &wiring.node().name);
+        let mut joins = topology.feeds().unordered_joins.iter();
+        joins
+            .any(|it| topology.operator_name(it.0) == name)
+            .then(|| Self {
+                operator: name.clone(),
+                count: Cell::new(0),
+            })
+    }
+
+    fn check(&self, time: i64, changed_at: i64) {
+        if changed_at <= time {
+            return;
+        }
+        let (operator, count) = (&self.operator, self.count.get() + 1);
+        self.count.set(count);
+        if count.is_power_of_two() {
+            tracing::warn!(
+                count,
+                "operator {operator} joined a record of time {time} with its table as of {changed_at}, because the record came through a topic that the table's own task feeds; if the row's version matters, give this join a table of its own, from a copy of the topic"
+            );
+        }
+    }
 }
 
 /// Another thread writes a global store, so its rows are not cached.

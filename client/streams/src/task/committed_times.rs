@@ -1,5 +1,7 @@
 //! What follows for each task's stream times from those that all tasks have committed.
 
+use std::collections::BTreeMap;
+
 use super::TaskMetadata;
 use crate::Topology;
 use crate::time::{MAX_TIME, NO_TIME};
@@ -8,6 +10,8 @@ pub(crate) struct CommittedTimes<'a> {
     pub(crate) topology: &'a Topology,
     /// By sub-topology and partition.
     pub(crate) tasks: Vec<Vec<CommittedTask>>,
+    /// For each topic in a cycle, who holds what its readers send on.
+    passed_on: BTreeMap<usize, Option<Slowest>>,
 }
 
 pub(crate) struct CommittedTask {
@@ -26,18 +30,57 @@ pub(crate) struct Slowest {
     pub(crate) store: Option<usize>,
 }
 
-impl CommittedTimes<'_> {
+impl<'a> CommittedTimes<'a> {
+    /// As if all that was written into a cycle had been read.
+    pub(crate) fn new(topology: &'a Topology, tasks: Vec<Vec<CommittedTask>>) -> Self {
+        Self::with_lag(topology, tasks, |_, slowest| slowest)
+    }
+
+    /// `passed_on` gets each topic in a cycle with [`slowest_in`](Self::slowest_in) it, and says
+    /// what that was when its readers had got as far as they have committed.
+    pub(crate) fn with_lag(
+        topology: &'a Topology,
+        tasks: Vec<Vec<CommittedTask>>,
+        mut passed_on: impl FnMut(usize, Option<Slowest>) -> Option<Slowest>,
+    ) -> Self {
+        let mut times = Self {
+            topology,
+            tasks,
+            passed_on: BTreeMap::new(),
+        };
+        for &topic in &topology.feeds().cycles {
+            let slowest = passed_on(topic, times.slowest_in(topic));
+            times.passed_on.insert(topic, slowest);
+        }
+        times
+    }
+
     /// Who holds a sub-topology's stream time.
     pub(crate) fn slowest_before(&self, reader: usize) -> Option<Slowest> {
         let sources = self.topology.subtopologies()[reader].sources.iter();
-        let writers = sources
-            .filter(|it| it.holds_time)
-            .flat_map(|it| &it.writers);
-        let stores = self.topology.time_dependencies().held_by[reader].iter();
-        writers
-            .filter_map(|&writer| self.slowest_input(writer))
+        let holding = sources.filter(|it| it.holds_time);
+        holding.filter_map(|it| self.slowest_in(it.topic)).min()
+    }
+
+    /// Who can still write the earliest record into an internal topic.
+    pub(crate) fn slowest_in(&self, topic: usize) -> Option<Slowest> {
+        let feeds = self.topology.feeds();
+        let inputs = feeds.of_topics[topic].iter();
+        let stores = self.topology.time_dependencies().held_by[topic].iter();
+        inputs
+            .filter_map(|&input| match feeds.is_in_cycle(input) {
+                true => self.passed_on[&input],
+                false => self.slowest_input(feeds.readers[&input]),
+            })
             .chain(stores.filter_map(|&store| self.earliest_result(store)))
             .min()
+    }
+
+    /// The hold of the operators behind a topic in a cycle. Idle writers lift it only over what is
+    /// committed: the reader may have taken a record since, whose results are yet to come around.
+    pub(crate) fn cycle_hold(&self, topic: usize) -> i64 {
+        let seen = || self.seen_in(self.topology.feeds().readers[&topic]);
+        self.slowest_in(topic).map_or_else(seen, |it| it.time)
     }
 
     fn slowest_input(&self, subtopology: usize) -> Option<Slowest> {
@@ -47,7 +90,7 @@ impl CommittedTimes<'_> {
         let times = tasks.filter_map(|(partition, task)| match task.is_idle {
             true => inherited,
             false => Some(Slowest {
-                time: task.metadata.task.horizon,
+                time: task.metadata.input_time(),
                 subtopology,
                 partition,
                 store: None,
@@ -90,6 +133,16 @@ impl CommittedTimes<'_> {
             times[wait.upstream] = times[wait.upstream].max(time.min(limit));
         }
         times
+    }
+
+    /// The largest record time in any task or store of a sub-topology.
+    fn seen_in(&self, subtopology: usize) -> i64 {
+        let stores = self.topology.subtopologies()[subtopology].stores.iter();
+        let tasks = self.tasks[subtopology].iter();
+        tasks
+            .map(|it| it.metadata.task.seen)
+            .chain(stores.map(|&it| self.seen_by(it)))
+            .fold(NO_TIME, i64::max)
     }
 
     /// The largest record time in any partition of a windowed store.

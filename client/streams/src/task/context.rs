@@ -131,8 +131,20 @@ impl<'a> Context<'a> {
     /// For a record that a source has accepted.
     #[inline]
     pub(crate) fn advance_task_time(&mut self, time: i64) {
-        self.environment.accepted = self.environment.accepted.wrapping_add(1);
+        if !self.environment.reads_cycle {
+            self.environment.accepted = self.environment.accepted.wrapping_add(1);
+            self.environment.input_time = self.environment.input_time.max(time);
+        }
         self.environment.time.observe(time, self.now);
+    }
+
+    pub(crate) fn note_deletion(&mut self, time: i64) {
+        self.environment.latest_deletion = self.environment.latest_deletion.max(time);
+    }
+
+    /// The largest time at which a table of the task has lost a row, since the task was built.
+    pub(crate) fn latest_deletion(&self) -> i64 {
+        self.environment.latest_deletion
     }
 
     /// Whether the next input record must wait.
@@ -207,12 +219,19 @@ pub(super) struct Environment {
     pub(super) topics: Vec<Arc<str>>,
     /// No operator's stream time passes its hold either.
     pub(super) time: StreamTime,
-    /// The records with a believed time, modulo 2³².
+    /// The records with a believed time that came through no cycle, modulo 2³².
     pub(super) accepted: u32,
+    /// The largest time of those.
+    pub(super) input_time: i64,
+    /// The input record comes from a topic in a cycle.
+    pub(super) reads_cycle: bool,
+    /// By topic: what one in a cycle holds the operators behind it at.
+    pub(super) cycle_holds: Vec<i64>,
     /// The tick hooks must run before the next record: a hold has moved, or results are due.
     pub(super) needs_tick: bool,
     /// How far the clock has moved stream time while the task was idle.
     pub(super) idle_time: i64,
+    latest_deletion: i64,
     max_ahead: i64,
     /// It took or sent a record since the last flush.
     pub(super) has_worked: bool,
@@ -242,8 +261,12 @@ impl Environment {
                 .collect(),
             time: StreamTime::of_task(metadata.task, params.now),
             accepted: metadata.accepted,
+            input_time: metadata.input.unwrap_or(metadata.task.seen),
+            reads_cycle: false,
+            cycle_holds: vec![NO_TIME; topology.topics().len()],
             needs_tick: true,
             idle_time: NO_TIME,
+            latest_deletion: NO_TIME,
             max_ahead: millis(settings.max_timestamp_ahead),
             has_worked: false,
             counters: vec![Counters::default(); topology.nodes().len()],

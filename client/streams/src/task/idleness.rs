@@ -45,15 +45,23 @@ impl Task {
     /// [`CommittedTimes::idle_times`](super::CommittedTimes::idle_times).
     pub(crate) fn note_drained(&mut self, clock: i64, idle_times: &[i64]) {
         let Environment {
+            topology,
             settings,
             time,
             idle_time,
             ..
         } = &mut self.environment;
-        if let Some(idle) = settings.stream_time_idle.map(millis)
-            && clock - idle >= time.active_at()
-        {
-            *idle_time = clock - idle;
+        if let Some(idle) = settings.stream_time_idle.map(millis) {
+            if clock - idle >= time.active_at() {
+                *idle_time = clock - idle;
+            }
+            // Behind a filter, an operator is idle while its task is not. It stays behind the
+            // task's time, since that input may be old and have its next record.
+            for (&id, OpenStore { time: store, .. }) in &self.stores {
+                if topology.stores()[id].grace.is_some() && clock - idle >= store.active_at() {
+                    follow(store, time.horizon().min(clock - idle));
+                }
+            }
         }
         for (&store, OpenStore { time, .. }) in &self.stores {
             if idle_times[store] != NO_TIME

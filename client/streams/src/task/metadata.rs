@@ -1,16 +1,18 @@
 //! What a task commits beside its offsets, as text: `v1 SOURCES ACCEPTED TIME`, then ` ID` for each
-//! store, or ` ID,TIME` if it is windowed.
+//! store, or ` ID,TIME` if it is windowed. ` ~SOURCE:FRONTIER` follows for each source, by its
+//! index, whose records are [not processed in the order of their offsets](Frontier).
 //!
 //! | field | content |
 //! |---|---|
 //! | `SOURCES` | 16 hex digits: a hash of the names of the sub-topology's sources |
-//! | `ACCEPTED` | how many input records were decoded and had a believable time, modulo 2³² |
+//! | `ACCEPTED` | how many input records were decoded and had a believable time, modulo 2³². A task in a cycle leaves out those that came through it, and appends `,INPUT`: the largest time of the others |
 //! | `ID` | 16 hex digits: 8 of a hash of the store's name, 8 of one of its kind and window size |
 //! | `TIME` | `SEEN,HORIZON`, followed by `,CLOSED,SENT` while results are due: see [`Progress`] |
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::sorted::Frontier;
 use crate::Topology;
 use crate::time::{MAX_TIME, NO_TIME, Progress};
 use crate::topology::{StoreSpec, Subtopology};
@@ -19,7 +21,9 @@ use crate::topology::{StoreSpec, Subtopology};
 pub(crate) struct TaskMetadata {
     pub(super) sources: u64,
     pub(crate) accepted: u32,
+    pub(super) input: Option<i64>,
     pub(super) task: Progress,
+    pub(super) frontiers: BTreeMap<usize, Frontier>,
     /// By fingerprint.
     pub(super) stores: BTreeMap<u64, Option<Progress>>,
 }
@@ -64,6 +68,11 @@ impl TaskMetadata {
         }
     }
 
+    /// The task's stream time, as far as records have moved it that came through no cycle.
+    pub(crate) fn input_time(&self) -> i64 {
+        self.task.horizon.min(self.input.unwrap_or(MAX_TIME))
+    }
+
     pub(crate) fn has_store(&self, store: &StoreSpec) -> bool {
         self.stores.contains_key(&store.fingerprint)
     }
@@ -88,10 +97,19 @@ impl TaskMetadata {
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let hash = |text| u64::from_str_radix(text, 16).ok();
+        let mut parts = text.split(" ~");
+        let text = parts.next()?;
+        let frontiers = parts.map(|part| {
+            let (source, frontier) = part.split_once(':')?;
+            Some((source.parse().ok()?, Frontier::parse(frontier)?))
+        });
         let mut fields = text.strip_prefix("v1 ")?.split(' ');
+        let (sources, mut counts) = (hash(fields.next()?)?, fields.next()?.splitn(2, ','));
         Some(Self {
-            sources: hash(fields.next()?)?,
-            accepted: fields.next()?.parse().ok()?,
+            sources,
+            frontiers: frontiers.collect::<Option<_>>()?,
+            accepted: counts.next()?.parse().ok()?,
+            input: counts.next().map(str::parse).transpose().ok()?,
             task: parse_progress(fields.next()?)?,
             stores: fields
                 .map(|field| match field.split_once(',') {
@@ -135,7 +153,11 @@ fn write_progress(f: &mut fmt::Formatter<'_>, progress: &Progress) -> fmt::Resul
 
 impl fmt::Display for TaskMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "v1 {:016x} {} ", self.sources, self.accepted)?;
+        write!(f, "v1 {:016x} {}", self.sources, self.accepted)?;
+        if let Some(input) = self.input {
+            write!(f, ",{input}")?;
+        }
+        f.write_str(" ")?;
         write_progress(f, &self.task)?;
         for (store, progress) in &self.stores {
             write!(f, " {store:016x}")?;
@@ -143,6 +165,9 @@ impl fmt::Display for TaskMetadata {
                 f.write_str(",")?;
                 write_progress(f, progress)?;
             }
+        }
+        for (source, frontier) in &self.frontiers {
+            write!(f, " ~{source}:{frontier}")?;
         }
         Ok(())
     }
@@ -171,6 +196,8 @@ mod tests {
             let metadata = TaskMetadata {
                 sources: u64::MAX,
                 accepted: u32::MAX,
+                input: Some(MAX_TIME),
+                frontiers: BTreeMap::new(),
                 task,
                 stores: stores.collect(),
             };

@@ -7,11 +7,13 @@ mod committed_times;
 mod context;
 mod entry_size;
 mod idleness;
+mod join_order;
 mod metadata;
 mod next;
 mod operator_time;
 mod queue;
 mod sink;
+mod sorted;
 mod wiring;
 
 use std::cell::RefMut;
@@ -29,9 +31,11 @@ use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 pub(crate) use committed_times::{CommittedTask, CommittedTimes, Slowest};
 use context::Environment;
 pub(crate) use context::{Context, Counters, Flow, Halt};
+pub(crate) use join_order::Clearance;
 pub(crate) use metadata::TaskMetadata;
 pub(crate) use next::{Next, NextTable};
 use queue::{Queue, choose};
+use sorted::Sorted;
 use wiring::{Hook, Hooks};
 pub(crate) use wiring::{Source, Wiring};
 
@@ -78,6 +82,7 @@ pub(crate) struct TaskSettings {
     pub(crate) max_timestamp_ahead: Duration,
     pub(crate) stream_time_idle: Option<Duration>,
     pub(crate) source_idle: Duration,
+    pub(crate) sort_bytes: usize,
     /// The most due results that an operator sends at once.
     pub(crate) closing_step: usize,
 }
@@ -128,6 +133,10 @@ impl Task {
             flushed,
             is_released: false,
         };
+        for (source, queue) in task.queues.iter_mut().enumerate() {
+            let frontier = task.flushed.frontiers.get(&source);
+            queue.sorted = frontier.map(|&it| Sorted::new(Some(it)));
+        }
         task.flushed = task.metadata();
         Ok(task)
     }
@@ -155,12 +164,22 @@ impl Task {
     pub(crate) fn hold_time_at(&mut self, time: Option<Timestamp>) {
         let hold = time.map_or(MAX_TIME, |time| time.get().max(NO_TIME));
         self.environment.time.hold_at(hold);
+        self.lower_holds_to(hold);
+        self.is_released = false;
+    }
+
+    /// Like [`hold_time_at`](Self::hold_time_at), for the operators behind a topic in a cycle.
+    pub(crate) fn hold_cycle_at(&mut self, topic: usize, time: i64) {
+        self.environment.cycle_holds[topic] = time;
+        self.lower_holds_to(time);
+    }
+
+    fn lower_holds_to(&mut self, hold: i64) {
         // An operator's own hold rises only at its turn.
         for OpenStore { time, .. } in self.stores.values() {
             time.hold_at(hold.min(time.hold()));
         }
         self.environment.needs_tick = true;
-        self.is_released = false;
     }
 
     /// Lifts the hold for the records so far. When idle tasks upstream resume, the fastest must not
@@ -217,6 +236,7 @@ impl Task {
         self.environment.guarded(|environment| {
             environment.needs_tick = false;
             environment.time.advance(environment.idle_time);
+            environment.input_time = environment.input_time.max(environment.idle_time);
             Hook::run_all(
                 &self.hooks.tick,
                 &mut Context::new(environment, output, now),
@@ -264,7 +284,14 @@ impl Task {
             let spec = &topology.stores()[store];
             (spec.fingerprint, spec.grace.map(|_| open.time.progress()))
         });
+        let mut sources = topology.subtopologies()[self.subtopology].sources.iter();
+        let is_in_cycle = sources.any(|it| it.is_in_cycle());
+        let queues = self.queues.iter().enumerate();
+        let frontiers =
+            queues.filter_map(|(source, it)| Some((source, it.sorted.as_ref()?.frontier()?)));
         TaskMetadata {
+            frontiers: frontiers.collect(),
+            input: is_in_cycle.then_some(self.environment.input_time),
             sources: topology.subtopologies()[self.subtopology].fingerprint,
             accepted: self.environment.accepted,
             task: self.environment.time.progress(),

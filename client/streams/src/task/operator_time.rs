@@ -14,6 +14,8 @@ struct OperatorTime {
     stores: Vec<Rc<StreamTime>>,
     /// The stores of this task for which it waits.
     upstream: Vec<(WindowKind, Rc<StreamTime>)>,
+    /// The topics in a cycle for which it waits.
+    cycles: Vec<usize>,
 }
 
 impl OperatorTime {
@@ -23,7 +25,10 @@ impl OperatorTime {
             .upstream
             .iter()
             .map(|(kind, time)| kind.earliest_result(time.closed()));
-        let hold = results.fold(environment.time.hold(), i64::min);
+        let cycles = self.cycles.iter().map(|&it| environment.cycle_holds[it]);
+        let hold = results
+            .chain(cycles)
+            .fold(environment.time.hold(), i64::min);
         let seen = self.stores.iter().map(|time| time.progress().seen);
         let time = seen.fold(environment.idle_time, i64::max);
         for stream_time in &self.stores {
@@ -51,6 +56,7 @@ impl Wiring<'_> {
         let time = OperatorTime {
             stores: stores.iter().map(|&it| self.stream_time(it)).collect(),
             upstream: upstream.collect(),
+            cycles: self.cycles(),
         };
         let has_upstream = !time.upstream.is_empty();
         let run = Rc::new(

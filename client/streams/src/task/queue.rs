@@ -6,6 +6,8 @@ use bytes::Bytes;
 use corelog_protocol::Offset;
 use corelog_protocol::record::{DecodedBatch, RecordPlace};
 
+use super::join_order::{self, Awaited};
+use super::sorted::Sorted;
 use super::wiring::Hook;
 use super::{Context, Flow, Halt, Source};
 use crate::time::{NO_TIME, millis};
@@ -15,7 +17,7 @@ use crate::{BoxError, TaskErrorKind};
 const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 
 pub(super) struct Queue {
-    topic: usize,
+    pub(super) topic: usize,
     operator: usize,
     source: Box<dyn Source>,
     /// Each with the offset at which processing continues.
@@ -24,6 +26,11 @@ pub(super) struct Queue {
     /// The first batch, if it is open.
     head: Option<Head>,
     pub(super) caught_up: bool,
+    pub(super) is_in_cycle: bool,
+    /// If there is one, opened batches go there, and none is the head.
+    pub(super) sorted: Option<Sorted>,
+    /// `Some` if the task waits for this source's writers.
+    pub(super) awaited: Option<Awaited>,
     /// Since when another queue's record waits for this empty one.
     awaited_since: Option<i64>,
 }
@@ -44,8 +51,8 @@ pub(super) fn choose(queues: &mut [Queue], cx: &mut Context<'_>) -> Flow<Option<
     let heads = queues
         .iter()
         .enumerate()
-        .filter_map(|(index, queue)| Some((queue.head.as_ref()?.time, index)));
-    let Some((_, first)) = heads.clone().min() else {
+        .filter_map(|(index, queue)| Some((queue.time()?, index)));
+    let Some((time, first)) = heads.clone().min() else {
         return Ok(None);
     };
     // Of equal times, that of the earlier queue goes first.
@@ -56,11 +63,19 @@ pub(super) fn choose(queues: &mut [Queue], cx: &mut Context<'_>) -> Flow<Option<
 
     let max_idle = millis(cx.environment.settings.max_task_idle);
     let mut must_wait = false;
-    for queue in queues.iter_mut().filter(|queue| queue.head.is_none()) {
+    for queue in queues.iter_mut().filter(|queue| queue.time().is_none()) {
         let waited = cx.now - *queue.awaited_since.get_or_insert(cx.now);
         must_wait |= !queue.caught_up || (0..max_idle).contains(&waited);
     }
-    Ok((!must_wait).then_some((first, until.unwrap_or(i64::MAX))))
+    if must_wait {
+        return Ok(None);
+    }
+    Ok(join_order::admit(
+        queues,
+        cx,
+        first,
+        time..=until.unwrap_or(i64::MAX),
+    ))
 }
 
 impl Queue {
@@ -73,6 +88,9 @@ impl Queue {
             bytes: 0,
             head: None,
             caught_up: false,
+            is_in_cycle: false,
+            sorted: None,
+            awaited: None,
             awaited_since: None,
         }
     }
@@ -84,25 +102,41 @@ impl Queue {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.sorted.as_ref().map_or(0, Sorted::bytes)
     }
 
     pub(super) fn next_offset(&self) -> Option<Offset> {
-        self.batches.front().map(|&(_, position)| position)
+        let unopened = self.batches.front().map(|&(_, position)| position);
+        self.sorted
+            .as_ref()
+            .and_then(Sorted::next_offset)
+            .or(unopened)
+    }
+
+    /// The time of the record that is next.
+    pub(super) fn time(&self) -> Option<i64> {
+        match &self.sorted {
+            Some(sorted) => sorted.time(),
+            None => self.head.as_ref().map(|head| head.time),
+        }
     }
 
     pub(super) fn is_exhausted(&self) -> bool {
-        self.caught_up && self.batches.is_empty()
+        self.caught_up && self.next_offset().is_none()
     }
 
     /// Opens batches until one has a record to process.
     fn open(&mut self, cx: &mut Context<'_>) -> Flow {
         while self.head.is_none()
-            && let Some((bytes, _)) = self.batches.front()
+            && let Some((bytes, position)) = self.batches.front()
         {
             let batch = DecodedBatch::decode_verified(bytes, MAX_DECOMPRESSED_BYTES)
                 .map_err(|error| self.corrupt(cx, error.into()))?;
             if batch.is_control() {
+                self.pop();
+            } else if let Some(sorted) = &mut self.sorted {
+                let pushed = sorted.push(batch, bytes, *position);
+                pushed.map_err(|error| self.corrupt(cx, error))?;
                 self.pop();
             } else {
                 self.head = Some(Head {
@@ -125,6 +159,10 @@ impl Queue {
         left: &mut usize,
         after_record: &[Hook],
     ) -> Flow {
+        cx.environment.reads_cycle = self.is_in_cycle;
+        if self.sorted.is_some() {
+            return self.process_sorted(cx, until, left, after_record);
+        }
         let (Some(head), Some((_, position))) = (&mut self.head, self.batches.front_mut()) else {
             return Ok(());
         };
@@ -163,6 +201,36 @@ impl Queue {
             Hook::run_all(after_record, cx)?;
         }
         self.pop();
+        Ok(())
+    }
+
+    fn process_sorted(
+        &mut self,
+        cx: &mut Context<'_>,
+        until: i64,
+        left: &mut usize,
+        after_record: &[Hook],
+    ) -> Flow {
+        while let Some(sorted) = &mut self.sorted
+            && *left > 0
+            && !cx.must_pause()
+            && let Some((batch, place)) = sorted.pop(until)
+        {
+            let record = batch.borrowed_records_from(place).next();
+            let record = record.and_then(Result::ok).expect("it was read before");
+            cx.environment.position = Some((self.topic, record.offset));
+            cx.environment.enter(self.operator);
+            *left -= 1;
+            cx.environment.counters[self.operator].processed += 1;
+            self.source.process(
+                &mut Context {
+                    input: Some(&record),
+                    ..cx.reborrow()
+                },
+                &record,
+            )?;
+            Hook::run_all(after_record, cx)?;
+        }
         Ok(())
     }
 

@@ -112,6 +112,13 @@ impl<'a> Wiring<'a> {
         &self.params.topology.nodes()[self.operator]
     }
 
+    /// The topics in a cycle whose records lead to the operator.
+    pub(super) fn cycles(&self) -> Vec<usize> {
+        let feeds = self.params.topology.feeds();
+        let topics = feeds.of_nodes[self.operator].iter().copied();
+        topics.filter(|&it| feeds.is_in_cycle(it)).collect()
+    }
+
     pub(crate) fn fail(&mut self, cause: BoxError) {
         self.failure = Some(cause);
     }
@@ -206,8 +213,9 @@ impl<'a> Wiring<'a> {
     }
 
     pub(crate) fn on_input(&mut self, topic: usize, source: impl Source + 'static) {
-        self.queues
-            .insert(topic, Queue::new(topic, self.operator, Box::new(source)));
+        let mut queue = Queue::new(topic, self.operator, Box::new(source));
+        queue.is_in_cycle = self.params.topology.feeds().is_in_cycle(topic);
+        self.queues.insert(topic, queue);
     }
 
     fn hook(&self, run: impl Fn(&mut Context<'_>) -> Flow + 'static) -> Hook {

@@ -45,6 +45,8 @@ pub struct TestDriver {
     /// For each sub-topology, as it was committed.
     metadata: Vec<String>,
     holds: Vec<Option<Timestamp>>,
+    /// Each topic in a cycle, with its hold.
+    cycle_holds: Vec<(usize, i64)>,
     /// What a restart reads again, in the order in which it was piped.
     uncommitted_input: Vec<Input>,
     /// As of the last commit, and of the last restart.
@@ -99,6 +101,7 @@ impl TestDriver {
                 .collect(),
             metadata: vec![String::new(); topology.subtopologies().len()],
             holds: Vec::new(),
+            cycle_holds: Vec::new(),
             uncommitted_input: Vec::new(),
             dropped: Default::default(),
             dropped_at_restart: Default::default(),
@@ -109,6 +112,7 @@ impl TestDriver {
             settings,
         };
         driver.holds = driver.committed_holds();
+        driver.cycle_holds = driver.committed_cycle_holds();
         driver.restart()?;
         Ok(driver)
     }
@@ -326,6 +330,9 @@ impl TestDriver {
             running: Arc::default(),
         })?;
         task.hold_time_at(self.holds[subtopology]);
+        for &(topic, hold) in &self.cycle_holds {
+            task.hold_cycle_at(topic, hold);
+        }
         for source in 0..self.topology.subtopologies()[subtopology].sources.len() {
             task.set_caught_up(source, true);
         }
@@ -416,10 +423,13 @@ impl TestDriver {
                 is_idle: true,
             }]
         });
-        CommittedTimes {
-            topology: &self.topology,
-            tasks: tasks.collect(),
-        }
+        CommittedTimes::new(&self.topology, tasks.collect())
+    }
+
+    fn committed_cycle_holds(&self) -> Vec<(usize, i64)> {
+        let (times, feeds) = (self.committed_times(), self.topology.feeds());
+        let holds = feeds.cycles.iter().map(|&it| (it, times.cycle_hold(it)));
+        holds.collect()
     }
 
     fn committed_holds(&self) -> Vec<Option<Timestamp>> {
@@ -438,10 +448,14 @@ impl TestDriver {
                 self.deliver(records)?;
                 continue;
             }
-            let holds = self.committed_holds();
-            if holds == self.holds {
+            let (holds, cycle_holds) = (self.committed_holds(), self.committed_cycle_holds());
+            if holds == self.holds && cycle_holds == self.cycle_holds {
                 return Ok(());
             }
+            for &(topic, hold) in &cycle_holds {
+                self.tasks[self.topology.feeds().readers[&topic]].hold_cycle_at(topic, hold);
+            }
+            self.cycle_holds = cycle_holds;
             for (task, &hold) in self.tasks.iter_mut().zip(&holds) {
                 task.hold_time_at(hold);
             }

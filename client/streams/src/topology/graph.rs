@@ -54,6 +54,8 @@ pub(crate) struct Node {
     /// The topic of a source.
     pub(crate) reads: Option<usize>,
     pub(crate) writes: Vec<usize>,
+    /// The node of the table with which it joins a stream.
+    pub(crate) looks_up: Option<usize>,
     /// For each output whose stream was cloned, a `fn(&V) -> V`.
     pub(crate) clone_value: [Option<Arc<dyn Any + Send + Sync>>; 2],
     /// A table that sends each update, instead of one for each key and commit.
@@ -73,6 +75,7 @@ impl Node {
             stores: Vec::new(),
             reads: None,
             writes: Vec::new(),
+            looks_up: None,
             clone_value: [None, None],
             every_update: false,
             sends_old: false,
@@ -97,6 +100,13 @@ impl Node {
     pub(crate) fn writing(mut self, topics: impl IntoIterator<Item = usize>) -> Self {
         self.writes.extend(topics);
         self
+    }
+
+    pub(crate) fn looking_up(self, table: Port) -> Self {
+        Self {
+            looks_up: Some(table.node),
+            ..self
+        }
     }
 
     pub(crate) fn passing_old(self) -> Self {

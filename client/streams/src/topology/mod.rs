@@ -5,6 +5,7 @@
 
 mod describe;
 mod error;
+mod feeds;
 mod graph;
 mod stores;
 mod subtopology;
@@ -15,6 +16,8 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use error::TopologyError;
+use feeds::Feeds;
+pub(crate) use feeds::JoinRole;
 pub(crate) use graph::{Graph, Node, Port, Recipe, recipe};
 pub(crate) use stores::{Layout, OpenStore, Origin, StoreSpec, StoredRow};
 pub(crate) use subtopology::Subtopology;
@@ -32,6 +35,7 @@ pub struct Topology {
     graph: Arc<Graph>,
     subtopologies: Arc<[Subtopology]>,
     time_dependencies: Arc<TimeDependencies>,
+    feeds: Arc<Feeds>,
 }
 
 impl Topology {
@@ -43,9 +47,10 @@ impl Topology {
                 graph.stores[store].subtopology = Some(index);
             }
         }
-        let time_dependencies = TimeDependencies::of(&graph, &subtopologies);
+        let time_dependencies = TimeDependencies::of(&graph);
         Ok(Self {
             time_dependencies: Arc::new(time_dependencies),
+            feeds: Arc::new(Feeds::of(&graph, &subtopologies)),
             graph: Arc::new(graph),
             subtopologies: subtopologies.into(),
         })
@@ -70,6 +75,10 @@ impl Topology {
 
     pub(crate) fn time_dependencies(&self) -> &TimeDependencies {
         &self.time_dependencies
+    }
+
+    pub(crate) fn feeds(&self) -> &Feeds {
+        &self.feeds
     }
 
     pub(crate) fn topics(&self) -> &[TopicSpec] {

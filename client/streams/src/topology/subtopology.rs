@@ -23,8 +23,15 @@ pub(crate) struct SourceSpec {
     pub(crate) topic: usize,
     /// The sub-topologies that write it, if it is internal.
     pub(crate) writers: Vec<usize>,
-    /// Whether the writers hold stream time back. In a cycle each would wait for the other.
+    /// Whether the writers hold back the time of the whole task. In a cycle it would wait for itself.
     pub(crate) holds_time: bool,
+}
+
+impl SourceSpec {
+    /// Whether its reader also feeds it. Such a topic holds only the operators behind it.
+    pub(crate) fn is_in_cycle(&self) -> bool {
+        !self.writers.is_empty() && !self.holds_time
+    }
 }
 
 pub(super) fn split(graph: &Graph) -> Result<Vec<Subtopology>, TopologyError> {
@@ -87,12 +94,6 @@ pub(super) fn with_upstream(subtopologies: &[Subtopology], from: &[usize]) -> BT
 }
 
 impl Subtopology {
-    pub(super) fn is_held_through(&self, topic: usize) -> bool {
-        self.sources
-            .iter()
-            .any(|it| it.topic == topic && it.holds_time)
-    }
-
     fn new(graph: &Graph, nodes: &[usize], parts: &[Vec<usize>]) -> Result<Self, TopologyError> {
         let members = || nodes.iter().map(|&node| &graph.nodes[node]);
         let mut topics: Vec<_> = members().filter_map(|node| node.reads).collect();

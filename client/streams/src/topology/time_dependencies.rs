@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use super::{Graph, Port, Subtopology};
+use super::{Graph, Port};
 use crate::time::WindowKind;
 
 pub(crate) struct TimeDependencies {
     pub(crate) waits: Vec<Wait>,
-    /// For each sub-topology, the stores of its writers for which it, or one downstream, waits.
+    /// For each internal topic, the stores of its writer for which an operator behind it waits.
     pub(crate) held_by: Vec<BTreeSet<usize>>,
 }
 
@@ -23,36 +23,33 @@ pub(crate) struct Wait {
 }
 
 impl TimeDependencies {
-    pub(super) fn of(graph: &Graph, subtopologies: &[Subtopology]) -> Self {
+    pub(super) fn of(graph: &Graph) -> Self {
         let mut found = Self {
             waits: Vec::new(),
-            held_by: vec![BTreeSet::new(); subtopologies.len()],
+            held_by: vec![BTreeSet::new(); graph.topics.len()],
         };
         for node in 0..graph.nodes.len() {
             for (store, kind) in windowed_stores(graph, node) {
                 if let Some((span, grace)) = kind.late_after().zip(graph.stores[store].grace) {
-                    found.add_waits(graph, subtopologies, node, store, span + grace);
+                    found.add_waits(graph, node, store, span + grace);
                 }
             }
         }
         found
     }
 
-    fn add_waits(
-        &mut self,
-        graph: &Graph,
-        subtopologies: &[Subtopology],
-        node: usize,
-        downstream: usize,
-        late_after: i64,
-    ) {
-        // Each output comes with the next sub-topology on the way from there to `node`.
-        let inputs =
-            |node: usize, reader| graph.nodes[node].inputs.iter().map(move |&it| (it, reader));
+    fn add_waits(&mut self, graph: &Graph, node: usize, downstream: usize, late_after: i64) {
+        // Each output comes with the next internal topic on the way from there to `node`.
+        let inputs = |node: usize, through| {
+            graph.nodes[node]
+                .inputs
+                .iter()
+                .map(move |&it| (it, through))
+        };
         let mut pending: Vec<(Port, Option<usize>)> = inputs(node, None).collect();
         let mut visited = HashSet::new();
-        while let Some((port, reader)) = pending.pop() {
-            if !visited.insert((port, reader)) {
+        while let Some((port, through)) = pending.pop() {
+            if !visited.insert((port, through)) {
                 continue;
             }
             for (upstream, kind) in windowed_stores(graph, port.node) {
@@ -60,24 +57,20 @@ impl TimeDependencies {
                     self.waits.push(Wait {
                         upstream,
                         downstream,
-                        is_within_task: reader.is_none(),
+                        is_within_task: through.is_none(),
                         late_after,
                     });
-                    if let Some(reader) = reader {
-                        self.held_by[reader].insert(upstream);
+                    if let Some(through) = through {
+                        self.held_by[through].insert(upstream);
                     }
                 }
             }
-            pending.extend(inputs(port.node, reader));
-            if let Some(topic) = graph.nodes[port.node].reads
-                && let Some(reader) = subtopologies
-                    .iter()
-                    .position(|it| it.is_held_through(topic))
-            {
+            pending.extend(inputs(port.node, through));
+            if let Some(topic) = graph.nodes[port.node].reads {
                 pending.extend(
                     graph
                         .internal_writers(topic)
-                        .flat_map(|it| inputs(it, Some(reader))),
+                        .flat_map(|it| inputs(it, Some(topic))),
                 );
             }
         }

@@ -10,6 +10,7 @@ use corelog_client::{
 use tokio::time::Instant;
 
 use super::SLICE;
+use super::awaited_sources::AwaitedSources;
 use super::holds::{PendingDrain, PendingHolds};
 use super::output::Outbox;
 use super::restoring_task::{Restored, Stores};
@@ -33,6 +34,7 @@ pub(crate) struct ActiveTask {
     /// `None` until a new task has committed where it starts.
     committed_at: Option<Instant>,
     holds: PendingHolds,
+    awaited: AwaitedSources,
     drain: Option<PendingDrain>,
     /// The records between two looks at the clock. Fewer for slow operators, so that commits are on time.
     step: usize,
@@ -43,14 +45,14 @@ pub(super) struct Source {
     pub(super) partition: TopicPartition,
     pub(super) committed: Position,
     /// The first offset that is not processed.
-    next: Offset,
+    pub(super) next: Offset,
     /// The consumer's position.
-    polled: Offset,
+    pub(super) polled: Offset,
     /// The end of the last batch. The consumer may be further, past markers of a later epoch.
     last_batch: Position,
     pub(super) end: SourceEnd,
     holds_time: bool,
-    is_paused: bool,
+    pub(super) is_paused: bool,
 }
 
 impl Source {
@@ -105,7 +107,7 @@ impl ActiveTask {
             stores,
             metadata,
         } = restored;
-        let task = Task::new(TaskParams {
+        let mut task = Task::new(TaskParams {
             topology: &instance.topology,
             subtopology: id.subtopology,
             partition: id.partition,
@@ -121,6 +123,7 @@ impl ActiveTask {
             },
             running: Arc::clone(&instance.workers[worker].running),
         })?;
+        task.await_writers(sources.iter().map(|it| it.end.offset));
         Ok(Self {
             id,
             task,
@@ -128,6 +131,7 @@ impl ActiveTask {
             sources,
             committed_at: None,
             holds: PendingHolds::default(),
+            awaited: AwaitedSources::new(&instance.topology, id.subtopology),
             drain: None,
             step: 1,
             processed: 0,
@@ -157,6 +161,7 @@ impl ActiveTask {
     ) -> Result<(), ConsumeError> {
         for (index, source) in self.sources.iter_mut().enumerate() {
             let buffered = self.task.buffered_bytes(index);
+            let limit = self.task.buffer_limit(index, limit);
             match source.is_paused {
                 false if buffered >= limit => consumer.pause(&source.partition)?,
                 true if buffered <= limit / 2 => consumer.resume(&source.partition)?,
@@ -193,6 +198,7 @@ impl ActiveTask {
         let Some(ends) = self.sources.iter().map(end_of).collect::<Option<Vec<_>>>() else {
             return;
         };
+        self.awaited.observe(upstream, &self.sources, &ends);
         self.task.advance_quiet_stores(&upstream.idle_times);
         let holding = self.sources.iter().filter(|it| it.holds_time);
         let holding = Vec::from_iter(holding.filter_map(end_of));
@@ -240,6 +246,7 @@ impl ActiveTask {
     }
 
     fn apply_observations(&mut self) {
+        self.awaited.apply(&self.sources, &mut self.task);
         let positions = self.sources.iter().map(|it| it.next);
         if let Some(drain) = self.drain.take_if(|it| it.is_reached(positions)) {
             self.task.note_drained(drain.clock, &drain.idle_times);

@@ -7,7 +7,7 @@ use corelog_client::Offset;
 
 use crate::instance::Hold;
 
-const MAX_PENDING: usize = 256;
+pub(super) const MAX_PENDING: usize = 256;
 
 /// Each hold comes with the end offsets that the task's repartition topics had then.
 #[derive(Default)]

@@ -4,6 +4,7 @@
 //! are given up only between transactions.
 
 mod active_task;
+mod awaited_sources;
 mod checkpoints;
 mod commit;
 mod handle;

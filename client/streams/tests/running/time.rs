@@ -6,6 +6,7 @@ use corelog_client::{PartitionIndex, ProducerRecord};
 use corelog_streams::{KStream, Streams, StreamsBuilder, Text, TimeWindows, Timestamp};
 
 use super::harness::{Cluster, TIMEOUT, start, until};
+use super::warnings::Warnings;
 
 #[tokio::test]
 async fn a_window_stays_open_until_the_slowest_task_upstream_has_passed_it_or_is_idle() {
@@ -173,4 +174,51 @@ async fn an_added_store_starts_empty_and_the_others_keep_their_times() {
         assert_eq!(cluster.read("out", expected.len()).await, expected);
         streams.close(TIMEOUT).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_task_whose_only_records_come_through_a_cycle_is_idle() {
+    let cluster = Cluster::with_topics(&[("in", 2), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    let input = builder.stream::<String, u64>("in", Text);
+    let spread = input
+        .clone()
+        .flat_map(|_, value| (0..8).map(move |key| (key.to_string(), value)));
+    let counts = counts_by_minute(spread.repartition("spread"), "counts");
+    counts.merge(input.filter(|_, _| false)).to("out", Text);
+    let config = cluster.config("a").set("source.idle.ms", 500);
+    let streams = start(&builder.build().unwrap(), &config).await;
+    let mut minutes = 0..;
+    let flowing = until(async || {
+        send(&cluster, 0, "k", "1", minutes.next().unwrap()).await;
+        false
+    });
+    tokio::select! {
+        out = cluster.read("out", 8) => assert!(out.iter().all(|it| it.ends_with("=1")), "{out:?}"),
+        () = flowing => unreachable!(),
+    }
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_join_behind_a_cycle_warns_of_a_row_from_after_its_record() {
+    let (cluster, warnings) = (
+        Cluster::with_topics(&[("in", 1), ("out", 1)]).await,
+        Warnings::record(),
+    );
+    let builder = StreamsBuilder::new();
+    let input = builder.stream::<String, String>("in", Text);
+    let table = input.clone().filter(|_, it| it == "row").to_table("latest");
+    let joined = input
+        .repartition("back")
+        .join_table(&table, |_, _, row| row.clone());
+    joined.named("twice").to("out", Text);
+    // The row of the second minute is there whenever the record of the first comes around.
+    send(&cluster, 0, "k", "row", 2).await;
+    send(&cluster, 0, "k", "record", 1).await;
+    let streams = start(&builder.build().unwrap(), &cluster.config("a")).await;
+    warnings
+        .until_one_mentions(&["twice", "time 60000", "as of 120000"])
+        .await;
+    streams.close(TIMEOUT).await.unwrap();
 }

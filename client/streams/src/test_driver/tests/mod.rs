@@ -8,6 +8,7 @@ mod entry_size;
 mod failures;
 mod formats;
 mod input;
+mod join_order;
 mod schedules;
 mod state;
 mod time;

@@ -296,11 +296,7 @@ fn check_across_tasks([first, second]: [Operator; 2], input: Log, events: Vec<Ev
     let mut reader = Stepper::new(&topology, 1, Log::new(), true);
     let observe = |writers: &mut [Stepper; 2], reader: &mut Stepper| {
         let tasks = vec![writers.iter().map(Stepper::committed).collect()];
-        let slowest = CommittedTimes {
-            topology: &topology,
-            tasks,
-        }
-        .slowest_before(1);
+        let slowest = CommittedTimes::new(&topology, tasks).slowest_before(1);
         for writer in writers {
             reader.input.append(&mut writer.output);
         }

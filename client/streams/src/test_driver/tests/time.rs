@@ -169,10 +169,7 @@ fn an_idle_store_follows_the_slowest_of_its_partitions_that_has_input() {
     };
     for (are_idle, expected) in [(false, 50), (true, 90)] {
         let writers = [(15, true), (50, are_idle), (90, are_idle)].map(task);
-        let times = CommittedTimes {
-            topology: &topology,
-            tasks: vec![writers.into(), Vec::new()],
-        };
+        let times = CommittedTimes::new(&topology, vec![writers.into(), Vec::new()]);
         assert_eq!(times.slowest_before(1).unwrap().time, 10);
         assert_eq!(times.idle_times()[0], expected);
     }
@@ -227,4 +224,46 @@ fn a_quiet_store_follows_a_task_that_is_never_drained() {
             assert_eq!(driver.tasks.last().unwrap().held_back(), ms(held_back));
         }
     }
+}
+
+#[test]
+fn the_clock_closes_a_window_behind_a_filter_but_does_not_pass_the_task() {
+    let mut driver = driver_with(("stream.time.idle.ms", "100"), |b| {
+        let errors = stream(b, "in").filter(|_, line| line == "error");
+        let windows = TimeWindows::tumbling(ms(10));
+        let counts = errors.group_by_key().windowed_by(windows).count("counts");
+        counts
+            .on_window_close()
+            .map_values(|it| it.value)
+            .to("out", Text);
+    });
+    driver.send("in", "k", "error", 1);
+    for (time, out) in [(5, ""), (9, ""), (9, ""), (10, "k=1@1")] {
+        driver.send("in", "k", "info", time);
+        driver.advance_clock(ms(60)).unwrap();
+        assert_eq!(driver.out(), out);
+    }
+}
+
+#[test]
+fn a_window_waits_for_final_results_that_come_through_a_cycle() {
+    let mut driver = driver(|b| {
+        let count = |input: KStream<String, String>, size, store| {
+            let windowed = input
+                .group_by_key()
+                .windowed_by(TimeWindows::tumbling(ms(size)));
+            windowed
+                .count(store)
+                .on_window_close()
+                .map_values(|it| it.value.to_string())
+        };
+        let input = stream(b, "in");
+        let finals = count(input.clone(), 100, "first").repartition("back");
+        count(finals.merge(input), 10, "second").to("out", Text);
+    });
+    for time in [1, 50, 200] {
+        driver.send("in", "k", "", time);
+    }
+    assert_eq!(driver.out(), "k=1@1 k=2@50");
+    assert_eq!(driver.dropped(DropReason::Late), 0);
 }

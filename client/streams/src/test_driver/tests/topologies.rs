@@ -110,7 +110,7 @@ fn a_program_continues_unless_a_source_or_an_existing_store_has_changed() {
 }
 
 #[test]
-fn a_repartition_holds_time_unless_it_is_in_a_cycle() {
+fn a_repartition_holds_the_whole_task_unless_it_is_in_a_cycle() {
     let topology = build(|b| {
         let input = stream(b, "in");
         input

@@ -1,0 +1,132 @@
+//! A join with a table behind a repartition, when the records come as they would from a broker.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::task::Clearance;
+use crate::test_driver::record::{RawRecord, batch_of};
+
+/// The indexes of the join's sources.
+const ORDERS: usize = 0;
+const ROWS: usize = 1;
+
+struct Join {
+    driver: TestDriver,
+    task: usize,
+}
+
+impl Join {
+    fn new(sort_bytes: &str) -> Self {
+        let mut driver = driver_with(("repartition.sort.max.bytes", sort_bytes), |b| {
+            let through =
+                |name| stream(b, name).repartition(Repartition::named(name).with_codec(Text));
+            let rows = through("rows").to_table("table");
+            through("orders")
+                .left_join_table(&rows, |_, _, row| row.cloned().unwrap_or_default())
+                .to("out", Text);
+        });
+        driver.set_auto_commit(false);
+        let task = driver.topology.stores()[0].subtopology.unwrap();
+        let mut join = Self { driver, task };
+        join.restart();
+        join
+    }
+
+    fn restart(&mut self) {
+        self.driver.restart().unwrap();
+        self.driver.tasks[self.task].await_writers([Offset::new(i64::MAX); 2].into_iter());
+    }
+
+    /// The values are the times.
+    fn push(&mut self, source: usize, offset: i64, times: &[i64]) {
+        let record = |&time| RawRecord::encode(TestRecord::new("k".to_owned(), time, time), &Text);
+        let records = Vec::from_iter(times.iter().map(|it| record(it).unwrap()));
+        let offset = Offset::new(offset);
+        self.driver.tasks[self.task].push(source, batch_of(&records, offset).unwrap(), offset);
+    }
+
+    fn clear(&mut self, source: usize, any_before: i64, listed: [i64; 2]) {
+        let clearance = Clearance {
+            any_before,
+            listed_before: i64::MAX,
+            listed: listed.map(Offset::new).into(),
+        };
+        self.driver.tasks[self.task].clear(source, clearance);
+    }
+
+    /// Processes and commits.
+    fn process(&mut self, limit: usize) -> String {
+        let driver = &mut self.driver;
+        let task = &mut driver.tasks[self.task];
+        task.process(&mut driver.transaction, driver.clock, limit)
+            .unwrap();
+        driver.commit_once().unwrap();
+        driver.out()
+    }
+}
+
+#[test]
+fn each_record_meets_the_row_of_its_time_once_the_writers_have_passed_it() {
+    let mut join = Join::new("1000000");
+    join.push(ORDERS, 0, &[25, 45]);
+    join.push(ROWS, 0, &[20, 40]);
+    join.clear(ORDERS, 30, [0, 0]);
+    assert_eq!(join.process(99), "");
+    join.push(ORDERS, 2, &[15]);
+    join.push(ROWS, 2, &[10]);
+    join.clear(ROWS, 50, [0, 0]);
+    assert_eq!(join.process(99), "k=10@15 k=20@25");
+    join.push(ORDERS, 3, &[35, 46]);
+    join.push(ORDERS, 5, &[47]);
+    join.clear(ORDERS, 30, [5, 3]);
+    assert_eq!(join.process(99), "k=20@35 k=40@45 k=40@46");
+}
+
+#[test]
+fn a_full_queue_goes_on_but_no_record_misses_its_row() {
+    let mut join = Join::new("1");
+    join.push(ORDERS, 0, &[15]);
+    join.driver.tasks[join.task].set_full(ORDERS, true);
+    assert_eq!(join.process(99), "");
+    join.push(ROWS, 0, &[20]);
+    join.driver.tasks[join.task].set_full(ROWS, true);
+    assert_eq!(join.process(99), "");
+    join.push(ROWS, 1, &[10]);
+    join.driver.tasks[join.task].set_full(ROWS, false);
+    join.clear(ROWS, 50, [0, 0]);
+    join.driver.tasks[join.task].set_full(ORDERS, true);
+    assert_eq!(join.process(99), "k=10@15");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+
+    /// Each step fetches some batches, processes some records, commits, and may crash.
+    #[test]
+    fn a_restart_neither_skips_nor_repeats_a_sorted_record(
+        batches in prop::collection::vec(prop::collection::vec(0..12_i64, 1..4), 1..10),
+        steps in prop::collection::vec((0..4_usize, 0..4_usize, any::<bool>()), 0..30),
+    ) {
+        let (mut join, mut out) = (Join::new("1000000"), String::new());
+        // Each batch has ten offsets.
+        let mut fetched = 0;
+        for (fetches, limit, crashes) in steps.into_iter().chain([(99, 99, false)]) {
+            for batch in batches[fetched..].iter().take(fetches) {
+                join.push(ORDERS, fetched as i64 * 10, batch);
+                fetched += 1;
+            }
+            [ORDERS, ROWS].into_iter().for_each(|it| join.clear(it, 99, [0, 0]));
+            out = out + " " + &join.process(limit);
+            if crashes {
+                let next = join.driver.tasks[join.task].next_offset(ORDERS);
+                fetched = next.map_or(fetched, |it| it.get() as usize / 10);
+                join.restart();
+            }
+        }
+        let mut found = Vec::from_iter(out.split_whitespace().map(str::to_owned));
+        let mut expected = Vec::from_iter(batches.concat().iter().map(|it| format!("k=@{it}")));
+        found.sort();
+        expected.sort();
+        prop_assert_eq!(found, expected);
+    }
+}
