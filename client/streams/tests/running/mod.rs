@@ -7,6 +7,7 @@ mod limits;
 mod logging_in;
 mod out_of_range;
 mod queries;
+mod random;
 mod restoring;
 mod retention;
 mod starting;

@@ -1,0 +1,49 @@
+//! How the input arrives, and what happens to the application meanwhile.
+
+use rand::Rng;
+use rand::rngs::StdRng;
+
+/// The share of live runs with compaction. It needs tables whose restore survives that.
+const COMPACTING: f64 = 0.0;
+
+#[derive(Debug)]
+pub(super) struct Conditions {
+    /// Each burst is written once the one before is processed. Otherwise all are there at the start.
+    pub(super) is_live: bool,
+    /// The sources of tables lose their old rows. Only live, where those have been read by then.
+    pub(super) compacts: bool,
+    pub(super) threads: usize,
+    /// Each happens when the burst with its index is processed.
+    pub(super) events: Vec<(usize, Event)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Event {
+    /// The first instance ends without a commit, and starts again.
+    Crash,
+    /// It leaves, and starts again without its state directory.
+    LoseDirectory,
+    /// A second instance starts, or leaves if it runs.
+    ToggleSecond,
+}
+
+impl Conditions {
+    pub(super) fn random(rng: &mut StdRng, bursts: usize) -> Self {
+        let is_live = rng.random_bool(0.5);
+        let kinds = [Event::Crash, Event::LoseDirectory, Event::ToggleSecond];
+        let events = (0..rng.random_range(0..4))
+            .map(|_| {
+                (
+                    rng.random_range(0..bursts),
+                    kinds[rng.random_range(0..kinds.len())],
+                )
+            })
+            .collect();
+        Self {
+            is_live,
+            compacts: rng.random::<f64>() < COMPACTING && is_live,
+            threads: rng.random_range(1..=2),
+            events,
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! A topology and its input, from a seed.
+
+use std::collections::BTreeSet;
+
+use rand::rngs::StdRng;
+use rand::{Rng, RngCore};
+
+/// Enough for each partition to get one, with either partitioner.
+const KEYS: u64 = 12;
+/// Records from this time on have the value [`CLOSING`], and their results are ignored.
+pub(super) const END: i64 = 100_000;
+/// The value of the records that close windows. Every operator passes it on under the same key.
+pub(super) const CLOSING: u64 = 0;
+/// The most windows and joins of streams in a row. Each needs one round of closing records.
+const MAX_DEPTH: i64 = 2;
+const STREAM_SOURCES: usize = 2;
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) partitions: i32,
+    /// Each is written to the output. They refer to earlier ones, and to tables, by index.
+    pub(super) streams: Vec<Stream>,
+    /// Each has a source of its own, and its sums by group are written to the output.
+    pub(super) tables: Vec<Table>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Stream {
+    Source(usize),
+    Filter(usize),
+    /// Under new keys.
+    Repartition(usize),
+    Merge(usize, usize),
+    /// The final sums.
+    Window(usize, Windows, i64),
+    Join(usize, usize, Join, i64),
+    JoinTable(usize, usize),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Windows {
+    Tumbling,
+    /// Twice as long as their advance.
+    Hopping,
+    Sliding,
+    Sessions,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Join {
+    Inner,
+    Left,
+    Outer,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Table {
+    Source,
+    Repartitioned,
+    /// Sums under new keys.
+    Aggregated,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Topic {
+    Stream(usize),
+    Table(usize),
+}
+
+/// Records of one topic, all later than those of the burst before.
+pub(super) struct Burst {
+    pub(super) topic: Topic,
+    /// Key, value or tombstone, and time.
+    pub(super) records: Vec<(String, Option<u64>, i64)>,
+}
+
+/// The prefix is the seed's, so that several share a broker.
+pub(super) fn topic_name(prefix: &str, topic: Topic) -> String {
+    match topic {
+        Topic::Stream(index) => format!("{prefix}-stream-{index}"),
+        Topic::Table(index) => format!("{prefix}-table-{index}"),
+    }
+}
+
+fn key(number: u64) -> String {
+    format!("key-{}", number % KEYS)
+}
+
+pub(super) fn is_kept(value: u64) -> bool {
+    value % 3 != 1
+}
+
+pub(super) fn new_key(old: &str, value: u64) -> String {
+    match value {
+        CLOSING => old.to_owned(),
+        _ => key(value >> 8),
+    }
+}
+
+pub(super) fn group_of(value: u64) -> String {
+    key(value % 3)
+}
+
+/// A value that shows if either of these is wrong.
+pub(super) fn mix(value: u64, other: u64) -> u64 {
+    match value {
+        CLOSING => CLOSING,
+        _ => (value ^ other.rotate_left(20)).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1,
+    }
+}
+
+pub(super) fn pair(left: Option<u64>, right: Option<u64>) -> u64 {
+    match (left, right) {
+        (Some(left), right) => mix(left, right.unwrap_or(1)),
+        (None, right) => mix(right.unwrap(), 2),
+    }
+}
+
+fn pick<T: Copy>(rng: &mut impl Rng, choices: &[T]) -> T {
+    choices[rng.random_range(0..choices.len())]
+}
+
+impl Stream {
+    fn inputs(self) -> Vec<usize> {
+        match self {
+            Self::Source(_) => vec![],
+            Self::Filter(it) | Self::Repartition(it) => vec![it],
+            Self::Window(it, ..) | Self::JoinTable(it, _) => vec![it],
+            Self::Merge(left, right) | Self::Join(left, right, ..) => vec![left, right],
+        }
+    }
+}
+
+impl Plan {
+    pub(super) fn random(rng: &mut StdRng) -> Self {
+        use {Join::*, Table::*, Windows::*};
+        let mut plan = Self {
+            partitions: pick(rng, &[1, 2, 3, 3]),
+            streams: (0..STREAM_SOURCES).map(Stream::Source).collect(),
+            tables: (0..rng.random_range(1..=2))
+                .map(|_| pick(rng, &[Source, Source, Repartitioned, Aggregated]))
+                .collect(),
+        };
+        let length = STREAM_SOURCES + rng.random_range(4..=8);
+        while plan.streams.len() < length {
+            let (last, span) = (plan.streams.len() - 1, rng.random_range(5..40));
+            let [any, other] = [(); 2].map(|()| rng.random_range(0..=last));
+            let input = pick(rng, &[last, last, any]);
+            plan.streams.push(match rng.random_range(0..12) {
+                0 => Stream::Filter(input),
+                1..4 => Stream::Repartition(input),
+                4..6 => Stream::Merge(input, other),
+                6..8 => Stream::Window(
+                    input,
+                    pick(rng, &[Tumbling, Hopping, Sliding, Sessions]),
+                    span,
+                ),
+                8 => Stream::Join(input, other, pick(rng, &[Inner, Left, Outer]), span),
+                _ => Stream::JoinTable(input, rng.random_range(0..plan.tables.len())),
+            });
+            if plan.depth(last + 1) > MAX_DEPTH {
+                plan.streams.pop();
+            }
+        }
+        plan
+    }
+
+    /// All tables' first rows, then streams and changes of tables in turns, then the closing records.
+    pub(super) fn random_input(&self, rng: &mut StdRng) -> Vec<Burst> {
+        let streams = Vec::from_iter((0..STREAM_SOURCES).map(Topic::Stream));
+        let changing = (0..self.tables.len()).filter(|&it| self.may_change(it));
+        let changing = Vec::from_iter(changing.map(Topic::Table));
+        let mut topics = Vec::from_iter((0..self.tables.len()).map(Topic::Table));
+        for _ in 0..3 {
+            topics.extend(&changing);
+            topics.extend([pick(rng, &streams), pick(rng, &streams)]);
+        }
+        let mut time = 1000;
+        let mut bursts = Vec::from_iter(topics.into_iter().map(|topic| {
+            let deletes = matches!(topic, Topic::Table(it) if self.tables[it] != Table::Aggregated);
+            let records = (0..rng.random_range(5..30)).map(|_| {
+                time += rng.random_range(1..5);
+                let value = Some(rng.next_u64() | 1).filter(|_| !deletes || rng.random_bool(0.8));
+                (key(rng.next_u64()), value, time)
+            });
+            Burst {
+                topic,
+                records: records.collect(),
+            }
+        }));
+        for round in 1..=MAX_DEPTH {
+            bursts.extend(streams.iter().map(|&topic| {
+                Burst {
+                    topic,
+                    records: (0..KEYS)
+                        .map(|it| (key(it), Some(CLOSING), round * END))
+                        .collect(),
+                }
+            }));
+        }
+        // The writers of a repartitioned table hold stream time too. These rows change no result.
+        bursts.extend((0..self.tables.len()).map(|table| {
+            Burst {
+                topic: Topic::Table(table),
+                records: (0..KEYS)
+                    .map(|it| (format!("closing-{it}"), Some(CLOSING), MAX_DEPTH * END))
+                    .collect(),
+            }
+        }));
+        bursts
+    }
+
+    pub(super) fn topics(&self) -> impl Iterator<Item = Topic> {
+        let streams = (0..STREAM_SOURCES).map(Topic::Stream);
+        streams.chain((0..self.tables.len()).map(Topic::Table))
+    }
+
+    fn depth(&self, index: usize) -> i64 {
+        let stream = self.streams[index];
+        let before = stream.inputs().into_iter().map(|it| self.depth(it)).max();
+        before.unwrap_or(0) + i64::from(matches!(stream, Stream::Window(..) | Stream::Join(..)))
+    }
+
+    /// The guide promises the row of a record's time, except to results that leave later than their
+    /// times say, and to records that come through a cycle.
+    fn may_change(&self, table: usize) -> bool {
+        self.streams.iter().all(|stream| match *stream {
+            Stream::JoinTable(input, joined) if joined == table => {
+                !self.is_delayed(input) && !self.comes_through_cycle(input)
+            }
+            _ => true,
+        })
+    }
+
+    fn is_delayed(&self, index: usize) -> bool {
+        match self.streams[index] {
+            Stream::Window(..) | Stream::Join(_, _, Join::Left | Join::Outer, _) => true,
+            stream => stream.inputs().into_iter().any(|it| self.is_delayed(it)),
+        }
+    }
+
+    fn comes_through_cycle(&self, index: usize) -> bool {
+        match self.streams[index] {
+            Stream::Repartition(input) => self.reachable_from(index).contains(&input),
+            stream => (stream.inputs().into_iter()).any(|it| self.comes_through_cycle(it)),
+        }
+    }
+
+    /// The streams of the same task, and of all downstream. Tables count on behind the streams.
+    fn reachable_from(&self, index: usize) -> BTreeSet<usize> {
+        let mut edges = Vec::new();
+        for (to, &stream) in self.streams.iter().enumerate() {
+            let mut inputs = stream.inputs();
+            if let Stream::JoinTable(_, table) = stream {
+                inputs.push(self.streams.len() + table);
+            }
+            for from in inputs {
+                edges.push((from, to));
+                edges.extend((!matches!(stream, Stream::Repartition(_))).then_some((to, from)));
+            }
+        }
+        let (mut found, mut pending) = (BTreeSet::new(), vec![index]);
+        while let Some(from) = pending.pop() {
+            if found.insert(from) {
+                pending.extend(edges.iter().filter(|it| it.0 == from).map(|it| it.1));
+            }
+        }
+        found
+    }
+}
