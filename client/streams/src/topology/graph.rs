@@ -58,6 +58,8 @@ pub(crate) struct Node {
     pub(crate) changes_key: bool,
     /// Its results leave when they are ready, between any later records of the task.
     pub(crate) is_async: bool,
+    /// The node of the table with which it joins a stream.
+    pub(crate) looks_up: Option<usize>,
     /// For each output whose stream was cloned, a `fn(&V) -> V`.
     pub(crate) clone_value: [Option<Arc<dyn Any + Send + Sync>>; 2],
     /// A table that sends each update, instead of one for each key and commit.
@@ -79,6 +81,7 @@ impl Node {
             writes: Vec::new(),
             changes_key: false,
             is_async: false,
+            looks_up: None,
             clone_value: [None, None],
             every_update: false,
             sends_old: false,
@@ -103,6 +106,13 @@ impl Node {
     pub(crate) fn writing(mut self, topics: impl IntoIterator<Item = usize>) -> Self {
         self.writes.extend(topics);
         self
+    }
+
+    pub(crate) fn looking_up(self, table: Port) -> Self {
+        Self {
+            looks_up: Some(table.node),
+            ..self
+        }
     }
 
     pub(crate) fn passing_old(self) -> Self {

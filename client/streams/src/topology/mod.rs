@@ -7,6 +7,7 @@ mod async_results;
 mod copartitioning;
 mod describe;
 mod error;
+mod feeds;
 mod graph;
 mod stores;
 mod subtopology;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 
 pub(crate) use copartitioning::Copartitioned;
 pub use error::TopologyError;
+use feeds::Feeds;
+pub(crate) use feeds::JoinRole;
 pub(crate) use graph::{Graph, Node, Port, Recipe, recipe};
 pub(crate) use stores::{Layout, OpenStore, Origin, StoreSpec, StoredRow};
 pub(crate) use subtopology::Subtopology;
@@ -36,6 +39,7 @@ pub struct Topology {
     copartitioned: Arc<[Copartitioned]>,
     subtopologies: Arc<[Subtopology]>,
     time_dependencies: Arc<TimeDependencies>,
+    feeds: Arc<Feeds>,
 }
 
 impl Topology {
@@ -49,9 +53,10 @@ impl Topology {
                 graph.stores[store].subtopology = Some(index);
             }
         }
-        let time_dependencies = TimeDependencies::of(&graph, &subtopologies);
+        let time_dependencies = TimeDependencies::of(&graph);
         Ok(Self {
             time_dependencies: Arc::new(time_dependencies),
+            feeds: Arc::new(Feeds::of(&graph, &subtopologies)),
             graph: Arc::new(graph),
             copartitioned: copartitioned.into(),
             subtopologies: subtopologies.into(),
@@ -93,6 +98,10 @@ impl Topology {
 
     pub(crate) fn copartitioned(&self) -> &[Copartitioned] {
         &self.copartitioned
+    }
+
+    pub(crate) fn feeds(&self) -> &Feeds {
+        &self.feeds
     }
 
     pub(crate) fn topics(&self) -> &[TopicSpec] {

@@ -11,6 +11,7 @@ mod logging_in;
 mod out_of_range;
 mod partitioners;
 mod queries;
+mod random;
 mod released;
 mod restoring;
 mod retention;

@@ -9,6 +9,7 @@ mod entry_size;
 mod failures;
 mod formats;
 mod input;
+mod join_order;
 mod keys;
 mod map_async;
 mod schedules;
