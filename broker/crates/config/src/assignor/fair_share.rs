@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::Partitions;
+use super::{Partitions, TopicPartition};
 
 /// How unassigned partitions go to members that are below their quota.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,13 +27,13 @@ pub(super) fn share(
     let mut extras = partitions.len() % held.len();
     let mut free = partitions;
     let mut shares: Vec<Partitions> = Vec::with_capacity(held.len());
+    // Starts elsewhere after each join, so that members who join one by one get different topics.
+    let mut turn = held.len();
     for held in held {
         let most = quota + usize::from(extras > 0);
-        let mut kept = Partitions::new();
-        for partition in held {
-            if kept.len() < most && free.remove(partition) {
-                kept.insert(*partition);
-            }
+        let kept = keep(held.intersection(&free), most, &mut turn);
+        for partition in &kept {
+            free.remove(partition);
         }
         extras -= usize::from(kept.len() > quota);
         shares.push(kept);
@@ -67,4 +67,30 @@ pub(super) fn share(
         "the shares due add up to the partitions"
     );
     shares
+}
+
+/// Keeps at most `most` of a member's sorted partitions. It gives up those of the topics of which it
+/// has most, in turns: topics differ in load, so a new member should get some of each.
+fn keep<'a>(
+    held: impl Iterator<Item = &'a TopicPartition>,
+    most: usize,
+    turn: &mut usize,
+) -> Partitions {
+    let held: Vec<TopicPartition> = held.copied().collect();
+    let mut topics: Vec<&[TopicPartition]> = held
+        .chunk_by(|one, other| one.topic_id == other.topic_id)
+        .collect();
+    let mut surplus = held.len().saturating_sub(most);
+    while surplus > 0 {
+        let longest = topics.iter().map(|topic| topic.len()).max().unwrap_or(0);
+        let mut largest: Vec<_> = topics.iter_mut().filter(|it| it.len() == longest).collect();
+        let first = *turn % largest.len();
+        largest.rotate_left(first);
+        for topic in largest.into_iter().take(surplus) {
+            topic.split_off_last();
+            surplus -= 1;
+            *turn += 1;
+        }
+    }
+    topics.into_iter().flatten().copied().collect()
 }

@@ -243,6 +243,24 @@ fn uniform_spreads_every_topic_over_the_members() {
     }
 }
 
+/// A second process joins with as many members as the first has, all at once or one by one.
+#[test]
+fn uniform_gives_joining_members_half_of_every_topic() {
+    let topics = BTreeMap::from([(topic(1), 8), (topic(2), 8)]);
+    for (count, at_once) in [(1, 1), (2, 1), (2, 2), (4, 1), (4, 4), (8, 1), (8, 8)] {
+        let mut members = Vec::new();
+        for joining in [vec![count], vec![at_once; count / at_once]].concat() {
+            members.extend(vec![subscriber(&[1, 2]); joining]);
+            members = after(&members, Assignor::Uniform.assign(&members, &topics));
+        }
+        for number in [1, 2] {
+            let joined = members[count..].iter();
+            let share: usize = joined.map(|it| indexes(&it.target, number).len()).sum();
+            assert_eq!(share, 4, "{count} members, {at_once} at once");
+        }
+    }
+}
+
 #[test]
 fn uniform_gives_those_with_a_choice_what_others_cannot_read() {
     let topics = BTreeMap::from([(topic(1), 4), (topic(2), 4)]);
