@@ -39,7 +39,8 @@ impl Join {
 
     /// The values are the times.
     fn push(&mut self, source: usize, offset: i64, times: &[i64]) {
-        let record = |&time| RawRecord::encode(TestRecord::new("k".to_owned(), time, time), &Text);
+        let record =
+            |&time| RawRecord::encode("", TestRecord::new("k".to_owned(), time, time), &Text);
         let records = Vec::from_iter(times.iter().map(|it| record(it).unwrap()));
         let offset = Offset::new(offset);
         self.driver.tasks[self.task].push(source, batch_of(&records, offset).unwrap(), offset);
