@@ -75,7 +75,8 @@ pub struct TaskMetrics {
     pub misplaced_keys: u64,
     /// Offsets of its changelogs that are not restored.
     pub left_to_restore: u64,
-    /// Its queued input, which `buffered.bytes.per.partition` bounds.
+    /// Its queued input, which `buffered.bytes.per.partition` bounds, or `repartition.sort.max.bytes`
+    /// where a join sorts it.
     pub buffered_bytes: usize,
     /// An estimate of its decoded entries, which `statestore.cache.max.bytes` bounds.
     pub cached_bytes: usize,

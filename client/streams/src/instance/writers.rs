@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use corelog_client::{Offset, TopicPartition};
+use corelog_client::{Offset, PartitionIndex, TopicPartition};
 
 use super::listed_ends::Ends;
 use super::{CommittedOffsets, Instance};
@@ -78,8 +78,8 @@ impl Writers {
                     written.listed_at = before.listed_at;
                 }
             }
-            let partitions = instance.topics.by_id[input].all_partitions();
-            for (partition, task) in partitions.iter().zip(&times.tasks[feeds.readers[&input]]) {
+            for (index, task) in (0..).zip(&times.tasks[feeds.readers[&input]]) {
+                let partition = &instance.topics.by_id[input].partition(PartitionIndex::new(index));
                 let end = self.ends.get(partition).map(|it| it.offset);
                 let time = match has_reached(committed, partition, end) {
                     true => inherited,

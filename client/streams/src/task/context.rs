@@ -269,7 +269,7 @@ impl Environment {
                 .collect(),
             time: StreamTime::of_task(metadata.task, params.now),
             accepted: metadata.accepted,
-            input_time: metadata.input.unwrap_or(metadata.task.seen),
+            input_time: metadata.of_sources.input_time.unwrap_or(metadata.task.seen),
             reads_cycle: false,
             cycle_holds: vec![NO_TIME; topology.topics().len()],
             needs_tick: true,

@@ -1,12 +1,11 @@
 //! What a task commits beside its offsets, as text: `v1 SOURCES ACCEPTED TIME`, then ` ID` for each
-//! store, or ` ID,TIME` if it is windowed. ` ~SOURCE:FRONTIER` follows for each source, by its
-//! index, whose records are [not processed in the order of their offsets](Frontier). Last come
-//! ` +CHANGELOGS` if the task has stores, and ` +PURGE` for each windowed one if there is room.
+//! store, or ` ID,TIME` if it is windowed, then ` +CHANGELOGS` if the task has stores, and ` +PURGE`
+//! for each windowed one if there is room. [`SourceProgress`] may add fields behind the first `TIME`.
 //!
 //! | field | content |
 //! |---|---|
 //! | `SOURCES` | 16 hex digits: a hash of the names of the sub-topology's sources |
-//! | `ACCEPTED` | how many input records were decoded and had a believable time, modulo 2³². A task in a cycle leaves out those that came through it, and appends `,INPUT`: the largest time of the others |
+//! | `ACCEPTED` | how many input records were decoded and had a believable time, modulo 2³² |
 //! | `ID` | 16 hex digits: 8 of a hash of the store's name, 8 of one of its kind and window size |
 //! | `TIME` | `SEEN,HORIZON`, followed by `,CLOSED,SENT` while results are due: see [`Progress`] |
 //! | `CHANGELOGS` | 16 hex digits: a hash of the topic ids of the listed stores' changelogs |
@@ -20,7 +19,7 @@ use std::fmt;
 
 use corelog_client::Offset;
 
-use super::sorted::Frontier;
+use super::source_progress::SourceProgress;
 use crate::Topology;
 use crate::time::{MAX_TIME, NO_TIME, Progress};
 use crate::topology::{Origin, StoreSpec, Subtopology};
@@ -29,9 +28,8 @@ use crate::topology::{Origin, StoreSpec, Subtopology};
 pub(crate) struct TaskMetadata {
     pub(super) sources: u64,
     pub(crate) accepted: u32,
-    pub(super) input: Option<i64>,
+    pub(super) of_sources: SourceProgress,
     pub(super) task: Progress,
-    pub(super) frontiers: BTreeMap<usize, Frontier>,
     /// By fingerprint.
     pub(super) stores: BTreeMap<u64, Option<Progress>>,
     /// Added by the worker, since a task knows no topic ids.
@@ -82,11 +80,6 @@ impl TaskMetadata {
         }
     }
 
-    /// The task's stream time, as far as records have moved it that came through no cycle.
-    pub(crate) fn input_time(&self) -> i64 {
-        self.task.horizon.min(self.input.unwrap_or(MAX_TIME))
-    }
-
     pub(crate) fn has_store(&self, store: &StoreSpec) -> bool {
         self.stores.contains_key(&store.fingerprint)
     }
@@ -133,6 +126,12 @@ impl TaskMetadata {
             .unwrap_or_default()
     }
 
+    /// The task's stream time, as far as records have moved it that came through no cycle.
+    pub(crate) fn input_time(&self) -> i64 {
+        let input = self.of_sources.input_time;
+        self.task.horizon.min(input.unwrap_or(MAX_TIME))
+    }
+
     /// Whether all that stream time had made the task send by then has been sent.
     pub(crate) fn has_reached(&self, then: &Self) -> bool {
         let place = |progress: &Option<Progress>| progress.map(|it| (it.closed, it.sent));
@@ -146,21 +145,14 @@ impl TaskMetadata {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let hash = |text| u64::from_str_radix(text, 16).ok();
         let mut parts = text.split(" +");
-        let mut own = parts.next()?.split(" ~");
-        let text = own.next()?;
-        let frontiers = own.map(|part| {
-            let (source, frontier) = part.split_once(':')?;
-            Some((source.parse().ok()?, Frontier::parse(frontier)?))
-        });
-        let mut fields = text.strip_prefix("v1 ")?.split(' ');
-        let (sources, mut counts) = (hash(fields.next()?)?, fields.next()?.splitn(2, ','));
+        let mut fields = parts.next()?.strip_prefix("v1 ")?.split(' ');
         let mut metadata = Self {
-            sources,
-            frontiers: frontiers.collect::<Option<_>>()?,
-            accepted: counts.next()?.parse().ok()?,
-            input: counts.next().map(str::parse).transpose().ok()?,
+            sources: hash(fields.next()?)?,
+            accepted: fields.next()?.parse().ok()?,
             task: parse_progress(fields.next()?)?,
+            of_sources: SourceProgress::parse(fields.clone())?,
             stores: fields
+                .skip_while(|field| SourceProgress::has_field(field))
                 .map(|field| match field.split_once(',') {
                     Some((id, time)) => Some((hash(id)?, Some(parse_progress(time)?))),
                     None => Some((hash(field)?, None)),
@@ -212,21 +204,15 @@ fn write_progress(f: &mut fmt::Formatter<'_>, progress: &Progress) -> fmt::Resul
 
 impl fmt::Display for TaskMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "v1 {:016x} {}", self.sources, self.accepted)?;
-        if let Some(input) = self.input {
-            write!(f, ",{input}")?;
-        }
-        f.write_str(" ")?;
+        write!(f, "v1 {:016x} {} ", self.sources, self.accepted)?;
         write_progress(f, &self.task)?;
+        write!(f, "{}", self.of_sources)?;
         for (store, progress) in &self.stores {
             write!(f, " {store:016x}")?;
             if let Some(progress) = progress {
                 f.write_str(",")?;
                 write_progress(f, progress)?;
             }
-        }
-        for (source, frontier) in &self.frontiers {
-            write!(f, " ~{source}:{frontier}")?;
         }
         if let Some(changelogs) = self.changelogs {
             write!(f, " +{changelogs:016x}")?;
@@ -261,8 +247,10 @@ mod tests {
             let mut metadata = TaskMetadata {
                 sources: u64::MAX,
                 accepted: u32::MAX,
-                input: Some(MAX_TIME),
-                frontiers: BTreeMap::new(),
+                of_sources: SourceProgress {
+                    input_time: Some(MAX_TIME),
+                    ..SourceProgress::default()
+                },
                 task,
                 stores: stores.collect(),
                 changelogs: Some(u64::MAX),
@@ -304,6 +292,16 @@ mod tests {
         assert!(!parse("v1 a 99 90,5 b c,90,5").has_reached(&aborted));
         assert!(!parse("v1 a 99 90,90 b c,90,90,9,4").has_reached(&aborted));
         assert!(parse("v1 a 7 30,20 b c,30,20").has_reached(&aborted));
+    }
+
+    #[test]
+    fn the_progress_of_sources_keeps_its_format() {
+        let text = "v1 000000000000000a 7 30,25 00,28,0 01,1,20 02,5,9 000000000000000b";
+        let metadata = parse(text);
+        assert_eq!(metadata.of_sources.input_time, Some(28));
+        assert_eq!(metadata.of_sources.frontiers[&1].time, 20);
+        assert_eq!(metadata.stores.len(), 1);
+        assert_eq!(metadata.to_string(), text);
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod queue;
 mod saved_input;
 mod sink;
 mod sorted;
+mod source_progress;
 mod wiring;
 
 use std::cell::RefMut;
@@ -39,6 +40,7 @@ pub(crate) use next::{Next, NextTable};
 use queue::{Queue, choose};
 pub(crate) use saved_input::SavedInput;
 use sorted::Sorted;
+use source_progress::SourceProgress;
 use wiring::{Hook, Hooks};
 pub(crate) use wiring::{Source, Wiring};
 
@@ -140,7 +142,7 @@ impl Task {
             is_released: false,
         };
         for (source, queue) in task.queues.iter_mut().enumerate() {
-            let frontier = task.flushed.frontiers.get(&source);
+            let frontier = task.flushed.of_sources.frontiers.get(&source);
             queue.sorted = frontier.map(|&it| Sorted::new(Some(it)));
         }
         task.flushed = task.metadata();
@@ -296,8 +298,10 @@ impl Task {
         let frontiers =
             queues.filter_map(|(source, it)| Some((source, it.sorted.as_ref()?.frontier()?)));
         TaskMetadata {
-            frontiers: frontiers.collect(),
-            input: is_in_cycle.then_some(self.environment.input_time),
+            of_sources: SourceProgress {
+                input_time: is_in_cycle.then_some(self.environment.input_time),
+                frontiers: frontiers.collect(),
+            },
             sources: topology.subtopologies()[self.subtopology].fingerprint,
             accepted: self.environment.accepted,
             task: self.environment.time.progress(),

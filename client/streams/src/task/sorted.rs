@@ -7,7 +7,6 @@
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BinaryHeap, VecDeque};
-use std::fmt;
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -47,11 +46,11 @@ struct Batch {
 /// it leaves before any later one, and behind those of `time` that were there already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Frontier {
-    time: i64,
+    pub(super) time: i64,
     /// Below this offset, all records up to `time` have left.
-    next: Offset,
+    pub(super) next: Offset,
     /// Below this one, all before `time`: it was fetched when the first record of `time` left.
-    fetched: Offset,
+    pub(super) fetched: Offset,
 }
 
 impl Sorted {
@@ -79,10 +78,17 @@ impl Sorted {
         position: Offset,
     ) -> Result<(), BoxError> {
         let (mut records, mut reader) = (Vec::new(), batch.borrowed_records());
+        // A compressed batch is held decompressed.
+        let mut decoded_bytes = 0;
         while let (place, Some(record)) = (reader.place(), reader.next()) {
             let record = record?;
             let (time, offset) = (record.timestamp.get(), record.offset);
             self.fetched = behind(offset);
+            decoded_bytes += [record.key, record.value]
+                .iter()
+                .flatten()
+                .map(|it| it.len())
+                .sum::<usize>();
             if offset >= position && !self.frontier.has_passed(time, offset) {
                 records.push((time.max(self.frontier.time), offset, place));
             }
@@ -95,7 +101,7 @@ impl Sorted {
         };
         let number = self.dropped + self.batches.len();
         self.heads.push(Reverse((time, offset, number)));
-        let bytes = bytes.len() + size_of_val(&*records);
+        let bytes = bytes.len().max(decoded_bytes) + size_of_val(&*records);
         self.bytes += bytes;
         self.batches.push_back(Batch {
             start: position,
@@ -182,20 +188,5 @@ fn behind(offset: Offset) -> Offset {
 impl Frontier {
     fn has_passed(self, time: i64, offset: Offset) -> bool {
         (time <= self.time && offset < self.next) || (time < self.time && offset < self.fetched)
-    }
-
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let mut numbers = text.splitn(3, ',').map(|it| it.parse().ok());
-        Some(Self {
-            time: numbers.next()??,
-            next: Offset::new(numbers.next()??),
-            fetched: Offset::new(numbers.next()??),
-        })
-    }
-}
-
-impl fmt::Display for Frontier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{},{},{}", self.time, self.next, self.fetched)
     }
 }

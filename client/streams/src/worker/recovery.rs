@@ -2,10 +2,10 @@
 //! working sets, abort, read the stable offsets, restore from the marks, seek. It does not matter
 //! whether the transaction turns out to be committed.
 
-use corelog_client::{ErrorCode, Producer, Remedy, TransactionError};
+use corelog_client::{ErrorCode, Remedy, TransactionError};
 use tracing::warn;
 
-use super::Worker;
+use super::{Worker, producer};
 use crate::error::{StreamsError, retrying};
 
 /// An outage counts once, because the abort waits for its end.
@@ -35,11 +35,8 @@ impl Worker {
         let stores = aborted.map(|(id, it)| (id, it.stores)).collect();
         match self.abort().await {
             Err(StreamsError::Transaction(error)) if is_expired(&error) => {
-                let config = self
-                    .instance
-                    .settings
-                    .producer(&self.instance.member_id(self.index));
-                self.outbox.producer = retrying(|| Producer::new(&config)).await?;
+                let id = self.instance.member_id(self.index);
+                self.outbox.producer = retrying(|| producer::connect(&self.instance, &id)).await?;
             }
             result => result?,
         }

@@ -3,9 +3,6 @@
 use rand::Rng;
 use rand::rngs::StdRng;
 
-/// The share of live runs with compaction. It needs tables whose restore survives that.
-const COMPACTING: f64 = 0.0;
-
 #[derive(Debug)]
 pub(super) struct Conditions {
     /// Each burst is written once the one before is processed. Otherwise all are there at the start.
@@ -13,6 +10,8 @@ pub(super) struct Conditions {
     /// The sources of tables lose their old rows. Only live, where those have been read by then.
     pub(super) compacts: bool,
     pub(super) threads: usize,
+    /// Keys are placed as librdkafka does it.
+    pub(super) is_crc32: bool,
     /// Each happens when the burst with its index is processed.
     pub(super) events: Vec<(usize, Event)>,
 }
@@ -41,8 +40,9 @@ impl Conditions {
             .collect();
         Self {
             is_live,
-            compacts: rng.random::<f64>() < COMPACTING && is_live,
+            compacts: rng.random_bool(0.5) && is_live,
             threads: rng.random_range(1..=2),
+            is_crc32: rng.random_bool(0.5),
             events,
         }
     }

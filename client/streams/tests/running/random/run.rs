@@ -31,10 +31,16 @@ pub(super) async fn check(cluster: &Cluster, seed: u64) {
     let input = plan.random_input(rng);
     let conditions = Conditions::random(rng, input.len());
     let id = format!("seed-{seed}");
+    let partitioner = if conditions.is_crc32 {
+        "consistent_random"
+    } else {
+        "default"
+    };
+    let producer = cluster.connection.clone().set("partitioner", partitioner);
     let mut run = Run {
         cluster,
-        topology: topology::build(&plan, &id),
-        producer: Producer::new(&cluster.connection).await.unwrap(),
+        topology: topology::build(&plan, &id, conditions.is_crc32),
+        producer: Producer::new(&producer).await.unwrap(),
         instances: Vec::new(),
         id,
         plan: &plan,

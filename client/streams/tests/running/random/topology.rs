@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use corelog_streams::{
-    JoinWindows, KStream, KTable, Nullable, SessionWindows, SlidingWindows, StreamsBuilder, Text,
-    TimeWindows, Topology,
+    JoinWindows, KStream, KTable, Nullable, SessionWindows, SlidingWindows, StreamPartitioner,
+    StreamsBuilder, Text, TimeWindows, Topology,
 };
 
 use super::plan::{
@@ -14,8 +14,11 @@ use super::plan::{
 type Records = KStream<String, u64>;
 
 /// All results go to `<prefix>-out`, under keys that begin with `stream` or `table` and the index.
-pub(super) fn build(plan: &Plan, prefix: &str) -> Topology {
+pub(super) fn build(plan: &Plan, prefix: &str, is_crc32: bool) -> Topology {
     let builder = StreamsBuilder::new();
+    for topic in plan.topics().filter(|_| is_crc32) {
+        builder.set_partitioner(&topic_name(prefix, topic), StreamPartitioner::Crc32);
+    }
     let write = |records: Records, name: String| {
         let named = records.select_key(move |key, _| format!("{name} {key}"));
         named.to(&format!("{prefix}-out"), Text);
