@@ -13,8 +13,6 @@ const MAX_MS: u64 = i32::MAX as u64;
 /// For spans of event time, which are never added to an `Instant`.
 const MAX_EVENT_MS: u64 = i64::MAX as u64;
 const MAX_TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// A worker neither sends heartbeats nor answers queries meanwhile.
-const MAX_FLUSH_TIME: Duration = Duration::from_millis(500);
 
 const APPLICATION_ID: &str = "application.id";
 const OFFSET_RESET: &str = "auto.offset.reset";
@@ -46,7 +44,7 @@ pub(crate) struct Settings {
     /// The application's own directory in `state.dir`.
     pub(crate) directory: PathBuf,
     pub(crate) commit_interval: Duration,
-    /// How long a commit should spend on sending the updates of tables.
+    /// What a transaction has left for its commit.
     pub(crate) flush_time: Duration,
     pub(crate) checkpoint_interval: Duration,
     pub(crate) retry_backoff: Duration,
@@ -106,8 +104,7 @@ impl Settings {
             threads: reader.number("num.stream.threads", cores, 1..=1024)?,
             directory: state_dir.join(&task.application_id),
             commit_interval,
-            flush_time: MAX_FLUSH_TIME
-                .min((Duration::from_millis(timeout_ms) - commit_interval) / 4),
+            flush_time: Duration::from_millis(timeout_ms) - commit_interval,
             checkpoint_interval: reader.millis(
                 "statestore.checkpoint.interval.ms",
                 10_000,

@@ -86,7 +86,8 @@ use crate::{
 /// internal topics to fit it; sinks and the dead letter topic are left as they are.
 ///
 /// A table sends its changed keys at the commit. If the operators behind it would need more than
-/// about half a second for them, the worker commits early.
+/// two thirds of what `transaction.timeout.ms` leaves after `commit.interval.ms`, or more than 20 s,
+/// the worker commits early. It answers no query while it sends them.
 ///
 /// Beside the memory that these settings bound, a worker starts a checkpoint at 64 MiB of committed
 /// changes, and waits if as much again is still being written. Each file caches up to 8 MiB. One

@@ -3,10 +3,11 @@
 //! A commit waits for all of them, so none is in any state.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::panic::resume_unwind;
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use tokio::task::{JoinError, JoinHandle};
 
@@ -31,10 +32,11 @@ where
             next: wiring.next(0),
         });
         let (on_tick, on_flush) = (Rc::clone(&calls), Rc::clone(&calls));
-        wiring.on_tick(move |cx| on_tick.send_results(cx, limit));
-        wiring.on_flush(move |cx| on_flush.send_results(cx, 0));
+        wiring.on_tick(move |cx| on_tick.send_results(cx, limit, None));
+        let awaited = wiring.awaited_time();
+        wiring.on_flush(move |cx| on_flush.send_results(cx, 0, Some(&awaited)));
         wiring.on_record::<K, V>(0, move |cx, key, value, time| {
-            calls.send_results(cx, limit - 1)?;
+            calls.send_results(cx, limit - 1, None)?;
             let key = key.into_owned();
             let future = map(key.clone(), value);
             let result = async_runtime::handle().spawn(async { future.await.map_err(E::into) });
@@ -67,9 +69,19 @@ struct AbortOnDrop<T>(JoinHandle<T>);
 
 impl<K: Key, W> Calls<K, W> {
     /// Sends the results that are ready in order, and waits until at most `keep` calls are left.
-    fn send_results(&self, cx: &mut Context<'_>, keep: usize) -> Flow {
+    /// Adds the time of that wait to `awaited`.
+    fn send_results(
+        &self,
+        cx: &mut Context<'_>,
+        keep: usize,
+        awaited: Option<&Cell<Duration>>,
+    ) -> Flow {
         while let Some(mut call) = self.take_first(keep) {
+            let timed = awaited.map(|it| (it, Instant::now()));
             let result = async_runtime::block_on(&mut call.result.0);
+            if let Some((awaited, began)) = timed {
+                awaited.set(awaited.get() + began.elapsed());
+            }
             cx.with_input(&call.input, |cx| {
                 match result.map_err(JoinError::try_into_panic) {
                     Ok(Ok(value)) => self.next.send(cx, Cow::Owned(call.key), value, call.time),

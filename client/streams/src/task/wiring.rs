@@ -3,9 +3,10 @@
 
 use std::any::Any;
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
+use std::time::Duration;
 
 use corelog_protocol::record::Record;
 
@@ -52,6 +53,14 @@ pub(super) struct Hooks {
     pub(super) flush: Vec<Hook>,
     /// The stores whose changes those send.
     pub(super) deferring_stores: Vec<usize>,
+    awaited_time: Rc<Cell<Duration>>,
+}
+
+impl super::Task {
+    /// How long its flushes have waited for asynchronous calls, since this was last asked.
+    pub(crate) fn take_awaited_time(&self) -> Duration {
+        self.hooks.awaited_time.take()
+    }
 }
 
 pub(super) struct Hook {
@@ -239,6 +248,11 @@ impl<'a> Wiring<'a> {
     /// Says that each changed entry of a store is work for the next commit.
     pub(crate) fn defer_updates_of(&mut self, store: usize) {
         self.hooks.deferring_stores.push(store);
+    }
+
+    /// Where an operator adds the time for which a flush waits for its asynchronous calls.
+    pub(crate) fn awaited_time(&self) -> Rc<Cell<Duration>> {
+        Rc::clone(&self.hooks.awaited_time)
     }
 
     /// Runs before each commit.

@@ -89,8 +89,9 @@ impl Worker {
             .expect("no task is closed during a commit");
         let began = Instant::now();
         let metadata = active.task.flush(&mut self.outbox, now)?;
+        let awaited = active.task.take_awaited_time();
         self.flush_limits
-            .note_flush(id.subtopology, began.elapsed());
+            .note_flush(id.subtopology, began.elapsed(), awaited);
         let mut metadata = self.instance.with_changelogs(id, metadata);
         let mut purge_offsets = BTreeMap::new();
         let mut changes = std::mem::take(&mut self.outbox.changes);

@@ -2,60 +2,98 @@
 //!
 //! A changed key costs almost nothing until the commit sends it through the operators behind its
 //! table. If those are slow, a commit interval's keys would outlast the transaction, on every
-//! attempt. So each sub-topology has a limit, which starts low and follows what its flushes take.
+//! attempt. So a worker commits early if the waiting updates would take most of the time that is
+//! left, at what each cost in the last flush. No earlier, since a table folds fewer records into
+//! one update the more often it commits.
 
 use std::time::Duration;
 
 const FIRST_LIMIT: u64 = 32;
 /// A few updates say little about the cost of many.
-const MAX_GROWTH: u64 = 8;
+const MAX_GROWTH: f64 = 8.0;
+const MIN_GROWTH: f64 = 2.0;
+/// The rest is for an estimate that is too low, and for the commit itself.
+const SHARE_OF_TIME_LEFT: f64 = 2.0 / 3.0;
+/// A worker sends no heartbeats meanwhile, and a session lasts 45 s by default.
+const MAX_SECONDS: f64 = 20.0;
 
 pub(super) struct FlushLimits {
-    /// How long all flushes of a commit should take together.
-    target: Duration,
+    /// What a transaction has left after the commit interval.
+    time_left: Duration,
+    /// For the asynchronous calls in the last commit that had updates.
+    awaited: Duration,
     by_subtopology: Vec<Limit>,
 }
 
 #[derive(Clone, Copy)]
 struct Limit {
+    /// For how many updates the estimate is trusted.
     updates: u64,
-    /// Of all the worker's tasks of the sub-topology, in the open transaction.
+    seconds_each: f64,
+    open: Flush,
+}
+
+/// Of all the worker's tasks of a sub-topology, in the open transaction.
+#[derive(Clone, Copy, Default)]
+struct Flush {
     waiting: u64,
-    flush_time: Duration,
+    took: Duration,
+    awaited: Duration,
 }
 
 impl FlushLimits {
-    pub(super) fn new(subtopologies: usize, target: Duration) -> Self {
+    pub(super) fn new(subtopologies: usize, time_left: Duration) -> Self {
         Self {
-            target,
+            time_left,
+            awaited: Duration::ZERO,
             by_subtopology: vec![Limit::of(FIRST_LIMIT); subtopologies],
         }
     }
 
-    /// How many more updates may wait. At 0 the worker commits.
+    /// After so many more updates the worker commits.
     pub(super) fn room(&self, subtopology: usize) -> u64 {
+        let all = self.by_subtopology.iter();
+        let due: f64 = all.map(|it| it.open.waiting as f64 * it.seconds_each).sum();
         let limit = &self.by_subtopology[subtopology];
-        limit.updates.saturating_sub(limit.waiting)
+        let mut room = limit.updates.saturating_sub(limit.open.waiting);
+        if limit.seconds_each > 0.0 {
+            room = room.min(((self.seconds() - due) / limit.seconds_each) as u64);
+        }
+        room.max(1)
+    }
+
+    /// How long the updates of a commit may take together.
+    fn seconds(&self) -> f64 {
+        let left = self.time_left.saturating_sub(self.awaited);
+        MAX_SECONDS.min(left.as_secs_f64() * SHARE_OF_TIME_LEFT)
     }
 
     pub(super) fn note_waiting(&mut self, subtopology: usize, updates: u64) {
-        self.by_subtopology[subtopology].waiting += updates;
+        self.by_subtopology[subtopology].open.waiting += updates;
     }
 
-    pub(super) fn note_flush(&mut self, subtopology: usize, took: Duration) {
-        self.by_subtopology[subtopology].flush_time += took;
+    /// `awaited` is the part of `took` that went on the last asynchronous calls. They run at once,
+    /// so fewer updates would not save it.
+    pub(super) fn note_flush(&mut self, subtopology: usize, took: Duration, awaited: Duration) {
+        let open = &mut self.by_subtopology[subtopology].open;
+        open.took += took;
+        open.awaited += awaited;
     }
 
     pub(super) fn note_commit(&mut self) {
-        let flushed = self.by_subtopology.iter().filter(|it| it.waiting > 0);
-        let share = self.target.as_secs_f64() / flushed.count().max(1) as f64;
+        if self.by_subtopology.iter().any(|it| it.open.waiting > 0) {
+            self.awaited = self.by_subtopology.iter().map(|it| it.open.awaited).sum();
+        }
+        let seconds = self.seconds();
         for limit in &mut self.by_subtopology {
-            let mut updates = limit.updates;
-            if limit.waiting > 0 {
-                let fitting = limit.waiting as f64 * share / limit.flush_time.as_secs_f64();
-                updates = updates.max(MAX_GROWTH * limit.waiting).min(fitting as u64);
+            let open = std::mem::take(&mut limit.open);
+            if open.waiting > 0 {
+                let waiting = open.waiting as f64;
+                limit.seconds_each = open.took.saturating_sub(open.awaited).as_secs_f64() / waiting;
+                // Updates beyond what `map_async` takes at once have to wait for earlier calls.
+                let growth = (seconds / open.took.as_secs_f64()).clamp(MIN_GROWTH, MAX_GROWTH);
+                limit.updates = limit.updates.max((growth * waiting) as u64);
             }
-            *limit = Limit::of(updates.max(1));
         }
     }
 
@@ -69,8 +107,8 @@ impl Limit {
     fn of(updates: u64) -> Self {
         Self {
             updates,
-            waiting: 0,
-            flush_time: Duration::ZERO,
+            seconds_each: 0.0,
+            open: Flush::default(),
         }
     }
 }
@@ -79,27 +117,55 @@ impl Limit {
 mod tests {
     use super::*;
 
-    /// Fills both sub-topologies, whose updates cost these microseconds, and returns the new limits.
-    fn commit(limits: &mut FlushLimits, costs: [u64; 2]) -> [u64; 2] {
-        for (subtopology, cost) in costs.into_iter().enumerate() {
-            let updates = limits.room(subtopology);
-            limits.note_waiting(subtopology, updates);
-            assert_eq!(limits.room(subtopology), 0);
-            limits.note_flush(subtopology, Duration::from_micros(updates * cost));
-        }
+    /// Its updates may take 6 s.
+    fn limits() -> FlushLimits {
+        FlushLimits::new(2, Duration::from_millis(9_001))
+    }
+
+    /// Commits up to `keys` updates that cost `each_ms`, and returns the new room.
+    fn commit(limits: &mut FlushLimits, of: usize, keys: u64, each_ms: u64, call_ms: u64) -> u64 {
+        let updates = limits.room(of).min(keys);
+        limits.note_waiting(of, updates);
+        let [took, awaited] = [updates * each_ms + call_ms, call_ms].map(Duration::from_millis);
+        limits.note_flush(of, took, awaited);
         limits.note_commit();
-        [0, 1].map(|it| limits.room(it))
+        limits.room(of)
     }
 
     #[test]
-    fn each_limit_follows_the_cost_of_its_own_updates() {
-        let mut limits = FlushLimits::new(2, Duration::from_secs(1));
-        assert_eq!(commit(&mut limits, [1, 12_000]), [256, 41]);
-        assert_eq!(commit(&mut limits, [1, 12_000]), [2_048, 41]);
-        assert_eq!(commit(&mut limits, [0, 900_000]), [16_384, 1]);
-        limits.note_commit();
-        assert_eq!(limits.room(0), 16_384);
+    fn slow_updates_get_most_of_a_transaction_and_start_anew_after_an_abort() {
+        let limits = &mut limits();
+        let rooms = [10, 10, 10, 1_000].map(|it| commit(limits, 0, u64::MAX, it, 0));
+        assert_eq!(rooms, [256, 600, 600, 6]);
         limits.note_abort();
-        assert_eq!(commit(&mut limits, [1, 1]), [8, 8]);
+        assert_eq!(commit(limits, 0, u64::MAX, 0, 0), 8);
+    }
+
+    #[test]
+    fn hot_keys_that_fit_into_a_transaction_cause_no_early_commit() {
+        let limits = &mut limits();
+        for _ in 0..10 {
+            assert!(commit(limits, 0, 100, 10, 0) > 100);
+        }
+    }
+
+    #[test]
+    fn the_wait_for_asynchronous_calls_does_not_shrink_the_room() {
+        for call_ms in [600, 8_000] {
+            let limits = &mut limits();
+            let rooms = [(); 5].map(|()| commit(limits, 0, u64::MAX, 0, call_ms));
+            assert!(rooms.is_sorted() && rooms[4] >= 1_024, "{rooms:?}");
+            assert_eq!(commit(limits, 0, 1, 0, call_ms), rooms[4]);
+        }
+    }
+
+    #[test]
+    fn sub_topologies_share_the_time() {
+        let limits = &mut limits();
+        for of in [0, 0, 1, 1] {
+            commit(limits, of, u64::MAX, 10, 0);
+        }
+        limits.note_waiting(0, 400);
+        assert_eq!(limits.room(1), 200);
     }
 }

@@ -79,6 +79,29 @@ async fn a_slow_operator_behind_a_table_gets_its_updates_in_several_commits() {
     drop(streams);
 }
 
+/// Each commit waits 600 ms for its calls. With a few updates in each, the results would take minutes.
+#[tokio::test]
+async fn the_wait_for_an_asynchronous_call_does_not_make_commits_smaller() {
+    let cluster = Cluster::with_topics(TOPICS).await;
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<String, String>("in", Text)
+        .group_by_key()
+        .count("counts")
+        .updates()
+        .map_async(1_000, |_, count| async move {
+            tokio::time::sleep(std::time::Duration::from_millis(600)).await;
+            count
+        })
+        .to("out", Text);
+    cluster
+        .write("in", (0..200).map(|it| format!("{it}=")))
+        .await;
+    let streams = start(&builder.build().unwrap(), &cluster.config("a")).await;
+    assert_eq!(cluster.read("out", 200).await.len(), 200);
+    streams.close(TIMEOUT).await.unwrap();
+}
+
 #[tokio::test]
 async fn the_cache_is_evicted_to_its_limit() {
     let cluster = Cluster::with_topics(TOPICS).await;
