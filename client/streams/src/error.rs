@@ -113,6 +113,23 @@ pub enum StreamsError {
         /// The first offset that is left.
         log_start_offset: Offset,
     },
+    /// A row from before a table had a changelog does not fit into one. Its task has committed nothing.
+    #[error(
+        "table {store} has a row in partition {partition} that needs {bytes} bytes in its changelog, and the limit is {limit}; raise {settings} to at least that"
+    )]
+    #[non_exhaustive]
+    RowTooLarge {
+        /// The name of the table's store.
+        store: String,
+        /// That of the task.
+        partition: corelog_client::PartitionIndex,
+        /// What the largest row needs.
+        bytes: usize,
+        /// What the settings allow.
+        limit: usize,
+        /// The names of those that are too low.
+        settings: &'static str,
+    },
     /// An aggregate or a join was added to a table that has rows already.
     #[error("store {store} is new, and would miss the rows that table {table} has already; run the earlier topology, or {}", reset(.application_id))]
     #[non_exhaustive]

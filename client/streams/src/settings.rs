@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use corelog_client::{ClientConfig, ConfigError, ConfigReader, OffsetQuery};
 
+use crate::Topology;
 use crate::state::default_state_dir;
 use crate::task::TaskSettings;
 
@@ -54,6 +55,8 @@ pub(crate) struct Settings {
     pub(crate) buffered_bytes: usize,
     pub(crate) uncommitted_bytes: usize,
     pub(crate) cache_bytes: usize,
+    /// `buffer.memory`, which bounds each record of a worker's producer.
+    pub(crate) producer_bytes: usize,
     pub(crate) replication_factor: Option<i16>,
     /// Where a stream without a committed offset starts. `None` makes that an error.
     pub(crate) offset_reset: Option<OffsetQuery>,
@@ -127,6 +130,7 @@ impl Settings {
                 1..=usize::MAX,
             )?,
             cache_bytes: reader.number("statestore.cache.max.bytes", 256 << 20, 0..=usize::MAX)?,
+            producer_bytes: reader.number("buffer.memory", 32 << 20, 16 << 10..=usize::MAX)?,
             replication_factor: (replication_factor != -1).then_some(replication_factor),
             offset_reset: reader.choice(OFFSET_RESET, Some(OffsetQuery::Earliest), &resets)?,
             server: reader.text("application.server").map(str::to_owned),
@@ -135,6 +139,17 @@ impl Settings {
             consumer: pass_on(reader, OF_CONSUMER, consumer),
             task,
         })
+    }
+
+    /// Lets the producers take the largest entry of any store. For all other records, it is the
+    /// tasks that enforce `max.request.size`.
+    pub(crate) fn fitted_to(mut self, topology: &Topology) -> Self {
+        let stores = topology.stores().iter();
+        let limits = stores.map(|it| it.max_entry_bytes(self.task.max_record_bytes));
+        if let Some(bytes) = limits.max() {
+            self.producer = self.producer.set("max.request.size", bytes);
+        }
+        self
     }
 
     pub(crate) fn application_id(&self) -> &str {

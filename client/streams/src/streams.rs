@@ -82,8 +82,10 @@ use crate::{
 /// [`Consumer`](corelog_client::Consumer) gets `client.rack`, `default.api.timeout.ms`,
 /// `fetch.max.bytes` and `max.partition.fetch.bytes` (262144 here).
 ///
-/// `max.request.size` also bounds each entry of a store. A start raises `max.message.bytes` of the
-/// internal topics to fit it; sinks and the dead letter topic are left as they are.
+/// `max.request.size` also bounds each entry of a store, except that a row of a
+/// [`table`](crate::StreamsBuilder::table) may always have 32 MiB, within `buffer.memory`. A start
+/// raises `max.message.bytes` of the internal topics to fit them; sinks and the dead letter topic are
+/// left as they are.
 ///
 /// A table sends its changed keys at the commit. If the operators behind it would need more than
 /// two thirds of what `transaction.timeout.ms` leaves after `commit.interval.ms`, or more than 20 s,
@@ -112,7 +114,7 @@ impl Streams {
     /// A setting is wrong, `state.dir` is in use, no broker responds within `default.api.timeout.ms`,
     /// or the topics or the committed offsets do not fit the topology.
     pub async fn start(topology: Topology, config: &ClientConfig) -> Result<Self, StreamsError> {
-        let settings = Settings::read(config)?;
+        let settings = Settings::read(config)?.fitted_to(&topology);
         let lifecycle = HaltOnDrop(Arc::default());
         let Ok(instance) = state_thread::spawn(topology, settings, &lifecycle.0).await else {
             return Err(lifecycle

@@ -290,7 +290,7 @@ impl<'a> Plan<'a> {
             ("message.timestamp.before.max.ms", i64::MAX.to_string()),
             ("message.timestamp.after.max.ms", i64::MAX.to_string()),
         ];
-        let configs = configs.into_iter().chain(self.size_limits());
+        let configs = configs.into_iter().chain(self.size_limits(store));
         NewTopic {
             name: name.to_owned(),
             partitions: Some(i32::try_from(partitions).unwrap_or(i32::MAX)),
@@ -301,10 +301,16 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The settings with which a topic takes any batch of the producers.
-    fn size_limits(&self) -> [(&'static str, String); 2] {
+    /// In the changelog of `store`, or else in a repartition topic.
+    fn max_record_bytes(&self, store: Option<&StoreSpec>) -> usize {
+        let bytes = self.settings.task.max_record_bytes;
+        store.map_or(bytes, |it| it.max_entry_bytes(bytes))
+    }
+
+    /// The settings with which that topic takes any batch of the producers.
+    fn size_limits(&self, store: Option<&StoreSpec>) -> [(&'static str, String); 2] {
         // Compression can enlarge a batch.
-        let batch_bytes = self.settings.task.max_record_bytes / 4 * 5;
+        let batch_bytes = self.max_record_bytes(store) / 4 * 5;
         let batch_bytes = batch_bytes.max(MIN_MESSAGE_BYTES);
         [
             ("max.message.bytes", batch_bytes.to_string()),
@@ -318,19 +324,18 @@ impl<'a> Plan<'a> {
         admin: &Admin,
         existing: &Existing,
     ) -> Result<(), AdminError> {
-        let topics = self.topology.topics().iter().map(|it| it.internal);
-        let stores = self
-            .topology
-            .stores()
-            .iter()
-            .map(|it| it.global_topic().is_none());
-        let changes = self.size_limits().map(|(name, value)| ConfigChange {
-            name: name.to_owned(),
-            value: Some(value),
-        });
-        for (is_internal, name) in topics.zip(&self.by_id).chain(stores.zip(&self.of_stores)) {
+        let topics = self.topology.topics().iter().zip(&self.by_id);
+        let topics = topics.filter_map(|(it, name)| it.internal.then_some((name, None)));
+        let stores = self.topology.stores().iter().zip(&self.of_stores);
+        let stores =
+            stores.filter_map(|(it, name)| it.global_topic().is_none().then_some((name, Some(it))));
+        for (name, store) in Vec::from_iter(topics.chain(stores)) {
             let limit = existing[name].max_message_bytes;
-            if is_internal && limit.is_some_and(|it| it < self.settings.task.max_record_bytes) {
+            if limit.is_some_and(|it| it < self.max_record_bytes(store)) {
+                let changes = self.size_limits(store).map(|(name, value)| ConfigChange {
+                    name: name.to_owned(),
+                    value: Some(value),
+                });
                 admin.alter_topic_configs(name, &changes).await?;
             }
         }

@@ -78,13 +78,15 @@ pub(crate) fn latest<K: Key, I: 'static, V: 'static>(
 ) -> Recipe {
     Arc::new(move |wiring| {
         let table = Table::new(wiring, store);
+        let spec = &wiring.params.topology.stores()[store];
+        let limit = spec.max_entry_bytes(wiring.params.settings.max_record_bytes);
         wiring.on_record::<K, I>(0, move |cx, key, value, time| {
             if drops_null_key(cx, &*key) {
                 return Ok(());
             }
             let row = row_of(value);
             let measure = |row| table.set.borrow().backing().stored_bytes(row);
-            if cx.drops_oversized(&*key, || row.as_ref().map_or(Ok(0), measure))? {
+            if cx.drops_above(limit, &*key, || row.as_ref().map_or(Ok(0), measure))? {
                 return Ok(());
             }
             table.put(cx, &*key, row, time)

@@ -1,4 +1,5 @@
-//! Keeps a store's entries within `max.request.size`, since each becomes a changelog record.
+//! Keeps a store's entries within `max.request.size`, since each becomes a changelog record. A topic
+//! that is read as a table may have [larger rows](crate::topology::StoreSpec::max_entry_bytes).
 //!
 //! A key, or a value that is stored as it arrives, is checked then, so that a handler can skip it.
 //! An aggregate changes in place and cannot be taken back: one that has outgrown the limit fails the
@@ -29,7 +30,17 @@ impl Context<'_> {
         key: &impl Key,
         value_bytes: impl FnOnce() -> Result<usize, StateError>,
     ) -> Flow<bool> {
-        let limit = self.environment.settings.max_record_bytes;
+        self.drops_above(self.environment.settings.max_record_bytes, key, value_bytes)
+    }
+
+    /// The same for a store with a limit of its own.
+    #[inline]
+    pub(crate) fn drops_above(
+        &mut self,
+        limit: usize,
+        key: &impl Key,
+        value_bytes: impl FnOnce() -> Result<usize, StateError>,
+    ) -> Flow<bool> {
         let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let input_bytes = self.input.map(|it| length(it.key) + length(it.value));
         if input_bytes.is_some_and(|it| it < limit / UNMEASURED_RATIO) {
@@ -42,7 +53,7 @@ impl Context<'_> {
         let bytes = BATCH_OVERHEAD + ENTRY_OVERHEAD + key_bytes + value_bytes()?;
         if bytes > limit {
             let cause = format!(
-                "its changelog record needs {bytes} bytes, and max.request.size is {limit}"
+                "its changelog record needs {bytes} bytes, and the limit is {limit}; raise max.request.size"
             );
             self.reject(TaskErrorKind::Encode, cause.into())?;
         }
@@ -59,7 +70,7 @@ impl Environment {
         output: &mut dyn Output,
     ) -> Result<(), StateError> {
         let spec = &self.topology.stores()[store];
-        let limit = self.settings.max_record_bytes;
+        let limit = spec.max_entry_bytes(self.settings.max_record_bytes);
         let mut measured = MeasuredOutput {
             output,
             limit,

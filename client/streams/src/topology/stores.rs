@@ -114,6 +114,8 @@ impl Layout {
 
 impl StoreSpec {
     pub(crate) const SAMPLED_KEYS: usize = 64;
+    /// The default `buffer.memory`, which bounds every record of a producer.
+    const MAX_SOURCE_ROW_BYTES: usize = 32 << 20;
 
     fn new<K: Key, V: 'static, S: WorkingSet + 'static>(
         options: StoreOptions<V>,
@@ -244,6 +246,15 @@ impl StoreSpec {
             .downcast_ref()
             .filter(|_| self.key_type == TypeId::of::<K>())
             .cloned()
+    }
+
+    /// The largest record of its changelog. Others have sized the rows of a topic that is read as a
+    /// table, and with compression not even that topic's `max.message.bytes` bounds them.
+    pub(crate) fn max_entry_bytes(&self, max_request_size: usize) -> usize {
+        match self.origin {
+            Origin::Source { .. } => max_request_size.max(Self::MAX_SOURCE_ROW_BYTES),
+            Origin::Changelog | Origin::Global { .. } => max_request_size,
+        }
     }
 
     pub(crate) fn global_topic(&self) -> Option<usize> {

@@ -25,6 +25,8 @@ use crate::{BoxError, TaskId};
 
 /// Far less than can be written within `transaction.timeout.ms`.
 const TRANSACTION_BYTES: usize = 1 << 20;
+/// At least what a batch adds to a key and a value.
+const BATCH_OVERHEAD: usize = 128;
 
 impl Worker {
     /// Afterwards the task is restored again, since its changelogs decide what the tables hold: they
@@ -35,6 +37,11 @@ impl Worker {
         restored: Restored,
     ) -> Result<(), StreamsError> {
         self.commit().await?;
+        // Before the task's first commit, after which an earlier release cannot continue.
+        for store in &restored.tables_to_copy {
+            self.check_row_sizes(id, *store, &restored.stores[store])
+                .await?;
+        }
         let instance = Arc::clone(&self.instance);
         let (topology, topics) = (&instance.topology, &instance.topics);
         let mut metadata = restored.metadata.clone();
@@ -67,10 +74,7 @@ impl Worker {
                 if !instance.lifecycle.is_running() {
                     return Ok(());
                 }
-                // Only as a poll, without which the group would put the worker out.
-                if let Err(error) = self.member.must_rebalance().await {
-                    StreamsError::from(error).back_off().await?;
-                }
+                self.stay_in_group().await?;
             }
             info!(task = %id, changelog = &**changelog, rows = count, "a table is copied to its changelog");
         }
@@ -84,6 +88,58 @@ impl Worker {
         let again = RestoringTask::start(&self.instance, id, committed, restored.stores);
         self.restoring.insert(id, again);
         Ok(())
+    }
+
+    async fn check_row_sizes(
+        &mut self,
+        id: TaskId,
+        store: usize,
+        rows: &Arc<StateStore>,
+    ) -> Result<(), StreamsError> {
+        let (mut from, mut bytes) = (Vec::new(), 0);
+        loop {
+            let rows = rows_from(rows, &from)
+                .map_err(|cause| StreamsError::storage(&self.instance.settings.directory, cause))?;
+            let Some((last, _)) = rows.last() else {
+                break;
+            };
+            from = [last, &[0][..]].concat();
+            let sizes = rows
+                .iter()
+                .map(|(key, value)| BATCH_OVERHEAD + key.len() + value.len());
+            bytes = sizes.fold(bytes, usize::max);
+            self.stay_in_group().await?;
+        }
+        let (spec, settings) = (
+            &self.instance.topology.stores()[store],
+            &self.instance.settings,
+        );
+        let (entry, buffer) = (
+            spec.max_entry_bytes(settings.task.max_record_bytes),
+            settings.producer_bytes,
+        );
+        let settings = match (bytes > entry, bytes > buffer) {
+            (false, false) => return Ok(()),
+            (true, false) => "max.request.size",
+            (false, true) => "buffer.memory",
+            (true, true) => "max.request.size and buffer.memory",
+        };
+        Err(StreamsError::RowTooLarge {
+            store: spec.name.clone(),
+            partition: id.partition,
+            bytes,
+            limit: entry.min(buffer),
+            settings,
+        })
+    }
+
+    /// Without a poll and heartbeats, the group would put the worker out.
+    async fn stay_in_group(&mut self) -> Result<(), StreamsError> {
+        self.yield_now().await;
+        match self.member.must_rebalance().await {
+            Ok(_) => Ok(()),
+            Err(error) => StreamsError::from(error).back_off().await,
+        }
     }
 
     /// It is by these offsets that the group refuses a worker that has lost the task.

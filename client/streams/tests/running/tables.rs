@@ -1,9 +1,11 @@
 //! A table has the rows that its task has taken, whatever becomes of its source.
 
-use corelog_client::{Offset, OffsetQuery, ProducerRecord};
+use corelog_client::{Offset, OffsetQuery, Producer, ProducerRecord};
 use corelog_streams::{ErrorResponse, StreamsBuilder, Text, Timestamp, Topology};
 
-use super::harness::{Cluster, TIMEOUT, failure, start, until_running};
+use super::harness::{
+    Cluster, TIMEOUT, assert_mentions, failure, first_partition, start, until_running,
+};
 use super::warnings::Warnings;
 
 /// Writes the sum of the table `in`.
@@ -45,37 +47,89 @@ async fn a_restore_has_the_rows_that_were_added_and_no_others() {
     streams.close(TIMEOUT).await.unwrap();
 }
 
-/// The rows before an offset that a tool has set are copied to the changelog, in several
-/// transactions. One is too large, so the first copy ends half way, and must not pass for whole.
-#[tokio::test]
-async fn an_interrupted_copy_of_a_table_starts_again() {
-    const CHANGELOG: &str = "app-rows-changelog";
-    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+const CHANGELOG: &str = "app-rows-changelog";
+
+/// Writes the length of each row that is replaced.
+fn measuring_old_rows() -> Topology {
     let builder = StreamsBuilder::new();
     builder
         .table::<String, String>("in", Text, "rows")
         .changes()
         .map_values(|it| it.old.map_or(0, |it| it.len()))
         .to("out", Text);
-    let topology = builder.build().unwrap();
+    builder.build().unwrap()
+}
+
+/// The rows are compressed, and so larger than any setting of the source or of the application.
+#[tokio::test]
+async fn large_rows_are_copied_and_logged_or_refused_before_any_commit() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let config = (cluster.connection.clone())
+        .set("compression.type", "lz4")
+        .set("max.request.size", 4 << 20);
+    let (producer, row) = (Producer::new(&config).await.unwrap(), "x".repeat(2_000_000));
+    for key in ["copied", "new"] {
+        let record = ProducerRecord::to("in").key(key).value(&row);
+        producer.send(record).await.unwrap().await.unwrap();
+    }
+    cluster.set_offset("in", Offset::new(1)).await;
+    let topology = measuring_old_rows();
+    let config = cluster.config("a").set("buffer.memory", 1 << 20);
+    assert_mentions(
+        &failure(&topology, &config).await,
+        &["table rows", "raise buffer.memory"],
+    );
+    let committed = cluster.admin.group_offsets("app").await.unwrap();
+    assert_eq!(committed[&first_partition("in")].metadata, "");
+
+    let streams = start(&topology, &cluster.config("a")).await;
+    cluster.until_last("out", "new=0").await;
+    streams.close_and_leave(TIMEOUT).await.unwrap();
+    cluster.write("in", ["copied=", "new="]).await;
+    let streams = start(&topology, &cluster.config("b")).await;
+    assert_eq!(
+        cluster.read("out", 3).await,
+        ["new=0", "copied=2000000", "new=2000000"]
+    );
+    streams.close(TIMEOUT).await.unwrap();
+}
+
+/// A copy has ended half way: the changelog has the first rows, and the metadata does not list the
+/// table. The next start copies all rows, in several transactions.
+#[tokio::test]
+async fn an_interrupted_copy_of_a_table_starts_again() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let topology = measuring_old_rows();
     let row = |key, bytes| format!("{key}={}", "x".repeat(bytes));
     cluster
         .write("in", (10..40).map(|it| row(it, 50_000)))
         .await;
+    let streams = start(&topology, &cluster.config("a")).await;
+    cluster.until_last("out", "39=0").await;
+    streams.close_and_leave(TIMEOUT).await.unwrap();
     cluster.write("in", [row(40, 200_000), row(41, 1)]).await;
-    cluster.set_offset("in", Offset::new(32)).await;
-    let config = cluster.config("a").set("max.request.size", 100_000);
-    failure(&topology, &config).await;
-    assert!(cluster.offset(CHANGELOG, OffsetQuery::Latest).await.get() > 20);
+    let mut committed = cluster.admin.group_offsets("app").await.unwrap();
+    for at in committed.values_mut() {
+        at.offset = Offset::new(32);
+        at.metadata = Vec::from_iter(at.metadata.split(' ').take(4)).join(" ");
+    }
+    cluster
+        .admin
+        .alter_group_offsets("app", &committed)
+        .await
+        .unwrap();
 
+    let before = cluster.offset(CHANGELOG, OffsetQuery::Latest).await;
     let streams = start(&topology, &cluster.config("a")).await;
     until_running(&streams, 1).await;
     streams.close_and_leave(TIMEOUT).await.unwrap();
+    let after = cluster.offset(CHANGELOG, OffsetQuery::Latest).await;
+    assert!(after.distance_from(before) > 33);
     cluster.delete_before("in", Offset::new(32)).await;
     cluster.write("in", ["10=", "40=", "41="]).await;
     let streams = start(&topology, &cluster.config("b")).await;
     assert_eq!(
-        cluster.read("out", 3).await,
+        cluster.read("out", 33).await[30..],
         ["10=50000", "40=200000", "41=1"]
     );
     streams.close(TIMEOUT).await.unwrap();

@@ -43,11 +43,13 @@ fn input_of_any_size_is_stored_or_goes_to_the_handler() {
 }
 
 #[test]
-fn a_row_that_is_too_large_for_its_changelog_goes_to_the_handler() {
+fn a_row_of_a_source_may_exceed_max_request_size_up_to_a_limit_of_its_own() {
     let mut driver = driver_with(LIMIT, |builder| {
         builder.on_encode_error(|_| ErrorResponse::Skip);
         drop(table(builder, "in"));
     });
     driver.send("in", "k", &"x".repeat(2048), 0);
+    assert_eq!(driver.dropped(DropReason::Skipped), 0);
+    driver.send("in", "k", &"x".repeat(32 << 20), 0);
     assert_eq!(driver.dropped(DropReason::Skipped), 1);
 }
