@@ -94,13 +94,15 @@ pub enum StreamsError {
         topic: String,
     },
     /// A changelog is another topic than the one that got the state.
-    #[error("the changelog {} was deleted and created again, although its input was processed; {}; or, if it is a whole copy, accept it with `corelog group reset-offsets {application_id} --all-topics --to-current`", .topics.join(" or "), reset(.application_id))]
+    #[error("the changelog {} was deleted and created again, although its input was processed; {}{}", .topics.join(" or "), reset(.application_id), accept_copy(.application_id, *.can_be_accepted))]
     #[non_exhaustive]
     ChangelogRecreated {
         /// `application.id`.
         application_id: String,
         /// The changelogs of one task, of which it is at least one.
         topics: Vec<String>,
+        /// Whether the offsets alone say what is processed, so that a tool can commit them anew.
+        can_be_accepted: bool,
     },
     /// Records that a restore needs were deleted from a changelog, by retention or by a tool.
     #[error("the changelog {partition} has lost its records before offset {log_start_offset}, and no state file here has them; run the task where its file is, or {}", reset(.application_id))]
@@ -348,6 +350,15 @@ fn counts(topics: &[(String, usize)]) -> String {
             .map(|(name, count)| format!("{name} has {count}")),
     )
     .join(", ")
+}
+
+fn accept_copy(application_id: &str, is_possible: bool) -> String {
+    match is_possible {
+        true => format!(
+            "; or, if it is a whole copy, accept it with `corelog group reset-offsets {application_id} --all-topics --to-current`"
+        ),
+        false => String::new(),
+    }
 }
 
 fn reset(application_id: &str) -> String {

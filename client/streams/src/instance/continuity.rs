@@ -87,6 +87,7 @@ impl Continuity<'_> {
                 {
                     return Err(StreamsError::ChangelogRecreated {
                         application_id: self.application_id(),
+                        can_be_accepted: !has_frontier(self.committed),
                         topics: changelogs.map(|it| it.name.to_string()).collect(),
                     });
                 }
@@ -304,6 +305,12 @@ impl Instance {
         metadata.changelogs = (!stores.is_empty()).then_some(hash);
         metadata
     }
+}
+
+/// Whether a task has processed records behind a committed offset. A tool that commits the offset
+/// anew drops the [metadata](TaskMetadata) that says which, and they would count twice.
+pub(crate) fn has_frontier(committed: &CommittedOffsets) -> bool {
+    committed.values().any(|it| it.metadata.contains(" ~"))
 }
 
 /// One hash for all, since the metadata has no room for one each. It is a stored format.

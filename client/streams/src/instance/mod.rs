@@ -23,6 +23,7 @@ use corelog_client::{
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
+pub(crate) use continuity::has_frontier;
 pub(crate) use growth::TaskCounts;
 pub(crate) use lifecycle::{Lifecycle, Phase};
 pub(crate) use topics::{Topic, Topics, checked_metadata};

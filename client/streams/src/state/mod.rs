@@ -9,6 +9,7 @@ mod changes;
 mod closed_files;
 mod compaction;
 mod default_directory;
+mod deleted_keys;
 mod directory;
 mod disk;
 mod key_buckets;
@@ -23,6 +24,7 @@ mod table_writer;
 mod tables;
 
 pub(crate) use default_directory::default_state_dir;
+pub(crate) use deleted_keys::deleted_keys;
 pub(crate) use directory::StateDirectory;
 pub(crate) use mark::Position;
 pub(crate) use restore::{EXPIRED_BEFORE_HEADER, Restorer};

@@ -1,6 +1,6 @@
 //! A task whose stores the state thread is opening and restoring, while its worker runs the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -8,12 +8,13 @@ use std::time::Duration;
 use corelog_client::{ConsumeError, Offset, OffsetQuery, TopicPartition};
 use futures_util::future::try_join_all;
 use tokio::task::JoinHandle;
+use tracing::warn;
 
 use super::active_task::Source;
 use super::source_end::SourceEnd;
 use crate::error::{StreamsError, joined, retrying};
-use crate::instance::{CommittedOffsets, Instance, Topic, checked_metadata};
-use crate::state::{Position, Restorer, StateStore};
+use crate::instance::{CommittedOffsets, Instance, Topic, checked_metadata, has_frontier};
+use crate::state::{Position, Restorer, StateStore, deleted_keys};
 use crate::task::TaskMetadata;
 use crate::topology::{Origin, Subtopology};
 use crate::{TaskId, TaskMetrics, TaskState};
@@ -34,6 +35,8 @@ pub(super) struct Restored {
     pub(super) metadata: TaskMetadata,
     /// The stores that were loaded from their sources, and have yet to be copied to their changelogs.
     pub(super) tables_to_copy: Vec<usize>,
+    /// For those whose changelog has rows already: the keys that have tombstones in the source.
+    pub(super) deleted_keys: BTreeMap<usize, BTreeSet<Vec<u8>>>,
 }
 
 impl RestoringTask {
@@ -111,14 +114,20 @@ impl Job {
         }
         let mut sources = retrying(|| self.sources()).await?;
         let (mut restores, mut tables_to_copy) = (Vec::new(), Vec::new());
+        let mut deleted_keys = BTreeMap::new();
         for (store, left) in self.subtopology().stores.iter().zip(&*left) {
-            let unlogged = self.unlogged_rows(*store, metadata.as_ref()).await?;
+            let unlogged = self.unlogged_rows(*store);
+            if let Some((source, end)) = unlogged
+                && !self.has_empty_changelog(*store).await?
+            {
+                deleted_keys.insert(*store, self.deleted_keys(*store, source, end).await?);
+            }
             tables_to_copy.extend(unlogged.map(|_| *store));
             restores.push(self.restore(*store, unlogged, metadata.as_ref(), left));
         }
         let stores = Stores::from_iter(try_join_all(restores).await?);
         let mut logged = stores.clone();
-        logged.retain(|id, _| !tables_to_copy.contains(id));
+        logged.retain(|id, _| !tables_to_copy.contains(id) || deleted_keys.contains_key(id));
         for source in &sources {
             self.check_offset_exists(&source.partition, &logged).await?;
         }
@@ -137,6 +146,7 @@ impl Job {
             stores,
             metadata,
             tables_to_copy,
+            deleted_keys,
         })
     }
 
@@ -187,26 +197,36 @@ impl Job {
         sources.collect()
     }
 
-    /// For a table whose changelog lacks the rows before the committed offset: its source, and that
-    /// offset.
-    async fn unlogged_rows(
-        &self,
-        store: usize,
-        metadata: Option<&TaskMetadata>,
-    ) -> Result<Option<(&Topic, Offset)>, StreamsError> {
+    /// For a table whose changelog may lack rows before the committed offset: its source, and that
+    /// offset. Only this offset's own metadata can tell, since a tool may have moved no other.
+    fn unlogged_rows(&self, store: usize) -> Option<(&Topic, Offset)> {
         let spec = &self.instance.topology.stores()[store];
         let Origin::Source { topic } = spec.origin else {
-            return Ok(None);
+            return None;
         };
         let source = &self.instance.topics.by_id[topic];
-        let Some(committed) = self.committed.get(&source.partition(self.id.partition)) else {
-            return Ok(None);
-        };
-        let is_logged = match metadata {
-            Some(metadata) => metadata.has_changelog(spec),
-            None => !self.has_empty_changelog(store).await?,
-        };
-        Ok((!is_logged).then_some((source, committed.offset)))
+        let committed = self.committed.get(&source.partition(self.id.partition))?;
+        let metadata = TaskMetadata::parse(&committed.metadata);
+        let is_logged = metadata.is_some_and(|it| it.has_changelog(spec));
+        (!is_logged).then_some((source, committed.offset))
+    }
+
+    /// For a table that is copied over the rows in its changelog.
+    async fn deleted_keys(
+        &self,
+        store: usize,
+        source: &Topic,
+        end: Offset,
+    ) -> Result<BTreeSet<Vec<u8>>, StreamsError> {
+        let spec = &self.instance.topology.stores()[store];
+        let partition = source.partition(self.id.partition);
+        if TaskMetadata::parse(&self.committed[&partition].metadata).is_none() {
+            warn!(
+                store = spec.name, %partition, offset = %end,
+                "a tool has set the offset of a table, which takes the source's rows before it and keeps its others. If the offset has moved, aggregates and joins miss those changes, and rows stay whose tombstones the source has lost: for exact results, run `corelog streams reset`"
+            );
+        }
+        retrying(|| deleted_keys(&self.instance, spec, &partition, end)).await
     }
 
     async fn has_empty_changelog(&self, store: usize) -> Result<bool, StreamsError> {
@@ -249,7 +269,10 @@ impl Job {
             && store.has_records_of_other_than(topic.id)
             && self.has_empty_changelog(id).await?
         {
+            let group = self.instance.settings.application_id();
+            let committed = retrying(|| self.instance.admin.group_offsets(group)).await?;
             return Err(StreamsError::ChangelogRecreated {
+                can_be_accepted: !has_frontier(&committed),
                 application_id: self.instance.settings.application_id().to_owned(),
                 topics: vec![topic.name.to_string()],
             });

@@ -2,7 +2,7 @@
 //!
 //! That is needed where the source has an offset but the changelog lacks the rows before it: an
 //! earlier release kept no changelog for such a table, or the topic was read as a stream, or a tool
-//! has set the first offset.
+//! has set the offset. Rows that only the changelog has are kept, unless the source deletes them.
 //!
 //! A large table takes many transactions. Only the last one's metadata lists the store, so a copy
 //! that is interrupted starts again.
@@ -25,6 +25,7 @@ use crate::{BoxError, TaskId};
 
 /// Far less than can be written within `transaction.timeout.ms`.
 const TRANSACTION_BYTES: usize = 1 << 20;
+const TRANSACTION_TOMBSTONES: usize = 10_000;
 /// At least what a batch adds to a key and a value.
 const BATCH_OVERHEAD: usize = 128;
 
@@ -49,11 +50,24 @@ impl Worker {
         for store in &restored.tables_to_copy {
             metadata.remove_store(&topology.stores()[*store]);
         }
-        // Alone, since aborted rows behind offsets without metadata would look like a whole copy.
-        self.commit_unmoved(id, &restored, &metadata).await?;
         for store in &restored.tables_to_copy {
             let changelog = &topics.of_stores[*store].name;
             let template = ProducerRecord::to(changelog).partition(id.partition);
+            let deleted = restored.deleted_keys.get(store).into_iter().flatten();
+            let deleted = absent_from(&restored.stores[store], deleted)
+                .map_err(|cause| StreamsError::storage(&instance.settings.directory, cause))?;
+            for keys in deleted.chunks(TRANSACTION_TOMBSTONES) {
+                let records = keys.iter().map(|key| ProducerRecord {
+                    key: Some(key),
+                    ..template
+                });
+                send_all(&self.outbox.producer, records).await?;
+                self.commit_unmoved(id, &restored, &metadata).await?;
+                if !instance.lifecycle.is_running() {
+                    return Ok(());
+                }
+                self.stay_in_group().await?;
+            }
             let (mut from, mut count) = (Vec::new(), 0);
             loop {
                 let rows = rows_from(&restored.stores[store], &from).map_err(|cause| {
@@ -177,4 +191,17 @@ fn rows_from(store: &Arc<StateStore>, from: &[u8]) -> Result<StoredEntries, BoxE
         }
     })?;
     Ok(rows)
+}
+
+fn absent_from<'a>(
+    store: &Arc<StateStore>,
+    keys: impl Iterator<Item = &'a Vec<u8>>,
+) -> Result<Vec<&'a [u8]>, BoxError> {
+    let mut absent = Vec::new();
+    for key in keys {
+        if !store.get(key, &mut Vec::new())? {
+            absent.push(key.as_slice());
+        }
+    }
+    Ok(absent)
 }

@@ -90,8 +90,25 @@ async fn a_recreated_changelog_is_refused_with_and_without_the_file() {
     cluster.create(CHANGELOG).await;
     for instance in ["a", "b"] {
         let message = failure(&counting("counts"), &cluster.config(instance)).await;
-        assert_mentions(&message, &[CHANGELOG, "created again", RESET]);
+        assert_mentions(
+            &message,
+            &[CHANGELOG, "created again", RESET, "--to-current"],
+        );
     }
+
+    // That command would drop a frontier, so the records behind the offset would count twice.
+    let mut committed = cluster.admin.group_offsets("app").await.unwrap();
+    for at in committed.values_mut() {
+        at.metadata = at.metadata.replacen(" +", " ~0:5,3,3 +", 1);
+    }
+    cluster
+        .admin
+        .alter_group_offsets("app", &committed)
+        .await
+        .unwrap();
+    let message = failure(&counting("counts"), &cluster.config("a")).await;
+    assert_mentions(&message, &["created again", RESET]);
+    assert!(!message.contains("--to-current"), "{message}");
 }
 
 #[tokio::test]

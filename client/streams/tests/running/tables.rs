@@ -4,7 +4,7 @@ use corelog_client::{Offset, OffsetQuery, Producer, ProducerRecord};
 use corelog_streams::{ErrorResponse, StreamsBuilder, Text, Timestamp, Topology};
 
 use super::harness::{
-    Cluster, TIMEOUT, assert_mentions, failure, first_partition, start, until_running,
+    Cluster, TIMEOUT, assert_mentions, failure, first_partition, start, until, until_running,
 };
 use super::warnings::Warnings;
 
@@ -149,4 +149,44 @@ async fn a_source_that_may_have_lost_rows_before_their_copy_is_named() {
         .until_one_mentions(&["trimmed-0", "may have removed rows"])
         .await;
     streams.close(TIMEOUT).await.unwrap();
+}
+
+/// The source has lost the row `kept`, which only the changelog still has. The offset of the stream
+/// is left alone, so the task still finds metadata.
+#[tokio::test]
+async fn a_table_has_the_rows_and_deletions_that_a_reset_has_skipped() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("asked", 1), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    let table = builder.table::<String, String>("in", Text, "rows");
+    builder
+        .stream::<String, String>("asked", Text)
+        .left_join_table(&table, |_, _, row| row.cloned().unwrap_or_default())
+        .to("out", Text);
+    let topology = builder.build().unwrap();
+    cluster
+        .write("in", ["kept=1", "changed=1", "deleted=1", "back=1"])
+        .await;
+    let streams = start(&topology, &cluster.config("a")).await;
+    until(async || streams.metrics().tasks.iter().any(|it| it.processed == 4)).await;
+    streams.close_and_leave(TIMEOUT).await.unwrap();
+    cluster
+        .write("in", ["changed=2", "deleted", "back", "back=2", "new=2"])
+        .await;
+    cluster.delete_before("in", Offset::new(4)).await;
+    cluster.set_offset("in", Offset::new(9)).await;
+
+    let warnings = Warnings::record();
+    let expected = ["kept=1", "changed=2", "deleted=", "back=2", "new=2"];
+    for (run, instance) in ["a", "b"].into_iter().enumerate() {
+        cluster.write("asked", expected).await;
+        let streams = start(&topology, &cluster.config(instance)).await;
+        assert_eq!(
+            cluster.read("out", 5 * (run + 1)).await[5 * run..],
+            expected
+        );
+        streams.close_and_leave(TIMEOUT).await.unwrap();
+    }
+    warnings
+        .until_one_mentions(&["in-0", "a tool has set the offset"])
+        .await;
 }
