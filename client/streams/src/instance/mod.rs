@@ -29,6 +29,7 @@ pub(crate) use lifecycle::{Lifecycle, Phase};
 pub(crate) use topics::{Topic, Topics, checked_metadata};
 pub(crate) use upstream::{Hold, Observation};
 
+use crate::query::KeySamples;
 use crate::settings::Settings;
 use crate::state::{SkippedRows, StateDirectory, StateStore};
 use crate::worker::WorkerHandle;
@@ -49,6 +50,7 @@ pub(crate) struct Instance {
     /// Only for the state thread, on which its connections live.
     pub(crate) admin: Admin,
     members: MemberCache,
+    pub(crate) key_samples: KeySamples,
     pub(crate) skipped_rows: Arc<SkippedRows>,
     pub(crate) expired_records: ExpiredRecords,
     /// Bounds the connections and the memory of restores.

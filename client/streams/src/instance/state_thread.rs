@@ -19,6 +19,7 @@ use super::{
 };
 use crate::Topology;
 use crate::error::StreamsError;
+use crate::query::KeySamples;
 use crate::settings::Settings;
 use crate::state::{Restorer, SkippedRows, StateDirectory, checkpoint};
 use crate::worker::{Query, Worker, WorkerHandle};
@@ -93,6 +94,7 @@ async fn prepare(
         state_thread: Handle::current(),
         admin,
         members: MemberCache::default(),
+        key_samples: KeySamples::default(),
         expired_records: ExpiredRecords::default(),
         restores: Semaphore::new(CONCURRENT_RESTORES),
         upstream: watch::Sender::default(),

@@ -1,6 +1,7 @@
 //! Interactive queries. The owning worker answers with stored bytes, which the caller decodes.
 
 mod error;
+mod key_samples;
 mod route;
 
 use std::collections::VecDeque;
@@ -17,6 +18,7 @@ use crate::instance::Instance;
 use crate::topology::Layout;
 use crate::working_set::split_value;
 use crate::{Codec, Key, StreamPartitioner, Windowed};
+pub(crate) use key_samples::KeySamples;
 use route::Route;
 
 /// The entries that a range takes from a worker at a time.

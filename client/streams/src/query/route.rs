@@ -4,11 +4,13 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use corelog_client::{IsolationLevel, PartitionIndex};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use super::key_samples::KeySample;
 use crate::instance::Instance;
 use crate::settings::SERVER_SEPARATOR;
 use crate::state::StateStore;
@@ -73,27 +75,40 @@ impl Route {
         if !self.has_external_topic || self.partition.is_some() || self.partitions == 1 {
             return Ok(());
         }
-        let (mut sampled, mut misplaced) = (0, 0);
-        for partition in self.local_partitions()? {
-            if sampled >= StoreSpec::SAMPLED_KEYS {
-                break;
-            }
-            let (topology, id) = (self.instance()?.topology.clone(), self.id);
-            let sample = move |it: StoreView<'_>| topology.stores()[id].sample_keys(it.committed);
-            // That another task is not ready must not fail a query.
-            let keys = self.ask(partition, sample).await.unwrap_or_default();
-            sampled += keys.len();
-            let elsewhere = keys.iter().filter(|it| self.partition_of(it) != partition);
-            misplaced += elsewhere.count();
-        }
+        let sample = self.key_sample().await?;
+        let elsewhere = sample
+            .iter()
+            .filter(|(at, key)| self.partition_of(key) != *at);
         // Another partitioner moves at least half of the keys. A few strays are the tasks' to report.
-        match misplaced > sampled / 8 {
+        match elsewhere.count() > sample.len() / 8 {
             true => Err(QueryError::WrongPartitioner {
                 store: self.name.to_string(),
                 partitioner: self.partitioner.clone(),
             }),
             false => Ok(()),
         }
+    }
+
+    async fn key_sample(&self) -> Result<KeySample, QueryError> {
+        if let Some(sample) = self.instance()?.key_samples.get(self.id, Instant::now()) {
+            return Ok(sample);
+        }
+        let mut sampled = Vec::new();
+        for partition in self.local_partitions()? {
+            if sampled.len() >= StoreSpec::SAMPLED_KEYS {
+                break;
+            }
+            let (topology, id) = (self.instance()?.topology.clone(), self.id);
+            let sample = move |it: StoreView<'_>| topology.stores()[id].sample_keys(it.committed);
+            // That another task is not ready must not fail a query.
+            let keys = self.ask(partition, sample).await.unwrap_or_default();
+            sampled.extend(keys.into_iter().map(|key| (partition, key)));
+        }
+        let sample = sampled.into();
+        self.instance()?
+            .key_samples
+            .put(self.id, Instant::now(), &sample);
+        Ok(sample)
     }
 
     pub(super) fn local_partitions(&self) -> Result<Vec<PartitionIndex>, QueryError> {
