@@ -1,6 +1,7 @@
 //! Gives a sub-topology without stores more tasks when its sources get more partitions. One with
 //! stores cannot follow, because keys would move away from their state.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,6 +74,34 @@ impl Instance {
     pub(crate) fn is_added(&self, task: TaskId) -> bool {
         let mut at_start = self.leading_topic(task.subtopology).indexes();
         !at_start.any(|it| it == task.partition)
+    }
+
+    /// Whether a source that feeds a store has partitions that have no task yet. Stream time
+    /// downstream must then stay where it is, or their first records would come late.
+    pub(super) async fn has_unknown_writers(&self) -> Result<bool, StreamsError> {
+        let mut known = BTreeMap::new();
+        for (index, subtopology) in self.topology.subtopologies().iter().enumerate() {
+            if self.can_grow(index) && self.topology.first_store_from(index).is_some() {
+                let sources = subtopology.sources.iter();
+                let external = sources.filter(|it| !self.topology.topics()[it.topic].internal);
+                let names = external.map(|it| &*self.topics.by_id[it.topic].name);
+                known.extend(names.map(|it| (it, self.task_counts.of(index))));
+            }
+        }
+        if known.is_empty() {
+            return Ok(false);
+        }
+        // Unlike a description, a list does not depend on the partitions' leaders.
+        let listed = retrying(|| self.admin.list_topics()).await?;
+        let has_grown = listed.iter().any(|it| {
+            known
+                .get(&*it.name)
+                .is_some_and(|known| it.partitions > *known)
+        });
+        if has_grown {
+            self.task_counts.outdated.notify_one();
+        }
+        Ok(has_grown)
     }
 
     pub(super) fn can_grow(&self, subtopology: usize) -> bool {

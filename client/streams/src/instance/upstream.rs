@@ -84,6 +84,11 @@ pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
         let began = Instant::now();
         let committed =
             retrying(|| instance.admin.group_offsets(settings.application_id())).await?;
+        // After the times: the records of a partition that is added later are later too.
+        if instance.has_unknown_writers().await? {
+            tokio::time::sleep(interval).await;
+            continue;
+        }
         let asked_at = Timestamp::now().get();
         let ends = lister.list().await?;
         let tasks = (0..subtopologies.len()).map(|subtopology| {

@@ -1,7 +1,9 @@
 //! Sources that get more partitions while tasks without state read them.
 
+use std::time::Duration;
+
 use corelog_client::{MorePartitions, PartitionIndex, ProducerRecord};
-use corelog_streams::{StreamsBuilder, Text};
+use corelog_streams::{StreamsBuilder, Text, TimeWindows, Timestamp};
 
 use super::harness::{Cluster, TIMEOUT, assert_mentions, start, until_running};
 
@@ -64,4 +66,30 @@ async fn merged_topics_must_both_grow() {
         &ended.unwrap().unwrap_err().to_string(),
         &["left has 2, right has 3"],
     );
+}
+
+/// The old partition's time passes the window before the group has told anyone of the new partition.
+#[tokio::test]
+async fn windows_wait_for_a_new_partition_that_has_no_task_yet() {
+    let cluster = Cluster::with_topics(&[("in", 1), ("out", 1)]).await;
+    let builder = StreamsBuilder::new();
+    builder
+        .stream::<(), String>("in", Text)
+        .group_by("by-value", |(), value| value.clone())
+        .windowed_by(TimeWindows::tumbling(Duration::from_secs(1)))
+        .count("counts")
+        .on_window_close()
+        .map_values(|it| it.value)
+        .to("out", Text);
+    let streams = start(&builder.build().unwrap(), &cluster.config("a")).await;
+    until_running(&streams, 2).await;
+    grow(&cluster, "in", 2).await;
+    for (partition, time) in [(1, 100), (1, 9_000), (0, 100), (0, 9_000)] {
+        let record = ProducerRecord::to("in").partition(PartitionIndex::new(partition));
+        cluster
+            .send(record.value("k").timestamp(Timestamp::new(time)))
+            .await;
+    }
+    assert_eq!(cluster.read("out", 1).await, ["k=2"]);
+    streams.close(TIMEOUT).await.unwrap();
 }
