@@ -94,13 +94,15 @@ pub enum StreamsError {
         topic: String,
     },
     /// A changelog is another topic than the one that got the state.
-    #[error("the changelog {} was deleted and created again, although its input was processed; {}; or, if it is a whole copy, accept it with `corelog group reset-offsets {application_id} --all-topics --to-current`", .topics.join(" or "), reset(.application_id))]
+    #[error("the changelog {} was deleted and created again, although its input was processed; {}{}", .topics.join(" or "), reset(.application_id), accept_copy(.application_id, *.can_be_accepted))]
     #[non_exhaustive]
     ChangelogRecreated {
         /// `application.id`.
         application_id: String,
         /// The changelogs of one task, of which it is at least one.
         topics: Vec<String>,
+        /// Whether the offsets alone say what is processed, so that a tool can commit them anew.
+        can_be_accepted: bool,
     },
     /// Records that a restore needs were deleted from a changelog, by retention or by a tool.
     #[error("the changelog {partition} has lost its records before offset {log_start_offset}, and no state file here has them; run the task where its file is, or {}", reset(.application_id))]
@@ -112,6 +114,23 @@ pub enum StreamsError {
         partition: TopicPartition,
         /// The first offset that is left.
         log_start_offset: Offset,
+    },
+    /// A row from before a table had a changelog does not fit into one. Its task has committed nothing.
+    #[error(
+        "table {store} has a row in partition {partition} that needs {bytes} bytes in its changelog, and the limit is {limit}; raise {settings} to at least that"
+    )]
+    #[non_exhaustive]
+    RowTooLarge {
+        /// The name of the table's store.
+        store: String,
+        /// That of the task.
+        partition: corelog_client::PartitionIndex,
+        /// What the largest row needs.
+        bytes: usize,
+        /// What the settings allow.
+        limit: usize,
+        /// The names of those that are too low.
+        settings: &'static str,
     },
     /// An aggregate or a join was added to a table that has rows already.
     #[error("store {store} is new, and would miss the rows that table {table} has already; run the earlier topology, or {}", reset(.application_id))]
@@ -331,6 +350,15 @@ fn counts(topics: &[(String, usize)]) -> String {
             .map(|(name, count)| format!("{name} has {count}")),
     )
     .join(", ")
+}
+
+fn accept_copy(application_id: &str, is_possible: bool) -> String {
+    match is_possible {
+        true => format!(
+            "; or, if it is a whole copy, accept it with `corelog group reset-offsets {application_id} --all-topics --to-current`"
+        ),
+        false => String::new(),
+    }
 }
 
 fn reset(application_id: &str) -> String {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use corelog_client::{ClientConfig, ConfigError, ConfigReader, OffsetQuery};
 
+use crate::Topology;
 use crate::state::default_state_dir;
 use crate::task::TaskSettings;
 
@@ -13,8 +14,6 @@ const MAX_MS: u64 = i32::MAX as u64;
 /// For spans of event time, which are never added to an `Instant`.
 const MAX_EVENT_MS: u64 = i64::MAX as u64;
 const MAX_TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// A worker neither sends heartbeats nor answers queries meanwhile.
-const MAX_FLUSH_TIME: Duration = Duration::from_millis(500);
 
 const APPLICATION_ID: &str = "application.id";
 const OFFSET_RESET: &str = "auto.offset.reset";
@@ -46,7 +45,7 @@ pub(crate) struct Settings {
     /// The application's own directory in `state.dir`.
     pub(crate) directory: PathBuf,
     pub(crate) commit_interval: Duration,
-    /// How long a commit should spend on sending the updates of tables.
+    /// What a transaction has left for its commit.
     pub(crate) flush_time: Duration,
     pub(crate) checkpoint_interval: Duration,
     pub(crate) retry_backoff: Duration,
@@ -56,6 +55,8 @@ pub(crate) struct Settings {
     pub(crate) buffered_bytes: usize,
     pub(crate) uncommitted_bytes: usize,
     pub(crate) cache_bytes: usize,
+    /// `buffer.memory`, which bounds each record of a worker's producer.
+    pub(crate) producer_bytes: usize,
     pub(crate) replication_factor: Option<i16>,
     /// Where a stream without a committed offset starts. `None` makes that an error.
     pub(crate) offset_reset: Option<OffsetQuery>,
@@ -106,8 +107,7 @@ impl Settings {
             threads: reader.number("num.stream.threads", cores, 1..=1024)?,
             directory: state_dir.join(&task.application_id),
             commit_interval,
-            flush_time: MAX_FLUSH_TIME
-                .min((Duration::from_millis(timeout_ms) - commit_interval) / 4),
+            flush_time: Duration::from_millis(timeout_ms) - commit_interval,
             checkpoint_interval: reader.millis(
                 "statestore.checkpoint.interval.ms",
                 10_000,
@@ -130,6 +130,7 @@ impl Settings {
                 1..=usize::MAX,
             )?,
             cache_bytes: reader.number("statestore.cache.max.bytes", 256 << 20, 0..=usize::MAX)?,
+            producer_bytes: reader.number("buffer.memory", 32 << 20, 16 << 10..=usize::MAX)?,
             replication_factor: (replication_factor != -1).then_some(replication_factor),
             offset_reset: reader.choice(OFFSET_RESET, Some(OffsetQuery::Earliest), &resets)?,
             server: reader.text("application.server").map(str::to_owned),
@@ -138,6 +139,17 @@ impl Settings {
             consumer: pass_on(reader, OF_CONSUMER, consumer),
             task,
         })
+    }
+
+    /// Lets the producers take the largest entry of any store. For all other records, it is the
+    /// tasks that enforce `max.request.size`.
+    pub(crate) fn fitted_to(mut self, topology: &Topology) -> Self {
+        let stores = topology.stores().iter();
+        let limits = stores.map(|it| it.max_entry_bytes(self.task.max_record_bytes));
+        if let Some(bytes) = limits.max() {
+            self.producer = self.producer.set("max.request.size", bytes);
+        }
+        self
     }
 
     pub(crate) fn application_id(&self) -> &str {

@@ -40,10 +40,10 @@ use crate::{
 /// restored before it runs: there are no standby replicas.
 ///
 /// When a source gets more partitions, a sub-topology without stores reads them from their
-/// beginning, with new tasks; repartition topics keep their size. Topics that it merges must all grow
-/// within a minute. A sub-topology with stores, or a global table, ends the instance with
-/// [`StreamsError::TopicChanged`], since keys would miss their state: if the source may grow,
-/// [`repartition`](crate::KStream::repartition) it first.
+/// beginning, with new tasks, for which stream time downstream waits; repartition topics keep their
+/// size. Topics that it merges must all grow within a minute. A sub-topology with stores, or a global
+/// table, ends the instance with [`StreamsError::TopicChanged`], since keys would miss their state:
+/// if the source may grow, [`repartition`](crate::KStream::repartition) it first.
 ///
 /// `corelog group describe APPLICATION_ID` shows where tasks run, and their lag. After a change to a
 /// sub-topology's topics or stores, `corelog streams reset APPLICATION_ID` lets the application start
@@ -82,11 +82,14 @@ use crate::{
 /// [`Consumer`](corelog_client::Consumer) gets `client.rack`, `default.api.timeout.ms`,
 /// `fetch.max.bytes` and `max.partition.fetch.bytes` (262144 here).
 ///
-/// `max.request.size` also bounds each entry of a store. A start raises `max.message.bytes` of the
-/// internal topics to fit it; sinks and the dead letter topic are left as they are.
+/// `max.request.size` also bounds each entry of a store, except that a row of a
+/// [`table`](crate::StreamsBuilder::table) may always have 32 MiB, within `buffer.memory`. A start
+/// raises `max.message.bytes` of the internal topics to fit them; sinks and the dead letter topic are
+/// left as they are.
 ///
 /// A table sends its changed keys at the commit. If the operators behind it would need more than
-/// about half a second for them, the worker commits early.
+/// two thirds of what `transaction.timeout.ms` leaves after `commit.interval.ms`, or more than 20 s,
+/// the worker commits early. It answers no query while it sends them.
 ///
 /// Beside the memory that these settings bound, a worker starts a checkpoint at 64 MiB of committed
 /// changes, and waits if as much again is still being written. Each file caches up to 8 MiB. One
@@ -111,7 +114,7 @@ impl Streams {
     /// A setting is wrong, `state.dir` is in use, no broker responds within `default.api.timeout.ms`,
     /// or the topics or the committed offsets do not fit the topology.
     pub async fn start(topology: Topology, config: &ClientConfig) -> Result<Self, StreamsError> {
-        let settings = Settings::read(config)?;
+        let settings = Settings::read(config)?.fitted_to(&topology);
         let lifecycle = HaltOnDrop(Arc::default());
         let Ok(instance) = state_thread::spawn(topology, settings, &lifecycle.0).await else {
             return Err(lifecycle

@@ -23,11 +23,13 @@ use corelog_client::{
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
+pub(crate) use continuity::has_frontier;
 pub(crate) use growth::TaskCounts;
 pub(crate) use lifecycle::{Lifecycle, Phase};
 pub(crate) use topics::{Topic, Topics, checked_metadata};
 pub(crate) use upstream::{Hold, Observation};
 
+use crate::query::KeySamples;
 use crate::settings::Settings;
 use crate::state::{SkippedRows, StateDirectory, StateStore};
 use crate::worker::WorkerHandle;
@@ -48,6 +50,7 @@ pub(crate) struct Instance {
     /// Only for the state thread, on which its connections live.
     pub(crate) admin: Admin,
     members: MemberCache,
+    pub(crate) key_samples: KeySamples,
     pub(crate) skipped_rows: Arc<SkippedRows>,
     pub(crate) expired_records: ExpiredRecords,
     /// Bounds the connections and the memory of restores.
