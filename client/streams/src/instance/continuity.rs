@@ -310,7 +310,10 @@ impl Instance {
 /// Whether a task has processed records behind a committed offset. A tool that commits the offset
 /// anew drops the [metadata](TaskMetadata) that says which, and they would count twice.
 pub(crate) fn has_frontier(committed: &CommittedOffsets) -> bool {
-    committed.values().any(|it| it.metadata.contains(" ~"))
+    let mut all = committed
+        .values()
+        .filter_map(|it| TaskMetadata::parse(&it.metadata));
+    all.any(|it| it.has_frontier())
 }
 
 /// One hash for all, since the metadata has no room for one each. It is a stored format.

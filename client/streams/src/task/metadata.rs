@@ -84,6 +84,10 @@ impl TaskMetadata {
         self.stores.contains_key(&store.fingerprint)
     }
 
+    pub(crate) fn has_frontier(&self) -> bool {
+        !self.of_sources.frontiers.is_empty()
+    }
+
     pub(crate) fn has_stores(&self) -> bool {
         !self.stores.is_empty()
     }

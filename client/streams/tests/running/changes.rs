@@ -99,7 +99,9 @@ async fn a_recreated_changelog_is_refused_with_and_without_the_file() {
     // That command would drop a frontier, so the records behind the offset would count twice.
     let mut committed = cluster.admin.group_offsets("app").await.unwrap();
     for at in committed.values_mut() {
-        at.metadata = at.metadata.replacen(" +", " ~0:5,3,3 +", 1);
+        let mut fields = Vec::from_iter(at.metadata.split(' '));
+        fields.insert(4, "01,0,5 02,3,3");
+        at.metadata = fields.join(" ");
     }
     cluster
         .admin
