@@ -3,10 +3,9 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
-use corelog_harness::{BrokerProcess, signal, until};
+use corelog_harness::{BrokerProcess, holds_in_time, signal, until};
 use serde_json::Value;
 
 use super::{bench, dir, stderr};
@@ -174,13 +173,13 @@ fn run_shares(
             report,
         ])
     });
-    while now() < start as f64 + 0.2 && shares[0].try_wait().unwrap().is_none() {
-        thread::sleep(Duration::from_millis(10));
-    }
+    let has_begun = || now() > start as f64 + 0.2 || shares[0].try_wait().unwrap().is_some();
+    assert!(holds_in_time(has_begun));
     broker.pause();
     until(|| has_stopped(broker.pid()));
     let paused = now();
-    thread::sleep(Duration::from_secs(1));
+    // The length of the fault, which the assertions take as measured.
+    assert!(holds_in_time(|| now() >= paused + 1.0));
     let resumed = now();
     broker.resume();
     let outputs = shares.map(|it| it.wait_with_output().unwrap());
