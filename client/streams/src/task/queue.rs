@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use corelog_protocol::Offset;
-use corelog_protocol::record::{DecodedBatch, RecordPlace};
+use corelog_protocol::record::{DecodedBatch, Record, RecordPlace};
 
 use super::join_order::{self, Awaited};
 use super::sorted::Sorted;
@@ -190,15 +190,7 @@ impl Queue {
             }
             is_chosen = false;
             *left -= 1;
-            cx.environment.counters[self.operator].processed += 1;
-            self.source.process(
-                &mut Context {
-                    input: Some(&record),
-                    ..cx.reborrow()
-                },
-                &record,
-            )?;
-            Hook::run_all(after_record, cx)?;
+            process_record(&*self.source, self.operator, cx, &record, after_record)?;
         }
         self.pop();
         Ok(())
@@ -221,15 +213,7 @@ impl Queue {
             cx.environment.position = Some((self.topic, record.offset));
             cx.environment.enter(self.operator);
             *left -= 1;
-            cx.environment.counters[self.operator].processed += 1;
-            self.source.process(
-                &mut Context {
-                    input: Some(&record),
-                    ..cx.reborrow()
-                },
-                &record,
-            )?;
-            Hook::run_all(after_record, cx)?;
+            process_record(&*self.source, self.operator, cx, &record, after_record)?;
         }
         Ok(())
     }
@@ -244,4 +228,22 @@ impl Queue {
         cx.environment.enter(self.operator);
         Halt::Failed(cx.environment.error(TaskErrorKind::CorruptBatch, cause))
     }
+}
+
+/// Sends one record through its source's operators.
+#[inline]
+fn process_record(
+    source: &dyn Source,
+    operator: usize,
+    cx: &mut Context<'_>,
+    record: &Record<'_>,
+    after_record: &[Hook],
+) -> Flow {
+    cx.environment.counters[operator].processed += 1;
+    let mut with_input = Context {
+        input: Some(record),
+        ..cx.reborrow()
+    };
+    source.process(&mut with_input, record)?;
+    Hook::run_all(after_record, cx)
 }
