@@ -14,13 +14,16 @@ use percent_encoding::percent_decode_str;
 
 use crate::store::is_key;
 
+/// A longer one could overflow a deadline.
+const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
 /// The settings of a real store.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct StoreConfig {
     pub(crate) url: StoreUrl,
     pub(crate) options: Vec<(String, String)>,
-    /// The longest that a call takes, with its retries. 60 s by default.
+    /// The longest that a call takes, with its retries. The option `timeout`, or else 60 s.
     pub timeout: Duration,
     /// Whether `AWS_*`, `GOOGLE_*` and `AZURE_*` variables stand in for missing options, as they do
     /// by default. Without keys from either, the client asks the cloud's metadata service.
@@ -56,10 +59,15 @@ impl StoreConfig {
             url.check_option(&name)?;
             checked.push((name, value.into()));
         }
+        // The library reports a value that is no duration.
+        let timeout = checked.iter().rfind(|it: &&(String, String)| {
+            ["timeout", "aws_timeout", "google_timeout", "azure_timeout"].contains(&&*it.0)
+        });
+        let timeout = timeout.and_then(|it| humantime::parse_duration(&it.1).ok());
         Ok(Self {
             url,
             options: checked,
-            timeout: Duration::from_secs(60),
+            timeout: timeout.map_or(Duration::from_secs(60), |it| it.min(TIMEOUT_MAX)),
             reads_environment: true,
             creates_folder: false,
             shard_cpus: Vec::new(),
@@ -72,7 +80,7 @@ impl StoreConfig {
             .iter()
             .any(|it| name.contains(it));
         (is_credential && !name.ends_with("_file"))
-            || (name.ends_with("proxy_url") && value.contains('@'))
+            || ((name.ends_with("_url") || name.contains("endpoint")) && value.contains('@'))
     }
 
     /// The variables that the client reads, named as options, and then the options.
@@ -87,9 +95,21 @@ impl StoreConfig {
         let variables = env::vars_os().filter_map(move |(name, value)| {
             let name = name.into_string().ok()?.to_ascii_lowercase();
             let is_read = name.starts_with(prefix?) && self.url.check_option(&name).is_ok();
-            is_read.then_some((name, value.into_string().ok()?))
+            (is_read && !self.displaces(&name)).then_some((name, value.into_string().ok()?))
         });
         variables.chain(self.options.iter().cloned())
+    }
+
+    /// Whether the options rule out a variable that the library would prefer to them, or mix with
+    /// them.
+    pub(crate) fn displaces(&self, variable: &str) -> bool {
+        let key = |name: &str| AmazonS3ConfigKey::from_str(name).ok();
+        let has = |wanted| self.options.iter().any(|it| key(&it.0) == Some(wanted));
+        match key(variable).filter(|_| self.url.scheme == Scheme::S3) {
+            Some(AmazonS3ConfigKey::S3Endpoint) => has(AmazonS3ConfigKey::Endpoint),
+            Some(AmazonS3ConfigKey::Token) => has(AmazonS3ConfigKey::AccessKeyId),
+            _ => false,
+        }
     }
 }
 

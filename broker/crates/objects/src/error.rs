@@ -35,7 +35,9 @@ impl StoreError {
     }
 
     pub(crate) fn timed_out(timeout: Duration) -> Self {
-        let message = format!("the store did not answer within {timeout:?}");
+        let message = format!(
+            "the store did not answer within {timeout:?}; on a slow line, raise a bucket's option `timeout`"
+        );
         Self::new(ErrorKind::Unavailable, message)
     }
 

@@ -6,6 +6,9 @@ use crate::real::EntryStream;
 use crate::store::{Backend, PAGE_KEYS, check_prefix};
 use crate::{ObjectStore, StoreError};
 
+/// Half a petabyte of objects. A store that repeats its pages must not fill its caller's memory.
+const KEYS_MAX: usize = 1 << 24;
+
 /// An object in a listing.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -20,6 +23,7 @@ pub struct Listing {
     store: ObjectStore,
     prefix: String,
     position: Position,
+    count: usize,
 }
 
 enum Position {
@@ -37,6 +41,7 @@ impl Listing {
             store: store.clone(),
             prefix: prefix.to_owned(),
             position: Position::Start,
+            count: 0,
         }
     }
 
@@ -73,6 +78,10 @@ impl Listing {
                 (page, last.map_or(Position::End, Position::After))
             }
         };
+        self.count += page.len();
+        if self.count > KEYS_MAX {
+            return Err(StoreError::too_many(KEYS_MAX));
+        }
         self.position = if page.len() < PAGE_KEYS {
             Position::End
         } else {

@@ -53,6 +53,11 @@ impl ObjectStore {
         Self(Backend::Real(Arc::new(RealStore::new(config))))
     }
 
+    /// Whether it is a folder. A copy in one passes through memory.
+    pub fn is_folder(&self) -> bool {
+        matches!(&self.0, Backend::Real(store) if store.is_folder())
+    }
+
     /// Stores `chunks`, joined, as one object, which appears whole and durable or not at all. It
     /// replaces one of the same key.
     pub async fn put(&self, key: &str, chunks: Vec<Bytes>) -> Result<(), StoreError> {

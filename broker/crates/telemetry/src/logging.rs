@@ -32,8 +32,8 @@ const LOGGERS: [&str; 9] = [
 ];
 
 /// openraft logs every step, and every call to a node that is down. The quorum module logs the
-/// important events; `RUST_LOG=info,openraft=info` shows the rest.
-const BASE_DIRECTIVES: &str = "openraft=off";
+/// important events; `RUST_LOG=info,openraft=info` shows the rest. object_store logs every retry.
+const BASE_DIRECTIVES: &str = "openraft=off,object_store=warn";
 
 static LOGGING: OnceLock<Logging> = OnceLock::new();
 

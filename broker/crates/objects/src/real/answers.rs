@@ -21,6 +21,38 @@ pub(super) enum WrongAnswer {
     Truncated,
     #[error("the store answered for a key that it was not asked to delete")]
     OtherKey,
+    #[error(
+        "the answer has a value that fits into no request: check the source of the credentials"
+    )]
+    Credentials,
+}
+
+/// A URL has at most 64 KiB, and encoding may triple a value.
+const WORD_BYTES_MAX: usize = 16 * 1024;
+
+/// The library puts a credential service's words into headers and URLs, and adds its lifetimes to
+/// the clock. It panics if they do not fit.
+pub(super) fn credentials(answer: &str) -> Result<(), WrongAnswer> {
+    let fits = |it: &str| !it.contains(char::is_control);
+    let is_lifetime = |seconds: Option<u64>| seconds.is_none_or(|it| it < 1 << 40);
+    let is_valid = match serde_json::from_str::<serde_json::Map<_, _>>(answer) {
+        Ok(fields) => fields.iter().all(|(name, value)| {
+            let seconds = value.as_u64().or_else(|| value.as_str()?.parse().ok());
+            value.as_str().is_none_or(fits)
+                && (!name.starts_with("expires") || is_lifetime(seconds))
+        }),
+        // STS, and the sessions of S3 Express.
+        Err(_) if answer.trim_start().starts_with('<') => ["AccessKeyId", "SessionToken"]
+            .iter()
+            .filter_map(|name| content(answer, name))
+            .all(|it| !it.is_empty() && unescape(it).is_ok_and(|it| fits(&it))),
+        // The metadata service's token or role name, or no body.
+        Err(_) => {
+            let is_plain = |it: char| it.is_ascii_alphanumeric() || "+=,.@_/-".contains(it);
+            answer.len() <= WORD_BYTES_MAX && answer.chars().all(is_plain)
+        }
+    };
+    is_valid.then_some(()).ok_or(WrongAnswer::Credentials)
 }
 
 /// A page without the names that are no keys, on which the library would fail the whole listing.
@@ -36,6 +68,11 @@ pub(super) fn listing(answer: &str) -> Result<String, WrongAnswer> {
     let token = content(answer, "NextContinuationToken");
     if content(answer, "IsTruncated") == Some("true") && token.is_none_or(str::is_empty) {
         return Err(WrongAnswer::Truncated);
+    }
+    let next = token.or_else(|| content(answer, "NextMarker"));
+    let is_whole = root(answer).is_some_and(|it| answer.contains(&format!("</{it}>")));
+    if !is_whole || next.is_some_and(|it| it.len() > WORD_BYTES_MAX) {
+        return Err(WrongAnswer::Unexpected("a whole listing"));
     }
     let answer = retain(answer, object, is_key);
     let is_prefix = |name: &str| is_key(name.strip_suffix('/').unwrap_or(name));
@@ -156,6 +193,22 @@ fn retain(xml: &str, [element, name]: [&str; 2], is_valid: impl Fn(&str) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn credentials_that_fit_into_no_request_are_refused() {
+        for (answer, is_valid) in [
+            ("", true),
+            ("AQAE-a_b==", true),
+            ("role\n", false),
+            ("{\n\"Token\": \"a/b\", \"expires_in\": 3599}", true),
+            (r#"{"Token":"a\nb"}"#, false),
+            (r#"{"expires_in":18446744073709551615}"#, false),
+            ("<R>\n<SessionToken>a</SessionToken></R>", true),
+            ("<R><SessionToken>a&#10;b</SessionToken></R>", false),
+        ] {
+            assert_eq!(credentials(answer).is_ok(), is_valid, "{answer}");
+        }
+    }
 
     #[test]
     fn azures_answers_are_checked_like_those_of_s3() {

@@ -12,13 +12,13 @@ use object_store::path::Path;
 use object_store::{GetOptions, GetRange, GetResult, GetResultPayload, ObjectStoreExt};
 
 use super::failure::Secrets;
-use super::folder;
 use super::transport::Download;
+use super::{folder, walk};
 use crate::store::{Deletions, PAGE_KEYS, Part, below};
 use crate::{Entry, ErrorKind, Fetched, StoreError};
 
 /// The rest of a listing. It asks the store for a page only when it is polled.
-pub(crate) type EntryStream = BoxStream<'static, object_store::Result<Entry>>;
+pub(crate) type EntryStream = BoxStream<'static, Result<Entry, StoreError>>;
 
 pub(super) struct Client {
     pub(super) store: Arc<dyn object_store::ObjectStore>,
@@ -110,18 +110,19 @@ impl Client {
             Some(stream) => stream,
             None => self.entries(prefix)?,
         };
-        let page = stream.by_ref().take(PAGE_KEYS).try_collect().await;
-        Ok((self.explained(page)?, stream))
+        let page: Result<_, _> = stream.by_ref().take(PAGE_KEYS).try_collect().await;
+        Ok((page?, stream))
     }
 
     fn entries(&self, prefix: &str) -> Result<EntryStream, StoreError> {
-        let objects = self.store.list(Some(&self.path(prefix)?));
-        // A folder's listing goes on after a file whose name is no key. A cloud's would not, so the
-        // transport removes such names from its pages.
-        let is_folder = matches!(self.medium, Medium::Folder(_));
-        let objects = objects.filter(move |it| {
-            ready(!(is_folder && matches!(it, Err(object_store::Error::InvalidPath { .. }))))
-        });
+        if let Medium::Folder(root) = &self.medium {
+            return Ok(walk::entries(root.clone(), prefix));
+        }
+        let (objects, secrets) = (
+            self.store.list(Some(&self.path(prefix)?)),
+            self.secrets.clone(),
+        );
+        let objects = objects.map_err(move |error| secrets.explain(&error));
         let (root, prefix) = (self.root.clone(), prefix.to_owned());
         let entries = objects.try_filter_map(move |object| {
             // A console's "folder" is an object that has the name of the prefix itself.

@@ -44,6 +44,8 @@ fn check_value(name: &str, value: &str) -> Result<(), StoreError> {
         "endpoint",
         "endpoint_url",
         "endpoint_url_s3",
+        "endpoint_url_sts",
+        "fabric_token_service_url",
         "base_url",
         "full_uri",
         "authority_host",
@@ -51,11 +53,28 @@ fn check_value(name: &str, value: &str) -> Result<(), StoreError> {
     let (is_valid, rule) = if is_endpoint {
         let url = url::Url::parse(value)
             .ok()
-            .filter(|it| it.query().is_none() && it.fragment().is_none());
+            .filter(|it| it.query().is_none() && it.fragment().is_none())
+            .filter(|it| it.username().is_empty() && it.password().is_none());
         let is_http = url.is_some_and(|it| matches!(it.scheme(), "http" | "https"));
         let uri = value.parse::<http::Uri>();
         let is_whole = uri.is_ok_and(|it| it.scheme().is_some() && it.host().is_some());
-        (is_http && is_whole, "a URL such as https://HOST:PORT")
+        (
+            is_http && is_whole,
+            "a URL such as https://HOST:PORT, without a user or password",
+        )
+    } else if ends_with(&["relative_uri"]) {
+        let is_path = value.parse::<http::uri::PathAndQuery>().is_ok();
+        (
+            is_path && value.starts_with('/'),
+            "a path that begins with `/`",
+        )
+    } else if ends_with(&["authorization_token_file"]) {
+        // The library reports a file that it cannot read.
+        let token = std::fs::read_to_string(value).unwrap_or_default();
+        (
+            !token.contains(char::is_control),
+            "a file without a line break, even at its end",
+        )
     } else if ends_with(&["region", "account_name", "tenant_id"]) {
         let is_in_host = |it: char| it.is_ascii_alphanumeric() || "_.-".contains(it);
         (value.chars().all(is_in_host), "letters, digits and `_.-`")
@@ -81,14 +100,15 @@ fn build(config: &StoreConfig, secrets: Secrets) -> object_store::Result<Client>
     // The three builders share their methods' names, but no trait.
     macro_rules! cloud {
         ($builder:ident, $with_bucket:ident) => {{
-            let mut builder = match config.reads_environment {
+            // Of S3's variables, `settings` has all that may be used.
+            let mut builder = match config.reads_environment && url.scheme != Scheme::S3 {
                 true => $builder::from_env(),
                 false => $builder::new(),
             };
             // The library's own 30 s would end a large put that the call still has time for.
             let timeout = format!("{}ms", config.timeout.as_millis());
             builder = builder.with_config("timeout".parse()?, timeout);
-            for (name, value) in &config.options {
+            for (name, value) in config.settings() {
                 builder = builder.with_config(name.parse()?, value);
             }
             let store = Arc::new(

@@ -47,7 +47,9 @@ pub(super) fn directories(directory: &Path, limit: usize) -> Result<Vec<String>,
     let entries = unless_gone(fs::read_dir(directory)).map_err(|it| failed(directory, &it))?;
     for entry in entries.into_iter().flatten() {
         let entry = entry.map_err(|error| failed(directory, &error))?;
-        if entry.path().is_dir() {
+        let found = unless_gone(fs::metadata(entry.path()));
+        let found = found.map_err(|error| failed(&entry.path(), &error))?;
+        if found.is_some_and(|it| it.is_dir()) {
             names.extend(entry.file_name().into_string().ok().filter(|it| is_key(it)));
         }
         if names.len() > limit {
@@ -77,10 +79,7 @@ fn clean_entry(entry: &DirEntry) -> io::Result<()> {
     if entry.file_type()?.is_dir() {
         return clean_tree(&entry.path());
     }
-    // The library writes `NAME#1`, and renames it.
-    let name = entry.file_name();
-    let number = name.to_str().and_then(|name| name.split_once('#'));
-    if number.is_some_and(|(_, number)| number.parse::<u32>().is_ok()) {
+    if entry.file_name().to_str().is_some_and(is_temporary) {
         let age = entry.metadata()?.modified()?.elapsed();
         if age.is_ok_and(|age| age > LEFTOVER_AGE) {
             fs::remove_file(entry.path())?;
@@ -89,15 +88,21 @@ fn clean_entry(entry: &DirEntry) -> io::Result<()> {
     Ok(())
 }
 
+/// The library writes `NAME#1`, and renames it.
+pub(super) fn is_temporary(name: &str) -> bool {
+    name.split_once('#')
+        .is_some_and(|(_, number)| number.parse::<u32>().is_ok())
+}
+
 /// Another broker may rename or delete a file at any time.
-fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
     }
 }
 
-fn failed(path: &Path, error: &io::Error) -> StoreError {
+pub(super) fn failed(path: &Path, error: &io::Error) -> StoreError {
     let kind = match error.kind() {
         io::ErrorKind::PermissionDenied => ErrorKind::Denied,
         _ => ErrorKind::Other,

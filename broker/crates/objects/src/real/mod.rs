@@ -7,6 +7,7 @@ mod failure;
 mod folder;
 mod thread;
 mod transport;
+mod walk;
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,6 +35,10 @@ impl RealStore {
             config: Arc::new(config),
             client: Arc::default(),
         }
+    }
+
+    pub(crate) fn is_folder(&self) -> bool {
+        self.config.url.folder().is_some()
     }
 
     pub(crate) async fn put(&self, key: &str, chunks: Vec<Bytes>) -> Result<(), StoreError> {

@@ -81,7 +81,8 @@ impl HttpService for CheckingClient {
         let text = || String::from_utf8_lossy(&body);
         let checked = match call {
             _ if !head.status.is_success() => Ok(None),
-            Call::Download | Call::Other => Ok(None),
+            Call::Download => Ok(None),
+            Call::Other => answers::credentials(&text()).map(|()| None),
             Call::List => answers::listing(&text()).map(Some),
             Call::Copy => answers::copy(&text()).map(|()| None),
             Call::S3Delete(request) => answers::s3_delete(&request, &text()).map(Some),

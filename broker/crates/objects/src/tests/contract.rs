@@ -52,7 +52,7 @@ async fn gets(store: &ObjectStore) {
 async fn copies_and_lists(store: &ObjectStore) {
     put(store, "a/b/1", "one").await;
     put(store, "a/bc/2", "second").await;
-    put(store, "a/file", "").await;
+    store.put("a/file", Vec::new()).await.unwrap();
     for _ in 0..2 {
         store.copy("a/b/1", "a/b/deep/3").await.unwrap();
     }

@@ -69,3 +69,12 @@ async fn a_folder_has_any_path_and_may_hold_files_whose_names_are_no_keys() {
     );
     assert!(store.list_prefixes("log", 9).await.unwrap().is_empty());
 }
+
+#[tokio::test]
+async fn a_file_that_cannot_be_examined_fails_the_listing() {
+    let root = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("loop", root.path().join("loop")).unwrap();
+    let store = ObjectStore::new(folder_config(root.path()));
+    store.list_all("", 9).await.unwrap_err();
+    store.list_prefixes("", 9).await.unwrap_err();
+}

@@ -168,6 +168,8 @@ async fn a_listing_leaves_out_names_that_are_no_keys() {
 #[tokio::test]
 async fn an_answer_that_is_no_whole_listing_is_not_an_empty_one() {
     for body in [
+        "<ListBucketResult><Prefix>a/</Prefix>",
+        "<Error><Code>AccessDenied</Code></Error>",
         "<html><body>Welcome</body></html>",
         "<ListAllMyBucketsResult></ListAllMyBucketsResult>",
         "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>",
@@ -211,6 +213,8 @@ async fn a_value_that_fits_no_request_is_an_error() {
     for (name, value) in [
         ("endpoint", endpoint.replace("http://", "")),
         ("endpoint", format!("{endpoint}/a b")),
+        ("endpoint", endpoint.replace("//", "//user:hunter2@")),
+        ("endpoint_url_sts", endpoint.replace("http://", "")),
         ("region", "eu west".to_owned()),
         ("session_token", "hunter2\n".to_owned()),
     ] {
@@ -221,4 +225,27 @@ async fn a_value_that_fits_no_request_is_an_error() {
         assert!(message.contains(&format!("`{name}` must be")), "{message}");
         assert!(!message.contains("hunter2"));
     }
+}
+
+#[tokio::test]
+async fn prefixes_are_paged_and_a_repeated_token_is_an_error() {
+    let page = |name, token| {
+        format!(
+            "<ListBucketResult><CommonPrefixes><Prefix>a/{name}/</Prefix></CommonPrefixes>\
+             {token}</ListBucketResult>"
+        )
+    };
+    let first = page("p", "<NextContinuationToken>1</NextContinuationToken>");
+    let store = answering(&[(200, &first), (200, &page("q", "")), (200, &first)]).await;
+    assert_eq!(store.list_prefixes("a", 9).await.unwrap(), ["p", "q"]);
+    let error = store.list_prefixes("a", 3).await.unwrap_err();
+    assert!(error.to_string().contains("more than 3"), "{error}");
+}
+
+#[tokio::test]
+async fn a_bulk_delete_is_repeated_if_one_key_is_throttled() {
+    let slow = "<DeleteResult><Error><Key>a</Key><Code>SlowDown</Code></Error></DeleteResult>";
+    let done = "<DeleteResult><Deleted><Key>a</Key></Deleted></DeleteResult>";
+    let store = answering(&[(200, slow), (200, done)]).await;
+    store.delete(&["a".to_owned()]).await.unwrap();
 }

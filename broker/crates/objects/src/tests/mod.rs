@@ -83,3 +83,13 @@ fn an_unknown_option_is_rejected_with_the_remedy_and_without_its_value() {
         config(url, "timeout").expect("every cloud's client is given this option");
     }
 }
+
+#[test]
+fn options_set_the_timeout_and_displace_variables() {
+    let config =
+        |name, value| StoreConfig::new("s3://b".parse().unwrap(), [(name, value)]).unwrap();
+    assert_eq!(config("timeout", "10m").timeout.as_secs(), 600);
+    assert!(config("endpoint", "e").displaces("aws_endpoint_url_s3"));
+    assert!(config("access_key_id", "k").displaces("aws_session_token"));
+    assert!(!config("endpoint", "e").displaces("aws_session_token"));
+}
