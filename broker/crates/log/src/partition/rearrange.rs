@@ -59,6 +59,13 @@ impl PartitionLog {
         self.shard_segments.indexes.newest_time(&segment).await
     }
 
+    /// The time of the segment's last append, in milliseconds since 1970.
+    #[doc(hidden)]
+    pub async fn last_append_time(&self, base_offset: Offset) -> Option<i64> {
+        let segment = self.state().segments().get(&base_offset).cloned()?;
+        self.shard_segments.indexes.last_append_time(&segment).await
+    }
+
     /// Durably advances the log start offset to `to`, capped at the [high
     /// watermark](PartitionLog::set_high_watermark) if one was set, and returns the resulting
     /// offset. Segments entirely below it are deleted later, including the active one if all its

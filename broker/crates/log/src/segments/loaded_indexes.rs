@@ -61,6 +61,10 @@ impl IndexCache {
         }
     }
 
+    pub(crate) async fn last_append_time(&self, segment: &Segment) -> Option<i64> {
+        segment.last_append_ms(&self.storage).await
+    }
+
     /// Marks a closed segment's index as recently used, and evicts others beyond the limit. Ignores
     /// a segment that is not fully written out, whose index would be reloaded from stale data.
     pub(crate) fn mark_used(&self, segment: &Rc<Segment>) {

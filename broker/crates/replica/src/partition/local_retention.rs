@@ -83,7 +83,11 @@ impl PartitionInner {
             high_watermark: self.replica.borrow().offsets().last_stable_offset,
         };
         let newest = async |segment: &SegmentOverview| {
-            let newest = log.newest_time(segment.base_offset).await;
+            let mut newest = log.newest_time(segment.base_offset).await;
+            // One record from the future must not keep this and all later segments (KAFKA-20609).
+            if newest > Some(expiry_millis()) {
+                newest = log.last_append_time(segment.base_offset).await;
+            }
             newest.map(Timestamp::new)
         };
         let now = Timestamp::new(expiry_millis());
