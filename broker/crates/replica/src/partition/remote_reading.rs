@@ -174,6 +174,36 @@ impl PartitionInner {
         timestamp: Option<Timestamp>,
         until: Offset,
     ) -> Result<Result<Option<(Timestamp, Offset)>, ReadError>, ApiError> {
+        let mut found = self.search_tiers(timestamp, until).await?;
+        if timestamp.is_some() || !matches!(found, Ok(None)) {
+            return Ok(found);
+        }
+        // The largest timestamp of an object or segment is that of a record which is deleted, or
+        // beyond `until`. So bisect for the largest that a search finds.
+        let (mut low, mut high, mut sought) = (0, i64::MAX, 0);
+        while low < high {
+            match self
+                .search_tiers(Some(Timestamp::new(sought)), until)
+                .await?
+            {
+                Ok(Some(record)) => {
+                    low = record.0.get().max(sought).saturating_add(1);
+                    found = Ok(Some(record));
+                }
+                Ok(None) => high = sought,
+                Err(error) => return Ok(Err(error)),
+            }
+            sought = low.midpoint(high);
+        }
+        Ok(found)
+    }
+
+    /// For `None`, it seeks the largest timestamp that the objects and segments state.
+    async fn search_tiers(
+        &self,
+        timestamp: Option<Timestamp>,
+        until: Offset,
+    ) -> Result<Result<Option<(Timestamp, Offset)>, ReadError>, ApiError> {
         let log = &self.log;
         loop {
             let local_start = log.log_start_offset();
