@@ -76,10 +76,11 @@ enum Kind {
     RemoteLogChanged = 29,
     RemoteLogDropped = 30,
     RemoteLogForgotten = 31,
+    RemoteIncarnation = 32,
 }
 
 impl Kind {
-    const ALL: [Self; 31] = [
+    const ALL: [Self; 32] = [
         Self::ClusterFormed,
         Self::ControllerStarted,
         Self::BrokerRegistered,
@@ -111,6 +112,7 @@ impl Kind {
         Self::RemoteLogChanged,
         Self::RemoteLogDropped,
         Self::RemoteLogForgotten,
+        Self::RemoteIncarnation,
     ];
 
     /// The newest version of it that this code reads.
@@ -445,5 +447,6 @@ fn read_body(
         Kind::RemoteLogChanged => remote::read_changed(body)?.into(),
         Kind::RemoteLogDropped => remote::read_dropped(body)?.into(),
         Kind::RemoteLogForgotten => remote::read_forgotten(body)?.into(),
+        Kind::RemoteIncarnation => remote::read_incarnation(body)?.into(),
     })
 }

@@ -20,6 +20,7 @@ pub struct RemoteLogs {
     logs: Entries<TopicId, LogId>,
     ranges: Entries<(TopicId, PartitionIndex), RemoteRange>,
     dropped: Arc<ChunkedMap<LogId, DroppedLog>>,
+    incarnation: Option<TopicId>,
 }
 
 /// Each value repeats its key, because a `ChunkedMap` compares and lists only values.
@@ -67,9 +68,17 @@ pub enum RemoteRecord {
     Dropped(DroppedLog),
     /// Removes a dropped log, whose objects are gone.
     Forgotten { log_id: LogId },
+    /// Keeps [`RemoteLogs::incarnation`] in a snapshot.
+    Incarnation(TopicId),
 }
 
 impl RemoteLogs {
+    /// Tells this cluster from an earlier one with the same `cluster.id`, whose disks were wiped. It
+    /// is the random id of the first topic that had a log, and never changes.
+    pub fn incarnation(&self) -> Option<TopicId> {
+        self.incarnation
+    }
+
     /// `None` unless the topic is tiered and its `topic.json` is written.
     #[inline]
     pub fn log_id(&self, topic: TopicId) -> Option<LogId> {
@@ -113,7 +122,11 @@ impl RemoteLogs {
         let created = created.map(|(topic_id, log_id)| RemoteRecord::Created { topic_id, log_id });
         let changed = RemoteRecord::changes(self.ranges.values().copied());
         let dropped = self.dropped().cloned().map(RemoteRecord::Dropped);
-        created.chain(changed).chain(dropped)
+        // The first log implies it, unless that is another's.
+        let first = self.logs().next().map(|(topic_id, _)| topic_id);
+        let stated = self.incarnation.filter(|it| Some(*it) != first);
+        let stated = stated.map(RemoteRecord::Incarnation).into_iter();
+        stated.chain(created).chain(changed).chain(dropped)
     }
 }
 
@@ -188,6 +201,7 @@ impl MetadataImage {
                     return Err(ApplyError::RemoteLogExists { id });
                 }
                 Arc::make_mut(&mut remote.logs).insert(id, (id, log_id));
+                remote.incarnation.get_or_insert(id);
             }
             RemoteRecord::Changed { topic_id, ranges } => {
                 let (id, topic) = (*topic_id, topic(*topic_id)?);
@@ -210,7 +224,9 @@ impl MetadataImage {
                     Arc::make_mut(&mut remote.logs).remove(&id);
                 }
                 Arc::make_mut(&mut remote.dropped).insert(log.log_id, log.clone());
+                remote.incarnation.get_or_insert(id);
             }
+            &RemoteRecord::Incarnation(id) => remote.incarnation = Some(id),
             RemoteRecord::Forgotten { log_id } => {
                 Arc::make_mut(&mut remote.dropped).remove(log_id);
             }

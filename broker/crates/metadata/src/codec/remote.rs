@@ -39,6 +39,10 @@ pub(super) fn write(record: &RemoteRecord, out: &mut Vec<u8>) -> Kind {
             log_id.get().put(out);
             Kind::RemoteLogForgotten
         }
+        RemoteRecord::Incarnation(id) => {
+            id.put(out);
+            Kind::RemoteIncarnation
+        }
     }
 }
 
@@ -82,4 +86,8 @@ pub(super) fn read_dropped(body: &mut Reader<'_>) -> Result<RemoteRecord, Record
 pub(super) fn read_forgotten(body: &mut Reader<'_>) -> Result<RemoteRecord, RecordError> {
     let log_id = LogId::new(body.get("log id")?);
     Ok(RemoteRecord::Forgotten { log_id })
+}
+
+pub(super) fn read_incarnation(body: &mut Reader<'_>) -> Result<RemoteRecord, RecordError> {
+    Ok(RemoteRecord::Incarnation(body.get("incarnation")?))
 }

@@ -73,6 +73,7 @@ fn records_have_the_bytes_of_the_fixture() {
             ("changed", log_changed(ranges)),
             ("dropped", log_dropped(LOG)),
             ("forgotten", RemoteRecord::Forgotten { log_id: LOG }.into()),
+            ("incarnation", RemoteRecord::Incarnation(TOPIC).into()),
         ],
     );
 }
@@ -124,4 +125,13 @@ fn a_static_default_does_not_compact_a_tiered_topic() {
     let described = image.describe_topic(topic);
     let policy = described.iter().find(|it| it.name == "cleanup.policy");
     assert_eq!(policy.unwrap().value, "delete");
+}
+
+#[test]
+fn the_incarnation_outlasts_its_log() {
+    let forgotten = |log_id| MetadataRecord::from(RemoteRecord::Forgotten { log_id });
+    let image = tiered().apply(&[log_dropped(LOG), forgotten(LOG), forgotten(LogId::new(1))]);
+    let records = image.unwrap().to_records();
+    let again = MetadataImage::from_records(0, 0, &records, BrokerDefaults::default());
+    assert_eq!(again.unwrap().remote.incarnation(), Some(TOPIC));
 }
