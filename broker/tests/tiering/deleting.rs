@@ -89,3 +89,60 @@ fn tiering_is_switched_off_and_on_again() {
     assert_eq!(connection.log_start(topic, 0).get(), start);
     assert_reads(&mut connection, topic, start..200);
 }
+
+#[test]
+fn an_empty_mount_point_does_not_pass_for_an_emptied_log() {
+    let (dir, store) = (TempDir::new().unwrap(), Store::new());
+    let broker = BrokerProcess::start_with(dir.path(), 1, &store.settings(""));
+    let mut connection = broker.connect();
+    let topic = connection.create_topic(tiered("orders", 1));
+    fill(&mut connection, topic, 0..100);
+    wait_until(|| listed(&broker, "orders", EARLIEST_PENDING_UPLOAD) >= 95);
+    wait_until(|| {
+        files_in(&store.path()).iter().any(|it| {
+            it.parent().unwrap().ends_with("cluster") && it.extension().unwrap() == "json"
+        })
+    });
+    store.unmount();
+    connection.delete_topic("orders");
+    wait_until(|| broker.stderr_text().contains("is mounted"));
+    store.mount();
+    wait_until(|| store.files_of_logs().is_empty());
+}
+
+#[test]
+fn a_record_from_the_future_leaves_the_disk_and_is_not_the_largest_once_deleted() {
+    let (dir, store) = (TempDir::new().unwrap(), Store::new());
+    let broker = BrokerProcess::start_with(dir.path(), 1, &store.settings(""));
+    let mut connection = broker.connect();
+    let topic = tiered("orders", 1).config("local.retention.ms", "1");
+    let topic = connection.create_topic(topic);
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    let ahead = batch_at(now_ms + 50 * 60_000 - FIRST_TIME, 1000);
+    assert_eq!(connection.produce(topic, 0, &ahead).error, ErrorCode::None);
+    fill(&mut connection, topic, 1..10);
+    wait_for_local_start(&broker, "orders", 10);
+    assert_eq!(listed(&broker, "orders", LARGEST_TIMESTAMP), 0);
+    connection.delete_records(topic, 0, DeleteUntil::Offset(Offset::new(1)));
+    assert_eq!(listed(&broker, "orders", LARGEST_TIMESTAMP), 9);
+}
+
+#[test]
+fn a_wiped_cluster_that_kept_its_id_leaves_the_old_files_and_says_so() {
+    let store = Store::new();
+    let settings = store.settings("cluster.id = \"MkU3OEVBNTcwNTJENDM2Qk\"");
+    let start = |dir: &TempDir| {
+        let broker = BrokerProcess::start_with(dir.path(), 1, &settings);
+        broker.connect().create_topic(tiered("orders", 1));
+        broker
+    };
+    let files = || files_in(&store.path().join("MkU3OEVBNTcwNTJENDM2Qk/cluster"));
+    let (old_dir, new_dir) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let old = start(&old_dir);
+    wait_until(|| files().iter().any(|it| it.extension().unwrap() == "json"));
+    drop(old);
+    let before = files();
+    let new = start(&new_dir);
+    wait_until(|| new.stderr_text().contains("belongs to an earlier cluster"));
+    assert_eq!(files(), before);
+}

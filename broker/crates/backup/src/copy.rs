@@ -125,10 +125,12 @@ impl<'a> LogCopy<'a> {
             }
             Ok::<_, BackupError>(object.size)
         });
-        let mut copies = copies.buffer_unordered(match self.is_within_store {
-            true => REQUESTS_AT_ONCE,
-            false => DOWNLOADS_AT_ONCE,
-        });
+        let mut copies = copies.buffer_unordered(
+            match self.is_within_store && !self.target.store.is_folder() {
+                true => REQUESTS_AT_ONCE,
+                false => DOWNLOADS_AT_ONCE,
+            },
+        );
         while let Some(size) = copies.try_next().await? {
             progress(size);
         }

@@ -21,9 +21,17 @@ pub enum BackupError {
     TooManyObjects(String),
     #[error(
         "the store has a snapshot of a later metadata offset, {0}: another controller has taken \
-         over, or an earlier cluster had this `cluster.id`, and this one needs its own"
+         over, or the metadata was recovered from an older copy. In that case, move the snapshots \
+         of later offsets out of the store"
     )]
     LaterSnapshot(String),
+    #[error(
+        "{0} in the store belongs to an earlier cluster with the same `cluster.id`, and is left as \
+         it is. Set this cluster up with its own `cluster.id`, or another prefix in \
+         `remote.log.storage.url`. If nothing is to be restored, delete {0}/cluster and {0}/groups \
+         instead"
+    )]
+    EarlierCluster(String),
     #[error("too many deleted copies of this log await their removal: choose another name")]
     NoLogId,
     #[error("the store does not list all copies of partition {0}: repeat the restore")]

@@ -11,6 +11,7 @@ mod cluster_store;
 mod copy;
 mod download;
 mod error;
+mod owner;
 mod read;
 mod verify;
 mod write;

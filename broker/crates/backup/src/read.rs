@@ -92,7 +92,7 @@ impl ClusterStore {
     }
 
     /// The last intact snapshot of `offsets`, which it leaves with those before.
-    async fn previous_snapshot(
+    pub(crate) async fn previous_snapshot(
         &self,
         offsets: &mut Vec<u64>,
         unreadable: &mut Vec<Unreadable>,

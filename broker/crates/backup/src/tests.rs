@@ -262,3 +262,25 @@ fn verifying_names_gaps_and_damage_from_the_start_on() {
         ]
     );
 }
+
+#[test]
+fn a_wiped_cluster_that_kept_its_id_neither_writes_nor_is_restored_into() {
+    let (_, store, _) = filled(0);
+    assert!(!now(store.is_claimed(TOPIC)).unwrap());
+    now(store.claim(TOPIC)).unwrap();
+    assert!(now(store.is_claimed(TOPIC)).unwrap());
+    let refused = now(store.is_claimed(TopicId::from_bytes([2; 16])));
+    assert!(matches!(refused, Err(BackupError::EarlierCluster(_))));
+
+    let check = |cluster: &_| now(store.check_target(&Transfer::WithinStore, cluster));
+    let mut cluster = new_cluster();
+    check(&cluster).unwrap();
+    cluster.cluster_id = "old".to_owned();
+    assert!(matches!(
+        check(&cluster),
+        Err(BackupError::EarlierCluster(_))
+    ));
+    cluster.topics.push(TieredTopic::default());
+    cluster.topics[0].log_id = Some(1);
+    check(&cluster).unwrap();
+}

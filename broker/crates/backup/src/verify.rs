@@ -60,7 +60,9 @@ impl ClusterStore {
             let range = log.after_sweep(partition, &list, &range);
             let serving = list.serving(range.start..Offset::MAX);
             objects.extend(serving.map(|it| (partition, *it, it.name.base_offset < range.end)));
-            let gaps = list.gaps(range).into_iter();
+            let gaps = list
+                .gaps(range.start..list.certain_end(range.end))
+                .into_iter();
             verified
                 .findings
                 .extend(gaps.map(|gap| finding(partition, gap, None)));

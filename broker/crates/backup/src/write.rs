@@ -4,6 +4,7 @@ use bytes::Bytes;
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_remote::{ClusterSnapshot, GroupsFile, LogId, SnapshotTopic, expired_snapshots};
 
+use crate::cluster_store::NAMES_MAX;
 use crate::{BackupError, ClusterStore};
 
 /// What a restore needs of `image`. It visits every topic and tiered partition.
@@ -50,14 +51,17 @@ impl ClusterStore {
     /// Puts a snapshot, and deletes the oldest ones.
     pub async fn write_snapshot(&self, snapshot: &ClusterSnapshot) -> Result<(), BackupError> {
         let offset = snapshot.metadata_offset;
-        self.write_encoded_snapshot(offset, snapshot.encode()).await
+        self.write_encoded_snapshot(offset, snapshot.encode(), 0)
+            .await
     }
 
-    /// As [`ClusterStore::write_snapshot`], for a caller that encodes on another thread.
+    /// As [`ClusterStore::write_snapshot`], for a caller that encodes on another thread. It keeps
+    /// `spared` more snapshots than usual.
     pub async fn write_encoded_snapshot(
         &self,
         offset: u64,
         encoded: Bytes,
+        spared: usize,
     ) -> Result<(), BackupError> {
         let mut offsets = self.snapshot_offsets().await?;
         match offsets.last() {
@@ -70,7 +74,7 @@ impl ClusterStore {
         self.store
             .put(&self.cluster.snapshot(offset), vec![encoded])
             .await?;
-        let expired = expired_snapshots(offsets).into_iter();
+        let expired = expired_snapshots(offsets, spared.min(NAMES_MAX / 2)).into_iter();
         let keys = Vec::from_iter(expired.map(|it| self.cluster.snapshot(it)));
         Ok(self.store.delete(&keys).await?)
     }

@@ -4,7 +4,7 @@ use std::mem;
 
 use bytes::Bytes;
 use corelog_protocol::record::{BatchError, BatchView, split_batches};
-use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 use crc32c::crc32c_append;
 
 use crate::{AbortedTransaction, ObjectName, Piece, RemoteObject, Trailer};
@@ -27,6 +27,7 @@ pub struct ObjectBuilder {
     closed: Vec<Bytes>,
     open: Vec<u8>,
     is_full: bool,
+    upload_ms: i64,
 }
 
 /// An object that is ready to be put.
@@ -65,6 +66,7 @@ impl ObjectBuilder {
             closed: Vec::new(),
             open: Vec::new(),
             is_full: false,
+            upload_ms: 1,
         }
     }
 
@@ -72,6 +74,13 @@ impl ObjectBuilder {
     #[must_use]
     pub fn with_limits(mut self, object_bytes: usize, piece_bytes: usize) -> Self {
         (self.object_bytes, self.piece_bytes) = (object_bytes, piece_bytes);
+        self
+    }
+
+    /// Sets the time from which retention counts if no batch has a timestamp.
+    #[must_use]
+    pub fn uploaded_at(mut self, unix_ms: i64) -> Self {
+        self.upload_ms = unix_ms.max(1);
         self
     }
 
@@ -159,7 +168,10 @@ impl ObjectBuilder {
             base_offset: self.base_offset,
             end_offset: self.end_offset(),
             leader_epoch: self.leader_epoch,
-            max_timestamp: max_timestamp.ok_or(BuildError::Empty)?,
+            max_timestamp: match max_timestamp.ok_or(BuildError::Empty)?.get() {
+                ..0 => Timestamp::new(-self.upload_ms),
+                largest => Timestamp::new(largest),
+            },
         };
         let batch_bytes = self.size();
         let aborted = aborted

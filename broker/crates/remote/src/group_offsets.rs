@@ -1,5 +1,7 @@
 //! `groups/<partition>.json`: the committed offsets in one partition of `__consumer_offsets`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
@@ -43,6 +45,25 @@ impl GroupsFile {
 
     pub fn key(&self) -> String {
         ClusterPrefix::new(&self.cluster_id).group_offsets(self.partition)
+    }
+
+    /// Adds the offsets that `earlier` has of deleted `topics`, for a restore that undoes the deletion.
+    pub fn carry_over(&mut self, earlier: Self, topics: &BTreeSet<TopicId>) {
+        let groups = self.groups.drain(..).map(|it| (it.name, it.offsets));
+        let mut groups = BTreeMap::from_iter(groups);
+        for StoredGroup { name, mut offsets } in earlier.groups {
+            let present = groups.get(&name).into_iter().flatten();
+            let present = BTreeSet::from_iter(present.map(|it| it.topic_id));
+            offsets.retain(|it| topics.contains(&it.topic_id) && !present.contains(&it.topic_id));
+            if !offsets.is_empty() {
+                groups.entry(name).or_default().extend(offsets);
+            }
+        }
+        self.groups.extend(
+            groups
+                .into_iter()
+                .map(|(name, offsets)| StoredGroup { name, offsets }),
+        );
     }
 
     pub fn encode(&self) -> Bytes {

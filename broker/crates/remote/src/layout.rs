@@ -4,7 +4,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use corelog_protocol::{Offset, PartitionIndex};
+use corelog_protocol::{Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::checked_json::as_text;
@@ -106,6 +106,19 @@ impl ClusterPrefix {
     /// The metadata offset in a snapshot's key.
     pub fn parse_snapshot(&self, key: &str) -> Option<u64> {
         json_number(key).filter(|&offset| self.snapshot(offset) == key)
+    }
+
+    /// The key of an *owner marker*: an empty object that says which cluster of this id writes the
+    /// snapshots and the groups' offsets.
+    pub fn owner_marker(&self, incarnation: TopicId) -> String {
+        let number = u128::from_be_bytes(*incarnation.as_bytes());
+        format!("{}/{number:032x}.owner", self.snapshots())
+    }
+
+    pub fn parse_owner_marker(&self, key: &str) -> Option<TopicId> {
+        let digits = key.strip_suffix(".owner")?.rsplit_once('/')?.1;
+        let incarnation = TopicId::from_bytes(u128::from_str_radix(digits, 16).ok()?.to_be_bytes());
+        (self.owner_marker(incarnation) == key).then_some(incarnation)
     }
 
     /// The prefix of the groups' committed offsets.

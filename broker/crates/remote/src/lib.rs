@@ -25,7 +25,7 @@ pub use builder::{BuildError, BuiltObject, OBJECT_BYTES, ObjectBuilder, PIECE_BY
 pub use checked_json::FileError;
 pub use group_offsets::{GroupsFile, StoredGroup, StoredOffset};
 pub use layout::{ClusterPrefix, InvalidLogId, LogId, LogPrefix};
-pub use object_list::{ObjectList, deletable};
+pub use object_list::{ObjectList, UPLOADS_AT_ONCE, deletable};
 pub use object_name::{ObjectName, RemoteObject};
 pub use restore::{
     Catalog, ChoiceError, GroupCommit, LogState, PartitionPlan, RestoreOptions, RestoredOffsets,

@@ -12,6 +12,9 @@ use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 use crate::canary::{Canary, is_planted};
 use crate::{ObjectName, RemoteObject};
 
+/// How many objects a leader puts side by side. So fewer follow an upload that never finished.
+pub const UPLOADS_AT_ONCE: usize = 4;
+
 /// The objects that count, sorted by offset, and so by epoch too.
 ///
 /// They may reach beyond the recorded offsets at both ends. Objects of one epoch may overlap, as
@@ -102,6 +105,14 @@ impl ObjectList {
             gaps.push(reached..recorded.end);
         }
         gaps
+    }
+
+    /// The offset below which a gap is no unfinished upload: `recorded_end`, or a later one that too
+    /// many objects follow.
+    pub fn certain_end(&self, recorded_end: Offset) -> Offset {
+        let later = Vec::from_iter(self.serving(recorded_end..Offset::MAX));
+        let followed = later.iter().rev().nth(UPLOADS_AT_ONCE - 1);
+        followed.map_or(recorded_end, |it| it.name.base_offset.max(recorded_end))
     }
 
     /// The start of `recorded`, or a later one if a sweep has deleted objects there, by its highest

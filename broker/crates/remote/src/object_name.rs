@@ -13,7 +13,7 @@ pub struct ObjectName {
     pub end_offset: Offset,
     /// That of the leader who put the object, not that of its batches.
     pub leader_epoch: LeaderEpoch,
-    /// Negative if no batch has a timestamp.
+    /// If no batch has a timestamp, the negated time of the upload, or -1.
     pub max_timestamp: Timestamp,
 }
 
@@ -38,6 +38,12 @@ impl ObjectName {
             max_timestamp: Timestamp::new(fields.next()?.parse().ok()?),
         };
         (name.base_offset < name.end_offset && name.to_string() == text).then_some(name)
+    }
+
+    /// The time from which retention counts.
+    pub fn newest_time(&self) -> Option<i64> {
+        let stated = self.max_timestamp.get();
+        (stated != -1).then(|| stated.saturating_abs())
     }
 
     pub fn offsets(&self) -> Range<Offset> {

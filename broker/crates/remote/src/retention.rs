@@ -20,7 +20,7 @@ impl RemoteRetention {
     /// `recorded`, or at its end.
     ///
     /// `local_bytes` are those from the recorded end on, so that each byte counts once. An object
-    /// without timestamps expires with the next one that has some.
+    /// without timestamps counts from its upload, or else expires with the next one.
     pub fn start(
         &self,
         list: &ObjectList,
@@ -32,7 +32,7 @@ impl RemoteRetention {
         let mut start = recorded.start;
         for object in list.serving(recorded.clone()) {
             bytes = bytes.saturating_sub(object.size);
-            let newest = object.name.max_timestamp;
+            let newest = Timestamp::new(object.name.newest_time().unwrap_or(-1));
             if self.max_bytes.is_some_and(|max| bytes >= max) || self.is_expired(newest, now) {
                 start = object.name.end_offset;
             } else if newest.get() >= 0 {

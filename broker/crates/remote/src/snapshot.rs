@@ -88,9 +88,15 @@ impl ClusterSnapshot {
     }
 }
 
-/// Of the metadata offsets of a cluster's snapshots, those to delete.
-pub fn expired_snapshots(mut offsets: Vec<u64>) -> Vec<u64> {
+/// Of the metadata offsets of a cluster's snapshots, those to delete. `spared` more than usual
+/// are kept.
+pub fn expired_snapshots(mut offsets: Vec<u64>, spared: usize) -> Vec<u64> {
     offsets.sort_unstable();
-    offsets.truncate(offsets.len().saturating_sub(SNAPSHOTS_KEPT));
+    offsets.truncate(
+        offsets
+            .len()
+            .saturating_sub(SNAPSHOTS_KEPT)
+            .saturating_sub(spared),
+    );
     offsets
 }

@@ -246,7 +246,8 @@ fn parse_pieces(entries: &[u8], name: &ObjectName, batch_bytes: u64) -> Option<V
     pieces.reverse();
     let max_timestamp = pieces.iter().map(|it| it.max_timestamp).max()?;
     let is_whole = end_offset == name.base_offset && end_position == 0;
-    (is_whole && max_timestamp == name.max_timestamp).then_some(pieces)
+    let has_none = max_timestamp.max(name.max_timestamp).get() < 0;
+    (is_whole && (has_none || max_timestamp == name.max_timestamp)).then_some(pieces)
 }
 
 fn parse_aborted(entries: &[u8]) -> Option<Vec<AbortedTransaction>> {

@@ -1,12 +1,14 @@
 //! Writes what a restore needs beside the records: the controller's snapshots of the topics, and each
 //! group coordinator's offsets. Both are encoded on another thread, because they may be large.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use corelog_backup::{ClusterStore, snapshot_of};
-use corelog_metadata::MetadataImage;
+use corelog_backup::{BackupError, ClusterStore, snapshot_of};
+use corelog_metadata::{DroppedLog, MetadataImage};
+use corelog_objects::ErrorKind;
 use corelog_protocol::PartitionIndex;
 use corelog_remote::{ClusterPrefix, GroupsFile, StoredGroup};
 use corelog_runtime::{Instant, beside, now, sleep, unix_millis};
@@ -15,6 +17,9 @@ use crate::failure::Failure;
 use crate::leader::log_prefix;
 use crate::store::Trouble;
 use crate::{RemoteStore, ShardTiering};
+
+/// How many logs' `topic.json` may be missing before the store is taken for the wrong one.
+const TOPIC_FILES_TRIED: usize = 16;
 
 /// The active controller's writer of `cluster/`.
 pub struct SnapshotWriter<'a> {
@@ -89,7 +94,14 @@ impl<'a> SnapshotWriter<'a> {
         check_store(self.store, image).await?;
         let cluster = ClusterPrefix::new(&image.cluster_id);
         let store = ClusterStore::new(self.store.objects(image)?.clone(), cluster);
-        store.write_encoded_snapshot(offset, encoded).await?;
+        // Each deletion writes a snapshot, and must not displace those that undo the earlier ones.
+        let delay = self.store.settings(image).remote_log_delete_delay;
+        let spared = restorable(image).next().map_or(0, |_| {
+            delay.div_duration_f64(self.shortest_interval()) as usize
+        });
+        store
+            .write_encoded_snapshot(offset, encoded, spared)
+            .await?;
         self.written = Some(Written { digest, at: now() });
         Ok(())
     }
@@ -114,7 +126,7 @@ impl ShardTiering {
                 sleep(self.interval()).await;
                 continue;
             };
-            // A wiped cluster that has kept its id must not blank the files of its predecessor.
+            // Most partitions never have a group, and need no file.
             has_seen_groups |= !groups.is_empty();
             let result = match has_seen_groups {
                 true => Box::pin(self.put_groups(partition, groups, &mut written)).await,
@@ -154,7 +166,10 @@ impl ShardTiering {
             groups,
         };
         let key = file.key();
-        let (digest, encoded) = beside(move || (digest_of(&file.groups), file.encode())).await?;
+        let deleted = restorable(&image).map(|it| it.topic_id);
+        let deleted = BTreeSet::from_iter(deleted.filter(|id| image.topic_by_id(*id).is_none()));
+        let (digest, mut file, deleted) =
+            beside(move || (digest_of(&(&file.groups, &deleted)), file, deleted)).await?;
         // The late put of a deposed coordinator may have replaced the file, so it is renewed.
         let is_fresh = |it: Written| it.at.elapsed() < self.store.limits.sweep_interval;
         if written.is_some_and(|it| it.digest == digest && is_fresh(it)) {
@@ -162,23 +177,64 @@ impl ShardTiering {
         }
         *written = None;
         check_store(&self.store, &image).await?;
-        self.store.objects(&image)?.put(&key, vec![encoded]).await?;
+        let (objects, mut earlier) = (self.store.objects(&image)?, None);
+        if !deleted.is_empty() {
+            earlier = match objects.get(&key, GroupsFile::BYTES_MAX).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => None,
+                bytes => Some(bytes?),
+            };
+        }
+        let encode = move || {
+            if let Some(bytes) = earlier {
+                file.carry_over(GroupsFile::parse(&bytes, &file.key())?, &deleted);
+            }
+            Ok(file.encode())
+        };
+        let encoded = beside(encode).await?.map_err(|cause| BackupError::File {
+            key: key.clone(),
+            cause,
+        })?;
+        objects.put(&key, vec![encoded]).await?;
         *written = Some(Written { digest, at: now() });
         Ok(())
     }
 }
 
-/// Keeps the files out of a wrong bucket, or an empty mount point.
-async fn check_store(store: &RemoteStore, image: &MetadataImage) -> Result<(), Failure> {
-    let prefix = |(topic_id, log_id)| {
-        let topic = image.topic_by_id(topic_id)?;
-        Some(log_prefix(&image.cluster_id, &topic.name, log_id))
+/// Keeps the files out of a wrong bucket or an empty mount point, and away from those of an earlier
+/// cluster with this id. The owner marker proves all that, once a `topic.json` has vouched for it.
+pub(crate) async fn check_store(store: &RemoteStore, image: &MetadataImage) -> Result<(), Failure> {
+    let Some(incarnation) = image.remote.incarnation() else {
+        return Ok(());
     };
-    let first = image.remote.logs().find_map(prefix);
-    match first {
-        Some(log) => store.check_topic_file(image, &log).await,
-        None => Ok(()),
+    let files = ClusterStore::new(
+        store.objects(image)?.clone(),
+        ClusterPrefix::new(&image.cluster_id),
+    );
+    if files.is_claimed(incarnation).await? {
+        return Ok(());
     }
+    let in_use = (image.remote.logs())
+        .filter_map(|(id, log_id)| Some((&*image.topic_by_id(id)?.name, log_id)));
+    let dropped = image.remote.dropped().map(|it| (&*it.topic, it.log_id));
+    let mut checked = Ok(());
+    for (topic, log_id) in in_use.chain(dropped).take(TOPIC_FILES_TRIED) {
+        let log = log_prefix(&image.cluster_id, topic, log_id);
+        checked = store.check_topic_file(image, &log).await;
+        match checked {
+            Ok(()) => return Ok(files.claim(incarnation).await?),
+            Err(Failure::NoTopicFile(_) | Failure::TopicFile(_)) => {}
+            Err(_) => break,
+        }
+    }
+    checked
+}
+
+/// The dropped logs whose objects can still be restored.
+fn restorable(image: &MetadataImage) -> impl Iterator<Item = &DroppedLog> {
+    image
+        .remote
+        .dropped()
+        .filter(|it| it.emptied_at_ms.is_none())
 }
 
 fn digest_of(content: &impl Hash) -> u64 {

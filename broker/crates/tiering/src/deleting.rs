@@ -2,11 +2,12 @@
 //! objects below it, and the void ones.
 
 use corelog_log::{LogExtent, RetentionRules, SegmentOverview};
-use corelog_protocol::{Offset, Timestamp};
+use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 use corelog_remote::{RemoteRetention, deletable};
 use corelog_runtime::{Instant, expiry_millis, now, random_u64, sleep};
 
 use crate::failure::Failure;
+use crate::keeper::write_topic_file;
 use crate::leader::{Leader, Led};
 use crate::store::Trouble;
 
@@ -15,13 +16,15 @@ impl Leader {
     pub(crate) async fn delete(&self) {
         let interval = self.shard.store.config.log_retention_check_interval;
         let (mut last_sweep, mut trouble) = (None, Trouble::new(&self.shard.store));
+        let mut renewed_at = None;
         // A random phase, so that a failover causes no burst of listings.
         let mut pause = interval.mul_f64(random_u64() as f64 / u64::MAX as f64);
         loop {
             sleep(pause).await;
             let expired = Box::pin(self.enforce_retention()).await;
             let swept = Box::pin(self.sweep_if_due(&mut last_sweep)).await;
-            pause = match expired.and(swept) {
+            let renewed = Box::pin(self.renew_topic_file(&mut renewed_at)).await;
+            pause = match expired.and(swept).and(renewed) {
                 Ok(()) | Err(Failure::NotLeader) => {
                     trouble.clear();
                     interval
@@ -32,6 +35,25 @@ impl Leader {
                 }
             };
         }
+    }
+
+    /// Puts `topic.json` again, or it would be the first object that a bucket's lifecycle rule takes.
+    /// A folder has no such rules, and one that was just unmounted must not get the file.
+    async fn renew_topic_file(&self, last: &mut Option<Instant>) -> Result<(), Failure> {
+        let store = &self.shard.store;
+        let is_due = last.is_none_or(|at| at.elapsed() >= store.limits.sweep_interval);
+        if !is_due || self.id.partition != PartitionIndex::ZERO || self.objects()?.is_folder() {
+            return Ok(());
+        }
+        self.check_topic_file().await?;
+        self.partition()?;
+        let image = self.shard.image();
+        let topic = image
+            .topic_by_id(self.id.topic_id)
+            .ok_or(Failure::NotLeader)?;
+        write_topic_file(store, &image, topic, self.log_id).await?;
+        *last = Some(now());
+        Ok(())
     }
 
     /// Without the store it deletes what the local log alone proves to be beyond retention.
@@ -89,12 +111,15 @@ impl Leader {
         let _turn = self.shard.background_listings.acquire(1).await;
         let listed = self.list_objects().await?;
         let marker = |start| self.prefix.start_marker(self.id.partition, start);
-        if listed.marked_start() < range.start {
-            self.objects()?
-                .put(&marker(range.start), Vec::new())
-                .await?;
+        let (mut highest, mut marked) = (listed.marked_start(), Ok(()));
+        if highest < range.start {
+            // A full store refuses the marker, and only deleting makes room. Without it, older
+            // metadata takes the gap for a loss, which is the safe error.
+            marked = self.objects()?.put(&marker(range.start), Vec::new()).await;
+            if marked.is_ok() {
+                highest = range.start;
+            }
         }
-        let highest = listed.marked_start().max(range.start);
         let names = deletable(listed.objects, range.start);
         if let Some(list) = &mut *self.list.borrow_mut() {
             list.remove_before(range.start);
@@ -105,6 +130,7 @@ impl Leader {
         self.shard.stats.deleted_objects.add(names.len() as u64);
         let prefix = self.prefix.partition(self.id.partition);
         self.objects()?.clean(&prefix).await?;
+        marked?;
         *last = Some((range.start, now()));
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_backup::BackupError;
 use corelog_metadata::command::RemoteLogStep;
 use corelog_metadata::{DroppedLog, LogId, MetadataImage, TopicFilter, TopicImage};
 use corelog_protocol::TopicId;
@@ -13,12 +14,16 @@ use corelog_runtime::{expiry_millis, random_u64};
 use futures_util::future::join_all;
 
 use crate::RemoteStore;
+use crate::backups::check_store;
 use crate::failure::Failure;
 use crate::leader::log_prefix;
 use crate::store::Trouble;
 
 /// How many `topic.json` files are written side by side, and recorded in one command.
 const CREATIONS_MAX: usize = 32;
+
+/// After this many sweep intervals, a store without any of the cluster's files counts as emptied.
+const SWEEPS_UNTIL_GIVEN_UP: u32 = 7;
 
 /// Each call does some work in the store, and returns the steps to record, and the pause before the
 /// next call if none is recorded. Use one keeper for new logs and another for dropped ones, so that neither waits.
@@ -127,7 +132,7 @@ fn is_due(log: &DroppedLog, delay: Duration, again: Duration, now_ms: i64) -> bo
     u64::try_from(now_ms.saturating_sub(since_ms)).is_ok_and(|ms| Duration::from_millis(ms) >= wait)
 }
 
-async fn write_topic_file(
+pub(crate) async fn write_topic_file(
     store: &RemoteStore,
     image: &MetadataImage,
     topic: &TopicImage,
@@ -149,16 +154,25 @@ async fn delete_objects(
         store.objects(image)?,
         log_prefix(&image.cluster_id, &log.topic, log.log_id),
     );
-    let mut listing = objects.list(prefix.as_str());
+    // An empty mount point would pass for an emptied log.
+    let patience = store.limits.sweep_interval * SWEEPS_UNTIL_GIVEN_UP;
+    let patience = patience.saturating_add(store.settings(image).remote_log_delete_delay);
+    match check_store(store, image).await {
+        // The log is this cluster's all the same, because its id is random.
+        Err(Failure::Backup(BackupError::EarlierCluster(_))) => {}
+        Err(Failure::NoTopicFile(_)) if is_due(log, patience, patience, expiry_millis()) => {}
+        checked => checked?,
+    }
+    let (mut listing, mut deleted) = (objects.list(prefix.as_str()), Ok(()));
     while let Some(page) = listing.next_page().await? {
         let own = (page.into_iter()).filter(|it| {
             prefix.parse_object(&it.key, it.size).is_some()
                 || prefix.parse_start_marker(&it.key).is_some()
         });
-        objects
-            .delete(&Vec::from_iter(own.map(|it| it.key)))
-            .await?;
+        // A key that is refused must not keep those of later pages.
+        deleted = deleted.and(objects.delete(&Vec::from_iter(own.map(|it| it.key))).await);
     }
+    deleted?;
     objects.delete(&[prefix.topic_file()]).await?;
     Ok(objects.clean(prefix.as_str()).await?)
 }

@@ -194,7 +194,8 @@ impl Leader {
     ) -> Result<Option<BuiltObject>, Failure> {
         let (store, limits) = (&self.shard.store, self.shard.store.limits);
         let mut builder = ObjectBuilder::new(offsets.start, self.epoch)
-            .with_limits(limits.object_bytes, limits.piece_bytes);
+            .with_limits(limits.object_bytes, limits.piece_bytes)
+            .uploaded_at(unix_millis());
         while builder.end_offset() < offsets.end && !builder.is_full() {
             let rest = builder.end_offset()..offsets.end;
             let pressure = disk_pressure(self.shard.log.free_space());

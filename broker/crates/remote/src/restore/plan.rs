@@ -72,7 +72,7 @@ pub enum Warning {
     NotDescribed,
     /// No snapshot has the log, so its retention is unknown.
     RetentionLifted,
-    /// The snapshot records offsets that no object holds.
+    /// No object holds these offsets, though they were uploaded.
     Missing(PartitionIndex, Range<Offset>),
     /// Objects hold some of these offsets, but a gap parts them from the restored ones.
     LeftOut(PartitionIndex, Range<Offset>),
@@ -163,12 +163,12 @@ impl TopicPlan {
         after_gaps: bool,
     ) {
         let runs = runs(list, floor);
-        // A gap beyond the recorded end is an upload that never finished, with little after it.
-        let recorded_end = recorded.map_or(Offset::MAX, |it| it.end);
+        let certain = recorded.map(|it| it.start..list.certain_end(it.end));
+        let certain_end = certain.as_ref().map_or(Offset::MAX, |it| it.end);
         let chosen = match after_gaps {
             true => runs
                 .windows(2)
-                .take_while(|it| it[0].end < recorded_end)
+                .take_while(|it| it[0].end < certain_end)
                 .count(),
             false => 0,
         };
@@ -176,7 +176,7 @@ impl TopicPlan {
         let empty = recorded.map_or(floor..floor, |it| it.end..it.end);
         let offsets = runs.get(chosen).cloned().unwrap_or(empty);
 
-        let gaps = recorded.into_iter().flat_map(|it| list.gaps(it.clone()));
+        let gaps = certain.into_iter().flat_map(|it| list.gaps(it));
         self.warnings
             .extend(gaps.map(|gap| Warning::Missing(index, gap)));
         let (before, after) = (&runs[..chosen], runs.get(chosen + 1..).unwrap_or_default());
@@ -207,10 +207,7 @@ impl TopicPlan {
             .get("retention.ms")
             .and_then(|it| it.parse::<i64>().ok());
         let oldest = self.partitions.iter().filter_map(|it| it.objects.first());
-        let oldest = oldest
-            .map(|it| it.name.max_timestamp.get())
-            .filter(|&it| it >= 0)
-            .min();
+        let oldest = oldest.filter_map(|it| it.name.newest_time()).min();
         let is_over = |(limit, oldest)| limit >= 0 && now.get().saturating_sub(oldest) > limit;
         retention.zip(oldest).is_some_and(is_over)
     }

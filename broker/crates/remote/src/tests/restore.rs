@@ -135,9 +135,9 @@ fn the_files_are_as_in_their_fixtures_and_no_flipped_bit_passes() {
 
 #[test]
 fn the_oldest_snapshots_expire() {
-    assert!(expired_snapshots(vec![3, 1]).is_empty());
+    assert!(expired_snapshots(vec![3, 1], 0).is_empty());
     assert_eq!(
-        expired_snapshots((0..SNAPSHOTS_KEPT as u64 + 2).rev().collect()),
+        expired_snapshots((0..SNAPSHOTS_KEPT as u64 + 5).rev().collect(), 3),
         [0, 1]
     );
 }
@@ -322,4 +322,35 @@ fn the_repeat_of_an_undone_deletion_chooses_the_original_again() {
             .id(),
         LogId(1)
     );
+}
+
+#[test]
+fn a_gap_beyond_the_snapshot_is_passed_unless_it_may_be_an_unfinished_upload() {
+    let listed = [0..10, 50..51, 51..52, 52..53, 53..54].map(|it| (it, 1));
+    let passed = plan(0..10, &listed, true);
+    assert_eq!(passed.partitions[0].offsets, offsets(50..54));
+    assert_eq!(passed.warnings[0], Warning::Missing(FIRST, offsets(10..50)));
+    assert_eq!(
+        plan(0..10, &listed[..4], true).partitions[0].offsets,
+        offsets(0..10)
+    );
+}
+
+#[test]
+fn the_offsets_of_a_deleted_topic_are_carried_over() {
+    let mut file = groups_file(0, 2, &[(1, 0, 9)]);
+    let earlier = groups_file(0, 1, &[(1, 0, 5), (2, 0, 6), (3, 0, 7)]);
+    file.carry_over(earlier, &[id(1), id(2)].into());
+    assert_eq!(file, groups_file(0, 2, &[(1, 0, 9), (2, 0, 6)]));
+}
+
+#[test]
+fn an_object_without_timestamps_expires_by_its_upload() {
+    let list = ObjectList::new(vec![object(0..5, 0, -1000), object(5..9, 0, -2000)]);
+    let retention = RemoteRetention {
+        max_age: Some(std::time::Duration::from_millis(500)),
+        max_bytes: None,
+    };
+    let start = retention.start(&list, offsets(0..9), 0, Timestamp::new(2100));
+    assert_eq!(start, Offset::new(5));
 }
