@@ -6,7 +6,7 @@ use std::rc::Rc;
 use corelog_objects::{ErrorKind, StoreError};
 use corelog_protocol::Offset;
 use corelog_remote::{ObjectList, ObjectName, RemoteObject, Trailer, TrailerError};
-use corelog_runtime::{Permit, spawn, yield_now};
+use corelog_runtime::{Permit, now, spawn, yield_now};
 
 use crate::cache::{CachedPiece, Claim, Lookup, ObjectKey};
 use crate::failure::Failure;
@@ -116,6 +116,10 @@ impl Leader {
         // Tiny objects count as whole pieces, or one reader would start thousands of requests.
         let piece_bytes = self.shard.store.limits.piece_bytes as u64;
         while from < end && distance < (RANGES_AHEAD * range_bytes) as u64 {
+            // It would only queue before the pieces that readers await.
+            if self.shard.store.fetch_rate.held_until() > Some(now()) {
+                return None;
+            }
             let object = self.known_object(from)?;
             let trailer = self.trailer(object).await.ok()?;
             let index = trailer.piece_containing(from)?;

@@ -180,8 +180,17 @@ impl Leader {
         loop {
             let mut attempt =
                 pin!(async { self.piece(self.object_at(offset).await?, offset).await });
-            let patience = PATIENCE.saturating_sub(began.elapsed());
-            let attempted = match timeout(patience, attempt.as_mut()).await {
+            // A wait for the rate limit is not the store's silence.
+            let patience = || {
+                let held_until = self.shard.store.fetch_rate.held_until();
+                let since = held_until.map_or(began, |it| it.max(began)).min(now());
+                PATIENCE.saturating_sub(since.elapsed())
+            };
+            let mut attempted = timeout(patience(), attempt.as_mut()).await;
+            while attempted.is_err() && !patience().is_zero() {
+                attempted = timeout(patience(), attempt.as_mut()).await;
+            }
+            let attempted = match attempted {
                 Ok(attempted) => attempted,
                 Err(_) => {
                     let silent = Failure::Silent(PATIENCE);

@@ -16,7 +16,7 @@ use crate::pace::UploadCredit;
 use crate::slots::UploadSlots;
 
 /// How many objects a broker builds or puts at a time.
-pub(crate) const UPLOAD_SLOTS: usize = 4;
+pub(crate) const UPLOAD_SLOTS: usize = corelog_remote::UPLOADS_AT_ONCE;
 /// The least time between two logged troubles: an outage hits every partition.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a wait for a rate limit checks whether the limit has changed.
@@ -158,20 +158,31 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// A rate limit whose setting may change.
 #[derive(Default)]
-pub(crate) struct Rate(Mutex<Option<(ByteSize, RateLimit)>>);
+pub(crate) struct Rate {
+    limit: Mutex<Option<(ByteSize, RateLimit)>>,
+    held_until: Mutex<Option<Instant>>,
+}
 
 impl Rate {
+    /// The end of the last wait for the limit. It lies ahead while somebody waits.
+    pub(crate) fn held_until(&self) -> Option<Instant> {
+        *lock(&self.held_until)
+    }
+
     /// Waits until `bytes` are within the `limit` per second, or that has changed.
     pub(crate) async fn spend(&self, bytes: u64, limit: impl Fn() -> Option<ByteSize>) {
         let Some(rate) = limit() else { return };
         let allowed_at = {
-            let mut current = lock(&self.0);
+            let mut current = lock(&self.limit);
             current.take_if(|(known, _)| *known != rate);
             let new = || (rate, RateLimit::new(rate.get(), now()));
             current.get_or_insert_with(new).1.spend(bytes, now())
         };
         while now() < allowed_at && limit() == Some(rate) {
-            sleep_until(allowed_at.min(now() + RATE_CHECK_INTERVAL)).await;
+            let until = allowed_at.min(now() + RATE_CHECK_INTERVAL);
+            let latest = self.held_until().max(Some(until));
+            *lock(&self.held_until) = latest;
+            sleep_until(until).await;
         }
     }
 }
