@@ -258,3 +258,19 @@ async fn a_restore_creates_topics_and_offsets_and_can_be_repeated() {
     }
     assert!(refusal(all(&[]), 1).contains("--as"));
 }
+
+#[test]
+fn a_gap_is_restored_only_once_a_side_is_chosen() {
+    let (store, dir) = (OldStore::new(), tempfile::tempdir().unwrap());
+    let (url, broker) = (store.url(), TestBroker::start(dir.path()));
+    fs::remove_file(&store.objects[2]).unwrap();
+    let arguments = [
+        "--topic=orders",
+        "--replication-factor=1",
+        "--no-groups",
+        "--before-gaps",
+    ];
+    assert!(refusal(restore(&broker, &url, &arguments[..3]), 1).contains("--before-gaps"));
+    let restored = json_of(restore(&broker, &url, &arguments), 0);
+    assert_eq!(restored["topics"][0]["partitions"][0]["end_offset"], 2);
+}

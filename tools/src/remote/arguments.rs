@@ -81,6 +81,9 @@ pub(crate) struct RestoreArguments {
     /// Where objects are missing, restore the records after them rather than those before.
     #[arg(long)]
     pub(super) after_gaps: bool,
+    /// Where objects are missing, restore the records before them.
+    #[arg(long, conflicts_with = "after_gaps")]
+    pub(super) before_gaps: bool,
     /// Commit no offsets.
     #[arg(long)]
     pub(super) no_groups: bool,

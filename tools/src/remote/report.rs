@@ -86,7 +86,9 @@ fn with_remedy(warning: &Warning) -> String {
     let remedy = match warning {
         Warning::Expired => "; `--config retention.ms=-1` keeps them",
         Warning::RetentionLifted => ", as with `--config retention.ms=7d`",
-        Warning::LeftOut(..) => "; --after-gaps chooses the later side of lost objects",
+        Warning::LeftOut(..) => {
+            "; --after-gaps chooses the later side of lost objects, but not the last three objects after what may be an unfinished upload: for those, move the objects before them out of the store"
+        }
         _ => "",
     };
     format!("{warning}{remedy}")
@@ -97,7 +99,7 @@ impl Report {
         "records that were not uploaded, and so parts of the last transactions; new records take their offsets",
         "changes of the last 5 minutes: deleted records and topics may return, and groups may read records again",
         "users, ACLs, quotas, and the settings of brokers and groups",
-        "the state of producers: transactional ones must start anew, and a retry of a restored record is appended again. Also restart those that are older than their cluster's store, whose ids another cluster may have given out too",
+        "the state of producers: transactional ones must start anew, and a retry of a restored record is appended again. If this cluster gave out producer ids before it had a store, restart the producers of that time: they may share an id with one of the old cluster, and lose records as duplicates",
     ];
 
     pub(super) fn write(&self, out: &mut TextWriter) -> io::Result<()> {

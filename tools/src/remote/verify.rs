@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::arguments::LogsArguments;
 use super::list::take_states;
-use super::store::{self, explained};
+use super::store::{self, patiently};
 use crate::args::Global;
 use crate::output::{self, TextWriter};
 
@@ -55,11 +55,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let (found, running) = store::find(arguments, global).await?;
     let location = found.cluster()?;
-    let (mut catalog, unreadable) = location
-        .store
-        .catalog(&arguments.topics)
-        .await
-        .map_err(explained)?;
+    let (mut catalog, unreadable) =
+        patiently(async || location.store.catalog(&arguments.topics).await).await?;
     if let Some(running) = &running {
         add_lost_logs(&mut catalog, &running.logs, &arguments.topics);
         take_states(&mut catalog, &running.logs);
@@ -76,11 +73,17 @@ pub(super) async fn run(
             None => log.described.as_ref().map(|it| it.ranges.clone()),
         };
         let recorded = recorded.unwrap_or_default();
-        let mut verified = location
-            .store
-            .verify(log, &recorded, !names_only)
-            .await
-            .map_err(explained)?;
+        let mut verified =
+            patiently(async || location.store.verify(log, &recorded, !names_only).await).await?;
+        if running.is_some() {
+            // Beyond the recorded end, the listing may have missed uploads that ran beside it.
+            verified.findings.retain(|it| {
+                it.damage.is_some()
+                    || recorded
+                        .get(&it.partition)
+                        .is_none_or(|range| it.offsets.start < range.end)
+            });
+        }
         if let Some(running) = running.as_ref().filter(|_| !verified.findings.is_empty()) {
             // Retention, or the topic's deletion, may have taken them since.
             let now = running.admin.describe_remote_logs(&[]).await?;
@@ -104,8 +107,19 @@ pub(super) async fn run(
                 .into_iter()
                 .map(|it| Problem::new(it, is_live))
                 .collect(),
-            notice: notice(log, is_live),
+            notice: None,
         });
+    }
+    // Hours may have passed, in which a copy has become a topic that must not be deleted.
+    if let Some(running) = &running {
+        take_states(
+            &mut catalog,
+            &running.admin.describe_remote_logs(&[]).await?,
+        );
+    }
+    for (reported, log) in logs.iter_mut().zip(&catalog.logs) {
+        reported.state = log.state.to_string();
+        reported.notice = notice(log, running.is_some());
     }
     let report = Report {
         url: location.url,
