@@ -289,7 +289,8 @@ impl PartitionLog {
         offset: Offset,
     ) -> Result<(Rc<Segment>, u64, Offset), ReadError> {
         let span = self.span_of(offset).expect("the offset is in the log");
-        let Some(BatchPosition { position, .. }) = self.find_batch(&span, offset).await? else {
+        let Some(BatchPosition { position, follows }) = self.find_batch(&span, offset).await?
+        else {
             return Ok((span.segment.clone(), span.end, offset));
         };
         let header = span
@@ -298,6 +299,18 @@ impl PartitionLog {
         let base = header.first_chunk().map(|base| i64::from_be_bytes(*base));
         let base = base.and_then(Offset::from_sentinel);
         let base = base.ok_or_else(|| span.corrupt(position, "not a record batch"))?;
+        // An earlier batch whose base offset was corrupted upwards ends the search too soon.
+        if let Some(found) = BatchPrefix::read(&header).filter(|_| follows < offset.min(base)) {
+            let end = position + found.size as u64;
+            let next = match end + PEEK_BYTES as u64 <= span.end {
+                true => BatchPrefix::read(&span.read(&self.resources, end, PEEK_BYTES).await?),
+                false => None,
+            };
+            let limit = span.next_segment.get();
+            if found.last_offset >= next.map_or(limit, |it| it.base_offset.min(limit)) {
+                return Err(span.out_of_order(position));
+            }
+        }
         Ok((span.segment, position, base))
     }
 
