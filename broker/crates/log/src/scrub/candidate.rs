@@ -1,4 +1,8 @@
 //! Fetches what might replace a corrupt range. Nothing here is trusted yet.
+//!
+//! Where a source's [base offsets are in doubt](RepairBatches::are_offsets_in_doubt), the range's own
+//! headers, its neighbours or a second source must confirm both the batches that it sent and the gaps
+//! between them.
 
 use std::ops::Range;
 
@@ -11,6 +15,7 @@ use super::RepairBatches;
 use super::named::{Condition, NamedBatches};
 use super::reader::PacedReader;
 use super::scan::{CorruptRange, MAGIC, RawHeader};
+use crate::partition::PartitionLog;
 
 /// What the other replicas have sent for one range.
 pub(super) struct Candidate {
@@ -30,6 +35,16 @@ pub(super) struct Candidate {
     /// The batches lack no marker of the range, and have records only of transactions that it had
     /// records of.
     pub(super) keeps_transactions: bool,
+    /// The responses whose base offsets nothing has confirmed.
+    pub(super) in_doubt: Vec<Part>,
+}
+
+/// One response of a source.
+pub(super) struct Part {
+    source: usize,
+    offsets: Range<Offset>,
+    /// Its place in [`Candidate::batches`].
+    bytes: Range<usize>,
 }
 
 /// The other replicas. Where one cannot go on, the next one does.
@@ -51,6 +66,22 @@ impl<F: AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>> Sources<'_, F> {
             Candidate::empty(range.offsets.start.max(reader.log.log_start_offset()));
         let offsets = candidate.from..range.offsets.end;
         self.fetch_into(&mut candidate, offsets, room).await?;
+        let log = reader.log;
+        // A source in quarantine is always in doubt, also if no replica has ever had a gap.
+        if log.state().config().compaction.is_none()
+            && log.state().gaps().end <= candidate.from
+            && candidate.aborted.is_none()
+        {
+            candidate.in_doubt.clear();
+        }
+        if let [part] = &candidate.in_doubt[..]
+            && part.offsets == range.offsets
+            && candidate.batches.is_empty()
+            && self.has_neighbours(part.source, log, &range.offsets).await
+        {
+            candidate.in_doubt.clear();
+        }
+        self.ask_second_sources(&mut candidate).await;
         candidate.keeps_transactions = reader.log.state().transactions().end() <= candidate.from
             && !batches_of(&candidate.batches).any(|it| it.is_transactional());
         Some(candidate)
@@ -81,7 +112,7 @@ impl<F: AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>> Sources<'_, F> {
                 candidate.kept.push(offsets.start);
                 continue;
             }
-            let start = candidate.batches.len();
+            let (start, doubts) = (candidate.batches.len(), candidate.in_doubt.len());
             self.fetch_into(&mut candidate, offsets.clone(), room)
                 .await?;
             let sent: Vec<_> = batches_of(&candidate.batches[start..]).collect();
@@ -90,11 +121,79 @@ impl<F: AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>> Sources<'_, F> {
             }
             candidate.has_named_crcs &= is_same(&header, offsets.start, &sent);
             candidate.keeps_transactions &= keeps_transaction(&header, &sent);
+            if confirms(&header, offsets.start, &sent) {
+                candidate.in_doubt.truncate(doubts);
+            }
             if batch.condition == Condition::Doubtful {
                 candidate.aborted = None;
             }
         }
+        self.ask_second_sources(&mut candidate).await;
         Some(candidate)
+    }
+
+    /// Whether `source` has this log's batches on both sides of `offsets`. No batch has moved out of
+    /// them then: it would be out of order, and the source's read would have failed.
+    async fn has_neighbours(
+        &self,
+        source: usize,
+        log: &PartitionLog,
+        offsets: &Range<Offset>,
+    ) -> bool {
+        let before = (offsets.start > Offset::ZERO).then(|| Offset::new(offsets.start.get() - 1));
+        for at in before.into_iter().chain([offsets.end]) {
+            let own = log.read(at, log.log_end_offset(), 1).await;
+            let own = own.map(|it| it.to_bytes()).unwrap_or_default();
+            let sent = self.fetch_from(source, at..Offset::new(at.get() + 1)).await;
+            let sent = sent.map(|it| it.batches).unwrap_or_default();
+            let mut both = batches_of(&own).zip(batches_of(&sent));
+            if !both
+                .next()
+                .is_some_and(|(own, sent)| is_in_place(&own, &sent))
+            {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Ends the doubt about each part that another source has too.
+    async fn ask_second_sources(&self, candidate: &mut Candidate) {
+        'parts: for part in std::mem::take(&mut candidate.in_doubt) {
+            let batches = &candidate.batches[part.bytes.clone()];
+            for other in (0..self.count).filter(|it| *it != part.source) {
+                if self.has_same(other, &part.offsets, batches).await {
+                    continue 'parts;
+                }
+            }
+            candidate.in_doubt.push(part);
+        }
+    }
+
+    /// Whether `source` has these batches in `offsets`, and no other records.
+    async fn has_same(&self, source: usize, offsets: &Range<Offset>, batches: &[u8]) -> bool {
+        let (mut at, mut expected) = (offsets.start, batches_of(batches).peekable());
+        while at < offsets.end {
+            let Some(part) = self.fetch_from(source, at..offsets.end).await else {
+                return false;
+            };
+            for batch in batches_of(&part.batches) {
+                let same = expected.next_if(|it| is_in_place(it, &batch));
+                // Each replica keeps empty batches where its own segments end.
+                if same.is_none() && batch.record_count() > 0 {
+                    return false;
+                }
+            }
+            at = part.next_offset;
+        }
+        expected.next().is_none()
+    }
+
+    /// Returns `None` unless the source has the first of these offsets, or a gap there.
+    async fn fetch_from(&self, source: usize, offsets: Range<Offset>) -> Option<RepairBatches> {
+        let from = offsets.start;
+        let part = (self.fetch)(source, offsets).await;
+        part.filter(|it| it.from == from && it.next_offset > from)
     }
 
     /// Corrects a base offset, if the sources have that batch at exactly one of the offsets that fit.
@@ -133,13 +232,20 @@ impl<F: AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>> Sources<'_, F> {
             if failures == self.count {
                 return None;
             }
-            let part = (self.fetch)(source, at..offsets.end).await;
-            let Some(part) = part.filter(|it| it.from == at && it.next_offset > at) else {
+            let Some(part) = self.fetch_from(source, at..offsets.end).await else {
                 (source, failures) = ((source + 1) % self.count, failures + 1);
                 continue;
             };
-            if candidate.batches.len() + part.batches.len() > room {
+            let bytes = candidate.batches.len()..candidate.batches.len() + part.batches.len();
+            if bytes.end > room {
                 return None;
+            }
+            if part.are_offsets_in_doubt {
+                candidate.in_doubt.push(Part {
+                    source,
+                    offsets: at..part.next_offset.min(offsets.end),
+                    bytes,
+                });
             }
             candidate.batches.extend_from_slice(&part.batches);
             candidate.dropped_tombstones_end =
@@ -164,6 +270,7 @@ impl Candidate {
             aborted: Some(Vec::new()),
             has_named_crcs: false,
             keeps_transactions: false,
+            in_doubt: Vec::new(),
         }
     }
 
@@ -203,6 +310,38 @@ fn batches_of(bytes: &[u8]) -> impl Iterator<Item = BatchView<'_>> {
 
 fn is_same(own: &RawHeader, base_offset: Offset, sent: &[BatchView<'_>]) -> bool {
     matches!(sent, [it] if it.base_offset() == base_offset && it.header().crc.get() == own.crc())
+}
+
+/// Whether the corrupt batch's header shows that `sent` has neither gained nor lost records by a move.
+fn confirms(own: &RawHeader, base_offset: Offset, sent: &[BatchView<'_>]) -> bool {
+    match sent {
+        // Compaction may have removed the batch, or the source has it at another offset.
+        [] => own.size() == BATCH_HEADER_BYTES as u64 && own.fields().records_count.get() == 0,
+        [it] => it.base_offset() == base_offset && is_version_of(own.fields(), it.header()),
+        _ => false,
+    }
+}
+
+/// Whether two replicas have one batch at the same offset.
+fn is_in_place(one: &BatchView<'_>, other: &BatchView<'_>) -> bool {
+    one.base_offset() == other.base_offset() && is_version_of(one.header(), other.header())
+}
+
+/// Whether both headers are of one batch, of which compaction may have removed records.
+fn is_version_of(one: &BatchHeader, other: &BatchHeader) -> bool {
+    let kept = |it: &BatchHeader| {
+        let producer = (it.producer_id, it.producer_epoch, it.base_sequence);
+        (producer, it.last_offset_delta)
+    };
+    // Without a sequence number, only its time tells a batch from its neighbours. An empty batch has
+    // none, but neither has it records that could be at a wrong offset.
+    let has_its_time = one.base_timestamp == other.base_timestamp
+        || one.max_timestamp == other.max_timestamp
+        || other.records_count.get() == 0;
+    let is_rewritten =
+        one.records_count != other.records_count || one.attributes != other.attributes;
+    let is_told_apart = one.base_sequence.get() >= 0 || (is_rewritten && has_its_time);
+    one.crc == other.crc || (kept(one) == kept(other) && is_told_apart)
 }
 
 /// See [`Candidate::keeps_transactions`]. `sent` are to replace the corrupt batch.

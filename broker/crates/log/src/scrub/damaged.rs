@@ -128,6 +128,7 @@ impl DamagedSegment<'_> {
             dropped_tombstones_end: Offset::MAX,
             first_dirty: Offset::ZERO,
             aborted: None,
+            are_offsets_in_doubt: true,
         }))
     }
 

@@ -116,7 +116,7 @@ impl PartitionLog {
             tracing::warn!(%path, "a second read of the segment finds no corruption");
             return Ok(false);
         }
-        let patches = patch::find(&mut reader, &ranges, sources, fetch).await?;
+        let patches = patch::find(&mut reader, &mut ranges, sources, fetch).await?;
         if !patches.is_empty() {
             rewrite::replace(&mut reader, &patches).await?;
             drop(patches);

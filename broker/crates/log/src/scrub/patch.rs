@@ -10,7 +10,7 @@ use corelog_protocol::Offset;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, CRC_COVERS_FROM, split_batches};
 
 use super::candidate::{Candidate, Sources};
-use super::named::NamedBatches;
+use super::named::{Condition, NamedBatches};
 use super::reader::PacedReader;
 use super::scan::{CorruptRange, MAGIC_AT, RawHeader};
 use super::source::aborted_batches;
@@ -46,15 +46,17 @@ enum Selection {
     NamedBatches,
 }
 
-/// Returns patches for as many of `ranges` as possible, in order.
+/// Returns patches for as many of `ranges` as possible, in order. Where doubt about a base offset
+/// prevents a patch, it adds that to the range's reason.
 pub(super) async fn find(
     reader: &mut PacedReader<'_>,
-    ranges: &[CorruptRange],
+    ranges: &mut [CorruptRange],
     sources: usize,
     fetch: impl AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>,
 ) -> Result<Vec<Patch>, RepairError> {
     let pieces = sidecars::read_checksums(reader).await?;
     let mut patches: Vec<Option<Patch>> = ranges.iter().map(|_| None).collect();
+    let mut were_in_doubt = vec![false; ranges.len()];
     let is_identical = |patch: &Patch| patch.fit == Fit::Identical;
     // Without a source, a range that is all deleted still gets its empty patch.
     let rounds = (0..sources.max(1)).map(|first| (Selection::AllOffsets, first));
@@ -100,6 +102,9 @@ pub(super) async fn find(
             });
         }
         reader.release_memory();
+        for (was_in_doubt, candidate) in were_in_doubt.iter_mut().zip(&candidates) {
+            *was_in_doubt |= candidate.as_ref().is_some_and(|it| !it.in_doubt.is_empty());
+        }
         let checked = candidates.into_iter().zip(fits);
         for ((range, patch), (candidate, fit)) in ranges.iter().zip(&mut patches).zip(checked) {
             if let Some((candidate, fit)) = candidate.zip(fit) {
@@ -113,12 +118,61 @@ pub(super) async fn find(
             }
         }
     }
+    for ((range, patch), was_in_doubt) in ranges.iter_mut().zip(&patches).zip(were_in_doubt) {
+        if patch.is_none() && was_in_doubt {
+            range.reason += "; another replica's batches may have corrupt base offsets, and no \
+                             second one confirms them";
+        }
+    }
     // After a crash, startup reads a segment whose length has changed, and must find it intact.
-    let is_complete = patches.iter().all(Option::is_some);
+    let mut is_complete = patches.iter().all(Option::is_some);
+    if is_complete && !patches.iter().flatten().all(is_identical) {
+        let held: usize = patches.iter().flatten().map(|it| it.batches.len()).sum();
+        let room = reader.log.max_patch_bytes().saturating_sub(held);
+        is_complete = !mark_moves_beside(reader, ranges, &pieces, room).await?;
+    }
     let patches = patches.into_iter().flatten();
     Ok(patches
         .filter(|it| is_complete || is_identical(it))
         .collect())
+}
+
+/// Whether the `.checksums` file shows a wrong header that the ranges do not explain. The scan cannot
+/// check a piece that has a range, and a patch that differs would remove the file, which is the only
+/// sign of a base offset that has moved within a gap.
+async fn mark_moves_beside(
+    reader: &mut PacedReader<'_>,
+    ranges: &mut [CorruptRange],
+    pieces: &[CoveredPiece],
+    mut room: usize,
+) -> Result<bool, RepairError> {
+    if pieces.is_empty() || reader.segment.base_offset() >= reader.log.state().gaps().end {
+        return Ok(false);
+    }
+    let mut restored = Vec::new();
+    for range in &*ranges {
+        let named = NamedBatches::read(reader, range, room).await?;
+        let named = named.filter(|named| {
+            let has = |condition| named.batches.iter().any(|it| it.condition == condition);
+            // The range may end too early, if the batch after it is the one that has moved.
+            named.are_ordered(&(range.offsets.start..reader.end_offset))
+                && (has(Condition::WrongCrc) || has(Condition::Restored))
+                && !(has(Condition::Doubtful) || has(Condition::WrongEpoch))
+        });
+        room -= named.as_ref().map_or(0, |it| it.bytes.len());
+        restored.push((range.bytes.clone(), named.map(|it| it.bytes)));
+    }
+    let overlays = restored.iter().map(|(bytes, own)| (bytes, own.as_deref()));
+    let overlays: Vec<Overlay<'_>> = overlays.collect();
+    let mut has_moved = false;
+    for range in ranges {
+        if compare_checksums(reader, &range.bytes, pieces, &overlays).await? == Some(false) {
+            range.reason += "; a base offset near it may be corrupt too";
+            has_moved = true;
+        }
+    }
+    reader.release_memory();
+    Ok(has_moved)
 }
 
 /// A candidate from the range's [named](super::named) batches. It may differ from what was written
@@ -179,13 +233,15 @@ async fn fit_of(
         let first_crc = first.map(|it| reader.segment.check_first_crc(it.header().crc.get()));
         let is_confirmed = compare_checksums(reader, &range.bytes, pieces, overlays).await?;
         let is_whole = candidate.has_named_crcs
-            || (has_every_record(&batches, &range.offsets)
+            || (candidate.in_doubt.is_empty()
+                && has_every_record(&batches, &range.offsets)
                 && !is_of_another_log(reader, range, candidate).await?);
         if is_confirmed.unwrap_or(is_whole) && first_crc.is_none_or(|it| it.is_ok()) {
             return Ok(Some(Fit::Identical));
         }
     }
-    let is_equivalent = is_equivalent(reader, range, candidate, &batches).await;
+    let is_equivalent =
+        candidate.in_doubt.is_empty() && is_equivalent(reader, range, candidate, &batches).await;
     Ok(is_equivalent.then_some(Fit::Equivalent))
 }
 
@@ -266,7 +322,7 @@ fn overlap(one: &Range<u64>, other: &Range<u64>) -> u64 {
 }
 
 /// The CRC of the batch headers in `bytes`, with the overlays in place.
-async fn piece_crc(
+pub(super) async fn piece_crc(
     reader: &mut PacedReader<'_>,
     bytes: &Range<u64>,
     overlays: &[Overlay<'_>],

@@ -7,7 +7,7 @@ use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchView, split_batches};
 
 use super::RepairError;
-use super::moved::has_moved_batch;
+use super::moved::{BaseOffsets, check_base_offsets};
 use super::reader::failed;
 use crate::partition::PartitionLog;
 use crate::resources::IoClass;
@@ -30,8 +30,11 @@ pub struct RepairBatches {
     /// Compaction had removed the replaced records below this offset.
     pub first_dirty: Offset,
     /// The base offsets of the batches with aborted records. `None` if that is not known or a base
-    /// offset is in doubt, which allows only a patch that is identical to the corrupt batches.
+    /// offset has moved, which allows only a patch that is identical to the corrupt batches.
     pub aborted: Option<Vec<Offset>>,
+    /// Nothing here rules out that a batch has moved within a gap: into, out of or within these
+    /// offsets.
+    pub are_offsets_in_doubt: bool,
 }
 
 #[doc(hidden)]
@@ -73,8 +76,11 @@ impl PartitionLog {
         batches.truncate(wanted);
         let end = next_offset.min(offsets.end);
         let size: usize = batches.iter().map(BatchView::size_in_bytes).sum();
-        let has_moved =
-            may_have_gaps && from < end && has_moved_batch(self, from..end, size as u64).await?;
+        let base_offsets = match may_have_gaps && from < end {
+            true => check_base_offsets(self, from..end, size as u64).await?,
+            false => BaseOffsets::Confirmed,
+        };
+        let has_moved = base_offsets == BaseOffsets::Moved;
         let aborted = match !has_moved && unstable.is_none_or(|first| first >= end) {
             true => self.aborted_within(from, end).await.ok(),
             false => None,
@@ -91,6 +97,7 @@ impl PartitionLog {
             dropped_tombstones_end: self.dropped_tombstones_end(),
             first_dirty: first_dirty.min(self.compaction.first_dirty()),
             aborted: aborted.map(|it| aborted_batches(&batches, &it)),
+            are_offsets_in_doubt: base_offsets != BaseOffsets::Confirmed,
         };
         let is_over = || self.is_going_away();
         disk.admit(IoClass::Replication, bytes.len() as u64, 0.0, is_over)

@@ -41,6 +41,7 @@ pub(crate) struct Batches {
     dropped_tombstones_end: Offset,
     first_dirty: Offset,
     aborted: Option<Vec<Offset>>,
+    are_offsets_in_doubt: bool,
 }
 
 impl From<Batches> for RepairBatches {
@@ -53,6 +54,7 @@ impl From<Batches> for RepairBatches {
             dropped_tombstones_end: sent.dropped_tombstones_end,
             first_dirty: sent.first_dirty,
             aborted: sent.aborted,
+            are_offsets_in_doubt: sent.are_offsets_in_doubt,
         }
     }
 }
@@ -79,6 +81,7 @@ impl ShardState {
             dropped_tombstones_end: read.dropped_tombstones_end,
             first_dirty: read.first_dirty,
             aborted: read.aborted,
+            are_offsets_in_doubt: read.are_offsets_in_doubt,
         })
     }
 
@@ -136,10 +139,12 @@ mod tests {
             dropped_tombstones_end: Offset::new(4),
             first_dirty: Offset::new(6),
             aborted: Some(vec![Offset::new(5)]),
+            are_offsets_in_doubt: true,
         });
-        let expected = b"\x81\xa2Ok\x87\xa4from\x01\xabnext_offset\x02\xa7batches\xc4\x02xy\
+        let expected = b"\x81\xa2Ok\x88\xa4from\x01\xabnext_offset\x02\xa7batches\xc4\x02xy\
                          \xaaend_offset\x03\xb6dropped_tombstones_end\x04\
-                         \xabfirst_dirty\x06\xa7aborted\x91\x05";
+                         \xabfirst_dirty\x06\xa7aborted\x91\x05\
+                         \xb4are_offsets_in_doubt\xc3";
         assert_eq!(rmp_serde::to_vec_named(&response).unwrap(), expected);
     }
 }

@@ -6,6 +6,7 @@
 
 mod compacted;
 mod damaged;
+mod moved;
 mod scrub;
 mod startup;
 
