@@ -5,6 +5,9 @@
 //! No batch is hit twice, so every record keeps an intact copy. The model is not told of the flips,
 //! and so allows no loss. Only committed batches that a checkpoint covers are hit;
 //! [`super::bad_disks`] corrupts the rest, on one disk. Those that startup reads are preferred.
+//!
+//! In a compacted log, a base offset moves only onto or past a neighbour. If it stayed within its
+//! gap, consumers and followers would get the wrong offset until the scrub comes.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -39,6 +42,24 @@ struct StoredBatch {
     offset: Offset,
     size: u64,
     is_read_at_startup: bool,
+    next_offset: Offset,
+    /// The offsets of the batch before it, or an empty range at the segment's start.
+    previous: Range<Offset>,
+    /// The base offset of the next batch or segment, if that is known.
+    next: Option<Offset>,
+}
+
+impl StoredBatch {
+    /// The base offset after a flip in one of its bytes.
+    fn moved(&self, byte: u64, bit: u8) -> Offset {
+        Offset::new(self.offset.get() ^ (1 << ((7 - byte) * 8 + u64::from(bit))))
+    }
+
+    /// Whether the batch would be out of order at `base`.
+    fn is_misplaced_at(&self, base: Offset) -> bool {
+        let end = base.get() + self.next_offset.distance_from(self.offset);
+        base < self.previous.end || self.next.is_some_and(|next| end > next.get())
+    }
 }
 
 /// The flips of one run.
@@ -118,9 +139,7 @@ impl BitRot {
         if topic.internal {
             cluster.model().partitions.set_compacted(partition_id);
         }
-        // Until the scrub comes, a consumer cannot notice a base offset that moved within a gap.
         let has_gaps = cluster.model().partitions.is_compacted(partition_id);
-        let spared = if has_gaps { LOW_OFFSET_BYTES } else { 0..0 };
         let (replicas, mut are_all_hit) = (&topic.partition(index).unwrap().replicas, true);
         for node in cluster.nodes().filter(|it| replicas.contains(&id_of(*it))) {
             let mut batches = checkpointed_batches(cluster, node, partition_id, &directory);
@@ -136,12 +155,52 @@ impl BitRot {
                 continue;
             };
             self.hit.insert((partition_id, batch.offset));
-            self.flips.push(flip(cluster, node, batch, &spared));
+            let (byte, bit) = match has_gaps {
+                true => self.draw_bit_among_gaps(cluster, partition_id, &batch, committed),
+                false => draw_bit(&batch),
+            };
+            self.flips.push(flip(cluster, node, batch, byte, bit));
         }
         if are_all_hit {
             cluster.model().count("partitions corrupt on all replicas");
         }
         are_all_hit
+    }
+
+    /// Draws a bit whose flip a read can notice. Only its neighbours show that a batch has moved, so
+    /// they must be intact and committed, and stay so.
+    fn draw_bit_among_gaps(
+        &mut self,
+        cluster: &Cluster,
+        partition_id: PartitionId,
+        batch: &StoredBatch,
+        committed: Offset,
+    ) -> (u64, u8) {
+        let previous = (!batch.previous.is_empty()).then_some(batch.previous.start);
+        let neighbours = Vec::from_iter(previous.into_iter().chain(batch.next));
+        let is_intact = |it: &Offset| {
+            (Offset::ZERO..committed).contains(it) && !self.hit.contains(&(partition_id, *it))
+        };
+        let may_move = batch.next.is_some()
+            && neighbours.iter().all(is_intact)
+            && !batch.is_misplaced_at(batch.offset);
+        loop {
+            // Most flips of the other bytes move the batch out of its segment.
+            let (byte, bit) = match once_in(8) {
+                true => (LOW_OFFSET_BYTES.end - 1, draw(0..8) as u8),
+                false => draw_bit(batch),
+            };
+            if !LOW_OFFSET_BYTES.contains(&byte) {
+                return (byte, bit);
+            }
+            let moved = batch.moved(byte, bit);
+            if may_move && batch.is_misplaced_at(moved) {
+                let spared = neighbours.into_iter().chain([moved]);
+                self.hit.extend(spared.map(|it| (partition_id, it)));
+                cluster.model().count("base offsets moved among gaps");
+                return (byte, bit);
+            }
+        }
     }
 
     /// Fails the run unless all flips on the nodes in service are repaired in time.
@@ -170,14 +229,14 @@ impl BitRot {
     }
 }
 
-/// Flips one bit of the batch, outside the `spared` bytes.
-fn flip(cluster: &Cluster, node: Node, batch: StoredBatch, spared: &Range<u64>) -> Flip {
+/// Draws a byte of the batch, and a bit of that.
+fn draw_bit(batch: &StoredBatch) -> (u64, u8) {
     let end = if once_in(3) { HEADER_BYTES } else { batch.size };
-    let byte = any((0..end)
-        .filter(|it| !spared.contains(it))
-        .collect::<Vec<_>>())
-    .unwrap();
-    let (position, bit) = (batch.position + byte, draw(0..8) as u8);
+    (draw(0..end), draw(0..8) as u8)
+}
+
+fn flip(cluster: &Cluster, node: Node, batch: StoredBatch, byte: u64, bit: u8) -> Flip {
+    let position = batch.position + byte;
     let (disk, file) = (cluster.machine(node).disk(), &batch.file);
     disk.flip_bit(file, position, bit).unwrap();
     let offset = batch.offset;
@@ -202,9 +261,10 @@ fn checkpointed_batches(
         return Vec::new();
     };
     let (disk, mut stored) = (cluster.machine(node).disk(), Vec::new());
-    for (file, base) in segments(cluster, node) {
+    let mut segments = segments(cluster, node);
+    segments.retain(|(file, _)| file.starts_with(directory));
+    for (file, base) in segments.iter().cloned() {
         let end = match base.cmp(&place.segment_base) {
-            _ if !file.starts_with(directory) => continue,
             std::cmp::Ordering::Less => u64::MAX,
             std::cmp::Ordering::Equal => place.position,
             std::cmp::Ordering::Greater => continue,
@@ -216,18 +276,27 @@ fn checkpointed_batches(
             u64::MAX => 0,
             _ => end - end % BLOCK as u64,
         };
+        let next_segment = segments.iter().map(|it| it.1).filter(|it| *it > base).min();
+        let mut previous = base..base;
         for batch in split_batches(&bytes).map_while(Result::ok) {
             let (offset, size) = (batch.base_offset(), batch.size_in_bytes() as u64);
             // After an earlier flip, positions or offsets may be wrong.
             if position + size > end || batch.verify_crc().is_err() {
                 break;
             }
+            if let Some(StoredBatch { next, .. }) = stored.last_mut().filter(|_| position > 0) {
+                *next = Some(offset);
+            }
+            let next_offset = batch.next_offset();
             stored.push(StoredBatch {
                 file: file.clone(),
                 position,
                 offset,
                 size,
                 is_read_at_startup: position + size > unread_end,
+                next_offset,
+                previous: std::mem::replace(&mut previous, offset..next_offset),
+                next: next_segment.filter(|_| position + size == bytes.len() as u64),
             });
             position += size;
         }
