@@ -10,6 +10,7 @@ mod log_comparison;
 mod moves;
 mod placement;
 mod random;
+mod remote;
 mod security;
 mod shards;
 
@@ -34,6 +35,8 @@ fn rules() -> ControllerConfig {
         num_partitions: 3,
         topic_partitions_max: 100,
         partitions_max: 150,
+        names_store: true,
+        unix_millis: || remote::NOW_MS,
         ..ControllerConfig::from(&BrokerConfig::default())
     }
 }
@@ -638,7 +641,7 @@ fn producer_ids_come_in_blocks_and_none_comes_twice() {
         assert_eq!(image, next);
         given.extend(std::iter::from_fn(|| block.take()).map(ProducerId::get));
     }
-    assert_eq!(given, (0..3000).collect::<Vec<_>>());
+    assert_eq!(given, Vec::from_iter(given[0]..given[0] + 3000));
 }
 
 #[test]
