@@ -801,8 +801,8 @@ config_table! {
             remote_log_memory_bytes: ByteSize = ByteSize::mib(256),
             Allowed::bytes(ByteSize::mib(16), ByteSize::gib(1024));
 
-        /// Records that have waited this long are uploaded, even from the active segment. This
-        /// bounds what a restore loses.
+        /// Records that have waited this long are uploaded, even from the active segment and
+        /// before `remote.copy.lag.*`. This bounds what a restore loses.
         "remote.copy.max.lag.ms" =>
             remote_copy_max_lag: Option<Duration> = Some(Duration::from_secs(60 * 60)),
             Allowed::millis(1, i64::MAX as u64).or_unlimited(-1);

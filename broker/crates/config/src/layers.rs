@@ -18,6 +18,7 @@ use corelog_protocol::nearest_name;
 
 pub(crate) use self::file::read_text;
 use super::kafka::{self, ranges, synonyms, unsupported, without_effect};
+use super::remote_store::SYSTEM_ENABLE;
 use super::table::{DidYouMean, InvalidValue};
 use super::{BrokerConfig, Key, TopicConfig};
 
@@ -81,6 +82,8 @@ pub struct ConfigLayers {
     switched_on: BTreeMap<&'static str, Entry>,
     without_effect: BTreeSet<String>,
     has_file: bool,
+    /// Kafka's switch for tiered storage is on.
+    expects_store: bool,
     /// The last entry for each security setting, also if it has a prefix or an error.
     security_entries: BTreeMap<String, Entry>,
     /// By name. They count only if the broker turns out to be secured.
@@ -150,6 +153,15 @@ impl ConfigLayers {
             let what = "`controller.listener.names` is set, and no controller is listed: set \
                         `controller.quorum.voters`, or check its spelling";
             return Err(ConfigError::Contradiction { what: what.into() });
+        }
+        let has_store =
+            self.config.remote_log_storage_url.is_some() || !self.config.lists_other_nodes();
+        if self.expects_store && !has_store {
+            let what = format!(
+                "`{SYSTEM_ENABLE}` is true, and Kafka's storage plugins cannot be loaded: name the \
+                 store in `remote.log.storage.url`"
+            );
+            return Err(ConfigError::Contradiction { what });
         }
         self.check_listener_spellings()?;
         if let Some((entry, _)) = self.in_force.get("data.dir")
@@ -330,6 +342,9 @@ impl ConfigLayers {
         let (origin, key) = (entry.origin.clone(), entry.name.clone());
         if let Some(unsupported) = unsupported::find(&key) {
             let reason = unsupported.reason;
+            if key == SYSTEM_ENABLE {
+                self.expects_store = entry.value.trim().eq_ignore_ascii_case("true");
+            }
             return match unsupported.accepts(&entry.value) {
                 true => Ok(()),
                 false => Err(ConfigError::Unsupported {

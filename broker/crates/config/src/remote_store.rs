@@ -6,6 +6,8 @@ use std::path::Path;
 use super::{BrokerConfig, Secret};
 
 pub(super) const OPTIONS: &str = "remote.log.storage.options";
+/// Kafka's switch. `true` is accepted where there is a store.
+pub(super) const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
 
 /// A single broker's default store, in its data directory.
 const DEFAULT_FOLDER: &str = "remote";
@@ -128,10 +130,22 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_settings_for_its_plugins_are_ignored_unless_they_are_switched_on() {
-        with("remote.log.storage.system.enable", "false").unwrap();
+    fn kafkas_switch_is_accepted_where_there_is_a_store() {
+        with(SYSTEM_ENABLE, "false").unwrap();
         with("remote.log.storage.manager.class.name", "a.B").unwrap();
-        let error = with("remote.log.storage.system.enable", "true").unwrap_err();
+        with(SYSTEM_ENABLE, "true").unwrap();
+        let in_cluster = |url: Option<&str>| {
+            let mut layers = ConfigLayers::new();
+            let voters = "1@127.0.0.1:1,2@127.0.0.1:2,3@127.0.0.1:3";
+            layers.flag("controller.quorum.voters", voters).unwrap();
+            layers.flag(SYSTEM_ENABLE, "true").unwrap();
+            if let Some(url) = url {
+                layers.flag("remote.log.storage.url", url).unwrap();
+            }
+            layers.build().map_err(|it| it.to_string())
+        };
+        in_cluster(Some("s3://b")).unwrap();
+        let error = in_cluster(None).unwrap_err();
         assert!(error.contains("`remote.log.storage.url`"), "{error}");
     }
 }

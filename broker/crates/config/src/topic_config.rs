@@ -203,13 +203,13 @@ config_table! {
             Allowed::Boolean;
 
         /// A closed segment is uploaded at this age, or by `remote.copy.lag.bytes`; -1 is the local
-        /// retention time.
+        /// retention time. `remote.copy.max.lag.ms` overrides both.
         "remote.copy.lag.ms" as "log.remote.copy.lag.ms" =>
             remote_copy_lag_ms: i64 = 0,
             Allowed::integer(-1, i64::MAX);
 
         /// A closed segment is uploaded once this much follows it, or by `remote.copy.lag.ms`; -1
-        /// is the local retention size.
+        /// is the local retention size. `remote.copy.max.lag.ms` overrides both.
         "remote.copy.lag.bytes" as "log.remote.copy.lag.bytes" =>
             remote_copy_lag_bytes: i64 = -1,
             Allowed::integer(-1, i64::MAX);

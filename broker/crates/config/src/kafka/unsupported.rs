@@ -73,8 +73,8 @@ pub(crate) const ALL: &[Unsupported] = &[
         reason: "consumers always read from a replica in their rack",
     },
     Unsupported {
-        names: &["remote.log.storage.system.enable"],
-        accepted: &["false"],
+        names: &[crate::remote_store::SYSTEM_ENABLE],
+        accepted: &["false", "true"],
         reason: "Kafka's storage plugins cannot be loaded; `remote.log.storage.url` names the store of tiered topics",
     },
     Unsupported {
