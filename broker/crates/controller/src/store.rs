@@ -203,7 +203,8 @@ impl MetadataStore {
         records: &[MetadataRecord],
     ) -> Result<(), MetadataError> {
         self.check_not_stopped()?;
-        Ok(space::check(&self.storage, &mut self.log, self.identity.broker, records).await?)
+        let (image, broker) = (self.image(), self.identity.broker);
+        Ok(space::check(&self.storage, &mut self.log, &image, broker, records).await?)
     }
 
     /// Whether the log has grown by the snapshot interval.

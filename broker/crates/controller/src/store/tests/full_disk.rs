@@ -80,6 +80,46 @@ fn when_the_space_that_is_held_is_used_up_it_is_said_before_the_write() {
 }
 
 #[test]
+fn recorded_uploads_leave_space_for_an_operators_commands() {
+    use corelog_metadata::{LogId, RemoteRange, RemoteRecord};
+    use corelog_protocol::{Offset, PartitionIndex};
+
+    let topic_id = topic_id(0);
+    let changed = |start, end| {
+        let range = RemoteRange {
+            start: Offset::new(start),
+            end: Offset::new(end),
+            last_epoch: None,
+        };
+        let ranges = vec![(PartitionIndex::ZERO, range)];
+        [MetadataRecord::Remote(RemoteRecord::Changed {
+            topic_id,
+            ranges,
+        })]
+    };
+    let mut simulator = Simulator::new(3);
+    let disk = simulator.disk();
+    simulator.run(async {
+        let mut store = open(&disk, NEVER).await;
+        let log_id = LogId::new(1);
+        let log = MetadataRecord::Remote(RemoteRecord::Created { topic_id, log_id });
+        append(&mut store, &[created(0, 1), created(1, 1), log])
+            .await
+            .unwrap();
+        disk.leave_room(Some(0));
+        let (mut start, mut end) = (0, 100);
+        while append(&mut store, &changed(0, end)).await.is_ok() {
+            end += 1;
+        }
+        while append(&mut store, &changed(start + 1, end)).await.is_ok() {
+            start += 1;
+        }
+        assert!(end >= 116 && start == 8, "{start}..{end}");
+        append(&mut store, &[deleted(1)]).await.unwrap();
+    });
+}
+
+#[test]
 fn partitions_that_the_disk_has_no_space_for_are_rejected_with_the_sizes() {
     let mut simulator = Simulator::new(16);
     let disk = simulator.disk();
