@@ -1,6 +1,7 @@
-//! A broker's upload slots, which all shards share. The oldest records get the next one.
+//! A broker's upload slots, which all shards share. They go in turn to the oldest records, which
+//! frees the disk, and to the longest wait, so that a backfill starves no other topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Mutex;
 use std::task::{Poll, Waker};
@@ -14,8 +15,27 @@ pub(crate) struct UploadSlots(Mutex<State>);
 
 struct State {
     free: usize,
-    waiting: BTreeMap<Rank, Waker>,
+    /// By number, and so by arrival.
+    waiting: BTreeMap<u64, Waker>,
+    by_time: BTreeSet<Rank>,
+    is_turn_of_oldest: bool,
     last_number: u64,
+}
+
+impl State {
+    /// The number that a free slot is for.
+    fn next(&self) -> Option<u64> {
+        let next = match self.is_turn_of_oldest {
+            true => self.by_time.first().map(|(_, number)| number),
+            false => self.waiting.keys().next(),
+        };
+        next.copied().filter(|_| self.free > 0)
+    }
+
+    fn remove(&mut self, rank: Rank) {
+        self.waiting.remove(&rank.1);
+        self.by_time.remove(&rank);
+    }
 }
 
 /// A slot, or the wait for one. Dropping it gives up either.
@@ -30,6 +50,8 @@ impl UploadSlots {
         Self(Mutex::new(State {
             free: count,
             waiting: BTreeMap::new(),
+            by_time: BTreeSet::new(),
+            is_turn_of_oldest: false,
             last_number: 0,
         }))
     }
@@ -47,11 +69,13 @@ impl UploadSlots {
         };
         poll_fn(|context| {
             let mut state = lock(&self.0);
-            if state.free == 0 || state.waiting.range(..rank).next().is_some() {
-                state.waiting.insert(rank, context.waker().clone());
+            state.waiting.insert(rank.1, context.waker().clone());
+            state.by_time.insert(rank);
+            if state.next() != Some(rank.1) {
                 return Poll::Pending;
             }
-            state.waiting.remove(&rank);
+            state.remove(rank);
+            state.is_turn_of_oldest ^= true;
             state.free -= 1;
             Poll::Ready(())
         })
@@ -64,8 +88,7 @@ impl UploadSlots {
     fn wake_next(&self) {
         let next = {
             let state = lock(&self.0);
-            let first = state.waiting.values().next();
-            first.filter(|_| state.free > 0).cloned()
+            state.next().map(|number| state.waiting[&number].clone())
         };
         if let Some(next) = next {
             next.wake();
@@ -76,7 +99,7 @@ impl UploadSlots {
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
         match self.rank {
-            Some(rank) => drop(lock(&self.slots.0).waiting.remove(&rank)),
+            Some(rank) => lock(&self.slots.0).remove(rank),
             None => lock(&self.slots.0).free += 1,
         }
         self.slots.wake_next();
@@ -91,17 +114,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_records_that_still_wait_get_the_next_slot() {
+    fn the_oldest_records_and_the_longest_wait_get_slots_in_turn() {
         let slots = &UploadSlots::new(1);
         let held = slots.acquire(50).now_or_never();
         let mut given_up = Box::pin(slots.acquire(0));
         assert!((&mut given_up).now_or_never().is_none());
         let upload = |time_ms| slots.acquire(time_ms).map(move |_slot| time_ms);
-        let mut waiting = FuturesUnordered::from_iter([30, 10, 20].map(upload));
+        let mut waiting = FuturesUnordered::from_iter([40, 30, 10, 20].map(upload));
         assert_eq!(waiting.next().now_or_never(), None);
         drop(held);
         drop(given_up);
         let served = std::iter::from_fn(|| waiting.next().now_or_never().flatten());
-        assert_eq!(Vec::from_iter(served), [10, 20, 30]);
+        assert_eq!(Vec::from_iter(served), [10, 40, 20, 30]);
     }
 }
