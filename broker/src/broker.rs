@@ -416,7 +416,7 @@ impl StatsSource for MeshStatsSource {
         troubles
     }
 
-    fn remote_trouble(&self) -> Option<String> {
+    fn remote_trouble(&self) -> Option<(String, Duration)> {
         self.remote_store.trouble()
     }
 

@@ -67,6 +67,10 @@ groups:
         expr: max by (instance) (corelog_remote_lag_seconds) > 900
         annotations:
           summary: Records of tiered topics are not uploaded, so they stay on the disks. /health has the store's error.
+      - alert: CorelogObjectStoreFails
+        expr: corelog_remote_failing_seconds > 900
+        annotations:
+          summary: This node's work in the object store keeps failing. /health has the store's error.
       - alert: CorelogRemoteReadsFail
         expr: sum by (instance) (increase(corelog_remote_fetch_errors_total[5m])) > 0
         for: 10m

@@ -37,8 +37,8 @@ pub(crate) trait StatsSource: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// What fails in the object store.
-    fn remote_trouble(&self) -> Option<String> {
+    /// What fails in the object store, and for how long.
+    fn remote_trouble(&self) -> Option<(String, Duration)> {
         None
     }
 }
@@ -119,7 +119,10 @@ impl StatsCollector {
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask.cluster()?);
         let mut cluster = response.await.ok()?.ok()?;
         cluster.troubles.extend(self.ask.security_troubles());
-        cluster.troubles.extend(self.ask.remote_trouble());
+        if let Some((trouble, lasted)) = self.ask.remote_trouble() {
+            cluster.troubles.push(trouble);
+            cluster.remote_failing_seconds = lasted.as_secs();
+        }
         Some(cluster)
     }
 

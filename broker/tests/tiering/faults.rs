@@ -191,3 +191,17 @@ fn objects_that_the_metadata_has_forgotten_are_found_again() {
     wait_until(|| listed(&broker, "orders", EARLIEST_PENDING_UPLOAD) >= 140);
     assert_reads(&mut broker.connect(), topic, 0..200);
 }
+
+#[test]
+fn a_store_that_was_never_reached_shows_in_the_metrics() {
+    let (dir, store) = (TempDir::new().unwrap(), Store::new());
+    fs::remove_dir(store.path()).unwrap();
+    let settings = store.settings("remote.log.storage.system.enable = true");
+    let broker = BrokerProcess::start_with(dir.path(), 1, &settings);
+    let failing = || broker.metrics().total("corelog_remote_failing_seconds");
+    assert_eq!(failing(), 0.0);
+    broker.connect().create_topic(tiered("orders", 1));
+    wait_until(|| failing() > 0.0);
+    fs::create_dir(store.path()).unwrap();
+    wait_until(|| failing() == 0.0);
+}

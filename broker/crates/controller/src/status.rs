@@ -110,6 +110,7 @@ impl Controller {
         ClusterSnapshot {
             failures,
             troubles,
+            remote_failing_seconds: 0,
             awaited: self
                 .why_not_ready(&image)
                 .into_iter()

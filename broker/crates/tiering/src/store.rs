@@ -97,14 +97,15 @@ impl RemoteStore {
         url.map_or(Ok(()), |url| store_config(config, url).map(drop))
     }
 
-    /// What is failing now, for `/health`.
-    pub fn trouble(&self) -> Option<String> {
+    /// What is failing now, for `/health`, and for how long.
+    pub fn trouble(&self) -> Option<(String, Duration)> {
         let troubles = lock(&self.troubles);
-        let (_, first) = troubles.by_id.first_key_value()?;
-        Some(match troubles.by_id.len() - 1 {
+        let (_, (began, first)) = troubles.by_id.first_key_value()?;
+        let message = match troubles.by_id.len() - 1 {
             0 => format!("tiered storage: {first}"),
             more => format!("tiered storage: {first} (and {more} more failures)"),
-        })
+        };
+        Some((message, began.elapsed()))
     }
 
     pub(crate) fn objects(&self, image: &MetadataImage) -> Result<&ObjectStore, Failure> {
@@ -189,7 +190,8 @@ impl Rate {
 
 #[derive(Default)]
 struct Troubles {
-    by_id: BTreeMap<u64, String>,
+    /// When each began, and its last message. The oldest is first.
+    by_id: BTreeMap<u64, (Instant, String)>,
     last_id: u64,
     logged_at: Option<Instant>,
 }
@@ -219,7 +221,8 @@ impl<'a> Trouble<'a> {
         }
         troubles.last_id += 1;
         let id = *self.id.get_or_insert(troubles.last_id);
-        troubles.by_id.insert(id, message);
+        let began = troubles.by_id.get(&id).map_or_else(now, |(at, _)| *at);
+        troubles.by_id.insert(id, (began, message));
         self.backoff.after_failure()
     }
 

@@ -15,6 +15,8 @@ pub struct ClusterSnapshot {
     pub failures: Vec<String>,
     /// Problems that a restart of this node would not fix.
     pub troubles: Vec<String>,
+    /// For how long this node's oldest failure in the object store has lasted.
+    pub remote_failing_seconds: u64,
     /// Why this node is not ready, so that a rolling restart must wait.
     pub awaited: Vec<String>,
     pub is_controller: bool,
@@ -90,6 +92,10 @@ impl Collector for ClusterSnapshot {
         encoder
             .encode_descriptor("clock_offset_seconds", help, None, MetricType::Gauge)?
             .encode_gauge(&(self.clock_offset_ms / 1000))?;
+        let help = "For how long some work of this node in the object store has kept failing.";
+        encoder
+            .encode_descriptor("remote_failing_seconds", help, None, MetricType::Gauge)?
+            .encode_gauge(&self.remote_failing_seconds)?;
         let help = "Registered brokers: those that are live, and those that are fenced.";
         let mut brokers = encoder.encode_descriptor("brokers", help, None, MetricType::Gauge)?;
         for (state, count) in [("live", self.live_brokers), ("fenced", self.fenced_brokers)] {
