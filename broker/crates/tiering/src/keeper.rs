@@ -10,7 +10,7 @@ use corelog_metadata::command::RemoteLogStep;
 use corelog_metadata::{DroppedLog, LogId, MetadataImage, TopicFilter, TopicImage};
 use corelog_protocol::TopicId;
 use corelog_remote::TopicFile;
-use corelog_runtime::{expiry_millis, random_u64};
+use corelog_runtime::{Instant, expiry_millis, now, random_u64};
 use futures_util::future::join_all;
 
 use crate::RemoteStore;
@@ -25,8 +25,8 @@ const CREATIONS_MAX: usize = 32;
 /// After this many sweep intervals, a store without any of the cluster's files counts as emptied.
 const SWEEPS_UNTIL_GIVEN_UP: u32 = 7;
 
-/// Each call does some work in the store, and returns the steps to record, and the pause before the
-/// next call if none is recorded. Use one keeper for new logs and another for dropped ones, so that neither waits.
+/// Each call works in the store, and returns the steps to record. It also returns a pause, which
+/// applies if none is recorded. New and dropped logs need a keeper each, so that neither waits.
 pub struct RemoteLogKeeper<'a> {
     store: &'a RemoteStore,
     tiered: TopicFilter,
@@ -34,6 +34,8 @@ pub struct RemoteLogKeeper<'a> {
     drawn: BTreeMap<TopicId, LogId>,
     /// The dropped log that was tried last. One that keeps failing does not hold up the others.
     last_dropped: Option<LogId>,
+    /// Since when this keeper knows each dropped log, with the `emptied_at_ms` that it had.
+    seen: BTreeMap<(LogId, Option<i64>), Instant>,
     trouble: Trouble<'a>,
 }
 
@@ -44,6 +46,7 @@ impl<'a> RemoteLogKeeper<'a> {
             tiered: TopicFilter::new(|topic| topic.config.remote_storage_enable),
             drawn: BTreeMap::new(),
             last_dropped: None,
+            seen: BTreeMap::new(),
             trouble: Trouble::new(store),
         }
     }
@@ -92,7 +95,19 @@ impl<'a> RemoteLogKeeper<'a> {
     pub async fn empty(&mut self, image: &MetadataImage) -> (Vec<RemoteLogStep>, Duration) {
         let delay = self.store.settings(image).remote_log_delete_delay;
         let (again, now_ms) = (self.store.limits.sweep_interval, expiry_millis());
-        let due = || (image.remote.dropped()).filter(|log| is_due(log, delay, again, now_ms));
+        let stage = |log: &DroppedLog| (log.log_id, log.emptied_at_ms);
+        let stages = image.remote.dropped().map(stage);
+        self.seen =
+            (stages.map(|it| (it, self.seen.get(&it).copied().unwrap_or_else(now)))).collect();
+        let seen = &self.seen;
+        // A clock that is behind would prolong each of the two waits by its error.
+        let has_waited = |log: &DroppedLog| {
+            seen[&stage(log)].elapsed() >= log.emptied_at_ms.map_or(delay, |_| again)
+        };
+        let due = || {
+            let dropped = image.remote.dropped();
+            dropped.filter(|log| is_due(log, delay, again, now_ms) || has_waited(log))
+        };
         let next = due().find(|log| Some(log.log_id) > self.last_dropped);
         let Some(log) = next.or_else(|| due().next()) else {
             return (Vec::new(), self.pause_after(None));
