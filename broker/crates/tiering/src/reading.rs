@@ -14,6 +14,7 @@ use corelog_remote::ObjectList;
 use corelog_replica::partition::{FetchCommand, RemoteBatches, RemoteLog};
 use corelog_runtime::{Instant, now, sleep, spawn, timeout};
 use corelog_types::ApiError;
+use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
 use crate::cache::{Lookup, Usage};
@@ -24,7 +25,7 @@ use crate::store::Trouble;
 
 /// For how long a fetch gets no records rather than an error, while the store fails.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The longest search by timestamp. Later requests of a Kafka connection wait for it.
+/// How long a request's searches by timestamp may take. Later requests of a Kafka connection wait for it.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest pause between a demand's attempts, unless the object is lost.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -64,9 +65,10 @@ impl RemoteLog for Leadership {
         &self,
         timestamp: Timestamp,
         offsets: Range<Offset>,
+        asked: Instant,
     ) -> LocalBoxFuture<'_, Result<Option<(Timestamp, Offset)>, ApiError>> {
         let leader = Rc::clone(&self.leader);
-        Box::pin(search(async move {
+        Box::pin(search(asked, async move {
             leader.find_timestamp(timestamp, offsets).await
         }))
     }
@@ -74,11 +76,15 @@ impl RemoteLog for Leadership {
     fn largest_timestamp(
         &self,
         offsets: Range<Offset>,
+        asked: Instant,
     ) -> LocalBoxFuture<'_, Result<Option<Timestamp>, ApiError>> {
         let leader = Rc::clone(&self.leader);
         let largest =
             |list: &ObjectList| list.serving(offsets).map(|it| it.name.max_timestamp).max();
-        Box::pin(search(async move { leader.with_list(largest).await }))
+        Box::pin(search(
+            asked,
+            async move { leader.with_list(largest).await },
+        ))
     }
 
     fn advance_start(&self, start: Offset) -> LocalBoxFuture<'_, Result<(), ApiError>> {
@@ -92,8 +98,17 @@ impl RemoteLog for Leadership {
 /// Runs `work` as a task, because others share its downloads and its caller may stop polling. It
 /// outlives the timeout, so that a retry finds a long listing done, but not by more than [`PATIENCE`].
 async fn search<T: 'static>(
+    asked: Instant,
     work: impl Future<Output = Result<T, Failure>> + 'static,
 ) -> Result<T, ApiError> {
+    let left = SEARCH_TIMEOUT.saturating_sub(asked.elapsed());
+    let answer = |found: Option<Result<T, Failure>>| {
+        let found = found.unwrap_or(Err(Failure::Silent(SEARCH_TIMEOUT)));
+        found.map_err(|failure| ApiError::from(&failure))
+    };
+    if left.is_zero() {
+        return answer(work.now_or_never());
+    }
     let (sender, found) = corelog_runtime::oneshot::channel();
     spawn(async move {
         if let Ok(result) = timeout(SEARCH_TIMEOUT + PATIENCE, work).await {
@@ -101,12 +116,7 @@ async fn search<T: 'static>(
         }
     })
     .detach();
-    let found = timeout(SEARCH_TIMEOUT, found)
-        .await
-        .ok()
-        .and_then(Result::ok);
-    let found = found.unwrap_or(Err(Failure::Silent(SEARCH_TIMEOUT)));
-    found.map_err(|failure| ApiError::from(&failure))
+    answer(timeout(left, found).await.ok().and_then(Result::ok))
 }
 
 impl Leader {
@@ -272,5 +282,26 @@ impl Leader {
             start = offsets.end;
         }
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use corelog_runtime::sim::Simulator;
+
+    use super::*;
+
+    #[test]
+    fn the_searches_of_a_request_share_one_deadline_and_then_answer_from_memory() {
+        Simulator::new(0).run(async {
+            let asked = now();
+            for _ in 0..3 {
+                assert!(search::<()>(asked, pending()).await.is_err());
+            }
+            assert!(asked.elapsed() < 2 * SEARCH_TIMEOUT);
+            assert_eq!(search(asked, ready(Ok(7))).await.ok(), Some(7));
+        });
     }
 }

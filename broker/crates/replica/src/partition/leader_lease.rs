@@ -178,7 +178,7 @@ impl Partition {
                 OffsetSpec::EpochEnd(_) | OffsetSpec::Listed(OffsetQuery::Earliest)
             );
             let role_generation = self.inner.replica.borrow().role_generation();
-            let outcome = self.list_offsets(command).await;
+            let outcome = self.list_offsets(command, asked).await;
             if depends_on_the_end
                 && outcome.result.is_ok()
                 && !is_planted(Canary::EndNotConfirmed)

@@ -87,11 +87,15 @@ impl Partition {
     ) -> LocalBoxFuture<'_, ListOffsetsOutcome> {
         match source {
             ReadFrom::Leader => self.list_confirmed_offsets(command, asked),
-            ReadFrom::AnyReplica => Box::pin(self.list_own_offsets(command)),
+            ReadFrom::AnyReplica => Box::pin(self.list_own_offsets(command, asked)),
         }
     }
 
-    async fn list_own_offsets(&self, command: ListOffsetsCommand) -> ListOffsetsOutcome {
+    async fn list_own_offsets(
+        &self,
+        command: ListOffsetsCommand,
+        asked: Instant,
+    ) -> ListOffsetsOutcome {
         let inner = &self.inner;
         if let Err(rejection) = inner
             .replica
@@ -105,10 +109,14 @@ impl Partition {
             // Uncommitted records could be truncated during a search.
             _ => self.offsets().high_watermark,
         };
-        self.find_offset(command.query, until).await
+        self.find_offset(command.query, until, asked).await
     }
 
-    pub(crate) async fn list_offsets(&self, command: ListOffsetsCommand) -> ListOffsetsOutcome {
+    pub(crate) async fn list_offsets(
+        &self,
+        command: ListOffsetsCommand,
+        asked: Instant,
+    ) -> ListOffsetsOutcome {
         let inner = &self.inner;
         let until = {
             let replica = inner.replica.borrow();
@@ -129,12 +137,17 @@ impl Partition {
             })
         };
         match until {
-            Ok(until) => self.find_offset(command.query, until).await,
+            Ok(until) => self.find_offset(command.query, until, asked).await,
             Err(rejection) => inner.rejected(rejection),
         }
     }
 
-    async fn find_offset(&self, query: OffsetSpec, until: Offset) -> ListOffsetsOutcome {
+    async fn find_offset(
+        &self,
+        query: OffsetSpec,
+        until: Offset,
+        asked: Instant,
+    ) -> ListOffsetsOutcome {
         let (inner, marks) = (&self.inner, self.offsets());
         let at = |offset, leader_epoch| ListedOffset {
             offset: Some(offset),
@@ -143,10 +156,10 @@ impl Partition {
         };
         let listed = match query {
             OffsetSpec::Listed(OffsetQuery::Timestamp(time)) if inner.is_tiered() => {
-                return self.find_in_both_tiers(Some(time), until).await;
+                return self.find_in_both_tiers(Some(time), until, asked).await;
             }
-            OffsetSpec::LargestTimestamp if inner.is_tiered() => {
-                return self.find_in_both_tiers(None, until).await;
+            OffsetSpec::LargestTimestamp if inner.is_tiered() || inner.holds_deleted_records() => {
+                return self.find_in_both_tiers(None, until, asked).await;
             }
             OffsetSpec::Listed(OffsetQuery::Earliest) => {
                 let start = marks.log_start_offset;
@@ -194,9 +207,10 @@ impl Partition {
         &self,
         time: Option<Timestamp>,
         until: Offset,
+        asked: Instant,
     ) -> ListOffsetsOutcome {
         let inner = &self.inner;
-        let mut search = Box::pin(inner.find_tiered_timestamp(time, until));
+        let mut search = Box::pin(inner.find_tiered_timestamp(time, until, asked));
         let searched = inner.unless_deposed(search.as_mut()).await.flatten();
         match searched.and_then(|it| inner.found(it)) {
             Ok(found) => Outcome::ok(found, self.offsets()),
@@ -206,6 +220,15 @@ impl Partition {
 }
 
 impl PartitionInner {
+    /// Whether a segment's largest timestamp may be that of a deleted record.
+    fn holds_deleted_records(&self) -> bool {
+        let start = self.log.log_start_offset();
+        self.log
+            .segments()
+            .first()
+            .is_some_and(|it| it.base_offset < start)
+    }
+
     pub(super) async fn unless_deposed<T>(
         &self,
         mut read: Pin<&mut impl Future<Output = T>>,

@@ -173,8 +173,9 @@ impl PartitionInner {
         &self,
         timestamp: Option<Timestamp>,
         until: Offset,
+        asked: Instant,
     ) -> Result<Result<Option<(Timestamp, Offset)>, ReadError>, ApiError> {
-        let mut found = self.search_tiers(timestamp, until).await?;
+        let mut found = self.search_tiers(timestamp, until, asked).await?;
         if timestamp.is_some() || !matches!(found, Ok(None)) {
             return Ok(found);
         }
@@ -183,7 +184,7 @@ impl PartitionInner {
         let (mut low, mut high, mut sought) = (0, i64::MAX, 0);
         while low < high {
             match self
-                .search_tiers(Some(Timestamp::new(sought)), until)
+                .search_tiers(Some(Timestamp::new(sought)), until, asked)
                 .await?
             {
                 Ok(Some(record)) => {
@@ -203,6 +204,7 @@ impl PartitionInner {
         &self,
         timestamp: Option<Timestamp>,
         until: Offset,
+        asked: Instant,
     ) -> Result<Result<Option<(Timestamp, Offset)>, ReadError>, ApiError> {
         let log = &self.log;
         loop {
@@ -217,16 +219,16 @@ impl PartitionInner {
                 }
             }
             // A follower describes its own log.
-            if !offsets.is_empty() && self.replica.borrow().leads() {
+            if !offsets.is_empty() && self.is_tiered() && self.replica.borrow().leads() {
                 let remote = self.remote_log()?;
                 if let Some(range) = self.remote_range().filter(|it| it.end < offsets.end) {
                     return Err(not_recorded(range.end));
                 }
                 if timestamp.is_none() {
-                    sought = sought.max(remote.largest_timestamp(offsets.clone()).await?);
+                    sought = sought.max(remote.largest_timestamp(offsets.clone(), asked).await?);
                 }
                 if let Some(sought) = sought
-                    && let Some(found) = remote.find_timestamp(sought, offsets).await?
+                    && let Some(found) = remote.find_timestamp(sought, offsets, asked).await?
                 {
                     return Ok(Ok(Some(found)));
                 }

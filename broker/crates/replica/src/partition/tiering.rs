@@ -14,7 +14,8 @@ use bytes::Bytes;
 use corelog_log::{LogHistory, PartitionLog, RetentionRules};
 use corelog_metadata::RemoteRange;
 use corelog_protocol::native::AbortedTransaction;
-use corelog_protocol::{ErrorCode, LeaderEpoch, Offset, RouteHint, Timestamp};
+use corelog_protocol::{Durability, ErrorCode, LeaderEpoch, Offset, RouteHint, Timestamp};
+use corelog_runtime::Instant;
 use corelog_types::ApiError;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
@@ -52,17 +53,20 @@ pub trait RemoteLog {
     /// Of the batch that begins at `offset`, if there is one. Like a read, it starts a download.
     fn last_offset_delta_at(&self, offset: Offset) -> Poll<Result<Option<i32>, ApiError>>;
 
-    /// The first record within `offsets` that has `timestamp` or a later one.
+    /// The first record within `offsets` that has `timestamp` or a later one. The wait for the store
+    /// counts from `asked`, so all searches of a request share one deadline.
     fn find_timestamp(
         &self,
         timestamp: Timestamp,
         offsets: Range<Offset>,
+        asked: Instant,
     ) -> LocalBoxFuture<'_, Result<Option<(Timestamp, Offset)>, ApiError>>;
 
     /// The largest timestamp of the objects that hold `offsets`.
     fn largest_timestamp(
         &self,
         offsets: Range<Offset>,
+        asked: Instant,
     ) -> LocalBoxFuture<'_, Result<Option<Timestamp>, ApiError>>;
 
     /// Returns once the metadata records a start of at least `start`. It needs no store.
@@ -115,13 +119,22 @@ impl Partition {
             .then(|| (Rc::clone(&self.inner.log), replica.offsets()))
     }
 
-    /// The local start that the leader has, or has asked its followers to move to.
-    pub fn announced_local_start(&self) -> Offset {
-        let (replica, own) = (
-            self.inner.replica.borrow(),
-            self.inner.log.log_start_offset(),
-        );
-        (replica.isr_tracker()).map_or(own, |it| it.log_start_for_followers(own))
+    /// The highest local start that the ISR has, or is asked to move to. `None` until all have
+    /// reported theirs.
+    pub fn highest_local_start(&self) -> Option<Offset> {
+        let (replica, log) = (self.inner.replica.borrow(), &self.inner.log);
+        let own = log.log_start_offset();
+        let Some(in_sync) = replica.isr_tracker() else {
+            return Some(own);
+        };
+        let reported = in_sync.highest_log_start()?.min(log.log_end_offset());
+        Some(reported.max(in_sync.log_start_for_followers(own)))
+    }
+
+    /// The end of the records that a power failure takes from no member of the ISR.
+    pub fn flushed_end(&self) -> Offset {
+        let own = self.inner.log.end_offset_at(Durability::Sync);
+        own.min(self.inner.replica.borrow().flushed_end_in_isr())
     }
 
     /// The leader epoch of the record before `offset`, if the log knows it.

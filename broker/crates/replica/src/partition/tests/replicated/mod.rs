@@ -116,7 +116,11 @@ impl LeaderFixture {
             isolation: IsolationLevel::ReadUncommitted,
             query: OffsetSpec::Listed(query),
         };
-        self.partition().list_offsets(command).await.error_code()
+        let asked = now();
+        self.partition()
+            .list_offsets(command, asked)
+            .await
+            .error_code()
     }
 
     async fn read(&self, offset: i64) -> ErrorCode {
