@@ -9,9 +9,9 @@ use corelog_protocol::{DeleteUntil, ErrorCode, Offset};
 use tempfile::TempDir;
 
 use super::fixture::*;
-use crate::harness::{BrokerProcess, Connect, Connection};
+use crate::harness::{BrokerProcess, Connect, Connection, NewTopicBuilder};
 
-fn alter(connection: &mut Connection, changes: &[(&str, &str)]) {
+pub(super) fn alter(connection: &mut Connection, changes: &[(&str, &str)]) {
     let change = |(name, value): &(&str, &str)| ConfigChange {
         name: (*name).to_owned(),
         value: Some((*value).to_owned()),
@@ -145,4 +145,33 @@ fn a_wiped_cluster_that_kept_its_id_leaves_the_old_files_and_says_so() {
     let new = start(&new_dir);
     wait_until(|| new.stderr_text().contains("belongs to an earlier cluster"));
     assert_eq!(files(), before);
+}
+
+#[test]
+fn an_untiered_topic_finds_its_largest_timestamp_after_that_record_is_deleted() {
+    let dir = TempDir::new().unwrap();
+    let broker = BrokerProcess::start_with(dir.path(), 1, "");
+    let mut connection = broker.connect();
+    let topic = NewTopicBuilder::new("orders", 1).config("retention.ms", "-1");
+    let topic = connection.create_topic(topic);
+    connection.produce(topic, 0, &batch_at(500, 1000));
+    fill(&mut connection, topic, 1..10);
+    assert_eq!(listed(&broker, "orders", LARGEST_TIMESTAMP), 0);
+    connection.delete_records(topic, 0, DeleteUntil::Offset(Offset::new(1)));
+    assert_eq!(listed(&broker, "orders", LARGEST_TIMESTAMP), 9);
+}
+
+#[test]
+fn deleted_records_leave_the_store_before_the_next_retention_check() {
+    let (dir, store) = (TempDir::new().unwrap(), Store::new());
+    let settings = store
+        .settings("")
+        .replace("interval.ms = 20", "interval.ms = 3600000");
+    let broker = BrokerProcess::start_with(dir.path(), 1, &settings);
+    let mut connection = broker.connect();
+    let topic = connection.create_topic(tiered("orders", 1));
+    fill(&mut connection, topic, 0..30);
+    wait_until(|| !store.objects().is_empty());
+    connection.delete_records(topic, 0, DeleteUntil::Offset(Offset::new(25)));
+    wait_until(|| store.objects().is_empty());
 }

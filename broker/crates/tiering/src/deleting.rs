@@ -1,39 +1,87 @@
 //! A leader's deletions: `retention.*` moves the recorded start, and a sweep then deletes the
 //! objects below it, and the void ones.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use corelog_log::{LogExtent, RetentionRules, SegmentOverview};
 use corelog_protocol::{Offset, PartitionIndex, Timestamp};
-use corelog_remote::{RemoteRetention, deletable};
-use corelog_runtime::{Instant, expiry_millis, now, random_u64, sleep};
+use corelog_remote::{ObjectList, RemoteRetention, deletable};
+use corelog_runtime::{Instant, expiry_millis, now, random_u64, sleep, timeout};
 
 use crate::failure::Failure;
 use crate::keeper::write_topic_file;
-use crate::leader::{Leader, Led};
+use crate::leader::{Leader, Led, Listed};
 use crate::store::Trouble;
 
+/// How long retention waits for the list. A sweep completes a longer listing, and reports a failure.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What the last sweep has left.
+struct Swept {
+    start: Offset,
+    /// That of the only start marker.
+    marked_start: Offset,
+    listed_at: Instant,
+}
+
 impl Leader {
-    /// Runs until the leadership ends.
-    pub(crate) async fn delete(&self) {
+    /// Moves the start by `retention.*`, until the leadership ends.
+    pub(crate) async fn expire(&self) {
+        sleep(self.random_phase()).await;
+        loop {
+            // It fails only if this replica does not lead.
+            let _ = Box::pin(self.enforce_retention()).await;
+            sleep(self.shard.store.config.log_retention_check_interval).await;
+        }
+    }
+
+    /// Deletes objects, until the leadership ends.
+    pub(crate) async fn sweep(&self) {
         let interval = self.shard.store.config.log_retention_check_interval;
         let (mut last_sweep, mut trouble) = (None, Trouble::new(&self.shard.store));
         let mut renewed_at = None;
-        // A random phase, so that a failover causes no burst of listings.
-        let mut pause = interval.mul_f64(random_u64() as f64 / u64::MAX as f64);
+        let _ = timeout(
+            self.random_phase(),
+            self.start_beyond(self.recorded_start()),
+        )
+        .await;
         loop {
-            sleep(pause).await;
-            let expired = Box::pin(self.enforce_retention()).await;
+            let start = self.recorded_start();
             let swept = Box::pin(self.sweep_if_due(&mut last_sweep)).await;
             let renewed = Box::pin(self.renew_topic_file(&mut renewed_at)).await;
-            pause = match expired.and(swept).and(renewed) {
+            match swept.and(renewed) {
                 Ok(()) | Err(Failure::NotLeader) => {
                     trouble.clear();
-                    interval
+                    let _ = timeout(interval, self.start_beyond(start)).await;
                 }
                 Err(failure) => {
                     self.shard.stats.delete_errors.increment();
-                    trouble.report(format!("old objects of {} stay: {failure}", self.name))
+                    let message = format!("old objects of {} stay: {failure}", self.name);
+                    sleep(trouble.report(message)).await;
                 }
-            };
+            }
+        }
+    }
+
+    /// So that a failover causes no burst of listings.
+    fn random_phase(&self) -> Duration {
+        let interval = self.shard.store.config.log_retention_check_interval;
+        interval.mul_f64(random_u64() as f64 / u64::MAX as f64)
+    }
+
+    fn recorded_start(&self) -> Offset {
+        let range = self
+            .shard
+            .image()
+            .remote
+            .range(self.id.topic_id, self.id.partition);
+        range.map_or(Offset::ZERO, |it| it.start)
+    }
+
+    async fn start_beyond(&self, start: Offset) {
+        while self.recorded_start() <= start {
+            self.offsets_changed.notified().await;
         }
     }
 
@@ -64,18 +112,25 @@ impl Leader {
         if !has_limit || led.log.log_start_offset() > led.range.end {
             return Ok(());
         }
-        let in_store = self.start_within_store(&led, rules).await;
-        let mut start = *in_store.as_ref().unwrap_or(&led.range.start);
-        if start < led.range.end {
-            // An object that stays may be younger than the segments after it.
+        let in_store = timeout(LISTING_TIMEOUT, self.start_within_store(&led, rules)).await;
+        let in_store = in_store.ok().and_then(Result::ok);
+        let mut start = in_store.unwrap_or(led.range.start);
+        // An object that stays may have later timestamps than the segments after it. But it was
+        // appended before them, which must do on a full disk whose store is away.
+        let by_append = in_store.is_none() && led.log.is_disk_full().await;
+        if start < led.range.end && !by_append {
             rules.max_age = None;
         }
-        start = start.max(start_beyond_store(&led, rules).await.unwrap_or(start));
-        // A listing may have taken long, and retention may have been raised meanwhile.
+        start = start.max(
+            start_beyond_store(&led, rules, by_append)
+                .await
+                .unwrap_or(start),
+        );
+        // Retention may have been raised meanwhile.
         if start > led.range.start && self.led()?.config == led.config {
             self.advance_start(start).await?;
         }
-        in_store.map(drop)
+        Ok(())
     }
 
     async fn start_within_store(
@@ -101,15 +156,30 @@ impl Leader {
         (self.with_list(|list| retention.start(list, recorded, local_bytes, now))).await
     }
 
-    /// `last` has the start and the time of the last sweep.
-    async fn sweep_if_due(&self, last: &mut Option<(Offset, Instant)>) -> Result<(), Failure> {
+    /// Lists once in a sweep interval, and after a failure. In between it goes by the list.
+    async fn sweep_if_due(&self, last: &mut Option<Swept>) -> Result<(), Failure> {
         let (range, interval) = (self.led()?.range, self.shard.store.limits.sweep_interval);
-        let is_due = last.is_none_or(|(start, at)| start < range.start || at.elapsed() >= interval);
-        if !is_due || range.end == Offset::ZERO {
+        last.take_if(|it| it.listed_at.elapsed() >= interval);
+        if last.as_ref().is_some_and(|it| it.start >= range.start) || range.end == Offset::ZERO {
             return Ok(());
         }
         let _turn = self.shard.background_listings.acquire(1).await;
-        let listed = self.list_objects().await?;
+        let (listed, listed_at) = match last.take() {
+            Some(last) => {
+                self.check_topic_file().await?;
+                let expired = |list: &ObjectList| {
+                    let objects = list.objects().iter().copied();
+                    objects
+                        .filter(|it| it.name.end_offset <= range.start)
+                        .collect()
+                };
+                let objects = self.with_list(expired).await?;
+                let marked = Some(last.marked_start).filter(|it| *it > Offset::ZERO);
+                let starts = BTreeSet::from_iter(marked);
+                (Listed { objects, starts }, last.listed_at)
+            }
+            None => (self.list_objects().await?, now()),
+        };
         let marker = |start| self.prefix.start_marker(self.id.partition, start);
         let (mut highest, mut marked) = (listed.marked_start(), Ok(()));
         if highest < range.start {
@@ -131,13 +201,18 @@ impl Leader {
         let prefix = self.prefix.partition(self.id.partition);
         self.objects()?.clean(&prefix).await?;
         marked?;
-        *last = Some((range.start, now()));
+        *last = Some(Swept {
+            start: range.start,
+            marked_start: highest,
+            listed_at,
+        });
         Ok(())
     }
 }
 
-/// The start, if `rules` delete segments that are not uploaded.
-async fn start_beyond_store(led: &Led, rules: RetentionRules) -> Option<Offset> {
+/// The start, if `rules` delete segments that are not uploaded. With `by_append`, a segment's last
+/// append must have expired too.
+async fn start_beyond_store(led: &Led, rules: RetentionRules, by_append: bool) -> Option<Offset> {
     let log = &led.log;
     // Ending a transaction needs disk space, so on a full disk an open one must not block this.
     let passes_transactions = log.first_unstable_offset().is_some() && log.is_disk_full().await;
@@ -151,7 +226,10 @@ async fn start_beyond_store(led: &Led, rules: RetentionRules) -> Option<Offset> 
         },
     };
     let newest = async |segment: &SegmentOverview| {
-        let newest = log.newest_time(segment.base_offset).await;
+        let mut newest = log.newest_time(segment.base_offset).await;
+        if by_append {
+            newest = newest.max(Some(log.last_append_time(segment.base_offset).await?));
+        }
         newest.map(Timestamp::new)
     };
     let now = Timestamp::new(expiry_millis());

@@ -14,7 +14,7 @@ use corelog_remote::{ClusterPrefix, LogPrefix, ObjectList, ObjectName, RemoteObj
 use corelog_replica::partition::{Partition, PartitionOffsets};
 use corelog_runtime::{Instant, Notify, Semaphore, Task, spawn};
 use corelog_types::TopicPartition;
-use futures_util::future::join4;
+use futures_util::future::join5;
 
 use crate::ShardTiering;
 use crate::failure::Failure;
@@ -77,7 +77,14 @@ impl Leadership {
         let leader = Rc::new(leader);
         let it = Rc::clone(&leader);
         let work = async move {
-            join4(it.record(), it.upload(), it.count_appends(), it.delete()).await;
+            join5(
+                it.record(),
+                it.upload(),
+                it.count_appends(),
+                it.expire(),
+                it.sweep(),
+            )
+            .await;
         };
         Self {
             leader,

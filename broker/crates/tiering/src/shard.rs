@@ -187,7 +187,7 @@ impl ShardTiering {
             ),
             (
                 "remote_delete_errors",
-                "Retention checks and sweeps that failed in the object store.",
+                "Sweeps that failed in the object store.",
                 stats.delete_errors.get(),
             ),
         ]);
