@@ -191,6 +191,12 @@ fn only_the_leader_reads_the_store_and_an_unclean_one_goes_on_at_its_end() {
     assert_eq!(leader_among(&cluster, &[second]), second);
     let mut connection = cluster.broker(second).connect();
     fill(&mut connection, topic, end..300);
+    wait_until(|| {
+        cluster
+            .broker(second)
+            .stderr_text()
+            .contains("are kept at this path")
+    });
     wait_for_local_start(cluster.broker(second), "orders", 240);
     assert_reads(&mut connection, topic, 0..300);
     cluster.run(&[first]);

@@ -202,20 +202,35 @@ impl PartitionInner {
         };
         let (log, log_end) = (&self.log, self.log.log_end_offset());
         let partition = log.dir().file_name().unwrap_or_default().display();
-        tracing::info!(%partition, "the log, which ended at {log_end}, begins anew at {end}, where its records in the store end");
-        if log_end >= end {
+        let message = format!(
+            "the log, which ended at {log_end}, begins anew at {end}, where its records in the store end"
+        );
+        match log_end == Offset::ZERO {
+            true => tracing::info!(%partition, "{message}"),
+            false => {
+                tracing::warn!(%partition, "{message}. A producer's retry may be appended twice")
+            }
+        }
+        let may_have_diverged = self
+            .tier
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| it.may_have_diverged);
+        if log_end >= end || (may_have_diverged && log_end > log.log_start_offset()) {
             let epoch_start = |epochs: &[(LeaderEpoch, Offset)]| {
                 let firsts = epochs.iter().map(|(_, first)| *first);
-                firsts.take_while(|first| *first < end).last()
+                firsts.take_while(|first| *first < end.min(log_end)).last()
             };
-            let from = log.with_epochs(epoch_start).unwrap_or_default();
-            let from = from.max(log.log_start_offset());
+            let mut from = log.log_start_offset();
+            if log.bytes_from(from) > QUARANTINED_BYTES_MAX {
+                from = from.max(log.with_epochs(epoch_start).unwrap_or_default());
+            }
             match log.copy_to_quarantine(from, QUARANTINED_BYTES_MAX).await {
                 Ok(path) => {
-                    tracing::error!(%partition, path = %path.display(), "the store has other records than this leader. Its own, from offset {from} on, are kept at this path in the data directory")
+                    tracing::error!(%partition, path = %path.display(), "the store may have other records than this leader. Its own, from offset {from} on, are kept at this path in the data directory")
                 }
                 Err(error) => {
-                    tracing::error!(%partition, "the store has other records than this leader. Its own, from offset {from} on, are discarded, and cannot be copied: {error}")
+                    tracing::error!(%partition, "the store may have other records than this leader. Its own, from offset {from} on, are discarded, and cannot be copied: {error}")
                 }
             }
         }
