@@ -10,6 +10,7 @@ use corelog_protocol::{
     Compression, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp,
 };
 
+use super::deleting::alter;
 use super::fixture::*;
 use crate::harness::{BrokerProcess, Cluster, Connect, values_in};
 use crate::kafka::KafkaClient;
@@ -201,4 +202,65 @@ fn only_the_leader_reads_the_store_and_an_unclean_one_goes_on_at_its_end() {
     assert_reads(&mut connection, topic, 0..300);
     cluster.run(&[first]);
     wait_until(|| in_sync(&cluster, second).len() == 2);
+}
+
+/// Scenario: below `min.insync.replicas` no follower confirms a start. If only the metadata had it,
+/// it would be forgotten with the remote log.
+#[test]
+fn expired_records_stay_deleted_when_tiering_is_switched_off() {
+    let store = Store::new();
+    let mut cluster = Cluster::replicated(3, &store.settings(""));
+    let mut connection = cluster.broker(1).connect();
+    wait_until(|| connection.metadata(None).brokers.len() == 3);
+    let orders = tiered("orders", 1).config("min.insync.replicas", "3");
+    let topic = connection.create_topic(orders);
+    let leader = leader_among(&cluster, &[1, 2, 3]);
+    wait_until(|| in_sync(&cluster, leader).len() == 3);
+    let mut connection = cluster.broker(leader).connect();
+    fill(&mut connection, topic, 0..30);
+    cluster.stop(leader % 3 + 1);
+    wait_until(|| in_sync(&cluster, leader).len() == 2);
+
+    alter(&mut connection, &[("retention.ms", "1000")]);
+    wait_until(|| listed(cluster.broker(leader), "orders", -2) == 30);
+    let off = [
+        ("retention.ms", "-1"),
+        ("remote.storage.enable", "false"),
+        ("remote.log.delete.on.disable", "true"),
+    ];
+    alter(&mut connection, &off);
+    wait_until(|| store.files_of_logs().is_empty());
+    let (_, batches) = connection.fetch(topic, 0, Offset::ZERO, std::time::Duration::ZERO);
+    assert!(batches.is_empty());
+}
+
+/// Scenario: tiering is switched on while a follower starts later than its leader. If the range
+/// began below that start, a failover would leave offsets that no object holds.
+#[test]
+fn a_remote_log_begins_at_the_highest_start_in_the_isr() {
+    let store = Store::new();
+    let settings = store.settings("follower.fetch.last.tiered.offset.enable = true");
+    let mut cluster = Cluster::replicated(3, &settings);
+    let mut connection = cluster.broker(1).connect();
+    wait_until(|| connection.metadata(None).brokers.len() == 3);
+    let topic = connection.create_topic(tiered("orders", 1));
+    let leader = leader_among(&cluster, &[1, 2, 3]);
+    wait_until(|| in_sync(&cluster, leader).len() == 3);
+    let mut connection = cluster.broker(leader).connect();
+    let follower = leader % 3 + 1;
+    cluster.kill(follower);
+    cluster.wipe(follower);
+    fill(&mut connection, topic, 0..100);
+    wait_until(|| listed(cluster.broker(leader), "orders", EARLIEST_PENDING_UPLOAD) == 95);
+    cluster.run(&[follower]);
+    wait_until(|| in_sync(&cluster, leader).len() == 3);
+
+    let off = [
+        ("remote.storage.enable", "false"),
+        ("remote.log.delete.on.disable", "true"),
+    ];
+    alter(&mut connection, &off);
+    wait_until(|| store.files_of_logs().is_empty());
+    alter(&mut connection, &[("remote.storage.enable", "true")]);
+    wait_until(|| listed(cluster.broker(leader), "orders", -2) == 95);
 }

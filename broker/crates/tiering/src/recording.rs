@@ -27,18 +27,27 @@ impl Leader {
         loop {
             let changed = self.offsets_changed.notified();
             let _ = self.propose_changes().await;
-            changed.await;
+            match self
+                .led()
+                .is_ok_and(|it| it.range.end < self.uploaded_end.get())
+            {
+                // A full disk may get space in another way.
+                true => drop(timeout(self.shard.interval(), changed).await),
+                false => changed.await,
+            }
         }
     }
 
     async fn begin(&self) -> Result<(), Failure> {
+        // A follower with a higher start may lead next, and could not upload what lies below it.
+        let local_start = || (self.partition()?.highest_local_start()).ok_or(Failure::NotLeader);
         let mut first_stored = None;
-        if self.partition()?.announced_local_start() > Offset::ZERO {
+        if local_start()? > Offset::ZERO {
             let first = self.with_list(|list| Some(list.objects().first()?.name.base_offset));
             let first = timeout(FIRST_LISTING_TIMEOUT, first).await;
             first_stored = first.ok().and_then(Result::ok).flatten();
         }
-        let local_start = self.partition()?.announced_local_start();
+        let local_start = local_start()?;
         let start = first_stored.map_or(local_start, |it| it.min(local_start));
         let last_epoch = self.partition()?.epoch_before(start);
         self.propose(RangeChange::Begin { start, last_epoch }).await;
@@ -53,7 +62,7 @@ impl Leader {
                 .await;
         }
         let (old_end, new_end) = (self.led()?.range.end, self.uploaded_end.get());
-        if new_end > old_end {
+        if new_end > old_end && self.is_worth_recording(old_end, new_end).await? {
             let last_epoch = self.partition()?.epoch_before(new_end);
             self.propose(RangeChange::Extend {
                 old_end,
@@ -63,6 +72,17 @@ impl Leader {
             .await;
         }
         Ok(())
+    }
+
+    /// On a full disk the metadata has space for few writes, so each must let a segment go.
+    async fn is_worth_recording(&self, old_end: Offset, new_end: Offset) -> Result<bool, Failure> {
+        let (partition, log) = (self.partition()?, self.led()?.log);
+        if old_end < log.log_start_offset() || !partition.is_disk_full().await {
+            return Ok(true);
+        }
+        let segments = log.segments();
+        let next = segments.iter().find(|it| it.end_offset > old_end);
+        Ok(next.is_some_and(|it| it.is_closed && it.end_offset <= new_end))
     }
 
     async fn propose(&self, change: RangeChange) {

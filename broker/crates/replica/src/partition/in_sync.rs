@@ -298,6 +298,13 @@ impl IsrTracker {
         self.log_start.map_or(own, |asked| asked.max(own))
     }
 
+    /// The highest log start offset of the ISR and joining followers, once all have reported theirs.
+    pub(super) fn highest_log_start(&self) -> Option<Offset> {
+        (self.counted()).try_fold(Offset::ZERO, |highest, it| {
+            Some(highest.max(it?.log_start_offset))
+        })
+    }
+
     /// The requested log start offset, capped at what the ISR and joining followers have reached.
     pub(super) fn confirmed_log_start(&self) -> Offset {
         (self.log_start).map_or(Offset::ZERO, |asked| asked.min(self.lowest_log_start()))

@@ -1,16 +1,21 @@
 //! Moves a tiered partition's local start, never past the recorded end: by `local.retention.*`,
 //! followers first, and on each replica by itself when its disk fills.
 
+use std::rc::Rc;
+
 use corelog_log::{LogExtent, SegmentOverview};
+use corelog_metadata::RemoteRange;
 use corelog_protocol::{Offset, Timestamp};
-use corelog_runtime::{FreeSpace, expiry_millis};
+use corelog_runtime::{FreeSpace, expiry_millis, spawn};
 use corelog_types::ApiError;
 
-use super::PartitionInner;
 use super::canary::{Canary, is_planted};
+use super::{Partition, PartitionInner};
 
 /// Above this use of its disk, a replica drops uploaded segments.
 const DISK_USE_MAX: f64 = 0.75;
+/// The [`disk_pressure`] at a use of 99 %.
+const NEARLY_FULL_PRESSURE: f64 = 0.96;
 
 /// How far the disk is from the use at which uploaded segments go, at 0, to being full, at 1.
 pub fn disk_pressure(free: Option<FreeSpace>) -> f64 {
@@ -19,8 +24,58 @@ pub fn disk_pressure(free: Option<FreeSpace>) -> f64 {
     ((used - DISK_USE_MAX) / (1.0 - DISK_USE_MAX)).clamp(0.0, 1.0)
 }
 
+impl Partition {
+    /// Like the log's check, but cheap enough for each recorded end: it probes only a disk that
+    /// seems full.
+    #[doc(hidden)]
+    pub async fn is_disk_full(&self) -> bool {
+        self.inner.is_disk_full().await
+    }
+
+    /// Does what cannot wait for the next retention check, which repeats it after a failure.
+    pub(super) fn follow_range(&self, range: RemoteRange) {
+        let inner = Rc::clone(&self.inner);
+        spawn(async move {
+            // Deleted records would return if tiering were switched off first.
+            let _ = inner.reach_remote_start(range.start).await;
+            if inner.is_disk_full().await && inner.replica.borrow().closed().is_none() {
+                let _ = inner.delete_uploaded_segments().await;
+                let start = inner.log.log_start_offset();
+                let oldest = inner.log.segments().into_iter().next();
+                if oldest.is_some_and(|it| it.is_closed && it.end_offset <= start) {
+                    let _ = inner.shard_log.checkpoint_now().await;
+                }
+            }
+        })
+        .detach();
+    }
+}
+
 impl PartitionInner {
+    async fn is_disk_full(&self) -> bool {
+        let seems_full = disk_pressure(self.shard_log.free_space()) > NEARLY_FULL_PRESSURE;
+        self.shard_log.short_of_room_for().is_some()
+            || (seems_full && self.log.is_disk_full().await)
+    }
+
+    /// A leader does not wait for its followers here, because the metadata has settled `start`.
+    async fn reach_remote_start(&self, start: Offset) -> Result<(), ApiError> {
+        let (leads, start) = {
+            let replica = self.replica.borrow();
+            let leads = replica.check_leads().is_ok() && replica.epoch_start().is_some();
+            (leads, start.min(replica.offsets().high_watermark))
+        };
+        if !leads || start <= self.log.log_start_offset() {
+            return Ok(());
+        }
+        self.propose_log_start(start);
+        self.move_log_start(start).await
+    }
+
     pub(super) async fn delete_uploaded_segments(&self) -> Result<(), ApiError> {
+        if let Some(range) = self.remote_range() {
+            self.reach_remote_start(range.start).await?;
+        }
         let log = &self.log;
         let pressure = match log.is_disk_full().await {
             true => 1.0,

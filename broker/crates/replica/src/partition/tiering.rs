@@ -102,13 +102,18 @@ impl Partition {
             return;
         }
         let mut replica = inner.replica.borrow_mut();
-        replica.set_remote(tier.as_ref().and_then(|it| it.range));
+        let range = tier.as_ref().and_then(|it| it.range);
+        let new_range = range.filter(|it| replica.remote() != Some(*it));
+        replica.set_remote(range);
         if let Some(tier) = tier.as_mut().filter(|_| replica.closed().is_some()) {
             tier.remote = None;
         }
         drop(replica);
         inner.tier.replace(tier.map(Box::new));
         inner.advance();
+        if let Some(range) = new_range {
+            self.follow_range(range);
+        }
     }
 
     /// The log and its offsets, if this replica has begun to lead in `epoch` and is open.

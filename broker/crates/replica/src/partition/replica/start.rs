@@ -8,7 +8,7 @@
 //! A tiered partition's start is in the metadata instead, and so is always settled.
 
 use corelog_metadata::RemoteRange;
-use corelog_protocol::{ErrorCode, Offset};
+use corelog_protocol::{Durability, ErrorCode, Offset};
 use corelog_types::ApiError;
 
 use super::Replica;
@@ -23,6 +23,15 @@ impl<P> Replica<P> {
     /// The caller must follow up with `advance`.
     pub(crate) fn set_remote(&mut self, remote: Option<RemoteRange>) {
         self.remote = remote;
+    }
+
+    /// The end of the records that the whole ISR has fsynced, as far as the leader knows.
+    pub(crate) fn flushed_end_in_isr(&self) -> Offset {
+        match self.durability() {
+            // It holds below `min.insync.replicas` too, where a new leader learns of no fsync.
+            Durability::Sync => self.high_watermark,
+            _ => self.isr_flushed_end_offset,
+        }
     }
 
     /// The log start offset that clients see.
