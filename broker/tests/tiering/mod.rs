@@ -3,5 +3,6 @@
 mod deleting;
 mod faults;
 mod fixture;
+mod going_back;
 mod reading;
 mod replicas;

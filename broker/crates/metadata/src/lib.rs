@@ -49,7 +49,7 @@ pub use identity::{DirectoryId, Incarnation, PreviousShutdown, ShutdownKind};
 pub use image::MetadataImage;
 pub use load_report::{DiskSpace, LoadReport, ReplicaLoad};
 pub use log_summary::{LogReport, LogSummary};
-pub use partition::{PartitionChange, PartitionImage, Replicas};
+pub use partition::{PartitionChange, PartitionImage, RECOVERY_EPOCH_GAP, Replicas};
 pub use partition_counts::BrokerLoad;
 pub use placement::shard_of;
 pub use record::MetadataRecord;

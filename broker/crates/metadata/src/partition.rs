@@ -8,6 +8,10 @@ use super::{LogReport, Placement};
 /// A list of brokers. Up to four are stored inline, so copying a topic does not allocate for them.
 pub type Replicas = SmallVec<[BrokerId; 4]>;
 
+/// What `corelog cluster recover` adds to epochs, which have only 31 bits.
+#[doc(hidden)]
+pub const RECOVERY_EPOCH_GAP: i32 = 100_000;
+
 /// One partition's state. Below feature level 2 it has one replica, and the fields after
 /// `partition_epoch` are unset. Below level 3 the fields after `is_leader_transferred` are unset.
 #[derive(Clone, PartialEq, Eq, Debug)]

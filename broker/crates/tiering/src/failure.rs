@@ -39,8 +39,13 @@ pub(crate) enum Failure {
     Lost { cause: String, end: Offset },
     #[error("offset {0} has just been deleted: try again")]
     Deleted(Offset),
-    #[error("the store has objects of leader epoch {0}, above this leader's")]
-    LaterEpoch(LeaderEpoch),
+    /// A leader that is deposed, and does not know it yet, meets this too.
+    #[error(
+        "the store has records of leader epoch {epoch} that this log lacks, as after the return to \
+         a backup. If this lasts, save them with `corelog remote restore URL --topic TOPIC --as \
+         TOPIC-later`, and then switch the topic's tiering off and on"
+    )]
+    LaterHistory { epoch: LeaderEpoch },
     #[error("the store has records up to offset {0}, which are not committed here")]
     AheadOfLog(Offset),
     #[error(transparent)]

@@ -21,6 +21,7 @@ mod cut;
 mod deleting;
 mod downloads;
 mod failure;
+mod history;
 mod keeper;
 mod leader;
 mod pace;

@@ -1,4 +1,5 @@
-//! A leader's uploads. They begin at the recorded end, and stop at the last stable offset.
+//! A leader's uploads. They begin at the recorded end, and stop at the last stable offset, and
+//! at what the ISR has fsynced.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -6,8 +7,8 @@ use std::time::Duration;
 
 use corelog_config::Threshold;
 use corelog_log::{PartitionLog, ReadError};
-use corelog_protocol::Offset;
 use corelog_protocol::record::BatchView;
+use corelog_protocol::{Durability, Offset};
 use corelog_remote::{AbortedTransaction, BuiltObject, ObjectBuilder, ObjectList, RemoteObject};
 use corelog_replica::partition::disk_pressure;
 use corelog_runtime::{now, sleep, unix_millis, yield_now};
@@ -23,6 +24,7 @@ use crate::store::{Trouble, UPLOAD_SLOTS};
 struct Progress {
     arrivals: Arrivals,
     has_looked: bool,
+    has_checked_history: bool,
     /// The end of the last attempt. A retry keeps it, so that its objects have the same names.
     attempted_end: Option<Offset>,
 }
@@ -92,6 +94,19 @@ impl Leader {
         }
         let earlier = self.due.get().filter(|(end, _)| *end > led.range.end);
         self.due.set(earlier.or(Some((until, now()))));
+        // Otherwise a power failure would leave the store ahead of the log and its producer state.
+        let flushed_end = self.partition()?.flushed_end();
+        if led.log.end_offset_at(Durability::Sync) < until {
+            led.log.request_fsync();
+        }
+        let until = until.min(flushed_end);
+        if until <= from {
+            return Ok(());
+        }
+        if !progress.has_checked_history {
+            Box::pin(self.check_history(from)).await?;
+            progress.has_checked_history = true;
+        }
         progress.attempted_end = Some(until);
         // Boxed, so that an idle partition's task stays small.
         Box::pin(self.put_all(&led.log, from..until)).await?;
@@ -158,7 +173,7 @@ impl Leader {
         // An object of a lower epoch would be void, and a sweep would delete it.
         let highest_epoch = self.with_list(ObjectList::highest_epoch).await?;
         if let Some(epoch) = highest_epoch.filter(|it| *it > self.epoch) {
-            return Err(Failure::LaterEpoch(epoch));
+            return Err(Failure::LaterHistory { epoch });
         }
         let until = offsets.end;
         let built = stream::unfold(offsets.start, |from| async move {
@@ -188,6 +203,21 @@ impl Leader {
 
     /// The first object of `offsets`, unless they have no batch.
     async fn build(
+        &self,
+        log: &PartitionLog,
+        offsets: Range<Offset>,
+    ) -> Result<Option<BuiltObject>, Failure> {
+        loop {
+            // A compaction from before the topic was tiered may still replace the segments.
+            let revision = log.aborted_revision();
+            let built = self.build_once(log, offsets.clone()).await?;
+            if log.aborted_revision() == revision {
+                return Ok(built);
+            }
+        }
+    }
+
+    async fn build_once(
         &self,
         log: &PartitionLog,
         offsets: Range<Offset>,

@@ -5,7 +5,9 @@
 //! may have acted on them. So every counter skips ahead, past any value that those entries can have
 //! used.
 
-use corelog_metadata::{BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord};
+use corelog_metadata::{
+    BrokerDefaults, DirectoryId, MetadataImage, MetadataRecord, RECOVERY_EPOCH_GAP,
+};
 use corelog_protocol::{BrokerId, LeaderEpoch, ProducerId};
 use corelog_runtime::{OpenMode, Storage};
 use futures_util::future::LocalBoxFuture;
@@ -18,9 +20,6 @@ use super::{EntryId, Member, MetadataError, RaftNodeId, State};
 
 /// Added to terms, indexes, node numbers, metadata offsets (and so broker epochs) and producer ids.
 pub(super) const RECOVERY_GAP: u32 = 1_000_000_000;
-
-/// Added to epochs, which have only 31 bits.
-pub(super) const RECOVERY_EPOCH_GAP: i32 = 100_000;
 
 impl RaftNodeId {
     /// How many times the cluster had been recovered when this number was assigned.

@@ -45,6 +45,12 @@ impl PartitionLog {
         Ok(bytes)
     }
 
+    /// Changes when aborted transactions are forgotten, as by a compaction. Batches that were read
+    /// before may then lack theirs.
+    pub fn aborted_revision(&self) -> u64 {
+        self.state().transactions().invalidations()
+    }
+
     /// The aborted transactions that overlap `offsets`, wherever their markers lie. No transaction
     /// may be open there.
     pub async fn aborted_for_upload(

@@ -1,8 +1,9 @@
 //! Recovery from a lost quorum.
 
+use corelog_metadata::RECOVERY_EPOCH_GAP;
 use corelog_protocol::ProducerId;
 
-use super::super::recovery::{RECOVERY_EPOCH_GAP, RECOVERY_GAP};
+use super::super::recovery::RECOVERY_GAP;
 use super::*;
 
 /// Broker 1 as one of three voters: topic 0 is known to be committed, topic 1 is not.

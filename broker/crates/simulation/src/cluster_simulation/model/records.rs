@@ -179,11 +179,14 @@ impl Model {
         Ok(())
     }
 
-    /// Whether a leader that had lost `record` took over before `later` was appended. The store may
-    /// still have the record, but nothing has its producer's state, so a retry is appended again.
+    /// Whether a leader that had lost `record` to an unclean election or a lost disk took over before
+    /// `later` was appended. The store may still have the record, but nothing has its producer's
+    /// state, so a retry is appended again.
     fn is_forgotten(&self, record: &FetchedRecord, later: Offset) -> bool {
         let partition = &self.partitions.0[&record.partition_id];
-        let is_between = |it: &LossPoint| record.offset < it.kept && it.kept <= later;
+        let is_between = |it: &LossPoint| {
+            it.cause == Cause::Unclean && record.offset < it.kept && it.kept <= later
+        };
         partition.remote.is_some() && partition.history.breaks.iter().any(is_between)
     }
 

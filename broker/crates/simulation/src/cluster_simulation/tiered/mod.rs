@@ -77,6 +77,8 @@ fn tiered_topics_whose_lower_epoch_wins_are_caught() {
 pub(super) fn configure(store: &SimulatedStore, config: &mut BrokerConfig) -> Arc<RemoteStore> {
     config.remote_log_storage_url = Some("s3://simulated".to_owned());
     config.log_retention_check_interval = Duration::from_millis(150);
+    // Uploads wait for the followers' fsyncs.
+    config.journal_flush = Duration::from_millis(pick(&[300, 3_000]));
     config.remote_log_delete_delay = Duration::from_millis(200);
     config.remote_copy_max_lag = pick(&[None, Some(Duration::from_millis(100))]);
     config.follower_fetch_last_tiered_offset_enable = once_in(3);

@@ -1,0 +1,77 @@
+//! Keeps a leader from voiding objects that are the only copy of a later history.
+//!
+//! A leader's first object voids those beyond the recorded end. Usually its log has their records,
+//! or an unclean election has given them up. But if metadata and log have both gone back, they hold
+//! all that was written since.
+
+use corelog_metadata::RECOVERY_EPOCH_GAP;
+use corelog_protocol::record::split_batches;
+use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_remote::ObjectName;
+
+use crate::cache::Usage;
+use crate::failure::Failure;
+use crate::leader::Leader;
+
+impl Leader {
+    /// Must succeed before the leader's first put, which begins at `from`.
+    pub(crate) async fn check_history(&self, from: Offset) -> Result<(), Failure> {
+        let last = self.with_list(|list| list.objects().last().map(|it| it.name));
+        let Some(last) = last.await?.filter(|it| it.end_offset > from) else {
+            return Ok(());
+        };
+        let (epoch, is_alone) = (last.leader_epoch, self.shard.image().brokers.len() == 1);
+        if !may_have_gone_back(epoch, self.epoch, is_alone) {
+            return Ok(());
+        }
+        match self.has_last_batch_of(last).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(Failure::LaterHistory { epoch }),
+            Err(lost @ Failure::Lost { .. }) => {
+                // The next listing shows whether the object is gone.
+                self.list.take();
+                Err(lost)
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Epochs would not tell, because a broker that has gone back uses the same ones again.
+    async fn has_last_batch_of(&self, name: ObjectName) -> Result<bool, Failure> {
+        let (log, end) = (self.led()?.log, name.end_offset);
+        if log.log_end_offset() < end {
+            return Ok(false);
+        }
+        let object = self.cache_key(name);
+        let piece = self.piece(object, Offset::new(end.get() - 1)).await?;
+        (self.shard.cache).mark_read(object, piece.offsets.start, Usage::Served);
+        let Some(stored) = split_batches(&piece.bytes).map_while(Result::ok).last() else {
+            return Ok(false);
+        };
+        let from = stored.base_offset().max(log.log_start_offset());
+        let own = log.read_for_upload(from..end, 1.0).await?;
+        Ok(own.starts_with(stored.bytes()))
+    }
+}
+
+/// Whether the metadata may be older than an object of epoch `stored`. A single broker's backup
+/// holds its metadata too, and `corelog cluster recover` leaves a gap in the epochs.
+fn may_have_gone_back(stored: LeaderEpoch, own: LeaderEpoch, is_alone: bool) -> bool {
+    // Half, because the forgotten history has raised the epoch too.
+    is_alone || !(1..RECOVERY_EPOCH_GAP / 2).contains(&own.get().saturating_sub(stored.get()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_ordinary_election_in_a_cluster_may_give_up_objects() {
+        let at = |own, is_alone| {
+            may_have_gone_back(LeaderEpoch::new(9), LeaderEpoch::new(own), is_alone)
+        };
+        assert!(!at(10, false) && !at(500, false));
+        assert!(at(10, true) && at(9, false) && at(8, false));
+        assert!(at(3 + RECOVERY_EPOCH_GAP, false));
+    }
+}
