@@ -35,7 +35,7 @@ pub(super) struct Partition {
     pub(super) recoveries: BTreeMap<LeaderEpoch, LeaderEpoch>,
     /// The leader epochs that began with a leader transfer.
     pub(super) transferred_epochs: BTreeSet<LeaderEpoch>,
-    /// The highest offset in any DeleteRecords request.
+    /// The highest offset in any DeleteRecords request, or the recorded start under `retention.*`.
     pub(super) deletable_below: Offset,
     /// The highest latest offset that ListOffsets has returned.
     pub(super) listed_end: Offset,
@@ -136,6 +136,14 @@ impl Model {
                 // Images may be observed out of order.
                 let ranges = [partition.remote, image.remote.range(topic.id, index)].into_iter();
                 partition.remote = ranges.flatten().max_by_key(|it| (it.end, it.start));
+                let expires = topic
+                    .config
+                    .retention_ms
+                    .is_some_and(|it| it.as_secs() < 60)
+                    || topic.config.retention_bytes.is_some();
+                if let Some(range) = partition.remote.filter(|_| expires) {
+                    partition.deletable_below = partition.deletable_below.max(range.start);
+                }
                 let checked = self.check_state(image, partition_id, state);
                 checked.map_err(|why| {
                     let (name, offset) = (&topic.name, image.offset);

@@ -5,6 +5,7 @@
 //! Times are compressed: a day between two sweeps takes a second.
 
 mod aftermath;
+mod full_disk;
 mod recorded;
 mod scripted;
 
@@ -118,6 +119,12 @@ async fn run_under_faults(cluster: &Rc<Cluster>) {
         durability(),
         ("unclean.leader.election.enable", "true"),
         ("min.insync.replicas", "1"),
+        pick(&[
+            ("retention.ms", "-1"),
+            ("retention.ms", "-1"),
+            ("retention.ms", "1000"),
+            ("retention.bytes", "5000"),
+        ]),
     ];
     let topics = vec![
         tiered::topic("lasting-sync", 2, most, &[]),

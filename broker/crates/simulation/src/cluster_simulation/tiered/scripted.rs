@@ -32,6 +32,59 @@ fn tiered_topics_with_a_faulty_replica_are_caught() {
     }
 }
 
+#[test]
+fn tiered_topics_whose_deposed_leader_records_an_end_are_caught() {
+    use corelog_controller::canary::{Canary, plant};
+    let run = |seed| {
+        runner::simulate(seed, Plan::combined_nodes, |cluster| {
+            cluster.store.get_or_init(|| SimulatedStore::new(seed));
+            Box::pin(runner::run_and_verify(cluster, |it| {
+                Box::pin(within(it, "the script", propose_late(it)))
+            }))
+        })
+    };
+    catch(
+        plant,
+        Canary::RemoteEpochUnchecked,
+        "a deposed leader",
+        CANARY_SEEDS,
+        &run,
+    );
+}
+
+/// A leader that is cut off uploads a record. Its proposal arrives after its successor is elected,
+/// whose objects would void the recorded one.
+async fn propose_late(cluster: &Rc<Cluster>) {
+    let (client, store) = (&mut Client::new(cluster), store_of(cluster));
+    let topics = vec![tiered::topic("lasting", 3, 3, &[])];
+    admin::create(client, UNLIMITED_TRIES, topics).await;
+    pause(1_000..1_001).await;
+    let _watching = spawn(recorded::watch(Rc::clone(cluster)));
+    let image = cluster.model().metadata.newest().unwrap();
+    let controller = cluster.model().metadata.controller();
+    let topic = image.topic("lasting").unwrap();
+    let leader_of = |id| cluster.state(id).unwrap().leader.map(node_of);
+    let mut ids = topic
+        .indexed_partitions()
+        .map(|(index, _)| (topic.id, index));
+    let id = ids.find(|id| leader_of(*id) != controller).unwrap();
+    let leader = leader_of(id).unwrap();
+
+    producer::produce(client, id, None, None).await;
+    for node in cluster.nodes().filter(|it| *it != leader) {
+        cluster
+            .world
+            .cut(cluster.machine(leader), cluster.machine(node));
+    }
+    while leader_of(id) == Some(leader) {
+        pause(1..2).await;
+    }
+    store.change_faults(|it| it.denies = true);
+    cluster.world.heal_all();
+    pause(2_000..2_001).await;
+    store.heal();
+}
+
 pub(super) fn run(seed: u64) -> Result<RunReport, String> {
     runner::simulate(seed, Plan::combined_nodes, |cluster| {
         cluster.store.get_or_init(|| SimulatedStore::new(seed));
