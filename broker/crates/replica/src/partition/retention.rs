@@ -1,7 +1,7 @@
 //! Retention and producer expiration for one partition, run by the shard's housekeeping.
 
 use corelog_log::{LogExtent, Retained};
-use corelog_protocol::Timestamp;
+use corelog_protocol::{Durability, Timestamp};
 use corelog_runtime::expiry_millis;
 use corelog_types::ApiError;
 use futures_util::future::LocalBoxFuture;
@@ -37,6 +37,11 @@ impl Partition {
             let is_single_replica = inner.replica.borrow().is_single_replica();
             let under_disk_pressure = !is_single_replica && log.is_disk_full().await;
             if inner.is_tiered() {
+                // Uploads wait for the ISR's fsyncs, which an idle follower does not report unasked.
+                if log.end_offset_at(Durability::Sync) < log.log_end_offset() {
+                    log.request_fsync();
+                }
+                inner.advance();
                 inner.delete_uploaded_segments().await?;
             } else if under_disk_pressure || inner.replica.borrow().decides_log_start() {
                 self.delete_old_segments(under_disk_pressure).await?;
