@@ -82,12 +82,13 @@ async fn come_to_rest(cluster: &Rc<Cluster>) -> Before {
             admin::delete(&mut client, PASSING).await;
         }
         let (image, mut records) = (newest(), BTreeMap::new());
+        let committed_end = |id| cluster.model().partitions.committed_end(id);
+        let mut read_ends = BTreeMap::new();
         for topic in image.topics().filter(|it| !it.internal) {
             for (index, _) in topic.indexed_partitions() {
-                records.insert(
-                    (topic.id, index),
-                    inspector::read(&mut client, (topic.id, index)).await,
-                );
+                let id = (topic.id, index);
+                records.insert(id, inspector::read(&mut client, id).await);
+                read_ends.insert(id, committed_end(id));
             }
         }
         let committed = restore::committed_offsets(&mut client).await;
@@ -95,11 +96,17 @@ async fn come_to_rest(cluster: &Rc<Cluster>) -> Before {
             let image = newest();
             match check_store(cluster, &image, &committed).await {
                 Ok(groups) => {
-                    return Before {
-                        image,
-                        records,
-                        groups,
+                    // A produce that the network has delayed may have arrived since the read.
+                    let grown = (read_ends.iter()).find(|(id, end)| committed_end(**id) != **end);
+                    let Some((&id, _)) = grown else {
+                        return Before {
+                            image,
+                            records,
+                            groups,
+                        };
                     };
+                    records.insert(id, inspector::read(&mut client, id).await);
+                    read_ends.insert(id, committed_end(id));
                 }
                 Err(why) => drop(waits_for.replace(why)),
             }
