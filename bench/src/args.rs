@@ -318,6 +318,12 @@ impl Args {
             self.kill_every.get_or_insert(duration.min(10));
             self.of_cluster.pause_every.get_or_insert(duration.min(15));
         }
+        if self.of_cluster.tiered {
+            let duration = self.duration_s();
+            self.kill_every.get_or_insert(duration.min(5));
+            let pause_store_every = &mut self.of_cluster.pause_store_every;
+            pause_store_every.get_or_insert(duration.min(10));
+        }
         let acks = self.acks.unwrap_or(Acks::All);
         let is_cluster = self.of_cluster.cluster.is_some();
         let promises = acks == Acks::All || (acks == Acks::Leader && is_cluster);
@@ -495,10 +501,11 @@ mod tests {
 
     #[test]
     fn contradictions_and_values_out_of_range_are_rejected() {
-        let rejected: [&[&str]; 27] = [
+        let rejected: [&[&str]; 28] = [
             &["--secure", "d", "-b", "a:1"],
             &["--secure", "d", "--verify", "--transactions"],
             &["--streams"],
+            &["--tiered", "--verify", "--cluster", "3", "-b", "a:1"],
             &["--streams", "--verify", "--transactions"],
             &["--output", "run.html", "--verify"],
             &["--replication-factor", "3"],

@@ -62,3 +62,16 @@ fn a_damaged_and_a_rolled_back_directory_lose_nothing() {
     assert!(damages > 0);
     assert_eq!(damages, times(&report, "damage"));
 }
+
+#[test]
+fn a_tiered_run_without_seaweedfs_says_how_to_name_it() {
+    let empty = tempfile::tempdir().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_corelog-bench"))
+        .args(["--verify", "--cluster", "3", "--tiered"])
+        .env("PATH", empty.path())
+        .output()
+        .unwrap();
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1), "{message}");
+    assert!(message.contains("name it with --weed FILE"), "{message}");
+}

@@ -78,4 +78,17 @@ pub struct ClusterArgs {
     /// Stop or kill that broker, restore an earlier copy of its data directory and restart it
     #[arg(long, requires = "cluster", conflicts_with = "brokers", value_name = "SECONDS", value_parser = seconds::<1, 3600>)]
     pub roll_back_every: Option<u64>,
+
+    /// Verify a tiered topic, on an S3 server that the run starts on loopback: SeaweedFS, by way of
+    /// python3. Implies --kill-every 5 and --pause-store-every 10, unless given
+    #[arg(long, requires = "cluster", conflicts_with_all = ["brokers", "streams"])]
+    pub tiered: bool,
+
+    /// SeaweedFS's program. Default: `weed` on PATH
+    #[arg(long, requires = "tiered", value_name = "FILE")]
+    pub weed: Option<PathBuf>,
+
+    /// Pause the S3 server (SIGSTOP) for 0.1 to 10 s at about this interval
+    #[arg(long, requires = "tiered", value_name = "SECONDS", value_parser = seconds::<1, 3600>)]
+    pub pause_store_every: Option<u64>,
 }

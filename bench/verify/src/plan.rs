@@ -149,6 +149,10 @@ impl VerifyPlan {
         Ok(plan)
     }
 
+    pub(super) fn is_tiered(&self) -> bool {
+        self.cluster.as_ref().is_some_and(ClusterPlan::is_tiered)
+    }
+
     /// Bytes of all records that are sent, about.
     pub(super) fn log_bytes(&self) -> u64 {
         self.rate * self.duration.as_secs() * (self.record_size as u64 + OVERHEAD)

@@ -86,6 +86,7 @@ impl Cluster {
                 Disturbance::Drain => self.drain(random).await?,
                 Disturbance::Damage => self.damage(random).await?,
                 Disturbance::RollBack => self.roll_back(random).await?,
+                Disturbance::PauseStore => self.pause_store(random).await?,
             }
             *self.diary().counts.entry(kind).or_default() += 1;
         }

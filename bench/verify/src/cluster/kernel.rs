@@ -16,7 +16,12 @@ fn checked(result: c_int) -> io::Result<()> {
 
 /// The child must not have been reaped, so that its pid cannot have been reused.
 pub(crate) fn signal(child: &Child, signal: c_int) -> io::Result<()> {
-    let id = libc::pid_t::try_from(child.id()).map_err(io::Error::other)?;
+    signal_process(child.id(), signal)
+}
+
+/// The process must not have been reaped either.
+pub(super) fn signal_process(id: u32, signal: c_int) -> io::Result<()> {
+    let id = libc::pid_t::try_from(id).map_err(io::Error::other)?;
     // SAFETY: kill(2) touches no memory of ours.
     checked(unsafe { libc::kill(id, signal) })
 }

@@ -11,6 +11,7 @@
 //! | `network`, `disk` | the links between brokers, and their file systems |
 //! | `disturbances` | kills, pauses, network faults, stalled and full disks, restarts and drains |
 //! | `bad_disk`, `damage` | corruption and rollback of one broker's data directory |
+//! | `tiered` | the S3 server, its pauses, and the evidence that it was used |
 //! | `replicas`, `compacted` | the final comparison of all replicas |
 
 mod bad_disk;
@@ -23,6 +24,7 @@ mod network;
 mod node;
 mod plan;
 mod replicas;
+mod tiered;
 
 use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -48,10 +50,12 @@ use disk::Disk;
 use network::Network;
 use node::Node;
 use replicas::Replicas;
+use tiered::{RemoteStore, TieredReport};
 
 pub(crate) use disk::MountNamespace;
 pub(crate) use node::serve_if_called;
 pub(crate) use plan::{ClusterPlan, Disturbance};
+pub(crate) use tiered::{SEEK_INTERVAL, tiered_topic_configs};
 
 /// Timeout for any wait on the cluster.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -80,6 +84,7 @@ pub(crate) struct Cluster {
     durability: Option<Durability>,
     epoch: Epoch,
     nodes: Vec<Mutex<Node>>,
+    store: Option<RemoteStore>,
     network: Network,
     servers: String,
     admin: Admin,
@@ -117,6 +122,8 @@ pub(crate) struct ClusterReport {
     /// Replicas compared in compacted topics, including internal ones.
     compacted_replicas: usize,
     keys_compared: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiered: Option<TieredReport>,
 }
 
 impl Cluster {
@@ -133,6 +140,8 @@ impl Cluster {
         session: Duration,
         epoch: Epoch,
     ) -> Result<Self> {
+        let weed = of_cluster.weed.as_deref();
+        let store = weed.map(|it| RemoteStore::start(it, folder)).transpose()?;
         let mut nodes = Vec::new();
         for id in (1..).take(of_cluster.brokers) {
             let mut node = Node::new(id, folder.join(format!("broker-{id}")))?;
@@ -148,8 +157,11 @@ impl Cluster {
         let servers = list(|node| node.clients.address.to_string());
         let (session, heartbeat) = (session.as_millis(), session.as_millis() / 4);
         let security = broker_settings();
+        let tiering = store
+            .as_ref()
+            .map_or_else(String::new, RemoteStore::settings);
         let settings = format!(
-            "cluster.nodes = \"{listed}\"\n{SETTINGS}{security}\
+            "cluster.nodes = \"{listed}\"\n{SETTINGS}{security}{tiering}\
              group.consumer.session.timeout.ms = {session}\n\
              group.consumer.min.session.timeout.ms = {session}\n\
              group.consumer.heartbeat.interval.ms = {heartbeat}\n\
@@ -179,6 +191,7 @@ impl Cluster {
             durability: plan.durability,
             epoch,
             nodes: nodes.into_iter().map(Mutex::new).collect(),
+            store,
             network,
             admin: operator(&servers).await?,
             servers,
@@ -245,6 +258,7 @@ impl Cluster {
         let ends = self.ends_of(&partitions).await?;
         // Every ISR member now has all records below these end offsets.
         self.wait_until_in_sync().await?;
+        let tiered = self.report_tiering(faults).await?;
         self.note("stop of all");
         let mut nodes = Vec::new();
         for node in &self.nodes {
@@ -264,6 +278,7 @@ impl Cluster {
             batches_compared: 0,
             compacted_replicas: 0,
             keys_compared: 0,
+            tiered,
         };
         for ((of_topic, partition), end) in partitions.iter().zip(ends) {
             let name = format!("{of_topic}-{}", partition.partition);
@@ -277,7 +292,12 @@ impl Cluster {
                     format!("{name} has {count} replicas")
                 });
             }
-            let copies = Replicas { name, end, folders };
+            let copies = Replicas {
+                name,
+                end,
+                folders,
+                is_tiered: of_topic == topic && self.plan.is_tiered(),
+            };
             if of_topic == topic {
                 report.replicas += count;
                 report.batches_compared += replicas::compare(&copies, faults)?;
@@ -286,7 +306,11 @@ impl Cluster {
                 report.keys_compared += compacted::compare(&copies, faults)?;
             }
         }
-        if report.batches_compared == 0 || report.keys_compared == 0 {
+        if report.batches_compared == 0 && self.plan.is_tiered() {
+            let what = "the replicas have kept no batch to compare, as on a disk that is more than \
+                        75 % full: name another with --data-dir";
+            faults.note(FaultKind::NotTested, || what.to_owned());
+        } else if report.batches_compared == 0 || report.keys_compared == 0 {
             let what =
                 || format!("nothing of {topic}, or of the cluster's own topics, was compared");
             faults.note(FaultKind::NotTested, what);
@@ -344,8 +368,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks the brokers that have no fault in progress.
+    /// Checks the S3 server, and the brokers that have no fault in progress.
     fn ensure_alive(&self) -> Result<()> {
+        self.store.iter().try_for_each(RemoteStore::ensure_alive)?;
         let mut idle = self.nodes.iter().filter_map(|node| node.try_lock().ok());
         idle.try_for_each(|mut node| node.ensure_alive())
     }
@@ -384,6 +409,9 @@ impl fmt::Display for ClusterReport {
         }
         for (kind, count) in &self.damages {
             writeln!(out, "{:width$}{count} x {kind}", "")?;
+        }
+        if let Some(tiered) = &self.tiered {
+            writeln!(out, "{:width$}{tiered}", "tiered")?;
         }
         writeln!(
             out,

@@ -82,7 +82,15 @@ impl Node {
     pub(super) fn start(&mut self, network: &Network) -> Result<()> {
         let program = std::env::current_exe().context("cannot tell this program's file")?;
         let log = File::options().create(true).append(true).open(self.log());
-        let child = Command::new(program)
+        let mut command = Command::new(program);
+        // The settings alone say where the store is, and with which keys it is reached.
+        for (name, _) in std::env::vars_os() {
+            let lowered = name.to_string_lossy().to_ascii_lowercase();
+            if lowered.starts_with("aws_") || lowered.ends_with("_proxy") {
+                command.env_remove(name);
+            }
+        }
+        let child = command
             .arg(CALL)
             .arg(self.settings())
             // Ctrl-C is for the run, which ends its brokers itself.

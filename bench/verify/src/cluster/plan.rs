@@ -1,10 +1,12 @@
 //! The cluster size and fault schedule of a verification.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde::Serialize;
 
+use super::tiered;
 use crate::Options;
 
 /// A kind of injected fault.
@@ -20,6 +22,7 @@ pub(crate) enum Disturbance {
     Drain,
     Damage,
     RollBack,
+    PauseStore,
 }
 
 impl Disturbance {
@@ -34,6 +37,7 @@ impl Disturbance {
             Self::Drain => "drain",
             Self::Damage => "damage",
             Self::RollBack => "roll-back",
+            Self::PauseStore => "pause-store",
         }
     }
 }
@@ -45,6 +49,8 @@ pub(crate) struct ClusterPlan {
     pub(super) disturbances: Vec<(Disturbance, Duration)>,
     /// The cores to divide among the brokers.
     pub(super) cores: Vec<usize>,
+    /// The S3 server's program, if the topic is tiered.
+    pub(super) weed: Option<PathBuf>,
 }
 
 impl ClusterPlan {
@@ -63,6 +69,7 @@ impl ClusterPlan {
             (Disturbance::Drain, of_cluster.drain_every),
             (Disturbance::Damage, of_cluster.damage_every),
             (Disturbance::RollBack, of_cluster.roll_back_every),
+            (Disturbance::PauseStore, of_cluster.pause_store_every),
         ];
         let mut disturbances = Vec::new();
         for (disturbance, every) in asked {
@@ -75,11 +82,17 @@ impl ClusterPlan {
             );
             disturbances.push((disturbance, Duration::from_secs(every)));
         }
+        let weed = || tiered::find_weed(of_cluster.weed.as_deref());
         Ok(Some(Self {
             brokers: brokers.into(),
             disturbances,
             cores: available_cores.to_vec(),
+            weed: of_cluster.tiered.then(weed).transpose()?,
         }))
+    }
+
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.weed.is_some()
     }
 
     /// Whether there are only restarts and drains, which must cause no client errors.

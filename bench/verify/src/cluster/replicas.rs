@@ -26,6 +26,8 @@ pub(super) struct Replicas {
     pub(super) end: i64,
     /// By broker.
     pub(super) folders: Vec<(i32, PathBuf)>,
+    /// Each replica has deleted a beginning of its own length.
+    pub(super) is_tiered: bool,
 }
 
 impl Replicas {
@@ -44,6 +46,8 @@ impl Replicas {
                     all.push((*broker, held));
                     continue;
                 }
+                // A new replica, or one on a filling disk, may hold nothing that is in the store.
+                Ok(0) if self.is_tiered => continue,
                 Ok(end) => format!("it ends at {end}, and its leader told {}", self.end),
                 Err(damage) => damage,
             };
@@ -72,6 +76,13 @@ pub(super) fn compare(replicas: &Replicas, faults: &mut Faults) -> Result<u64> {
             .pop_if(|it| it.is_marker && it.base_offset >= replicas.end)
             .is_some()
         {}
+    }
+    if replicas.is_tiered {
+        let firsts = all.iter().filter_map(|(_, batches)| batches.first());
+        let common_start = firsts.map(|it| it.base_offset).max();
+        for (_, batches) in &mut all {
+            batches.retain(|it| Some(it.base_offset) >= common_start);
+        }
     }
     let Some(((other, others), rest)) = all.split_first() else {
         return Ok(0);
@@ -174,7 +185,15 @@ pub(super) mod tests {
             folders.push((broker, dir));
         }
         let name = "orders-0".to_owned();
-        (root, Replicas { name, end, folders })
+        (
+            root,
+            Replicas {
+                name,
+                end,
+                folders,
+                is_tiered: false,
+            },
+        )
     }
 
     fn differences(one: &[&[u8]], other: &[&[u8]]) -> Vec<String> {
@@ -198,6 +217,23 @@ pub(super) mod tests {
     fn replicas_are_equal_wherever_their_segments_end() {
         let in_one = [BATCH, BATCH, &[0; 100]].concat();
         assert_eq!(differences(&[&in_one], &[BATCH, BATCH]), [""; 0]);
+    }
+
+    #[test]
+    fn tiered_replicas_may_differ_only_in_their_start() {
+        let [first, second, third] =
+            [0_i64, 100, 200].map(|offset| [&offset.to_be_bytes(), &BATCH[8..]].concat());
+        let compared = |other: &[&[u8]], is_tiered| {
+            let (_dir, mut replicas) = on_disk(&[&first, &second, &third], other, 0);
+            replicas.is_tiered = is_tiered;
+            let mut faults = Faults::default();
+            let batches = compare(&replicas, &mut faults).unwrap();
+            faults.is_empty().then_some(batches)
+        };
+        assert_eq!(compared(&[&second, &third], true), Some(2));
+        assert_eq!(compared(&[&second, &third], false), None);
+        assert_eq!(compared(&[&first, &third], true), None);
+        assert_eq!(compared(&[&second], true), None);
     }
 
     #[test]

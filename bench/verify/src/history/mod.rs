@@ -267,6 +267,18 @@ impl History {
         member.committed[partition] = self.partitions[partition].committed;
     }
 
+    /// A standalone reader seeks. `choose` gets the end of all that was read, and returns the offset.
+    pub(super) fn seek(
+        &mut self,
+        reader: ReaderId,
+        partition: usize,
+        choose: impl FnOnce(usize) -> usize,
+    ) -> usize {
+        let offset = choose(self.partitions[partition].reads.len());
+        self.readers[reader.0].next[partition] = Some(offset);
+        offset
+    }
+
     /// Records a polled record. `record` is `None` if this run did not send it.
     pub(super) fn poll(
         &mut self,

@@ -25,7 +25,7 @@ use corelog_testbed::security::client_config;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
-use super::cluster::{Cluster, ClusterPlan, MountNamespace};
+use super::cluster::{Cluster, ClusterPlan, MountNamespace, tiered_topic_configs};
 use super::faults::FaultKind;
 use super::history::{History, Moment};
 use super::{CHECK_INTERVAL, VerifyPlan};
@@ -197,6 +197,9 @@ async fn load(
         cluster.wait_until_in_sync().await?;
     }
     join(producing).await?;
+    if let Some(cluster) = cluster {
+        cluster.wait_until_tiered(&run.topic).await?;
+    }
     let ends = readers::read_all(run).await?;
     let began = Instant::now();
     while began.elapsed() < CATCHING_UP && !run.history().is_read_up_to(&ends) {
@@ -225,6 +228,7 @@ async fn create_topic(run: &Run, is_own: bool) -> Result<()> {
             .durability
             .map(|it| ("durability".to_owned(), it.to_string())),
     );
+    configs.extend(tiered_topic_configs(&run.plan));
     let topic = NewTopic {
         name: run.topic.clone(),
         partitions: Some(run.plan.partitions),

@@ -11,10 +11,13 @@ use corelog_client::{
     Offset, Rebalance, RebalanceListener, SeekTo, TopicPartition,
 };
 use corelog_testbed::payload::Payloads;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
 use super::errors::ReaderError;
 use super::{CATCHING_UP, Run};
+use crate::cluster::SEEK_INTERVAL;
 use crate::faults::FaultKind;
 use crate::history::{ReaderId, ReaderKind, RecordId, Stream};
 use crate::{index, place};
@@ -34,6 +37,10 @@ pub(super) async fn start(run: &Arc<Run>) -> Result<JoinSet<Result<()>>> {
     for config in [run.config(), run.config().set("client.rack", "rack-2")] {
         let consumer = from_the_beginning(run, config).await?;
         readers.spawn(read_alone(Arc::clone(run), consumer));
+    }
+    if run.plan.is_tiered() {
+        let consumer = from_the_beginning(run, run.config()).await?;
+        readers.spawn(read_old_records(Arc::clone(run), consumer));
     }
     for _ in 0..run.plan.group {
         let config = run
@@ -76,6 +83,30 @@ async fn read_alone(run: Arc<Run>, mut consumer: Consumer) -> Result<()> {
     let reader = run.history().add_reader(ReaderKind::Alone);
     let payloads = Payloads::new(run.plan.record_size);
     while reads_on(&run) {
+        match consumer.poll(POLL).await {
+            Ok(records) => note_poll(&run, &payloads, reader, &records),
+            Err(error) => note_error(&run, "poll", error).await,
+        }
+    }
+    Ok(())
+}
+
+/// The other readers stay near the end. This one keeps seeking to random offsets during the load,
+/// so that faults meet reads from the store.
+async fn read_old_records(run: Arc<Run>, mut consumer: Consumer) -> Result<()> {
+    let reader = run.history().add_reader(ReaderKind::Alone);
+    let payloads = Payloads::new(run.plan.record_size);
+    let (mut random, mut sought) = (StdRng::seed_from_u64(run.plan.seed), Instant::now());
+    while reads_on(&run) {
+        if sought.elapsed() > SEEK_INTERVAL && !run.over.load(Ordering::Relaxed) {
+            for (index, partition) in run.partitions().iter().enumerate() {
+                let choose = |end| random.random_range(0..=end);
+                let offset = run.history().seek(reader, index, choose);
+                let to = SeekTo::Offset(Offset::new(offset.try_into()?));
+                consumer.seek(partition, to).await?;
+            }
+            sought = Instant::now();
+        }
         match consumer.poll(POLL).await {
             Ok(records) => note_poll(&run, &payloads, reader, &records),
             Err(error) => note_error(&run, "poll", error).await,

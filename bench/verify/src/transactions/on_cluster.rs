@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use corelog_testbed::interrupt;
 use corelog_testbed::payload::Epoch;
 use corelog_testbed::progress::Progress;
 use corelog_testbed::scratch::Scratch;
 
+use super::reader::read_old_records;
 use super::topics::{self, Topic};
 use super::{Clients, Run, TIMEOUT, TransactionsReport, lock, read_last, wait_for_all_events};
 use crate::VerifyPlan;
@@ -46,14 +47,20 @@ async fn verify(run: &Arc<Run>, cluster: &Cluster, progress: &Progress) -> Resul
     topics::create(run).await?;
     progress.step("appending, processing and disturbing", run.plan.duration);
     let (clients, began) = (Clients::start(run), Instant::now());
+    let is_tiered = run.plan.is_tiered();
+    let rereading = is_tiered.then(|| tokio::spawn(read_old_records(Arc::clone(run))));
     let is_over = || began.elapsed() > run.plan.duration || run.is_over();
     cluster.disturb(&is_over).await?;
     wait_for_all_events(run).await;
     ensure!(!interrupt::requested(), "interrupted: nothing was judged");
 
     progress.step("catching up and reading all", run.plan.duration / 10);
+    if let Some(rereading) = rereading {
+        rereading.await.context("a reader panicked")??;
+    }
     cluster.wait_until_in_sync().await?;
     clients.finish(run).await?;
+    cluster.wait_until_tiered(Topic::Lists.name()).await?;
     read_last(run).await?;
     let mut faults = Faults::default();
     let compared = cluster

@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use corelog_client::{Consumer, Offset, SeekTo, TopicPartition};
 use corelog_testbed::interrupt;
+use rand::Rng;
 
 use super::history::{Cursor, Pass};
 use super::{CHECK_INTERVAL, PROGRESS_TIMEOUT, Run, Topic};
+use crate::cluster::SEEK_INTERVAL;
 use crate::faults::FaultKind;
 
 pub(super) struct Reader {
@@ -26,6 +28,31 @@ pub(super) async fn read_along(run: Arc<Run>, topic: Topic) -> Result<Reader> {
             reader.poll(&run, CHECK_INTERVAL).await?;
         }
         Ok(reader)
+    };
+    run.end_on_error(reading.await)
+}
+
+/// Reads the lists from random offsets until the load ends, so that faults meet reads from the
+/// store, and those begin in the middle of transactions.
+pub(super) async fn read_old_records(run: Arc<Run>) -> Result<()> {
+    let reading = async {
+        let mut random = run.random("old records");
+        while !run.is_over() {
+            let ends = run.history().read_until();
+            let offsets = ends.into_iter().map(|end| random.random_range(0..=end));
+            let places: Vec<_> = offsets.enumerate().collect();
+            let mode = if random.random() {
+                "fetch"
+            } else {
+                "subscribe"
+            };
+            let mut reader = Reader::new(&run, Topic::Lists, Pass::Along, mode, &places).await?;
+            let began = Instant::now();
+            while began.elapsed() < SEEK_INTERVAL && !run.is_over() {
+                reader.poll(&run, CHECK_INTERVAL).await?;
+            }
+        }
+        Ok(())
     };
     run.end_on_error(reading.await)
 }

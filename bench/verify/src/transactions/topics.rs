@@ -5,6 +5,7 @@ use anyhow::{Context, Result};
 use corelog_client::{Admin, ConfigChange, Durability, NewTopic, Producer};
 
 use super::Run;
+use crate::cluster::tiered_topic_configs;
 
 /// Small enough for transactions and their indexes to span segments.
 const SEGMENTS: (&str, &str) = ("segment.bytes", "262144");
@@ -47,11 +48,16 @@ impl Topic {
             SEGMENTS,
             SOON_COMPACTED,
         ];
+        let mut configs = Vec::from(configs.map(|(key, it)| (key.into(), it.into())));
+        // A compacted topic cannot be tiered.
+        if self == Self::Lists {
+            configs.extend(tiered_topic_configs(&run.plan));
+        }
         NewTopic {
             name: self.name().to_owned(),
             partitions: Some(run.plan.partitions),
             replication_factor: None,
-            configs: configs.map(|(key, it)| (key.into(), it.into())).into(),
+            configs,
         }
     }
 }
