@@ -47,12 +47,12 @@ class Counts(NamedTuple):
 class Copiers:
     program = "Copiers"
 
-    def __init__(self, cluster: Corelog, jars: Path) -> None:
+    def __init__(self, cluster: Corelog, jars: Path, *arguments: str) -> None:
         command = [
             "java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
             "-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
             "-cp", f"{jars}/*", f"{ROOT}/tools/conformance/java/{self.program}.java",
-            cluster.kafka_servers().removeprefix("kafka://"),
+            cluster.kafka_servers().removeprefix("kafka://"), *arguments,
         ]
         with (cluster.folder / f"{self.program}.log").open("w") as log:
             self._process = subprocess.Popen(
