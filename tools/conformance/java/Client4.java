@@ -34,6 +34,7 @@ final class Client4 extends Client {
         new Administration(this).run();
         new TransactionAdministration(this).run(2);
         Checks.checkIfNamed("verified-load", Duration.ofSeconds(300), VerifiedLoad::check);
+        Checks.checkIfNamed("tiered-reads", TieredTopic.LIMIT, TieredTopic::checkReads);
     }
 
     private void cooperative() throws Exception {

@@ -40,6 +40,7 @@ final class Tools {
         Checks.check("kafka-verifiable-producer-and-consumer", Tools::verifiable);
         Checks.check("kafka-streams-application-reset", Tools::streamsReset);
         TransactionTools.run();
+        TieredTools.run();
         if (Checks.BROKERS >= 3) {
             Moves.check();
         }

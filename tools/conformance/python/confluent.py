@@ -30,6 +30,7 @@ from confluent_kafka.admin import (
 )
 
 from checks import *
+from confluent_tiered import tiered_reads
 from confluent_transactions import Confluent
 from own_broker import OwnBroker
 from own_cluster import OwnCluster
@@ -614,4 +615,6 @@ def admin_delete_records():
 
 
 check_transactions(Confluent(admin, new_topic))
+if "tiered-reads" in CHOSEN:
+    check(tiered_reads)
 run(f"{confluent_kafka.__version__} (librdkafka {confluent_kafka.libversion()[0]})")

@@ -10,7 +10,8 @@ import tempfile
 class OwnBroker:
     """A context manager that stops the processes and deletes their data on exit."""
 
-    def __init__(self):
+    def __init__(self, *settings):
+        self.settings = settings
         self.folder = tempfile.mkdtemp(prefix="own-broker-")
         self.address = "127.0.0.1:0"
         self.process = None
@@ -28,6 +29,7 @@ class OwnBroker:
         command = [
             os.environ["BROKER"], "--data-dir", f"{self.folder}/data", "--cores", "1", "--listen", "127.0.0.1:0",
             "--http-listen", "127.0.0.1:0", "--kafka-listen", self.address, "--set", "journal.file.bytes=4MiB",
+            *(f"--set={setting}" for setting in self.settings),
         ]
         with open(f"{self.folder}/log", "a") as log:
             self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
