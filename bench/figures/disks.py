@@ -60,14 +60,14 @@ def cloud_volume(folder: Path) -> Iterator[list[str]]:
 
 
 @contextmanager
-def loop_mounted(file_system: str, folder: Path) -> Iterator[Path]:
+def loop_mounted(file_system: str, folder: Path, image_bytes: int = IMAGE_BYTES) -> Iterator[Path]:
     """Yields the root of a new file system, whose image is in the folder."""
     with ExitStack() as stack:
         place = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=folder)))
         image, root = place / "image", place / "root"
         root.mkdir()
         with image.open("wb") as file:
-            file.truncate(IMAGE_BYTES)
+            file.truncate(image_bytes)
         # Without direct I/O, the image's page cache would take the writes.
         device = run(["losetup", "--find", "--show", "--direct-io=on", image], START).strip()
         stack.callback(run, ["losetup", "--detach", device], START)
