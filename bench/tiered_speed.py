@@ -417,9 +417,9 @@ ROWS = {row.__name__: row for row in (untiered, produce, latency, reader, first,
 
 
 def check_disk(folder: Path) -> None:
-    """Unlike `df`, a broker counts reserved blocks as used."""
+    """As for `df` and a broker, reserved blocks are neither used nor free."""
     disk = shutil.disk_usage(folder)
-    if (missing := DISK_BYTES + (1 - DISK_USE_MAX) * disk.total - disk.free) > 0:
+    if (missing := disk.used + DISK_BYTES - DISK_USE_MAX * (disk.used + disk.free)) > 0:
         remedy = f"free {missing / 1e9:.1f} GB, or use --loop"
         raise Failed(f"the run would fill the disk of {folder} beyond {DISK_USE_MAX:.0%}: {remedy}")
 

@@ -1,6 +1,6 @@
 //! What the tiered partitions of one shard share.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use corelog_config::BrokerConfig;
 use corelog_log::{RetentionRules, ShardLog};
 use corelog_metadata::MetadataImage;
 use corelog_metadata::command::RemoteProposal;
-use corelog_replica::partition::{HistorySource, Partition, RemoteLog, Tier};
-use corelog_runtime::{Notify, Semaphore, oneshot};
+use corelog_replica::partition::{HistorySource, Partition, RemoteLog, Tier, disk_pressure};
+use corelog_runtime::{Instant, Notify, Semaphore, now, oneshot};
 use corelog_telemetry::metrics::{Counter, ShardSnapshot};
 use corelog_types::TopicPartition;
 
@@ -28,7 +28,9 @@ const TRAILER_DOWNLOADS: usize = 32;
 /// One shard's part of tiered storage.
 pub struct ShardTiering {
     pub(crate) store: Arc<RemoteStore>,
-    pub(crate) log: ShardLog,
+    log: ShardLog,
+    /// The last measured one, and its time.
+    disk_pressure: Cell<Option<(f64, Instant)>>,
     /// The image that the partitions have their roles from.
     image: RefCell<Arc<MetadataImage>>,
     /// Those of `image`, once they were needed.
@@ -75,6 +77,7 @@ impl ShardTiering {
             cache: Cache::new(read_bytes / usize::from(shards)),
             store,
             log,
+            disk_pressure: Cell::default(),
             image: RefCell::new(image),
             settings: RefCell::default(),
             leaders: RefCell::default(),
@@ -217,6 +220,14 @@ impl ShardTiering {
     pub(crate) fn settings(&self) -> Rc<BrokerConfig> {
         let new = || Rc::new(self.store.settings(&self.image()));
         Rc::clone(self.settings.borrow_mut().get_or_insert_with(new))
+    }
+
+    /// Measured once an interval, because each read of an upload asks for it.
+    pub(crate) fn disk_pressure(&self) -> f64 {
+        let recent = (self.disk_pressure.get()).filter(|(_, at)| at.elapsed() < self.interval());
+        let measured = recent.unwrap_or_else(|| (disk_pressure(&self.log), now()));
+        self.disk_pressure.set(Some(measured));
+        measured.0
     }
 
     /// Returns when the proposal was accepted, refused or lost.

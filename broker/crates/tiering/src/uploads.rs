@@ -10,7 +10,6 @@ use corelog_log::{PartitionLog, ReadError};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::{Durability, Offset};
 use corelog_remote::{AbortedTransaction, BuiltObject, ObjectBuilder, ObjectList, RemoteObject};
-use corelog_replica::partition::disk_pressure;
 use corelog_runtime::{now, sleep, unix_millis, yield_now};
 use futures_util::{StreamExt, stream};
 
@@ -228,7 +227,7 @@ impl Leader {
             .uploaded_at(unix_millis());
         while builder.end_offset() < offsets.end && !builder.is_full() {
             let rest = builder.end_offset()..offsets.end;
-            let pressure = disk_pressure(self.shard.log.free_space());
+            let pressure = self.shard.disk_pressure();
             let backlog = store.upload_credit().backlog(pressure, now());
             let pushed = builder.push(&log.read_for_upload(rest, backlog).await?)?;
             store.upload_credit().spend(pushed as u64);

@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use corelog_log::{LogExtent, SegmentOverview};
+use corelog_log::{LogExtent, SegmentOverview, ShardLog};
 use corelog_metadata::RemoteRange;
 use corelog_protocol::{Offset, Timestamp};
 use corelog_runtime::{FreeSpace, expiry_millis, spawn};
@@ -18,10 +18,23 @@ const DISK_USE_MAX: f64 = 0.75;
 const NEARLY_FULL_PRESSURE: f64 = 0.96;
 
 /// How far the disk is from the use at which uploaded segments go, at 0, to being full, at 1.
-pub fn disk_pressure(free: Option<FreeSpace>) -> f64 {
-    let free = free.filter(|it| (1..u64::MAX).contains(&it.total_bytes));
-    let used = free.map_or(0.0, |it| 1.0 - it.bytes as f64 / it.total_bytes as f64);
-    ((used - DISK_USE_MAX) / (1.0 - DISK_USE_MAX)).clamp(0.0, 1.0)
+/// It makes a system call or two.
+pub fn disk_pressure(log: &ShardLog) -> f64 {
+    (log.free_space()).map_or(0.0, |free| pressure_of(free, || log.disk_used_bytes()))
+}
+
+/// As for `df`, reserved blocks are neither used nor free. A simulated disk has none, and reports no
+/// `used_bytes`.
+fn pressure_of(free: FreeSpace, used_bytes: impl FnOnce() -> Option<u64>) -> f64 {
+    let pressure_at = |size: u64| {
+        let used = 1.0 - free.bytes as f64 / size.max(1) as f64;
+        ((used - DISK_USE_MAX) / (1.0 - DISK_USE_MAX)).clamp(0.0, 1.0)
+    };
+    // Leaving out the reserved blocks can only lower the pressure.
+    if !(1..u64::MAX).contains(&free.total_bytes) || pressure_at(free.total_bytes) == 0.0 {
+        return 0.0;
+    }
+    pressure_at(used_bytes().map_or(free.total_bytes, |used| used.saturating_add(free.bytes)))
 }
 
 impl Partition {
@@ -53,7 +66,7 @@ impl Partition {
 
 impl PartitionInner {
     async fn is_disk_full(&self) -> bool {
-        let seems_full = disk_pressure(self.shard_log.free_space()) > NEARLY_FULL_PRESSURE;
+        let seems_full = disk_pressure(&self.shard_log) > NEARLY_FULL_PRESSURE;
         self.shard_log.short_of_room_for().is_some()
             || (seems_full && self.log.is_disk_full().await)
     }
@@ -79,7 +92,7 @@ impl PartitionInner {
         let log = &self.log;
         let pressure = match log.is_disk_full().await {
             true => 1.0,
-            false => disk_pressure(self.shard_log.free_space()),
+            false => disk_pressure(&self.shard_log),
         };
         let expired_end = self.locally_expired_end().await;
 
@@ -178,6 +191,14 @@ fn start_under_pressure(
 mod tests {
     use super::*;
 
+    fn percent_free(bytes: u64) -> FreeSpace {
+        FreeSpace {
+            bytes,
+            files: 1,
+            total_bytes: 100,
+        }
+    }
+
     fn start_at(used_percent: u64, uploaded_end: i64) -> i64 {
         let segment = |index: i64| SegmentOverview {
             base_offset: Offset::new(10 * index),
@@ -185,11 +206,7 @@ mod tests {
             size_bytes: 100,
             is_closed: index < 9,
         };
-        let pressure = disk_pressure(Some(FreeSpace {
-            bytes: 100 - used_percent,
-            files: 1,
-            total_bytes: 100,
-        }));
+        let pressure = pressure_of(percent_free(100 - used_percent), || None);
         let (segments, limit) = (
             Vec::from_iter((0..10).map(segment)),
             Offset::new(uploaded_end),
@@ -203,6 +220,12 @@ mod tests {
             [75, 76, 90, 100].map(|used| start_at(used, 100)),
             [10, 20, 70, 90]
         );
+    }
+
+    #[test]
+    fn reserved_blocks_are_neither_used_nor_free() {
+        let at = |used, free| pressure_of(percent_free(free), || Some(used));
+        assert_eq!([at(25, 11), at(35, 5), at(40, 0)], [0.0, 0.5, 1.0]);
     }
 
     #[test]
