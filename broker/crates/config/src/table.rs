@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use super::Allowed;
 use super::suggestion::suggest;
+use super::{Allowed, ByteSize};
 
 /// One row of the table behind the settings `C`.
 pub struct Key<C: 'static> {
@@ -51,11 +51,25 @@ impl<C> Key<C> {
         config: &mut C,
         value: &str,
     ) -> Result<(), InvalidValue> {
-        (self.set)(config, value).ok_or_else(|| InvalidValue {
+        let plain = self.without_unit(value);
+        (self.set)(config, plain.as_deref().unwrap_or(value)).ok_or_else(|| InvalidValue {
             key,
             value: value.to_owned(),
             allowed: self.allowed,
         })
+    }
+
+    /// The plain number for `value`, if this is a duration or a size that is declared as an integer
+    /// because of its negative sentinels.
+    pub(crate) fn without_unit(&self, value: &str) -> Option<String> {
+        let units = match (self.allowed, self.name.rsplit('.').next()?) {
+            (Allowed::Integer { min: ..0, .. }, "ms") => Allowed::millis(0, u64::MAX),
+            (Allowed::Integer { min: ..0, .. }, "bytes") => {
+                Allowed::bytes(ByteSize::bytes(0), ByteSize::bytes(u64::MAX))
+            }
+            _ => return None,
+        };
+        Some(units.number(value)?.to_string())
     }
 
     /// The setting's value in the spelling that [`Key::set`] reads.

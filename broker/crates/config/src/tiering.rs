@@ -176,6 +176,27 @@ mod tests {
     }
 
     #[test]
+    fn the_limits_take_units_beside_their_sentinels() {
+        for (name, value, stored) in [
+            ("local.retention.ms", "1d", Some("86400000")),
+            ("local.retention.bytes", "1KiB", Some("1024")),
+            ("remote.copy.lag.ms", "2 s", Some("2000")),
+            ("remote.copy.lag.bytes", "1MiB", Some("1048576")),
+            ("local.retention.bytes", "-2", Some("-2")),
+            ("local.retention.ms", "+5", Some("+5")),
+            ("local.retention.bytes", "-3", None),
+            ("local.retention.ms", "1KiB", None),
+        ] {
+            let canonical = TopicConfig::canonical(name, value).ok();
+            assert_eq!(canonical.as_deref(), stored, "{name}={value}");
+        }
+        let mut layers = crate::ConfigLayers::new();
+        layers.flag("log.local.retention.ms", "1h").unwrap();
+        let defaults = layers.build().unwrap().topic_defaults;
+        assert_eq!(defaults.local_retention_ms, 3_600_000);
+    }
+
+    #[test]
     fn conflicts_are_rejected_on_tiered_topics_only() {
         for settings in [
             "cleanup.policy=compact,delete",

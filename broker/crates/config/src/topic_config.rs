@@ -380,7 +380,8 @@ impl TopicConfig {
         let key = Self::known_key(name)?;
         let mut config = Self::default();
         key.set(&mut config, value)?;
-        let may_have_unit = matches!(key.allowed, Allowed::Bytes { .. } | Allowed::Millis { .. });
+        let may_have_unit = matches!(key.allowed, Allowed::Bytes { .. } | Allowed::Millis { .. })
+            || key.without_unit(value).is_some();
         let has_unit = may_have_unit && value.trim().parse::<i64>().is_err();
         Ok(match has_unit {
             true => key.get(&config),
