@@ -37,7 +37,7 @@ survive restarts; `corelog config describe --broker 1` shows them.
 
 [Kafka's names, files and variables](moving_from_kafka.md#settings) work too. Elsewhere an unknown name fails startup,
 as any invalid value does. The variables that Kubernetes makes for services are passed over. `CORELOG_BROKERS`,
-`CORELOG_CLIENT_CONFIG` and `CORELOG_LOG` are variables of the command line, and those that begin with `CORELOG_TEST_` are for tests.
+`CORELOG_CLIENT_CONFIG`, `CORELOG_STORE_CONFIG` and `CORELOG_LOG` are variables of the command line, and those that begin with `CORELOG_TEST_` are for tests.
 ";
 
 /// The page's sections. A broker setting goes into the first that lists its name or a prefix of it.

@@ -24,6 +24,7 @@ const NOT_SETTINGS: &[&str] = &[
     "CORELOG_LOG",
     "CORELOG_NAME",
     "CORELOG_PORT",
+    "CORELOG_STORE_CONFIG",
 ];
 
 impl ConfigLayers {
@@ -183,4 +184,18 @@ fn on_every_address(listeners: &str) -> String {
         Some(format!("{name}://0.0.0.0:{}", address.rsplit_once(':')?.1))
     });
     listeners.collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_variable_of_a_restore_is_passed_over() {
+        let variable = (
+            "CORELOG_STORE_CONFIG".to_owned(),
+            "store.properties".to_owned(),
+        );
+        assert_eq!(ConfigLayers::new().environment([variable]), Ok(()));
+    }
 }
