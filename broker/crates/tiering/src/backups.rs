@@ -11,7 +11,7 @@ use corelog_metadata::{DroppedLog, MetadataImage};
 use corelog_objects::ErrorKind;
 use corelog_protocol::PartitionIndex;
 use corelog_remote::{ClusterPrefix, GroupsFile, StoredGroup};
-use corelog_runtime::{Instant, beside, now, sleep, unix_millis};
+use corelog_runtime::{Instant, Notify, beside, now, sleep, timeout, unix_millis};
 
 use crate::failure::Failure;
 use crate::leader::log_prefix;
@@ -132,16 +132,16 @@ impl ShardTiering {
                 true => Box::pin(self.put_groups(partition, groups, &mut written)).await,
                 false => Ok(()),
             };
-            let pause = match result {
+            match result {
                 Ok(()) => {
                     trouble.clear();
-                    self.groups_interval()
+                    sleep_for_setting(|| self.groups_interval(), &self.has_logs).await;
                 }
                 Err(failure) => {
-                    trouble.report(format!("groups' offsets are not in the store: {failure}"))
+                    let message = format!("groups' offsets are not in the store: {failure}");
+                    sleep(trouble.report(message)).await;
                 }
-            };
-            sleep(pause).await;
+            }
         }
     }
 
@@ -229,6 +229,13 @@ pub(crate) async fn check_store(store: &RemoteStore, image: &MetadataImage) -> R
     checked
 }
 
+/// Sleeps for `interval`, which is read again whenever it may have `changed`.
+async fn sleep_for_setting(interval: impl Fn() -> Duration, changed: &Notify) {
+    let began = now();
+    let left = || interval().saturating_sub(began.elapsed());
+    while !left().is_zero() && timeout(left(), changed.notified()).await.is_ok() {}
+}
+
 /// The dropped logs whose objects can still be restored.
 fn restorable(image: &MetadataImage) -> impl Iterator<Item = &DroppedLog> {
     image
@@ -241,4 +248,29 @@ fn digest_of(content: &impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     content.hash(&mut hasher);
     hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use corelog_runtime::sim::Simulator;
+    use futures_util::future::join;
+
+    use super::*;
+
+    #[test]
+    fn a_lowered_interval_shortens_the_sleep_that_has_begun() {
+        Simulator::new(0).run(async {
+            let (seconds, changed, began) = (Cell::new(300), Notify::new(), now());
+            let lower = async {
+                sleep(Duration::from_secs(1)).await;
+                seconds.set(5);
+                changed.notify_waiters();
+            };
+            let interval = || Duration::from_secs(seconds.get());
+            join(sleep_for_setting(interval, &changed), lower).await;
+            assert_eq!(began.elapsed().as_secs(), 5);
+        });
+    }
 }
