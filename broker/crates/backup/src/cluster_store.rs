@@ -56,8 +56,8 @@ impl ClusterStore {
             .collect())
     }
 
-    /// In ascending order.
-    pub(crate) async fn snapshot_offsets(&self) -> Result<Vec<u64>, StoreError> {
+    /// The metadata offsets of the snapshots, in ascending order.
+    pub async fn snapshot_offsets(&self) -> Result<Vec<u64>, StoreError> {
         let prefix = self.cluster.snapshots();
         let entries = retried(|| self.store.list_all(&prefix, NAMES_MAX)).await?;
         Ok(entries

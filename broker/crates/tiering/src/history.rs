@@ -7,25 +7,41 @@
 use corelog_metadata::RECOVERY_EPOCH_GAP;
 use corelog_protocol::record::split_batches;
 use corelog_protocol::{LeaderEpoch, Offset};
-use corelog_remote::ObjectName;
+use corelog_remote::{ClusterPrefix, LogId, ObjectName};
 
 use crate::cache::Usage;
 use crate::failure::Failure;
 use crate::leader::Leader;
+use crate::recorded_ends::later_end;
 
 impl Leader {
-    /// Must succeed before the leader's first put, which begins at `from`.
-    pub(crate) async fn check_history(&self, from: Offset) -> Result<(), Failure> {
+    /// Must succeed before the leader's first put, which begins at `from`. `forgotten_end` keeps
+    /// what the snapshots have shown, so that a retry does not download them again.
+    pub(crate) async fn check_history(
+        &self,
+        from: Offset,
+        forgotten_end: &mut Option<Offset>,
+    ) -> Result<(), Failure> {
         let last = self.with_list(|list| list.objects().last().map(|it| it.name));
         let Some(last) = last.await?.filter(|it| it.end_offset > from) else {
             return Ok(());
         };
         let (epoch, is_alone) = (last.leader_epoch, self.shard.image().brokers.len() == 1);
-        if !may_have_gone_back(epoch, self.epoch, is_alone) {
-            return Ok(());
-        }
+        let is_ordinary = !may_have_gone_back(epoch, self.epoch, is_alone);
         match self.has_last_batch_of(last).await {
             Ok(true) => Ok(()),
+            Ok(false) | Err(Failure::Lost { .. }) if is_ordinary => {
+                // If all nodes return to a backup, their next election looks like any other.
+                if self.snapshots_are_ahead(forgotten_end).await? {
+                    return Err(Failure::LaterHistory { epoch });
+                }
+                tracing::warn!(
+                    partition = self.name,
+                    "the store's objects from offset {from} to {} are replaced: they are not recorded, and are unreadable or have records of leader epoch {epoch} that this log lacks, as after an unclean election",
+                    last.end_offset
+                );
+                Ok(())
+            }
             Ok(false) => Err(Failure::LaterHistory { epoch }),
             Err(lost @ Failure::Lost { .. }) => {
                 // The next listing shows whether the object is gone.
@@ -34,6 +50,21 @@ impl Leader {
             }
             Err(failure) => Err(failure),
         }
+    }
+
+    async fn snapshots_are_ahead(
+        &self,
+        forgotten_end: &mut Option<Offset>,
+    ) -> Result<bool, Failure> {
+        let recorded = self.led()?.range.end;
+        if *forgotten_end <= Some(recorded) {
+            let _turn = self.shard.background_listings.acquire(1).await;
+            let cluster = ClusterPrefix::new(&self.shard.image().cluster_id);
+            let log = (LogId(self.log_id.get()), self.id.partition);
+            *forgotten_end = later_end(self.objects()?, cluster, log, recorded).await?;
+        }
+        // DeleteRecords may have moved the end meanwhile.
+        Ok(*forgotten_end > Some(self.led()?.range.end))
     }
 
     /// Epochs would not tell, because a broker that has gone back uses the same ones again.
@@ -49,6 +80,10 @@ impl Leader {
             return Ok(false);
         };
         let from = stored.base_offset().max(log.log_start_offset());
+        if from >= end {
+            // The records were deleted meanwhile.
+            return Ok(true);
+        }
         let own = log.read_for_upload(from..end, 1.0).await?;
         Ok(own.starts_with(stored.bytes()))
     }

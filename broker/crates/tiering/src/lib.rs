@@ -26,6 +26,7 @@ mod keeper;
 mod leader;
 mod pace;
 mod reading;
+mod recorded_ends;
 mod recording;
 mod schedule;
 mod shard;

@@ -20,7 +20,8 @@ use crate::cache::Cache;
 use crate::leader::{Leader, Leadership};
 
 const PROPOSALS_PER_COMMAND: usize = 4096;
-/// How many of a shard's partitions list their objects for retention or a sweep at a time.
+/// How many of a shard's partitions list their objects for retention or a sweep, or read the
+/// snapshots, at a time.
 const BACKGROUND_LISTINGS: usize = 4;
 /// How many trailers a shard downloads at a time.
 const TRAILER_DOWNLOADS: usize = 32;

@@ -24,6 +24,8 @@ struct Progress {
     arrivals: Arrivals,
     has_looked: bool,
     has_checked_history: bool,
+    /// See [`Leader::check_history`].
+    forgotten_end: Option<Offset>,
     /// The end of the last attempt. A retry keeps it, so that its objects have the same names.
     attempted_end: Option<Offset>,
 }
@@ -103,7 +105,7 @@ impl Leader {
             return Ok(());
         }
         if !progress.has_checked_history {
-            Box::pin(self.check_history(from)).await?;
+            Box::pin(self.check_history(from, &mut progress.forgotten_end)).await?;
             progress.has_checked_history = true;
         }
         progress.attempted_end = Some(until);
