@@ -17,6 +17,7 @@ use crate::canary::{Canary, is_planted};
 use crate::failure::Failure;
 use crate::leader::{Leader, Led};
 use crate::schedule::{Arrivals, has_reached};
+use crate::slots::Slot;
 use crate::store::{Trouble, UPLOAD_SLOTS};
 
 #[derive(Default)]
@@ -35,11 +36,13 @@ impl Leader {
     pub(crate) async fn upload(&self) {
         let (mut progress, mut trouble) = (Progress::default(), Trouble::new(&self.shard.store));
         loop {
+            let began = now();
             let pause = match self.upload_due(&mut progress).await {
                 // DeleteRecords or retention has passed the upload.
                 Ok(()) | Err(Failure::NotLeader | Failure::Read(ReadError::OutOfRange { .. })) => {
                     trouble.clear();
-                    self.shard.interval()
+                    // More has become due during a long round.
+                    self.shard.interval().saturating_sub(began.elapsed())
                 }
                 Err(failure) => {
                     self.shard.stats.copy_errors.increment();
@@ -187,11 +190,7 @@ impl Leader {
             let end = built.as_ref().map_or(until, |it| it.object.name.end_offset);
             Some(((built, slot), end))
         });
-        let puts = built.map(|(built, slot)| async move {
-            let put = self.put(built?).await;
-            drop(slot);
-            put
-        });
+        let puts = built.map(|(built, slot)| async move { self.put(built?, slot).await });
         let mut puts = pin!(puts.buffered(UPLOAD_SLOTS));
         while let Some(object) = puts.next().await.transpose()? {
             if let Some(list) = &mut *self.list.borrow_mut() {
@@ -256,7 +255,7 @@ impl Leader {
         Ok(Some(builder.finish(aborted)?))
     }
 
-    async fn put(&self, built: BuiltObject) -> Result<RemoteObject, Failure> {
+    async fn put(&self, built: BuiltObject, slot: Slot<'_>) -> Result<RemoteObject, Failure> {
         let (shard, object) = (&self.shard, built.object);
         let limit = || shard.settings().remote_log_copy_max_bytes_per_second;
         shard.store.copy_rate.spend(object.size, limit).await;
@@ -264,6 +263,8 @@ impl Leader {
             .objects()?
             .put(&self.key_of(&object.name), built.chunks))
         .await?;
+        // The slot stands for the object's memory, which is free now.
+        drop(slot);
         shard.stats.copy_bytes.add(object.size);
         // A folder that was unmounted meanwhile may have taken the object.
         self.check_topic_file().await?;
