@@ -13,9 +13,9 @@ use crate::failure::Failure;
 use crate::leader::Leader;
 
 /// How many ranges are read ahead of the one that is being served.
-const RANGES_AHEAD: usize = 3;
+const RANGES_AHEAD: usize = 7;
 /// A range takes at most this part of the shard's cache, so that one reader leaves half of it.
-const RANGE_MEMORY_DIVISOR: usize = 8;
+const RANGE_MEMORY_DIVISOR: usize = 2 * (RANGES_AHEAD + 1);
 /// Bytes may be damaged on their way, so an object counts as damaged only the second time.
 const ATTEMPTS: usize = 2;
 
@@ -115,6 +115,7 @@ impl Leader {
         let end = end.ok()?;
         // Tiny objects count as whole pieces, or one reader would start thousands of requests.
         let piece_bytes = self.shard.store.limits.piece_bytes as u64;
+        let mut begun_object = None;
         while from < end && distance < (RANGES_AHEAD * range_bytes) as u64 {
             // It would only queue before the pieces that readers await.
             if self.shard.store.fetch_rate.held_until() > Some(now()) {
@@ -135,7 +136,14 @@ impl Leader {
             if let Some(claim) = claim {
                 let (memory, this) = (cache.reserve_spare(&claim)?, Rc::clone(&self));
                 spawn(async move { drop(this.download(claim, memory).await) }).detach();
+                if index == 0 {
+                    begun_object = Some(object.name);
+                }
             }
+        }
+        // Otherwise the next object's ranges would wait for a round trip.
+        if let Some(next) = begun_object.map(|it| it.end_offset).filter(|it| *it < end) {
+            self.trailer(self.known_object(next)?).await.ok()?;
         }
         Some(())
     }

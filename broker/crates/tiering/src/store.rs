@@ -57,7 +57,7 @@ impl Limits {
         Self {
             object_bytes: OBJECT_BYTES.min(upload_bytes / UPLOAD_SLOTS),
             piece_bytes: PIECE_BYTES,
-            range_bytes: 8 * PIECE_BYTES,
+            range_bytes: 4 * PIECE_BYTES,
             interval: Duration::from_secs(1).min(config.log_retention_check_interval),
             sweep_interval: Duration::from_secs(24 * 60 * 60),
             snapshot_interval: SNAPSHOT_INTERVAL,

@@ -85,7 +85,7 @@ pub(super) fn configure(store: &SimulatedStore, config: &mut BrokerConfig) -> Ar
     config.follower_fetch_last_tiered_offset_enable = once_in(3);
     let mut limits = Limits::new(config);
     (limits.object_bytes, limits.piece_bytes) = pick(&[(100, 100), (2_000, 200), (30_000, 500)]);
-    limits.range_bytes = 2_000;
+    limits.range_bytes = 1_000;
     limits.sweep_interval = Duration::from_secs(1);
     limits.snapshot_interval = Duration::from_millis(400);
     let config = Arc::new(config.clone());
