@@ -1,6 +1,7 @@
 //! Retention, DeleteRecords, a topic's deletion and switching tiering off delete objects.
 
 use std::fs;
+use std::path::PathBuf;
 
 use corelog_protocol::native::{
     AlterTopic, AlterTopicConfigsRequest, AlterTopicConfigsResponse, ConfigChange,
@@ -32,13 +33,10 @@ fn delete_records_and_retention_move_the_start_and_then_delete_objects() {
     let broker = BrokerProcess::start_with(dir.path(), 1, &store.settings(""));
     let mut connection = broker.connect();
     let topic = connection.create_topic(tiered("orders", 1));
-    // An object for each segment.
-    fill(&mut connection, topic, 0..1);
-    for end in (19..200).step_by(19) {
-        fill(&mut connection, topic, end - 18..end + 1);
-        wait_until(|| listed(&broker, "orders", EARLIEST_PENDING_UPLOAD) >= end - 18);
-    }
+    fill(&mut connection, topic, 0..191);
     wait_for_local_start(&broker, "orders", 130);
+    let fits_a_segment = |object: &PathBuf| offsets_of(object).count() <= 19;
+    assert!(store.objects().iter().all(fits_a_segment));
     let foreign = store.objects()[0].with_file_name("notes.txt");
     fs::write(&foreign, "").unwrap();
 

@@ -223,8 +223,10 @@ impl Leader {
         offsets: Range<Offset>,
     ) -> Result<Option<BuiltObject>, Failure> {
         let (store, limits) = (&self.shard.store, self.shard.store.limits);
+        // Retention deletes whole objects, and must be as exact as with Kafka's segments.
+        let segment_bytes = self.led()?.config.segment_bytes.as_usize();
         let mut builder = ObjectBuilder::new(offsets.start, self.epoch)
-            .with_limits(limits.object_bytes, limits.piece_bytes)
+            .with_limits(limits.object_bytes.min(segment_bytes), limits.piece_bytes)
             .uploaded_at(unix_millis());
         while builder.end_offset() < offsets.end && !builder.is_full() {
             let rest = builder.end_offset()..offsets.end;
