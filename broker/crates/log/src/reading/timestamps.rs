@@ -35,26 +35,32 @@ impl PartitionLog {
         Box::pin(async move {
             let segments: Vec<_> = self.state().segments().values().cloned().collect();
             let (mut from, until) = (self.log_start_offset().max(offsets.start), offsets.end);
-            for segment in segments {
-                let largest = self
-                    .shard_segments
-                    .indexes
-                    .largest_timestamp(&segment)
-                    .await;
-                let all_older = largest.is_some_and(|it| it < timestamp.get());
-                if !(segment.is_sealed() && all_older) {
-                    self.shard_segments.indexes.load(&segment).await;
-                    let (named, its_timestamp) = {
-                        let index = segment.index.borrow();
-                        let named = index.offset_before_timestamp(timestamp.get());
-                        (named, index.timestamp_at(named))
-                    };
-                    from = from.max(segment.base_offset());
-                    if named > from && self.is_older_at(named, its_timestamp, timestamp).await {
-                        from = named;
-                    }
-                    break;
+            let indexes = &self.shard_segments.indexes;
+            for (number, segment) in segments.iter().enumerate() {
+                let largest = indexes.largest_timestamp(segment).await;
+                if segment.is_sealed() && largest.is_some_and(|it| it < timestamp.get()) {
+                    continue;
                 }
+                indexes.load(segment).await;
+                let (named, its_timestamp) = {
+                    let index = segment.index.borrow();
+                    let named = index.offset_before_timestamp(timestamp.get());
+                    (named, index.timestamp_at(named))
+                };
+                from = from.max(segment.base_offset());
+                if named > from && self.is_older_at(named, its_timestamp, timestamp).await {
+                    from = named;
+                }
+                let next = segments.get(number + 1).map(|it| it.base_offset());
+                let Some(end) = next.filter(|it| *it < until && timestamp.get() >= 0) else {
+                    break;
+                };
+                // The segment's largest timestamp may be that of a deleted record. Then the next
+                // segments are skipped by their indexes too.
+                if let found @ Some(_) = self.find_timestamp_from(timestamp, from, end).await? {
+                    return Ok(found);
+                }
+                from = from.max(end);
             }
             self.find_timestamp_from(timestamp, from, until).await
         })
