@@ -21,8 +21,9 @@ pub enum BackupError {
     TooManyObjects(String),
     #[error(
         "the store has a snapshot of a later metadata offset, {0}: another controller has taken \
-         over, or the metadata was recovered from an older copy. In that case, move the snapshots \
-         of later offsets out of the store"
+         over, or the metadata has gone back to an older copy. In that case, first save each tiered \
+         topic with `corelog remote restore URL --topic TOPIC --as TOPIC-later`, and only then move \
+         the snapshots of later offsets out of the store"
     )]
     LaterSnapshot(String),
     #[error(
