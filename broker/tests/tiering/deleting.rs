@@ -35,6 +35,8 @@ fn delete_records_and_retention_move_the_start_and_then_delete_objects() {
     let topic = connection.create_topic(tiered("orders", 1));
     fill(&mut connection, topic, 0..191);
     wait_for_local_start(&broker, "orders", 130);
+    // A put that lands after a sweep would stay for a day.
+    wait_until(|| listed(&broker, "orders", EARLIEST_PENDING_UPLOAD) == 190);
     let fits_a_segment = |object: &PathBuf| offsets_of(object).count() <= 19;
     assert!(store.objects().iter().all(fits_a_segment));
     let foreign = store.objects()[0].with_file_name("notes.txt");
@@ -71,6 +73,7 @@ fn tiering_is_switched_off_and_on_again() {
     let topic = connection.create_topic(tiered("orders", 1));
     fill(&mut connection, topic, 0..100);
     wait_for_local_start(&broker, "orders", 57);
+    wait_until(|| listed(&broker, "orders", EARLIEST_PENDING_UPLOAD) == 95);
 
     let off = [
         ("remote.storage.enable", "false"),
@@ -96,11 +99,6 @@ fn an_empty_mount_point_does_not_pass_for_an_emptied_log() {
     let topic = connection.create_topic(tiered("orders", 1));
     fill(&mut connection, topic, 0..100);
     wait_until(|| listed(&broker, "orders", EARLIEST_PENDING_UPLOAD) >= 95);
-    wait_until(|| {
-        files_in(&store.path()).iter().any(|it| {
-            it.parent().unwrap().ends_with("cluster") && it.extension().unwrap() == "json"
-        })
-    });
     store.unmount();
     connection.delete_topic("orders");
     wait_until(|| broker.stderr_text().contains("is mounted"));

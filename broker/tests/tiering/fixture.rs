@@ -50,8 +50,13 @@ impl Store {
         format!("{SETTINGS}\nremote.log.storage.url = \"{url}\"\n{more}")
     }
 
-    /// Leaves an empty mount point.
+    /// Leaves an empty mount point, once the first snapshot is written.
     pub(super) fn unmount(&self) {
+        let is_snapshot = |it: &PathBuf| {
+            it.parent().unwrap().ends_with("cluster")
+                && it.extension().is_some_and(|it| it == "json")
+        };
+        wait_until(|| files_in(&self.path()).iter().any(is_snapshot));
         fs::rename(self.path(), self.0.path().join("away")).unwrap();
         fs::create_dir(self.path()).unwrap();
     }

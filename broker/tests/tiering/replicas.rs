@@ -218,6 +218,7 @@ fn expired_records_stay_deleted_when_tiering_is_switched_off() {
     wait_until(|| in_sync(&cluster, leader).len() == 3);
     let mut connection = cluster.broker(leader).connect();
     fill(&mut connection, topic, 0..30);
+    wait_until(|| listed(cluster.broker(leader), "orders", EARLIEST_PENDING_UPLOAD) == 19);
     cluster.stop(leader % 3 + 1);
     wait_until(|| in_sync(&cluster, leader).len() == 2);
 
