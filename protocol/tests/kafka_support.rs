@@ -57,7 +57,7 @@ fn remark(api: KafkaApi) -> &'static str {
             "Sessions (KIP-227) are kept by connection. A consumer that names its rack may be sent to a follower there (KIP-392). Followers serve the debugging replica id, -2. No replica fetches"
         }
         KafkaApi::ListOffsets => {
-            "By time, earliest, latest, largest timestamp (KIP-734). Replica id -2 gets the offsets of any replica. Nothing is in tiered storage"
+            "By time, earliest, latest, largest timestamp (KIP-734), earliest local, latest tiered and earliest pending upload (KIP-405, 1005, 1023). Replica id -2 gets the offsets of any replica"
         }
         KafkaApi::Metadata => {
             "An unknown topic is created if `auto.create.topics.enable` and the client allow it"
