@@ -17,7 +17,7 @@ ORDERED = {"Synonyms", "RecordErrors"}
 # A missing version of any other API is a difference.
 NOT_SERVED = "38|39|40|41|7[6-9]|8[013-9]|9[0-4]"
 OWN_VALUES = "|".join(name.replace(".", r"\.") for name in (
-    "advertised.listeners", "listeners", "listener.security.protocol.map",
+    "advertised.listeners", "listeners", "remote.log.storage.system.enable", "listener.security.protocol.map",
     "log.dir", "log.dirs", "background.threads", "num.io.threads", "num.network.threads",
     "num.recovery.threads.per.data.dir", "max.connections", "log.cleaner.io.max.bytes.per.second",
     "group.initial.rebalance.delay.ms", "group.coordinator.rebalance.protocols", "sasl.enabled.mechanisms",
@@ -47,7 +47,7 @@ REASONS = [
     ("", r"Configs\[min\.insync\.replicas\](\.ConfigSource|\.Synonyms)?$", "Kafka 4.4 sets it for all brokers when it is formatted; the value is the same"),
     ("^DescribeConfigs [12] ", r"\[(errors|flush|remote|retention|segment|\w+\.replication)\.[^\]]*\]\.Synonyms$", "Kafka leaves out a default that it has in hours, or that no broker setting supplies"),
     ("^DescribeConfigs (9|10) ", r"ConfigType$", "whole numbers and texts of different sizes read alike"),
-    ("^CreateTopics (25|34)|^Metadata 6|^DescribeLogDirs 1", r"gzip\.level-0|retention\.ms-1d|remote\.storage\.enable-true", "taken here, refused by Kafka"),
+    ("^CreateTopics (25|34|39)|^Metadata 6|^DescribeLogDirs 1", r"gzip\.level-0|retention\.ms-1d|remote\.storage\.enable-true", "taken here, refused by Kafka"),
     ("^DescribeLogDirs 1", r"segment\.index\.bytes-4", "Kafka makes the topic and cannot open it"),
     ("^CreateTopics 3 ", r"TopicId$", "a topic that was only checked has no id yet"),
     ("^IncrementalAlterConfigs 7", r"ErrorCode$", "no client sends an operation that does not exist"),
