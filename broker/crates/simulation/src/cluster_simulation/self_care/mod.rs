@@ -12,6 +12,7 @@ use std::time::Duration;
 use corelog_config::BrokerConfig;
 use corelog_metadata::{BalanceRule, MetadataImage};
 use corelog_protocol::PartitionIndex;
+use corelog_runtime::sim::NetworkFaults;
 use corelog_runtime::{spawn, timeout};
 
 use super::bit_rot::BitRot;
@@ -21,7 +22,7 @@ use super::cluster::Cluster;
 use super::model::{ExitKind, PartitionId};
 use super::plan::{Node, Plan, node_of};
 use super::random::{any, draw, once_in, pause, pick, shuffled};
-use super::runner::{self, SETTLE_TIMEOUT};
+use super::runner::{self, RunReport, SETTLE_TIMEOUT};
 
 const TOPIC: &str = "lasting-sync";
 /// Journals take most of what is used, and the logs about a tenth. These limits are within reach of
@@ -60,8 +61,18 @@ fn a_cluster_looks_after_itself() {
         "records acknowledged",
         "repairs with identical batches",
     ];
-    let run = |seed| runner::run_scenario(seed, Plan::self_care, |it| Box::pin(run(it)));
-    super::run_seeds_with(3, &run, 1, &expected);
+    super::run_seeds_with(3, &run_seed, 1, &expected);
+}
+
+fn run_seed(seed: u64) -> Result<RunReport, String> {
+    runner::simulate(seed, Plan::self_care, |cluster| {
+        // Behind a TCP window of a few bytes, a follower rightly never joins the ISR.
+        cluster.world.set_weather(NetworkFaults {
+            window: 1 << 30,
+            ..NetworkFaults::FAIR
+        });
+        Box::pin(runner::run_and_verify(cluster, |it| Box::pin(run(it))))
+    })
 }
 
 /// Short times, so that they pass during a run.
