@@ -18,8 +18,6 @@ use crate::partition::LogState;
 
 /// Each corrupt batch costs a call. This also bounds the search for a base offset that has moved.
 const MAX_CORRUPT_BATCHES: usize = 64;
-/// Where the last offset delta ends.
-const DELTA_END: usize = 27;
 
 /// The batches of a corrupt range.
 pub(super) struct NamedBatches {
@@ -201,26 +199,31 @@ fn next_header(bytes: &[u8], offsets: &Range<Offset>) -> usize {
     found.unwrap_or(bytes.len())
 }
 
-/// Corrects one flipped bit in the CRC, which hides the batch's identity, or in the last offset
-/// delta, which hides the later batches from a search. Other corruption passes for that once in 2^26.
+/// Corrects one flipped bit in the CRC or in the header fields after it. Such a flip hides the batch's
+/// identity or the later batches, and keeps the `.checksums` file from confirming any offset near it
+/// to another replica. Other corruption passes for that once in 2^23.
 fn undo_flip(batch: &mut [u8]) -> bool {
-    let (rest, rest_len) = (crc32c(&batch[DELTA_END..]), batch.len() - DELTA_END);
-    let crc_of = |batch: &[u8]| {
-        let head = crc32c(&batch[CRC_COVERS_FROM..DELTA_END]);
-        crc32c_combine(head, rest, rest_len)
-    };
-    let (computed, header) = (crc_of(batch), header_mut(batch));
-    let (stored, delta) = (header.crc.get(), header.last_offset_delta.get());
+    let (computed, stored) = (
+        crc32c(&batch[CRC_COVERS_FROM..]),
+        header_mut(batch).crc.get(),
+    );
     if (stored ^ computed).is_power_of_two() {
-        header.crc.set(computed);
+        header_mut(batch).crc.set(computed);
         return true;
     }
-    for bit in 0..i32::BITS {
-        header_mut(batch).last_offset_delta.set(delta ^ (1 << bit));
-        if crc_of(batch) == stored {
+    // A CRC is linear: each bit of the fields' CRC changes that of the batch in a fixed way.
+    let records_bytes = batch.len() - BATCH_HEADER_BYTES;
+    let effects: [u32; 32] = std::array::from_fn(|bit| crc32c_combine(1 << bit, 0, records_bytes));
+    let fields = &mut batch[CRC_COVERS_FROM..BATCH_HEADER_BYTES];
+    let found = crc32c(fields);
+    for bit in 0..8 * fields.len() {
+        fields[bit / 8] ^= 1 << (bit % 8);
+        let changed = crc32c(fields) ^ found;
+        let changed = (0..effects.len()).filter(|it| changed & (1 << it) != 0);
+        if changed.fold(computed, |crc, it| crc ^ effects[it]) == stored {
             return true;
         }
+        fields[bit / 8] ^= 1 << (bit % 8);
     }
-    header_mut(batch).last_offset_delta.set(delta);
     false
 }

@@ -285,7 +285,7 @@ fn an_aborted_record_does_not_come_back() {
         ];
         replicas.add_segment(&batches).await;
         replicas.compact(0).await;
-        replicas.flip(0, 1, 30, 0);
+        replicas.spoil_header(0, 1);
         let repaired = replicas.repair(0, &[1]).await;
         assert!(
             matches!(repaired, Err(RepairError::NoSource { .. })),
@@ -309,14 +309,14 @@ fn a_deleted_key_does_not_come_back() {
         replicas.add_keys(&[5]).await;
         replicas.compact(0).await;
         assert_eq!(replicas.committed(0).await, [0, 2, 3, 5, 6, 7]);
-        replicas.flip(1, 4, 30, 0);
+        replicas.spoil_header(1, 4);
         let repaired = replicas.repair(1, &[0]).await;
         assert!(
             matches!(repaired, Err(RepairError::NoSource { .. })),
             "{repaired:?}"
         );
         // The range spans the deleted value's offset, which the source still has.
-        replicas.flip(0, 2, 30, 0);
+        replicas.spoil_header(0, 2);
         assert!(replicas.repair(0, &[2]).await.unwrap());
         assert_eq!(replicas.committed(0).await, [0, 2, 3, 5, 6, 7]);
     });

@@ -148,6 +148,11 @@ impl Replicas {
         panic!("replica {replica} has no batch at {offset}");
     }
 
+    /// Flips two bits of a timestamp. A repair would undo one by itself.
+    fn spoil_header(&self, replica: usize, offset: i64) {
+        (0..2).for_each(|bit| self.flip(replica, offset, 30, bit));
+    }
+
     /// Whether the scrub finds the first segment corrupt.
     async fn is_corrupt(&self, replica: usize) -> bool {
         let log = self.log(replica);

@@ -110,6 +110,22 @@ fn a_batch_that_has_moved_out_of_the_range_is_not_taken_for_removed() {
     });
 }
 
+/// Scenario: the only source has removed the corrupt batch, and cannot confirm that gap.
+#[test]
+fn a_flip_in_the_fields_of_a_header_is_undone_without_a_source_that_confirms_it() {
+    for byte in (21..61).step_by(4) {
+        run(&mut Simulator::new(10), &compacted(), async |replicas| {
+            replicas.add_keys(&[0, 1, 2, 3, 4, 5, 2, 3, 6, 7]).await;
+            replicas.compact(1).await;
+            replicas.lose_checksums(1);
+            let written = replicas.file(0);
+            replicas.flip(0, 3, byte, 3);
+            assert!(replicas.repair(0, &[1]).await.unwrap(), "byte {byte}");
+            assert!(replicas.file(0) == written, "byte {byte}");
+        });
+    }
+}
+
 #[test]
 fn corrupt_records_do_not_put_a_source_in_doubt() {
     run(&mut Simulator::new(5), &compacted(), async |replicas| {
