@@ -121,6 +121,24 @@ impl ObjectList {
             })
     }
 
+    /// The objects of `recorded` that a higher epoch in `listed` voids, the last first. Each comes with
+    /// the epoch of the next that is not void: put again in that epoch, it counts and voids nothing.
+    pub fn voided_by(
+        &self,
+        listed: Vec<RemoteObject>,
+        recorded: Range<Offset>,
+    ) -> Vec<(RemoteObject, Option<LeaderEpoch>)> {
+        let (_, void) = split_off_void(listed);
+        let (mut voided, mut next_epoch) = (Vec::new(), None);
+        for object in Vec::from_iter(self.serving(recorded)).into_iter().rev() {
+            match void.binary_search(object) {
+                Ok(_) => voided.push((*object, next_epoch)),
+                Err(_) => next_epoch = Some(object.name.leader_epoch),
+            }
+        }
+        voided
+    }
+
     /// Whether objects of a higher rank hold all recorded offsets of `name`. All sweeps use the same
     /// ranks, so two with different listings cannot each delete what the other relies on.
     fn replaces(

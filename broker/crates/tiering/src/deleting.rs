@@ -186,7 +186,7 @@ impl Leader {
         }
         last.take_if(|it| it.was_held);
         let turn = self.shard.background_listings.acquire(1).await;
-        let (lists, mut verified) = (last.is_none(), Ok(()));
+        let (lists, mut verified, mut voided) = (last.is_none(), Ok(()), Vec::new());
         let (names, starts, listed_at) = match last.take() {
             Some(last) => {
                 self.check_topic_file().await?;
@@ -204,8 +204,9 @@ impl Leader {
             None => {
                 let (listed, expected) = self.list_objects().await?;
                 range.start = expected.start;
-                let (mut names, replacements) =
-                    self.deletable(&listed.objects, expected, range.end).await?;
+                let (mut names, replacements) = self
+                    .deletable(&listed.objects, expected.clone(), range.end)
+                    .await?;
                 for object in &replacements {
                     verified = self.verify_replacement(object).await;
                     if verified.is_err() {
@@ -213,6 +214,9 @@ impl Leader {
                         break;
                     }
                 }
+                voided = self
+                    .voided_by_other_cluster(listed.objects, expected)
+                    .await?;
                 (names, listed.starts, now())
             }
         };
@@ -223,6 +227,19 @@ impl Leader {
             marked_start = self.mark_and_delete(range.start, &names, &starts).await?;
         }
         verified?;
+        if !was_held && !voided.is_empty() {
+            match Box::pin(self.put_again(voided)).await {
+                Err(lost @ Failure::Lost { .. }) => tracing::warn!(
+                    partition = self.name,
+                    "objects of the other cluster stay after the takeover: {lost}"
+                ),
+                put => {
+                    // The next sweep lists again, and deletes what the new objects replace.
+                    self.is_swept.set(false);
+                    return put;
+                }
+            }
+        }
         *last = Some(Swept {
             start: range.start,
             marked_start,

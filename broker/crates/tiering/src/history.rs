@@ -55,43 +55,6 @@ impl Leader {
         }
     }
 
-    /// Deletes the records that the other cluster of a takeover has left beyond `end`. Otherwise a
-    /// restore would bring them, until an upload replaces them.
-    pub(crate) async fn discard_taken_over(&self, end: Offset) -> Result<(), Failure> {
-        let taken_over = self.shard.image().remote.lease().taken_over_epoch;
-        let Some(epoch) = taken_over.filter(|it| *it < self.epoch) else {
-            return Ok(());
-        };
-        let is_left = |it: &ObjectName| it.end_offset > end && it.leader_epoch <= epoch;
-        let turn = self.shard.background_listings.acquire(1).await;
-        let last = self.with_list(|list| list.objects().last().map(|it| it.name));
-        let Some(last) = last.await?.filter(is_left) else {
-            return Ok(());
-        };
-        drop(turn);
-        match self.has_last_batch_of(last).await {
-            Ok(true) => return Ok(()),
-            Ok(false) | Err(Failure::Lost { .. }) => {}
-            Err(failure) => return Err(failure),
-        }
-        self.split_at(end).await?;
-        let (listed, _) = self.list_objects().await?;
-        let names = listed.objects.iter().map(|it| it.name).filter(is_left);
-        let keys = Vec::from_iter(
-            names
-                .filter(|it| it.base_offset >= end)
-                .map(|it| self.key_of(&it)),
-        );
-        self.partition()?;
-        tracing::warn!(
-            partition = self.name,
-            "after a takeover, the other cluster's records from offset {end} to {} are deleted",
-            last.end_offset
-        );
-        self.delete(&keys).await?;
-        self.list_objects().await.map(drop)
-    }
-
     async fn snapshots_are_ahead(
         &self,
         forgotten_end: &mut Option<Offset>,
@@ -108,7 +71,7 @@ impl Leader {
     }
 
     /// Epochs would not tell, because a broker that has gone back uses the same ones again.
-    async fn has_last_batch_of(&self, name: ObjectName) -> Result<bool, Failure> {
+    pub(crate) async fn has_last_batch_of(&self, name: ObjectName) -> Result<bool, Failure> {
         let (log, end) = (self.led()?.log, name.end_offset);
         if log.log_end_offset() < end {
             return Ok(false);

@@ -49,6 +49,7 @@ mod seen;
 mod shard;
 mod slots;
 mod store;
+mod taken_over;
 mod uploads;
 
 pub use backups::SnapshotWriter;

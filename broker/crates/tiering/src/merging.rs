@@ -191,7 +191,7 @@ impl Leader {
     }
 
     /// One object with the batches of the abutting `sources` up to `end`.
-    async fn rebuild(
+    pub(crate) async fn rebuild(
         &self,
         sources: &[RemoteObject],
         end: Offset,

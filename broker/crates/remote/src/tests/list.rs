@@ -19,6 +19,27 @@ fn a_higher_epoch_voids_all_that_ends_after_its_base() {
     );
 }
 
+#[test]
+fn a_foreign_object_goes_once_those_that_it_voids_are_put_again() {
+    let own = [(0..2, 0), (2..4, 0), (4..5, 0), (5..6, 2)].map(|(it, epoch)| object(it, epoch, 0));
+    let (foreign, epoch) = (object(2..3, 1, 0), LeaderEpoch::new(2));
+    let mut listed = [&own[..], &[foreign]].concat();
+    let list = ObjectList::recorded(listed.clone(), offsets(0..6));
+    assert_eq!(list.deletable(&listed, offsets(0..6), epoch), []);
+    assert_eq!(
+        list.voided_by(listed.clone(), offsets(0..6)),
+        [(own[2], Some(epoch)), (own[1], Some(epoch))]
+    );
+
+    listed.extend([object(4..5, 2, 0), object(2..4, 2, 0)]);
+    let list = ObjectList::recorded(listed.clone(), offsets(0..6));
+    assert_eq!(
+        list.deletable(&listed, offsets(0..6), epoch),
+        [own[1].name, own[2].name, foreign.name]
+    );
+    assert_eq!(list.voided_by(listed, offsets(0..6)), []);
+}
+
 /// Scenario: a copy of the cluster has put one object, in a higher epoch.
 #[test]
 fn a_foreign_epoch_voids_no_recorded_object_and_no_upload_of_the_leader() {

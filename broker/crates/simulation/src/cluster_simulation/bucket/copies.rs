@@ -2,7 +2,8 @@
 
 use std::rc::Rc;
 
-use corelog_protocol::Offset;
+use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_remote::ObjectName;
 use corelog_runtime::{Task, spawn};
 use futures_util::future::{join, join_all};
 
@@ -111,14 +112,7 @@ pub(super) async fn with_lease(production: &Rc<Site>) {
     let copy = &earlier.unwrap_or_else(|| production.copy());
     production.may_lose_lease.set(true);
     production.may_lack_records.set(!is_in_time);
-    let lease_of = |site: &Site| site.image().unwrap().remote.lease().clone();
-    let old = lease_of(production).renewals;
-    copy.start().await;
-    let is_new = |holder| old.iter().all(|it| it.holder != holder);
-    let is_decided =
-        || copy.has_lost_lease() || lease_of(copy).confirmed_holder.is_some_and(is_new);
-    copy.until("the end of its watch", &is_decided).await;
-    let has_won = !copy.has_lost_lease();
+    let has_won = wins_lease(copy, production).await;
     if is_in_time {
         let returned = async {
             pause(0..500).await;
@@ -145,6 +139,55 @@ pub(super) async fn with_lease(production: &Rc<Site>) {
     }
     if production.until_gaps_are_closed_or_reported().await {
         production.delete_up_to_last_gap().await;
+    }
+    production.verify().await;
+}
+
+/// Starts `copy` while `production` is down.
+async fn wins_lease(copy: &Site, production: &Site) -> bool {
+    let lease_of = |site: &Site| site.image().unwrap().remote.lease().clone();
+    let old = lease_of(production).renewals;
+    copy.start().await;
+    let is_new = |holder| old.iter().all(|it| it.holder != holder);
+    let is_decided =
+        || copy.has_lost_lease() || lease_of(copy).confirmed_holder.is_some_and(is_new);
+    copy.until("the end of its watch", &is_decided).await;
+    !copy.has_lost_lease()
+}
+
+/// A copy with the lease has uploaded the first record of an object that production has recorded, in
+/// a higher epoch. The takeover must remove that upload.
+pub(super) async fn overlap_recorded(production: &Rc<Site>) {
+    let producer = production.begin(any_local_retention()).await;
+    let id = pick(&production.partitions());
+    let first_end = |it: &ObjectName| Offset::new(it.base_offset.get() + 1);
+    let longer = || {
+        let mut names = production.objects(id).into_iter();
+        names.find(|it| {
+            first_end(it) < it.end_offset && it.end_offset <= production.recorded(id).end
+        })
+    };
+    production
+        .until("an object with several records", &|| longer().is_some())
+        .await;
+    drop(producer);
+    production.stop().await;
+    production.may_lose_lease.set(true);
+    let copy = production.copy();
+    let has_won = wins_lease(&copy, production).await;
+    copy.stop().await;
+    if let Some(mut name) = longer().filter(|_| has_won) {
+        name.end_offset = first_end(&name);
+        name.leader_epoch = LeaderEpoch::new(name.leader_epoch.get() + 1);
+        let key = production.log_prefix().unwrap().object(id.1, &name);
+        production
+            .bucket()
+            .change_objects(|it| drop(it.insert(key, "other records".into())));
+        production.count("overlapping objects");
+    }
+    production.start().await;
+    if has_won {
+        take_over(production).await;
     }
     production.verify().await;
 }
