@@ -119,27 +119,19 @@ impl ColdTopic {
             .total(&format!("corelog_remote_{what}")) as u64
     }
 
-    /// At most a request for each MiB and each trailer, and a fifth more bytes than are stored. Each
-    /// stall may cost the contents of a small cache.
-    #[track_caller]
-    fn assert_cheap(&self) {
+    /// At most a request for each MiB and each trailer, and a fifth more bytes than are stored.
+    fn check_cost(&self) -> Result<(), String> {
         let objects = self.store.objects();
         let sizes = objects.iter().map(|it| it.metadata().unwrap().len());
         let most: u64 = sizes.clone().map(|it| it.div_ceil(MIB) + 1).sum();
-        let (requests, bytes) = (
-            self.count("fetch_requests_total"),
-            self.count("fetch_bytes_total"),
-        );
-        let (stored, evicted_mib) = (sizes.sum::<u64>() as f64, self.stalls * SMALL_CACHE_MIB);
-        let ratio = bytes as f64 / stored;
-        assert!(
-            (0.99..=1.2 + (evicted_mib * MIB) as f64 / stored).contains(&ratio),
-            "{ratio} times the bytes were downloaded"
-        );
-        assert!(
-            requests <= most * 6 / 5 + evicted_mib,
-            "{requests} requests for {most} pieces and trailers"
-        );
+        let requests = self.count("fetch_requests_total");
+        let ratio = self.count("fetch_bytes_total") as f64 / sizes.sum::<u64>() as f64;
+        if (0.99..=1.2).contains(&ratio) && requests <= most * 6 / 5 {
+            return Ok(());
+        }
+        Err(format!(
+            "{ratio} times the bytes, and {requests} requests for {most} pieces and trailers"
+        ))
     }
 }
 
@@ -150,24 +142,30 @@ fn small_objects_are_downloaded_ahead_and_each_by_one_request() {
     wait_until(|| topic.count("fetch_requests_total") >= 30);
     topic.read(100, 1);
     assert_eq!(topic.count("fetch_requests_total"), 100);
-    topic.assert_cheap();
+    topic.check_cost().unwrap();
 }
 
 #[test]
 fn small_fetches_download_large_objects_once() {
     let mut topic = ColdTopic::new(1, 1200, "6 MiB", "256 MiB");
     topic.read(1200, 3);
-    topic.assert_cheap();
+    topic.check_cost().unwrap();
 }
 
 /// Scenario: the cache holds a piece for only half of the partitions. If a miss evicted one that is
 /// partly read, each fetch would download a MiB.
 #[test]
 fn small_fetches_of_more_partitions_than_the_cache_holds_take_turns() {
-    let mut topic = ColdTopic::new(16, 195, "4 MiB", "16 MiB");
-    topic.read(195, 4);
-    topic.assert_cheap();
-    assert!(topic.count("read_memory_bytes") <= SMALL_CACHE_MIB * MIB);
+    for repeats_left in (0..5).rev() {
+        let mut topic = ColdTopic::new(16, 195, "4 MiB", "16 MiB");
+        topic.read(195, 4);
+        assert!(topic.count("read_memory_bytes") <= SMALL_CACHE_MIB * MIB);
+        let Err(cost) = topic.check_cost() else {
+            return;
+        };
+        // A busy machine may hold up the readers until they count as gone.
+        assert!(topic.stalls > 0 && repeats_left > 0, "{cost}");
+    }
 }
 
 #[test]

@@ -21,7 +21,7 @@ const SOURCES_MAX: usize = 256;
 const SMALL_DIVISOR: u64 = 4;
 /// A merged object spans at most this part of `retention.ms`.
 const RETENTION_DIVISOR: u32 = 16;
-/// While more small objects are left, the span doubles, as far as retention allows.
+/// While more small objects are left, the span doubles, up to twice that part.
 const SMALL_OBJECTS_MAX: usize = 90;
 /// The bounds of such a doubled span.
 const WIDENED_SPAN_MIN: Duration = Duration::from_secs(60);
@@ -53,7 +53,7 @@ impl MergeRules {
     pub fn with_retention(mut self, max_age: Option<Duration>) -> Self {
         let limit = max_age.map_or(Duration::MAX, |it| it / RETENTION_DIVISOR);
         self.max_span = self.max_span.min(limit);
-        self.widest_span = self.widest_span.min(limit);
+        self.widest_span = self.widest_span.min(limit.saturating_mul(2));
         self
     }
 

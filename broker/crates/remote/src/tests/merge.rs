@@ -72,13 +72,18 @@ fn a_quiet_partition_has_at_most_100_objects_throughout_a_year() {
 #[test]
 fn a_short_segment_time_and_long_pauses_leave_at_most_100_objects_too() {
     let hour = WEEK / 168;
-    for (segment_time, busy_hours, period_hours) in [
+    // Bursts between pauses of two to seven weeks, which few merges may cross.
+    let bursts = [350, 560, 700, 1_120]
+        .into_iter()
+        .flat_map(|pause| [15, 63, 127, 300, 700].map(|busy| (WEEK, busy, busy + pause)));
+    let others = [
         (hour / 60, 1, 1),
         (24 * hour, 1, 1),
         (hour, 8, 24),
         (WEEK, 50, 400),
         (WEEK, 23, 370),
-    ] {
+    ];
+    for (segment_time, busy_hours, period_hours) in bursts.chain(others) {
         for retention in [None, Some(53 * WEEK)] {
             let rules = MergeRules::new(16 << 20, segment_time).with_retention(retention);
             let mut list = ObjectList::default();
@@ -99,8 +104,15 @@ fn a_short_segment_time_and_long_pauses_leave_at_most_100_objects_too() {
             let span_ms = |it: &[RemoteObject]| {
                 it[1].name.max_timestamp.get() - it[0].name.max_timestamp.get()
             };
-            let longest_ms = list.objects().windows(2).map(span_ms).max().unwrap();
-            assert!(retention.is_none_or(|it| Duration::from_millis(longest_ms as u64) <= it / 16));
+            let is_merged = |it: &&[RemoteObject]| it[1].size > object(0..1, 0, 0).size;
+            let longest_ms = list
+                .objects()
+                .windows(2)
+                .filter(is_merged)
+                .map(span_ms)
+                .max()
+                .unwrap_or(0);
+            assert!(retention.is_none_or(|it| Duration::from_millis(longest_ms as u64) <= it / 8));
         }
     }
 }
