@@ -45,6 +45,8 @@ pub(super) struct LeaderSessions {
     responses: VecDeque<(u64, LeaderMessage)>,
     /// Sessions with a replica batch to send.
     ready: VecDeque<u64>,
+    /// The last session of the previous frame that had more to send.
+    unfinished: Option<u64>,
     /// Sessions with only a new high watermark to send, and when the first was queued.
     pending_high_watermarks: Vec<u64>,
     high_watermarks_since: Option<Instant>,
@@ -93,6 +95,7 @@ impl LeaderSessions {
             generation: leading.generation(),
             responses: VecDeque::new(),
             ready: VecDeque::new(),
+            unfinished: None,
             pending_high_watermarks: Vec::new(),
             high_watermarks_since: None,
             unread: VecDeque::new(),

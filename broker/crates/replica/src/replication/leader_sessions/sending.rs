@@ -71,7 +71,14 @@ impl LeaderSessions {
 
     /// Adds pending messages to `frame`, up to its size limit and the available credit.
     pub(in crate::replication) fn fill(&mut self, frame: &mut Frame, now: Instant) {
+        // A partition with a backlog queues behind those that have changed during its last turn.
+        let unfinished = self
+            .unfinished
+            .take()
+            .filter(|it| self.ready.back() == Some(it));
+        let unfinished = unfinished.and_then(|_| self.ready.pop_back());
         self.process_changes(now);
+        self.ready.extend(unfinished);
         // Responses first: a replica batch must not overtake its divergence check.
         while !frame.is_full()
             && let Some((number, push)) = self.responses.pop_front()
@@ -270,6 +277,7 @@ impl LeaderSessions {
         sending.is_queued = false;
         if sending.lacks_batches(led) {
             self.queue(number);
+            self.unfinished = Some(number);
         }
         if is_new {
             debug_assert!(self.credit > 0, "batches are sent only with credit");

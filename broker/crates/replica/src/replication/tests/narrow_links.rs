@@ -71,3 +71,23 @@ fn without_producers_a_copy_takes_the_whole_link() {
         assert!(took < SHORTEST * 11 / 10, "{took:?}");
     });
 }
+
+/// Scenario: a burst has left 3.5 MB on the in-sync stream, where a replica batch takes 2.6 s.
+#[test]
+fn a_record_waits_for_only_one_replica_batch_of_another_partition() {
+    World::run(1, async |world| {
+        let (leader, follower) = start(&world, 2, &[]).await;
+        leader.machine.limit_bandwidth(Some(Bandwidth {
+            bytes_per_second: LINK_RATE / 10,
+            queue: SECOND / 20,
+        }));
+        leader.assign(Roles::WITHOUT_FOLLOWER).await;
+        follower.assign(Roles::WITHOUT_FOLLOWER).await;
+        sleep(SECOND).await;
+        leader.produce(0, Acks::All, 70, 50_000).await;
+        sleep(SECOND).await;
+        let waited = median(&leader, &follower, |count| count == 0).await;
+        assert!(waited < 3 * SECOND, "{waited:?}");
+        assert_ne!(follower.ends()[0], leader.ends()[0]);
+    });
+}

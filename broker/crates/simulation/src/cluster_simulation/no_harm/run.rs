@@ -238,17 +238,11 @@ impl Run {
             .check(until(SETTLE_TIMEOUT * 2, &|| self.check_recovered()).await);
     }
 
-    async fn serves(&self, id: PartitionId, acks: Acks, limit: Duration) -> bool {
-        timeout(limit, traffic::write(&self.cluster, id, 20, acks))
-            .await
-            .is_ok()
-    }
-
     async fn record_service(&self, acks: Acks) {
         let probes = self
             .partitions
             .iter()
-            .map(|id| self.serves(*id, acks, PROBE_TIMEOUT));
+            .map(|id| traffic::probe(&self.cluster, *id, acks, PROBE_TIMEOUT));
         let served = join_all(probes).await;
         self.outcome.served.borrow_mut().push_back(served);
     }
@@ -268,7 +262,7 @@ impl Run {
                             .count("partitions stopped with automation off");
                     }
                     self.cluster.model().count("partitions compared");
-                    if !self.serves(id, acks, ACTION_TIMEOUT).await {
+                    if !traffic::probe(&self.cluster, id, acks, ACTION_TIMEOUT).await {
                         let (name, all) = (self.name_of(id), self.describe_all());
                         self.cluster.fail(format!(
                         "{name} stays stopped for {acks:?}, and serves with automation off\n{all}"

@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_protocol::Acks;
-use corelog_runtime::{now, sleep, sleep_until};
-use futures_util::future::join;
+use corelog_runtime::{now, sleep, sleep_until, timeout};
+use futures_util::future::{join, select_all};
 
 use super::super::clients::client::{Client, Target};
 use super::super::clients::producer::{self, Batch};
@@ -41,7 +41,29 @@ async fn produce(client: &mut Client, id: PartitionId, bytes: usize, acks: Acks)
 /// Produces records of this size until one is acknowledged. They go to the leader in the newest
 /// metadata, so that the time does not depend on which broker a client happens to ask.
 pub(super) async fn write(cluster: &Rc<Cluster>, id: PartitionId, bytes: usize, acks: Acks) {
-    let mut client = client_of(cluster, TIMEOUT_MS);
+    write_with(client_of(cluster, TIMEOUT_MS), cluster, id, bytes, acks).await;
+}
+
+/// Whether a small record is acknowledged within `limit`. One client retries, and so finds a new
+/// leader. Another waits for the whole time, so that a full link does not count as an outage.
+pub(super) async fn probe(
+    cluster: &Rc<Cluster>,
+    id: PartitionId,
+    acks: Acks,
+    limit: Duration,
+) -> bool {
+    let writes = [TIMEOUT_MS, limit.as_millis() as u32]
+        .map(|it| Box::pin(write_with(client_of(cluster, it), cluster, id, 20, acks)));
+    timeout(limit, select_all(writes)).await.is_ok()
+}
+
+async fn write_with(
+    mut client: Client,
+    cluster: &Cluster,
+    id: PartitionId,
+    bytes: usize,
+    acks: Acks,
+) {
     loop {
         let Some(leader) = cluster.state(id).and_then(|it| it.leader) else {
             pause(50..100).await;
