@@ -3,7 +3,7 @@
 
     cargo build --release
     bench/builds.py BEFORE/corelog-broker [target/release/corelog-broker] [--rounds 9] [--seconds 3] [--folder DIR]
-        [--only starts|loads]
+        [--only starts|loads|lone]
 
 Every figure is taken from a broker that has just started on an empty folder inside DIR, which decides what
 disk is measured. The two builds follow each other at once, and take turns to go first. One corelog-bench is
@@ -28,6 +28,10 @@ RELEASE = Path(__file__).resolve().parent.parent / "target/release"
 PARTITIONS = 10_000
 IDLE_SECONDS = 3
 
+LONE = {
+    f"lone records, `{level}`": f"--workload commit-latency --durability {level} --rate 1000 --record-size 100"
+    for level in ("written", "sync")
+}
 # No load uses transactions. The first is disk-bound; the second exposes the broker's CPU cost.
 LOADS = {
     "1 MiB batches, `written`": "--workload produce --durability written",
@@ -35,6 +39,7 @@ LOADS = {
     "64 KiB batches, `sync`": "--workload produce --durability sync --batch-size 64KiB",
     "`written`": "--workload consume",
     "5,000 a second, `memory`": "--workload commit-latency --durability memory --rate 5000",
+    **LONE,
 }
 
 
@@ -121,7 +126,7 @@ def main():
     arguments.add_argument("--rounds", type=int, default=9)
     arguments.add_argument("--seconds", type=int, default=3, help="of one load on one build, at least 3")
     arguments.add_argument("--folder", type=Path, default=Path("."))
-    arguments.add_argument("--only", choices=["starts", "loads"])
+    arguments.add_argument("--only", choices=["starts", "loads", "lone"])
     chosen = arguments.parse_args()
     for program in (chosen.before, chosen.after, chosen.bench):
         if not (program.is_file() and os.access(program, os.X_OK)):
@@ -133,10 +138,10 @@ def main():
     for number in range(chosen.rounds):
         print(f"round {number + 1} of {chosen.rounds}", file=sys.stderr)
         sides = (number % 2, 1 - number % 2)
-        for side in sides if chosen.only != "loads" else ():
+        for side in sides if chosen.only in (None, "starts") else ():
             for name, value in measure_starts(chosen, builds[side]).items():
                 rows[name][side].append(value)
-        for load, flags in LOADS.items() if chosen.only != "starts" else ():
+        for load, flags in {"starts": {}, "lone": LONE}.get(chosen.only, LOADS).items():
             for side in sides:
                 for (what, unit), value in measure(chosen, builds[side], flags).items():
                     rows[f"{what}, {load}", unit][side].append(value)

@@ -9,15 +9,22 @@ import ctypes
 import fcntl
 import itertools
 import os
+import shutil
 import struct
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
-from clusters import Corelog
+from clusters import Corelog, until
+from figures.disks import unmount
 from peers import ROOT, START, Failed, run
 
 DISK_BYTES = 1 << 30
+MKFS = {"ext4": ("mkfs.ext4", "-qF", "-b4096", "-N16384", "-Jsize=16", "-Enodiscard"), "xfs": ("mkfs.xfs", "-qfK")}
+# By default ext4 flushes the device every 5 s, which hides a missing fsync.
+# A snapshot has the UUID of its origin, which XFS rejects without `nouuid`.
+MOUNT_OPTIONS = {"ext4": "loop,noinit_itable,commit=30", "xfs": "loop,nouuid"}
 CLONE_NEWNS = 0x20000
 EXT4_IOC_SHUTDOWN, WITHOUT_LOG_FLUSH = 0x8004587D, 2
 SETTINGS = ("journal.file.bytes=4MiB", "shard.memory.bytes=256MiB")
@@ -29,11 +36,26 @@ def call(*command: str | Path) -> None:
     run(command, START)
 
 
-class Disk:
-    """An ext4 on a device with a volatile cache."""
+def rerun_in_namespaces(seed: int, *flags: str) -> bool:
+    """Runs this script again with `--seed` and a new `--folder`, and returns whether it has passed.
 
-    def __init__(self, folder: Path, seed: int) -> None:
-        self.mount_point, self._device, self._remains = folder / "ext4", folder / "fuse/disk", folder / "remains"
+    It is PID 1 of new namespaces, so that no process, mount or firewall rule outlives it.
+    """
+    folder = tempfile.mkdtemp(prefix=f"corelog-{Path(sys.argv[0]).stem}-")
+    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    if subprocess.call([*unshare, sys.executable, "-B", *sys.argv, *flags, f"--seed={seed}", f"--folder={folder}"]):
+        print(f"seed {seed}; the logs stay in {folder}", file=sys.stderr)
+        return False
+    shutil.rmtree(folder)
+    return True
+
+
+class Disk:
+    """A file system on a device with a volatile cache."""
+
+    def __init__(self, folder: Path, seed: int, file_system: str) -> None:
+        self.mount_point, self._device = folder / file_system, folder / "fuse/disk"
+        self._options = MOUNT_OPTIONS[file_system]
         self.mount_point.mkdir(parents=True)
         self._device.parent.mkdir()
         server = ROOT / "broker/tests/log_writes/disk.py"
@@ -42,13 +64,15 @@ class Disk:
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
         )
         self._expect("ready")
-        call("mkfs.ext4", "-qF", "-b4096", "-N16384", "-Jsize=16", "-Enodiscard", self._device)
+        call(*MKFS[file_system], self._device)
 
     def mount(self) -> None:
-        call("mount", "-o", "loop,noinit_itable", self._device, self.mount_point)
+        call("mount", "-o", self._options, self._device, self.mount_point)
 
     def unmount(self) -> None:
-        call("umount", self.mount_point)
+        unmount(self.mount_point)
+        # The next mount would reuse the loop device, with what it has cached.
+        until("the loop device is detached", lambda: not run(["losetup", "--associated", self._device], START))
 
     def delay_flushes(self, seconds: float) -> None:
         self._tell(f"delay {seconds}")
@@ -61,12 +85,26 @@ class Disk:
         fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", WITHOUT_LOG_FLUSH))
         os.close(descriptor)
 
-    def cut_power(self) -> None:
+    def power_off(self) -> None:
+        self._tell("power off")
+
+    def power_on(self) -> None:
         """Loses writes that were not flushed. No file may be open."""
-        self._tell(f"cut {self._remains}")
         self.unmount()
-        self._tell(f"restore {self._remains}")
-        self._remains.unlink()
+        self._tell("power on")
+        self.mount()
+
+    def snapshot(self, image: Path) -> None:
+        """Saves the least that an atomic snapshot holds: what a power cut would leave."""
+        self._tell(f"snapshot {image}")
+
+    def mount_snapshot(self, image: Path, mount_point: Path) -> None:
+        mount_point.mkdir()
+        call("mount", "-o", self._options, image, mount_point)
+
+    def roll_back(self, image: Path) -> None:
+        self.unmount()
+        self._tell(f"restore {image}")
         self.mount()
 
     def _tell(self, command: str) -> None:
@@ -79,18 +117,25 @@ class Disk:
             raise Failed("a disk's process has ended")
 
 
+def mount_disks(cluster: Corelog, seed: int, file_system: str) -> dict[int, Disk]:
+    """A disk for each broker, which is mounted until the cluster ends."""
+    disks = {broker: Disk(cluster.folder / f"disk-{broker}", seed + broker, file_system) for broker in cluster.ids}
+    # A disk's process would hang at its exit if it were the last to hold the file system that it serves.
+    if ctypes.CDLL(None).unshare(CLONE_NEWNS):
+        raise Failed("cannot create a mount namespace")
+    for disk in disks.values():
+        disk.mount()
+        cluster.callback(disk.unmount)
+        cluster.callback(disk.delay_flushes, 0)
+    return disks
+
+
 class FaultyMachines(Corelog):
     def __init__(self, folder: Path, binaries: Path, seed: int) -> None:
         call("ip", "link", "set", "lo", "up")
         super().__init__(folder, 3, binaries, SETTINGS + FREQUENT_EXPIRY)
-        self.disks = {broker: Disk(folder / f"disk-{broker}", seed + broker) for broker in self.ids}
-        # A disk's process would hang at its exit if it were the last to hold the ext4 that it serves.
-        if ctypes.CDLL(None).unshare(CLONE_NEWNS):
-            raise Failed("cannot create a mount namespace")
-        for broker, disk in self.disks.items():
-            disk.mount()
-            self.callback(disk.unmount)
-            self.callback(disk.delay_flushes, 0)
+        self.disks = mount_disks(self, seed, "ext4")
+        for broker in self.ids:
             (folder / f"clock-{broker}").write_bytes(bytes(8))
         call("cc", "-shared", "-fPIC", "-o", folder / "wall_clock.so", ROOT / "bench/wall_clock.c")
         call("nft", "add table ip links")

@@ -10,11 +10,9 @@ import argparse
 import itertools
 import os
 import random
-import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from contextlib import ExitStack
@@ -22,7 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from clusters import Corelog, end_by_signals, until
-from faulty_machines import FaultyMachines
+from faulty_machines import FaultyMachines, rerun_in_namespaces
 from peers import ROOT, Failed
 
 FAULTS = (
@@ -121,7 +119,8 @@ def inject(fault: str, cluster: FaultyMachines, victim: int, undo: ExitStack) ->
                 process.send_signal(signal.SIGSTOP)
             for broker in cluster.ids:
                 cluster.kill(broker)
-                cluster.disks[broker].cut_power()
+                cluster.disks[broker].power_off()
+                cluster.disks[broker].power_on()
             cluster.cut(victim, *others)
             cluster.start(*others)
         case _:
@@ -195,13 +194,8 @@ def main() -> None:
             verify(options)
         except Failed as failure:
             sys.exit(f"FAILED: {failure}")
-        return
-    # As PID 1 of new namespaces, so that no process, mount or firewall rule outlives the run.
-    folder = tempfile.mkdtemp(prefix="corelog-half-dead-")
-    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    if subprocess.call([*unshare, sys.executable, "-B", *sys.argv, f"--seed={options.seed}", f"--folder={folder}"]):
-        sys.exit(f"seed {options.seed}; the logs stay in {folder}")
-    shutil.rmtree(folder)
+    elif not rerun_in_namespaces(options.seed):
+        sys.exit(1)
 
 
 if __name__ == "__main__":

@@ -12,9 +12,10 @@
 //! 4. **Start the HTTP thread** for `/metrics` and `/health`, which reports startup progress.
 //! 5. **Start the executors** of the shards and the metadata thread. From here on the node responds
 //!    to peers.
-//! 6. **Load the metadata.** With an empty data directory, the node bootstraps or joins a cluster.
-//!    In a cluster it then catches up with the controller, because the local metadata may be older
-//!    than the local partitions.
+//! 6. **Fsync the data directory,** which may have been copied just now, **and load the metadata.**
+//!    With an empty data directory, the node bootstraps or joins a cluster. In a cluster it then
+//!    catches up with the controller, because the local metadata may be older than the local
+//!    partitions.
 //! 7. **Replay all journals on shard 0,** however many shards wrote them. This needs the metadata,
 //!    which lists the deleted topic ids. Partitions in `import/` are imported here.
 //! 8. **Start each shard's log and open its partitions,** none of them as leader.

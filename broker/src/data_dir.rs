@@ -31,6 +31,7 @@ use std::path::{Path, PathBuf};
 
 use corelog_config::BrokerConfig;
 use corelog_log::inspect::CHECKSUMS_EXTENSION;
+use corelog_log::sync_data_directory_blocking;
 use corelog_metadata::DirectoryId;
 use corelog_metadata::properties::{FORMAT_VERSION, META, META_BYTES_MAX};
 use rustix::fs::{FlockOperation, fcntl_lock};
@@ -150,12 +151,15 @@ pub struct FolderLock {
 }
 
 impl FolderLock {
-    /// Locks an existing data directory for offline work on its files.
+    /// Locks an existing data directory for offline work on its files, and fsyncs them: they may have
+    /// been copied just now.
     ///
     /// # Errors
     /// [`DataDirError::InUse`] while a broker runs there.
     pub fn take(dir: &Path) -> Result<FolderLock, DataDirError> {
-        Ok(FolderLock { _file: lock(dir)? })
+        let file = lock(dir)?;
+        sync_data_directory_blocking(dir).map_err(failed("sync", dir))?;
+        Ok(FolderLock { _file: file })
     }
 }
 
@@ -284,10 +288,6 @@ fn found(dir: &Path, config: &BrokerConfig) -> Result<Properties, DataDirError> 
     }
     let properties = Properties::draw(config);
     replace(dir, META, properties.to_text().as_bytes())?;
-    // The directory's entry in its parent must be durable too.
-    if let Some(parent) = dir.parent() {
-        sync(parent)?;
-    }
     Ok(properties)
 }
 
@@ -295,7 +295,7 @@ fn found(dir: &Path, config: &BrokerConfig) -> Result<Properties, DataDirError> 
 /// records that they lack. Looks for what Kafka never leaves: a ports file, segment checksum files,
 /// or a segment without an index.
 fn is_written_by_corelog(dir: &Path, data: &Path) -> io::Result<bool> {
-    if dir.join(PORTS).exists() || dir.join(PORTS_PLACEHOLDER).exists() {
+    if dir.join(PORTS).try_exists()? || dir.join(PORTS_PLACEHOLDER).try_exists()? {
         return Ok(true);
     }
     for partition in fs::read_dir(data)? {
@@ -307,7 +307,7 @@ fn is_written_by_corelog(dir: &Path, data: &Path) -> io::Result<bool> {
             let path = file?.path();
             let is_trace = match path.extension().and_then(OsStr::to_str) {
                 Some(CHECKSUMS_EXTENSION) => true,
-                Some("log") => !path.with_extension("index").exists(),
+                Some("log") => !path.with_extension("index").try_exists()?,
                 _ => false,
             };
             if is_trace {

@@ -9,7 +9,7 @@ use std::process::Command;
 use corelog_protocol::ErrorCode;
 use tempfile::TempDir;
 
-use crate::harness::{BrokerProcess, Connect, NewTopicBuilder, batch_of, until};
+use crate::harness::{BrokerProcess, Cluster, Connect, NewTopicBuilder, batch_of, until};
 
 const SETTINGS: &str = "journal.file.bytes = '4 MiB'\njournal.files = 2\n";
 
@@ -75,4 +75,32 @@ fn a_sparse_copy_starts_and_takes_records() {
     assert_eq!(connection.read_all(topic, 0).len(), 2);
     until(|| held(&copy) == (HELD, 0));
     assert!(broker.stop().success());
+}
+
+/// A volume's snapshot lacks records at `written`. If its broker reported a mere crash of the
+/// process, the controller would leave it electable.
+#[test]
+fn a_broker_of_a_cluster_reports_a_copy_of_a_running_broker_as_a_power_cut() {
+    let mut cluster = Cluster::start(3, "");
+    let dir = cluster.data_dir(3);
+    // A run counts as killed only if its boot is the current one.
+    let boot_of = |run: usize| {
+        let runs = std::fs::read_to_string(dir.join("last_runs")).unwrap();
+        let line = runs.lines().nth(run).unwrap();
+        line.split(' ').nth(1).unwrap().to_owned()
+    };
+    cluster.kill(3);
+    cluster.run(&[3]);
+    assert_eq!(boot_of(1), boot_of(0));
+
+    cluster.kill(3);
+    let original = cluster.root_dir().join("original");
+    std::fs::rename(&dir, &original).unwrap();
+    let copied = Command::new("cp")
+        .arg("-a")
+        .args([&original, &dir])
+        .status();
+    assert!(copied.unwrap().success());
+    cluster.run(&[3]);
+    assert_eq!(boot_of(1), "-");
 }

@@ -473,7 +473,7 @@ fn a_directory_in_use_is_rejected() {
 }
 
 /// The journal loses a group that was flushed, so the partition is suspect. The broker names the
-/// command; after it the partition is served with what the segments hold, and continues.
+/// command; after it the partition is served with what is intact, and continues.
 #[test]
 fn a_suspect_partition_is_accepted_by_the_command_that_the_broker_names() {
     let dir = tempfile::tempdir().unwrap();
@@ -514,11 +514,49 @@ fn a_suspect_partition_is_accepted_by_the_command_that_the_broker_names() {
     let lines = consumed(&broker);
     let expected: Vec<String> = (0..100).map(|n| format!("line {n}")).collect();
     assert_eq!(lines[..100], expected, "what the segments held");
+    let later: Vec<String> = (150..200).map(|n| format!("line {n}")).collect();
+    assert!(lines.ends_with(&later), "what the later groups held");
     produce(&broker, 500..510);
     broker.kill();
     broker = TestBroker::start(dir.path());
     let lines = consumed(&broker);
     assert_eq!(lines.last().unwrap(), "line 509", "it goes on, and lasts");
+}
+
+/// A segment is away during the start after a crash, and comes back. Half of the records, and a
+/// deletion, are only in the journal or the ring that this start has set aside.
+#[test]
+fn a_repair_restores_the_records_in_journals_that_were_set_aside() {
+    for durability in ["durability=sync", "durability=written"] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut broker = TestBroker::start(dir.path());
+        broker.run(&["topic", "create", "events", "--partitions", "1"]);
+        broker.run(&["config", "set", "--topic", "events", durability]);
+        produce(&broker, 0..1000);
+        broker.stop();
+        broker = TestBroker::start(dir.path());
+        broker.run(&["topic", "delete-records", "events", "--before", "10"]);
+        produce(&broker, 1000..2000);
+        broker.kill();
+        let path = segment(&dir.path().join("data/events-0"), 0);
+        let away = dir.path().join("away");
+        fs::rename(&path, &away).unwrap();
+        broker = TestBroker::start(dir.path());
+        broker.stop();
+        fs::rename(&away, &path).unwrap();
+
+        let before = files_below(&dir.path().join("data"));
+        let options = ["--partition", "events-0", "--accept", "--apply"];
+        assert_eq!(repair(dir.path(), &options[..3]).0, 1);
+        assert!(files_below(&dir.path().join("data")) == before);
+        assert_eq!(repair(dir.path(), &["--apply"]).0, 1, "it stays suspect");
+        let (code, message) = repair(dir.path(), &options);
+        assert_eq!(code, 0, "{message}");
+        assert!(!message.contains("from the journals"), "{message}");
+        broker = TestBroker::start(dir.path());
+        let expected: Vec<String> = (10..2000).map(|n| format!("line {n}")).collect();
+        assert!(consumed(&broker) == expected, "{durability}: {message}");
+    }
 }
 
 /// Flips a bit in the body of the last run's first journal group.

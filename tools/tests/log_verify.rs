@@ -592,6 +592,20 @@ fn foreign_files_are_noted_and_are_no_damage() {
     assert_eq!(noted.len(), 2, "{report:#}");
 }
 
+#[test]
+fn only_what_no_broker_writes_is_noted_in_a_data_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["data", "remote", "lost+found"] {
+        fs::create_dir(dir.path().join(name)).unwrap();
+    }
+    for name in ["imported_security", "disk_probe.tmp", "notes.txt"] {
+        fs::write(dir.path().join(name), b"").unwrap();
+    }
+    let report = verify(dir.path()).1.to_string();
+    assert_eq!(report.matches("no broker puts").count(), 1, "{report}");
+    assert!(report.contains("notes.txt"), "{report}");
+}
+
 /// A broker's directory after a clean shutdown is well; then its journal directory is damaged.
 #[test]
 fn a_brokers_directory_is_checked_with_its_journals_and_checkpoints() {

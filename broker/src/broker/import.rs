@@ -122,8 +122,20 @@ impl Import {
             .map(|it| (path(it), 0, PARTITION_METADATA_BYTES_MAX));
         let read = storage.read_parts(parts.collect()).await;
         for (dir, read) in dirs.iter().zip(read) {
-            if let Some((topic, _)) = partition_of(dir)
-                && let Some(topic) = self.topics.get_mut(topic)
+            let Some((topic, _)) = partition_of(dir) else {
+                continue;
+            };
+            if let Err(error) = &read
+                && error.kind() != io::ErrorKind::NotFound
+                && self.topics.remove(topic).is_some()
+            {
+                tracing::error!(
+                    topic,
+                    "the topic stays in `import`: cannot read {}: {error}. Check the disk and the files' owner, and restart",
+                    path(dir).display()
+                );
+            }
+            if let Some(topic) = self.topics.get_mut(topic)
                 && let Ok((text, _)) = read
                 && let Ok(id) = owner_named_in(&String::from_utf8_lossy(&text)).parse()
             {

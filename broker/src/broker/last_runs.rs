@@ -12,12 +12,12 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use corelog_log::CheckpointDigest;
+use corelog_log::{CheckpointDigest, RecoveryError, read_evidence};
 use corelog_metadata::{Incarnation, PreviousShutdown, ShutdownKind};
 use corelog_runtime::{SpacePriority, Storage, sleep};
 
 const FILE: &str = "last_runs";
-const FILE_BYTES_MAX: u64 = 4096;
+const FILE_BYTES_MAX: usize = 4096;
 /// How many runs are kept besides the registered one. Any of them may have a registration in
 /// flight.
 const UNREGISTERED_MAX: usize = 16;
@@ -25,6 +25,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct LastRuns {
     storage: Storage,
+    /// The file's text as it was loaded, with the changes made since.
+    text: RefCell<String>,
     /// The file's contents, current run first. Empty until `begin`.
     runs: RefCell<Vec<Run>>,
     has_write_failed: Cell<bool>,
@@ -44,22 +46,32 @@ impl LastRuns {
     pub(super) fn new(storage: Storage) -> Self {
         Self {
             storage,
+            text: RefCell::default(),
             runs: RefCell::default(),
             has_write_failed: Cell::new(false),
         }
     }
 
+    /// Reads the file. Call it first.
+    pub(super) async fn load(&self) -> io::Result<()> {
+        let read = read_evidence(&self.storage, Path::new(FILE), FILE_BYTES_MAX).await;
+        let bytes = read.map_err(|it| io::Error::new(it.kind(), format!("read {FILE}: {it}")))?;
+        self.text
+            .replace(String::from_utf8(bytes).unwrap_or_default());
+        Ok(())
+    }
+
     /// Records this run. Returns how the `registered` run ended, and the later ones, whose
-    /// registration may still be in flight. A disk failure counts as a power loss, because writes
-    /// that were not fsynced may be gone.
+    /// registration may still be in flight. After a disk failure and in a copy, the files
+    /// `may_lack_writes` that were not fsynced, which counts as a power loss.
     pub(super) async fn begin(
         &self,
         own: Incarnation,
         registered: Option<Incarnation>,
-        has_disk_failed: bool,
+        may_lack_writes: bool,
     ) -> Vec<PreviousShutdown> {
         assert!(!self.has_begun(), "a run is recorded once");
-        let noted = self.read(has_disk_failed).await;
+        let noted = self.recorded(may_lack_writes);
         let is_registered = |run: &&Run| Some(run.incarnation) == registered;
         let later = noted.iter().take_while(|run| !is_registered(run));
         let later = later.take(UNREGISTERED_MAX);
@@ -88,26 +100,26 @@ impl LastRuns {
         }
     }
 
-    /// Call before journal replay, which removes the disk failure marker: the process may die
-    /// before [`begin`](Self::begin).
-    pub(super) async fn record_disk_failure(&self) {
-        assert!(!self.has_begun(), "the failure belongs to an earlier run");
-        let runs = self.read(true).await;
+    /// Call before journal replay, which removes the signs of a disk failure and of a copy: the
+    /// process may die before [`begin`](Self::begin).
+    pub(super) async fn record_lost_writes(&self) {
+        assert!(!self.has_begun(), "the loss belongs to an earlier run");
+        let runs = self.recorded(true);
         self.write(text_of(&runs)).await;
     }
 
     /// Downgrades a clean shutdown to a power loss if its checkpoints have been replaced. Call
     /// before journal replay.
-    pub(super) async fn verify_clean_shutdown(&self) {
+    pub(super) async fn verify_clean_shutdown(&self) -> Result<(), RecoveryError> {
         assert!(
             !self.has_begun(),
             "verification precedes recording this run"
         );
-        let found = CheckpointDigest::read(&self.storage).await;
-        let mut runs = self.read(false).await;
+        let found = CheckpointDigest::read(&self.storage).await?;
+        let mut runs = self.recorded(false);
         let is_undone = |run: &&mut Run| run.checkpoints.is_some_and(|it| it.contradicts(found));
         let Some(run) = runs.iter_mut().find(is_undone) else {
-            return;
+            return Ok(());
         };
         (run.boot, run.has_stopped, run.checkpoints) = (None, false, None);
         tracing::error!(
@@ -115,6 +127,7 @@ impl LastRuns {
              missing here: replicas copy what they lack from other brokers"
         );
         self.write(text_of(&runs)).await;
+        Ok(())
     }
 
     fn has_begun(&self) -> bool {
@@ -126,7 +139,13 @@ impl LastRuns {
         if !self.has_begun() {
             return;
         }
-        let checkpoints = CheckpointDigest::read(&self.storage).await;
+        let checkpoints = match CheckpointDigest::read(&self.storage).await {
+            Ok(checkpoints) => checkpoints,
+            Err(error) => {
+                tracing::warn!(%error, "the next start will take this stop for a crash");
+                return;
+            }
+        };
         if let Some(this) = self.runs.borrow_mut().first_mut() {
             (this.has_stopped, this.checkpoints) = (true, Some(checkpoints));
         }
@@ -134,20 +153,17 @@ impl LastRuns {
         self.write(text).await;
     }
 
-    async fn read(&self, has_disk_failed: bool) -> Vec<Run> {
-        let bytes = self
-            .storage
-            .read_file(Path::new(FILE), FILE_BYTES_MAX)
-            .await;
-        let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
+    fn recorded(&self, may_lack_writes: bool) -> Vec<Run> {
+        let text = self.text.borrow();
         let runs = text.lines().filter_map(Run::parse).map(|run| Run {
-            boot: run.boot.filter(|_| !has_disk_failed),
+            boot: run.boot.filter(|_| !may_lack_writes),
             ..run
         });
         runs.collect()
     }
 
     async fn write(&self, text: String) {
+        self.text.replace(text.clone());
         if let Err(error) = self.try_write(&text).await {
             tracing::warn!(
                 "{error}: the next start cannot tell how this run ended, so its replicas \
@@ -216,6 +232,7 @@ impl fmt::Display for Run {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use corelog_runtime::sim::{Fault, Operation};
     use corelog_runtime::{SimulatedDisk, Simulator};
 
     use super::*;
@@ -230,7 +247,8 @@ mod tests {
         let runs = LastRuns::new(Storage::simulated(disk.clone()));
         Simulator::new(0).run(async move {
             let registered = Some(Incarnation::new(registered));
-            runs.verify_clean_shutdown().await;
+            runs.load().await.unwrap();
+            runs.verify_clean_shutdown().await.unwrap();
             let earlier = runs.begin(Incarnation::new(own), registered, false).await;
             if stops {
                 runs.record_clean_shutdown().await;
@@ -252,6 +270,25 @@ mod tests {
         assert_eq!(start(&disk, 3, 2, false), [(2, ShutdownKind::Killed)]);
         disk.power_cut();
         assert_eq!(start(&disk, 4, 3, false), [(3, ShutdownKind::PowerLost)]);
+    }
+
+    #[test]
+    fn a_read_error_does_not_change_how_the_last_run_ended() {
+        for nth in 1..=2 {
+            let disk = SimulatedDisk::new(0);
+            disk.put(Path::new("journal/start.checkpoint"), b"a")
+                .unwrap();
+            start(&disk, 1, 0, true);
+            disk.fail_nth(Operation::Read, nth, Fault::Device);
+            let runs = LastRuns::new(Storage::simulated(disk.clone()));
+            Simulator::new(0).run(async move {
+                runs.load().await.unwrap();
+                if runs.verify_clean_shutdown().await.is_ok() {
+                    runs.begin(Incarnation::new(2), None, false).await;
+                }
+            });
+            assert!(start(&disk, 3, 1, false).contains(&(1, ShutdownKind::Stopped)));
+        }
     }
 
     #[test]
@@ -308,8 +345,10 @@ mod tests {
         let disk = SimulatedDisk::new(0);
         start(&disk, 1, 0, false);
         let runs = LastRuns::new(Storage::simulated(disk.clone()));
-        let earlier =
-            Simulator::new(0).run(async move { runs.begin(Incarnation::new(2), None, true).await });
+        let earlier = Simulator::new(0).run(async move {
+            runs.load().await.unwrap();
+            runs.begin(Incarnation::new(2), None, true).await
+        });
         assert_eq!(earlier[0].end, ShutdownKind::PowerLost);
         assert_eq!(
             start(&disk, 3, 1, false),
@@ -322,7 +361,10 @@ mod tests {
         let disk = SimulatedDisk::new(0);
         start(&disk, 1, 0, false);
         let runs = LastRuns::new(Storage::simulated(disk.clone()));
-        Simulator::new(0).run(async move { runs.record_disk_failure().await });
+        Simulator::new(0).run(async move {
+            runs.load().await.unwrap();
+            runs.record_lost_writes().await
+        });
         disk.process_death();
         assert_eq!(start(&disk, 3, 1, false), [(1, ShutdownKind::PowerLost)]);
     }

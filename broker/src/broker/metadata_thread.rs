@@ -11,7 +11,7 @@ use std::sync::Arc;
 use corelog_authentication::InitialUsers;
 use corelog_config::ConfigError;
 use corelog_controller::{BrokerHealth, Controller, JoinError, LocalNode, Node};
-use corelog_log::failure_marker;
+use corelog_log::{failure_marker, is_journal_copied, sync_data_directory};
 use corelog_metadata::cluster::ControllerError;
 use corelog_metadata::{
     BrokerRegistration, Incarnation, MetadataImage, PreviousShutdown, ShutdownKind,
@@ -159,6 +159,9 @@ async fn begin(
     mesh: MeshSender<ShardMessage>,
 ) -> Result<(), StartError> {
     let local_node = node.local_node();
+    local_node.progress.begin("fsyncing the data directory", 0);
+    let synced = sync_data_directory(&storage).await;
+    synced.map_err(|error| first_shard_error(ShardError::Storage(error)))?;
     let reserved = storage.hold_reserve("metadata", [0; 2]).await;
     reserved.map_err(|error| first_shard_error(ShardError::Storage(error)))?;
     let entered = node.enter(storage.clone(), start.cluster_id, start.arrivals);
@@ -169,6 +172,8 @@ async fn begin(
     let controller = node.catch_up(&storage).await?;
     let registration =
         registration.at_level(controller.image().feature_level, &local_node.config)?;
+    let unreadable = |error| first_shard_error(ShardError::Storage(error));
+    last_runs.load().await.map_err(unreadable)?;
     let import = Import::find(&storage).await;
     let mut import = import.map_err(|error| first_shard_error(ShardError::Import(error)))?;
     // A standalone broker can register before it is ready, since no other could lead meanwhile.
@@ -186,13 +191,18 @@ async fn begin(
     } else {
         import.leave(&local_node.config);
     }
-    // Check before journal replay, which removes the marker.
-    let has_disk_failed = !is_alone && failure_marker::exists(&storage).await.unwrap_or(true);
-    if has_disk_failed {
-        last_runs.record_disk_failure().await;
+    // Check before journal replay, which removes the signs of a failed disk and of a copy.
+    let may_lack_writes = !is_alone
+        && (failure_marker::exists(&storage).await.map_err(unreadable)?
+            || is_journal_copied(&storage)
+                .await
+                .map_err(|error| first_shard_error(error.into()))?);
+    if may_lack_writes {
+        last_runs.record_lost_writes().await;
     }
     if !is_alone {
-        last_runs.verify_clean_shutdown().await;
+        let verified = last_runs.verify_clean_shutdown().await;
+        verified.map_err(|error| first_shard_error(ShardError::Recovery(error)))?;
     }
     let image = controller.image();
     let opened = image.offset;
@@ -235,7 +245,7 @@ async fn begin(
         health_probes.check(local.disk_timeout(), local.produce_hold())
     });
     if !is_alone {
-        let earlier = record_run(local_node, &controller, last_runs, has_disk_failed).await;
+        let earlier = record_run(local_node, &controller, last_runs, may_lack_writes).await;
         controller.register(registration, &earlier).await?;
         controller.applied_by_all(controller.image().offset).await;
     }
@@ -257,12 +267,12 @@ async fn record_run(
     local_node: &LocalNode,
     controller: &Controller,
     last_runs: &LastRuns,
-    has_disk_failed: bool,
+    may_lack_writes: bool,
 ) -> Vec<PreviousShutdown> {
     let image = controller.image();
     let registered = image.brokers.get(&local_node.config.broker_id);
     let incarnation = registered.map(|it| it.incarnation);
-    let noted = last_runs.begin(local_node.incarnation, incarnation, has_disk_failed);
+    let noted = last_runs.begin(local_node.incarnation, incarnation, may_lack_writes);
     let mut earlier = noted.await;
     let is_known = earlier.iter().any(|it| Some(it.incarnation) == incarnation);
     match registered.filter(|_| !is_known) {

@@ -4,12 +4,13 @@ use std::io;
 
 use corelog_config::ByteSize;
 use corelog_protocol::BrokerId;
+use corelog_runtime::is_media_error;
 
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DataDirError {
-    #[error("cannot {what} `{path}`: {source}")]
+    #[error("cannot {what} `{path}`: {source}{}", remedy(source))]
     Io {
         what: &'static str,
         path: String,
@@ -81,4 +82,14 @@ pub enum DataDirError {
         found: String,
         configured: String,
     },
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            "; the data directory and its files must belong to the broker's user"
+        }
+        _ if is_media_error(error) => "; check the disk, and start again",
+        _ => "",
+    }
 }

@@ -5,7 +5,7 @@
 //! node as a replaced disk, and admits it only if other brokers have all committed records.
 
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use corelog_config::BrokerConfig;
@@ -22,7 +22,7 @@ pub(super) fn restore_properties(dir: &Path, config: &BrokerConfig) -> Result<()
     if !config.lists_other_nodes() {
         return Ok(());
     }
-    let Some(owner) = owner_of_metadata(dir) else {
+    let Some(owner) = owner_of_metadata(dir)? else {
         return regenerate_properties(dir, config);
     };
     if owner.broker != config.broker_id {
@@ -104,12 +104,12 @@ fn is_garbled(found: &Properties, right: &Properties, cluster_id: &str) -> bool 
     }
 }
 
-/// Ignores errors, which the metadata thread reports later.
-fn owner_of_metadata(dir: &Path) -> Option<SnapshotOwner> {
-    let mut file = File::open(dir.join(SNAPSHOT))
-        .ok()?
-        .take(SNAPSHOT_MAX_BYTES);
-    let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes).ok()?;
-    SnapshotOwner::read(&bytes)
+/// `None` if the snapshot is missing or corrupt, which the metadata thread reports later.
+fn owner_of_metadata(dir: &Path) -> Result<Option<SnapshotOwner>, DataDirError> {
+    let (path, mut bytes) = (dir.join(SNAPSHOT), Vec::new());
+    match File::open(&path).and_then(|it| it.take(SNAPSHOT_MAX_BYTES).read_to_end(&mut bytes)) {
+        Ok(_) => Ok(SnapshotOwner::read(&bytes)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed("read", &path)(error)),
+    }
 }

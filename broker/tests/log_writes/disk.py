@@ -1,9 +1,9 @@
 """A disk with a volatile cache: a file system (FUSE) that holds one file, for a loop device.
 
 What was written since the last flush is lost in a power cut, but for any part that the disk happened to have
-written. Commands come on standard input, one a line, and each is answered with a line: `cut FILE` writes to
-FILE what a power cut at this moment would leave, `restore FILE` continues from that, and `delay SECONDS` slows
-every flush.
+written. Commands come on standard input, one a line, and each is answered with a line: `power off` fails all
+writes and flushes until `power on`, `snapshot FILE` writes to FILE what a power cut at this moment would leave,
+`restore FILE` continues from that, and `delay SECONDS` slows every flush.
 
     disk.py FOLDER BYTES SEED        the file is FOLDER/disk; ends when FOLDER is unmounted
 
@@ -18,7 +18,6 @@ import select
 import struct
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 FOLDER_NODE, FILE_NODE = 1, 2
@@ -42,7 +41,7 @@ class Disk:
         self.written, self.flushed = tempfile.TemporaryFile(), tempfile.TemporaryFile()
         for image in (self.written, self.flushed):
             image.truncate(size)
-        self.unflushed, self.flush_seconds = [], 0
+        self.unflushed, self.flush_seconds, self.has_power = [], 0, True
 
     def read(self, position, length):
         return os.pread(self.written.fileno(), length, position)
@@ -52,7 +51,6 @@ class Disk:
         self.unflushed.append((position, bytes(data)))
 
     def flush(self):
-        time.sleep(self.flush_seconds)
         for position, data in self.unflushed:
             os.pwrite(self.flushed.fileno(), data, position)
         self.unflushed.clear()
@@ -67,14 +65,25 @@ class Disk:
                 image.truncate(0)
                 copy_without_holes(left.fileno(), image.fileno(), self.size)
 
-    def cut(self, path):
+    def power(self, state):
+        self.has_power = state == "on"
+        if self.has_power:
+            self.write_some_unflushed(self.flushed)
+            for position, data in self.unflushed:
+                os.pwrite(self.written.fileno(), os.pread(self.flushed.fileno(), len(data), position), position)
+            self.unflushed.clear()
+
+    def snapshot(self, path):
         with open(path, "wb") as left:
             copy_without_holes(self.flushed.fileno(), left.fileno(), self.size)
-            share = self.random.choice([0, 0.1, 0.5, 0.9])
-            for position, data in self.unflushed:
-                for at in range(0, len(data), BLOCK):
-                    if self.random.random() < share:
-                        os.pwrite(left.fileno(), data[at : at + BLOCK], position + at)
+            self.write_some_unflushed(left)
+
+    def write_some_unflushed(self, image):
+        share = self.random.choice([0, 0.1, 0.5, 0.9])
+        for position, data in self.unflushed:
+            for at in range(0, len(data), BLOCK):
+                if self.random.random() < share:
+                    os.pwrite(image.fileno(), data[at : at + BLOCK], position + at)
 
 
 def copy_without_holes(source, target, size):
@@ -120,6 +129,8 @@ def answer(disk, operation, node, body):
     if operation == READ:
         _, position, length, *_ = READ_OR_WRITE.unpack_from(body)
         return disk.read(position, length)
+    if operation in (WRITE, FSYNC) and not disk.has_power:
+        return errno.EIO
     if operation == WRITE:
         _, position, length, *_ = READ_OR_WRITE.unpack_from(body)
         disk.write(position, body[READ_OR_WRITE.size : READ_OR_WRITE.size + length])
@@ -141,21 +152,27 @@ def mount(folder):
     return device
 
 
+def run_command(disk, inputs, timeout):
+    """Runs the command that arrives within the timeout, if any."""
+    for source in select.select(inputs, [], [], timeout)[0]:
+        if line := source.readline():
+            command, argument = line.rstrip("\n").split(" ", 1)
+            commands = {"power": disk.power, "snapshot": disk.snapshot, "restore": disk.restore, "delay": disk.delay}
+            commands[command](argument)
+            print("done", flush=True)
+        else:
+            inputs.remove(source)
+
+
 def main():
     folder, size, seed = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
     disk, device = Disk(size, seed), mount(folder)
     print("ready", flush=True)
-    sources = [device, sys.stdin]
+    inputs = [sys.stdin]
     while True:
-        for source in select.select(sources, [], [])[0]:
+        for source in select.select([device, *inputs], [], [])[0]:
             if source is sys.stdin:
-                line = sys.stdin.readline()
-                if not line:
-                    sources.remove(sys.stdin)
-                    continue
-                command, argument = line.rstrip("\n").split(" ", 1)
-                {"cut": disk.cut, "restore": disk.restore, "delay": disk.delay}[command](argument)
-                print("done", flush=True)
+                run_command(disk, inputs, 0)
                 continue
             try:
                 request = os.read(device, LARGEST_WRITE + BLOCK)
@@ -166,6 +183,9 @@ def main():
             _, operation, number, node, *_ = REQUEST.unpack_from(request)
             if operation in UNANSWERED:
                 continue
+            if operation == FSYNC:
+                # The power may fail during a flush.
+                run_command(disk, inputs, disk.flush_seconds)
             found = answer(disk, operation, node, memoryview(request)[REQUEST.size :].tobytes())
             error, data = (-found, b"") if isinstance(found, int) else (0, found)
             os.write(device, ANSWER.pack(ANSWER.size + len(data), error, number) + data)

@@ -191,31 +191,7 @@ impl LogPath {
 
 impl DataDirectory {
     fn ours(root: &Path, entries: &[PathBuf]) -> anyhow::Result<DataDirectory> {
-        /// Data directory entries other than journals and partitions.
-        const KNOWN: [&str; 13] = [
-            ".lock",
-            ".polling-probe",
-            "meta.properties",
-            "ports.json",
-            "ports.json.tmp",
-            "local.password",
-            "last_runs",
-            "generation",
-            "metadata",
-            "quarantine",
-            "import",
-            DATA_FOLDER,
-            JOURNAL_FOLDER,
-        ];
-        let named = |path: &Path, names: &[&str]| {
-            let name = path.file_name().and_then(|name| name.to_str());
-            name.is_some_and(|name| names.contains(&name))
-        };
-        let is_reserve = |path: &Path| {
-            let name = path.file_name().and_then(|name| name.to_str());
-            name.is_some_and(|name| name.starts_with(".reserve-"))
-        };
-        let strange = |path: &&PathBuf| !named(path, &KNOWN) && !is_reserve(path);
+        let strange = |path: &&PathBuf| !belongs_in_data_directory(path);
         let mut dir = DataDirectory {
             root: root.to_owned(),
             partitions: Vec::new(),
@@ -231,6 +207,35 @@ impl DataDirectory {
         }
         Ok(dir)
     }
+}
+
+/// Whether a broker or the file system puts this entry at the top of a data directory.
+fn belongs_in_data_directory(path: &Path) -> bool {
+    const NAMES: &[&str] = &[
+        ".lock",
+        ".polling-probe",
+        "disk_probe",
+        "quorum_probe",
+        "meta.properties",
+        "ports.json",
+        "local.password",
+        "last_runs",
+        "generation",
+        "imported_security",
+        "metadata",
+        "quarantine",
+        "import",
+        "remote",
+        "lost+found",
+        DATA_FOLDER,
+        JOURNAL_FOLDER,
+    ];
+    const PREFIXES: [&str; 2] = [".reserve-", ".direct-io-probe-"];
+    let name = path.file_name().and_then(|name| name.to_str());
+    name.is_some_and(|name| {
+        NAMES.contains(&name.strip_suffix(".tmp").unwrap_or(name))
+            || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    })
 }
 
 /// Whether a Corelog broker has run in this directory, whichever of its files are lost.
@@ -266,7 +271,7 @@ fn list_if_there(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 /// The entries of a directory, by name.
-fn list(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
+pub(crate) fn list(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let failed = || format!("cannot list {}", path.display());
     let mut entries = Vec::new();
     for entry in fs::read_dir(path).with_context(failed)? {

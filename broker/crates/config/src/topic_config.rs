@@ -139,7 +139,7 @@ config_table! {
             flush_ms: Option<Duration> = None,
             Allowed::millis(0, KAFKAS_LONGEST_MILLIS - 1).or_unlimited(i64::MAX);
 
-        /// Below `sync`, fsync after this many records.
+        /// Below `sync`, fsync after this many records, before the last is acknowledged.
         "flush.messages" as "log.flush.interval.messages" =>
             flush_messages: Option<u64> = None,
             Allowed::integer(1, i64::MAX - 1).or_unlimited(i64::MAX);

@@ -35,6 +35,10 @@ canaries! {
     CleanShutdownAssumed,
     /// Recovery trusts unsynced writes even after a power loss.
     RebootIgnored,
+    /// Recovery trusts unsynced writes even in a copy of the journal.
+    CopyIgnored,
+    /// Startup assumes that the files that it finds are durable.
+    StartNotSynced,
     /// Recovery does not verify the extents of unsynced groups.
     ExtentsNotRead,
     /// Recovery ignores fsynced groups that are corrupt.
@@ -45,6 +49,8 @@ canaries! {
     UnverifiedIgnored,
     /// Recovery does not persist the suspect partitions.
     SuspectsForgotten,
+    /// One failed read during the replay makes a partition suspect for good.
+    UnreadableTakenForCorrupt,
     /// A new log start offset is acknowledged before it is fsynced.
     LogStartNotAwaited,
     /// Compaction removes segments although what replaces them was not synced.

@@ -260,7 +260,7 @@ impl ReadError {
 #[non_exhaustive]
 pub enum RecoveryError {
     /// A file could not be used.
-    #[error("cannot {operation} {}: {source}{}", .path.display(), remedy(source))]
+    #[error("cannot {operation} {}: {source}{}", .path.display(), remedy(operation, source))]
     Io {
         /// The operation.
         operation: &'static str,
@@ -288,14 +288,29 @@ pub enum RecoveryError {
     },
 }
 
-fn remedy(error: &io::Error) -> &'static str {
-    match is_full(error) {
-        true => "; make room on the disk and start again: nothing was lost",
-        false => "",
+fn remedy(operation: &str, error: &io::Error) -> &'static str {
+    if is_full(error) {
+        "; make room on the disk and start again: nothing was lost"
+    } else if writes_nothing(operation) {
+        "; check the disk and the file's permissions, and start again: nothing was given up. For a \
+         bad sector, see \"Unreadable files\" in the manual's faults.md"
+    } else if error.kind() == io::ErrorKind::PermissionDenied {
+        "; the data directory and its files must belong to the broker's user"
+    } else {
+        ""
     }
 }
 
+fn writes_nothing(operation: &str) -> bool {
+    matches!(operation, "read" | "list" | "stat" | "open")
+}
+
 impl RecoveryError {
+    /// Whether the disk may have lost writes that it had completed.
+    pub(crate) fn is_write_failure(&self) -> bool {
+        matches!(self, RecoveryError::Io { operation, .. } if !writes_nothing(operation))
+    }
+
     pub(crate) fn io(
         operation: &'static str,
         path: &Path,

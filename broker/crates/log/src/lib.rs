@@ -41,6 +41,7 @@ mod quarantine;
 mod reading;
 mod recovery;
 mod replica_quarantine;
+mod reread;
 mod resources;
 mod scrub;
 mod segments;
@@ -72,7 +73,11 @@ pub use recovery::{
     RecoveryRules, Suspect, encode_log_start, read_log_starts, recover, recover_telling,
     recover_with_rules,
 };
+#[doc(hidden)]
+pub use recovery::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};
 pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
+#[doc(hidden)]
+pub use reread::{REREAD_PAUSES, read_evidence};
 pub use resources::{
     DiskOptions, DiskScheduler, FetchMemory, FetchPermit, LogStats, RateLimit, failure_marker,
 };

@@ -225,7 +225,8 @@ pub struct LogConfig {
     pub flush_interval: Option<Duration>,
     /// At `memory` and `written`: fsync at this many unsynced bytes.
     pub flush_bytes: Option<u64>,
-    /// At `memory` and `written`: fsync at this many unsynced records.
+    /// At `memory` and `written`: fsync at this many unsynced records, before the last of them is
+    /// acknowledged.
     pub flush_records: Option<u64>,
     /// Set if `cleanup.policy` includes `compact`.
     pub compaction: Option<CompactionConfig>,

@@ -625,7 +625,10 @@ impl ShardLog {
                 resources.tasks.ended().await;
             }
             if closed.is_ok() {
-                self.parts.progress.close(resources.commit_queue.formed());
+                self.parts
+                    .progress
+                    .close(resources.commit_queue.formed())
+                    .await;
             }
             for log in self.logs().take() {
                 log.close_files().await;

@@ -435,8 +435,7 @@ struct Filled {
 
 impl Drop for Filled {
     fn drop(&mut self) {
-        let filled = self.len.get();
-        self.pooled.memory_mut().mark_initialised(filled);
+        self.mark_initialised();
     }
 }
 
@@ -488,10 +487,10 @@ impl AppendBuffer {
     /// Mutable access to the filled part; `None` while a slice exists or a write is in flight.
     #[inline]
     pub fn as_mut_slice(&mut self) -> Option<&mut [u8]> {
-        let Filled { len, pooled } = Rc::get_mut(&mut self.0)?;
-        let memory = pooled.memory_mut();
-        memory.mark_initialised(len.get());
-        memory.is_unshared().then(|| memory.slice_mut(len.get()))
+        let filled = Rc::get_mut(&mut self.0)?;
+        filled.mark_initialised();
+        let (len, memory) = (filled.len.get(), filled.pooled.memory_mut());
+        memory.is_unshared().then(|| memory.slice_mut(len))
     }
 
     /// Appends as many bytes as fit, and returns the count.
@@ -554,6 +553,14 @@ unsafe impl BufMut for AppendBuffer {
 }
 
 impl Filled {
+    /// Tells the memory how much was appended.
+    #[expect(unsafe_code, reason = "only this type knows what was written")]
+    #[inline]
+    fn mark_initialised(&mut self) {
+        // SAFETY: `len` grows only over bytes that were written.
+        unsafe { self.pooled.memory_mut().mark_initialised(self.len.get()) }
+    }
+
     #[expect(unsafe_code, reason = "reads memory that is filled further at its end")]
     #[inline]
     fn bytes(&self, start: usize, end: usize) -> &[u8] {

@@ -15,6 +15,7 @@ mod space;
 
 mod cached_file;
 mod caches;
+mod copies;
 mod file_times;
 
 use std::io;
@@ -33,7 +34,8 @@ use super::sim::{SimulatedDisk, SimulatedFile};
 
 mod small_files;
 
-pub use cached_file::CachedFile;
+pub use cached_file::{CachedFile, CachedWrite, CachedWriter};
+pub use copies::FileStamp;
 pub use file_times::FileTimes;
 pub use small_files::{FileEnd, Part, PartRead, SmallFile, TrailingBytes};
 
@@ -176,8 +178,9 @@ impl Storage {
     }
 
     /// Makes these files and their directory entries durable with one syncfs(2). Returns `false`,
-    /// with no guarantee, if that is unsupported or other programs' dirty pages would make it slow.
-    /// As with [`File::sync_data`], an error must not be retried.
+    /// with no guarantee, if that is unsupported, hides errors (before Linux 5.8), or would be slow
+    /// because of other programs' dirty pages. As with [`File::sync_data`], an error must not be
+    /// retried.
     pub async fn sync_together(&self, files: &[&Path]) -> io::Result<bool> {
         match &self.root {
             Root::Real(root) => root.sync_together(files).await,
@@ -337,7 +340,8 @@ impl Storage {
     }
 
     /// An id that changes on every reboot or remount. While it is unchanged, all completed writes
-    /// are visible, fsynced or not. `None` if the kernel does not provide one.
+    /// are visible, fsynced or not, unless a copy has replaced their files. `None`
+    /// if the kernel does not provide one.
     pub fn boot(&self) -> Option<u32> {
         match &self.root {
             Root::Real(root) => root.boot(),

@@ -51,10 +51,13 @@ pub use buffer::{
     AlignedBuffer, AppendBuffer, BLOCK, BufferPool, BufferSlice, Charge, OutOfBudget,
 };
 pub use executor::{ExecutorOptions, ShardThread, available_cpus, launch_shard, launch_shard_on};
+#[doc(hidden)]
+pub use fs::FileStamp;
 pub use fs::{
-    CachedFile, Device, DirEntry, DiskUse, File, FileEnd, FileTimes, FreeSpace, MAX_IO,
-    MIN_RESERVE_BYTES, OpenMode, Part, PartRead, Reserve, ReserveNeeds, SmallFile, SpacePriority,
-    Storage, TrailingBytes, is_full, is_media_error, is_out_of_descriptors,
+    CachedFile, CachedWrite, CachedWriter, Device, DirEntry, DiskUse, File, FileEnd, FileTimes,
+    FreeSpace, MAX_IO, MIN_RESERVE_BYTES, OpenMode, Part, PartRead, Reserve, ReserveNeeds,
+    SmallFile, SpacePriority, Storage, TrailingBytes, is_full, is_media_error,
+    is_out_of_descriptors,
 };
 #[doc(hidden)]
 pub use header_crc::header_crc32c;
@@ -68,6 +71,8 @@ pub use probe::{
     probe_machine_for, raise_open_files_limit, use_small_pages,
 };
 pub use read_buffer::ReadBuffer;
+#[doc(hidden)]
+pub use real::sync_tree;
 pub use resource_limits::ResourceLimits;
 pub use sim::{SimulatedDisk, Simulator};
 pub use spare_memory::SpareMemory;
@@ -81,8 +86,3 @@ pub use time::{
 };
 pub use turn::{Phase, TurnHook, at_end_of_turn};
 pub use wall_clock::{expiry_millis, unix_millis};
-
-/// Allocation dominates the simulations' run time.
-#[cfg(test)]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

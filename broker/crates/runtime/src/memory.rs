@@ -186,8 +186,12 @@ impl Memory {
         self.initialised = self.len;
     }
 
-    pub(super) fn mark_initialised(&mut self, upto: usize) {
-        debug_assert!(upto <= self.len, "the mark lies within the block");
+    /// Lets [`Memory::slice`] expose the bytes below `upto`.
+    ///
+    /// # Safety
+    /// Every byte below `upto` was written.
+    pub(super) unsafe fn mark_initialised(&mut self, upto: usize) {
+        assert!(upto <= self.len, "the mark lies within the block");
         self.initialised = self.initialised.max(upto);
     }
 

@@ -5,14 +5,13 @@
 
 #![expect(unsafe_code, reason = "limits are asked by system calls")]
 
+pub(crate) mod file_system;
+
 use std::fs;
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-use super::buffer::BLOCK;
-use super::fs::is_full;
 use super::io_engine::{IoEngine, create_ring, explain_ring_error};
 
 /// glommio refuses to start below this.
@@ -24,7 +23,7 @@ const OPEN_FILES_MIN: u64 = 65_536;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     Info,
-    /// The broker runs, but slower or with lower limits.
+    /// The broker runs, but slower, with lower limits, or on storage that may lose data.
     Warning,
     /// The broker cannot run.
     Blocker,
@@ -88,7 +87,7 @@ pub fn probe_machine_for(engine: Option<IoEngine>, data_dir: &Path) -> MachineRe
         probe_locked_memory(&mut report);
     }
     probe_open_files(&mut report);
-    probe_directory(&mut report, data_dir);
+    file_system::probe(&mut report, data_dir);
     report
 }
 
@@ -151,75 +150,6 @@ fn probe_open_files(report: &mut MachineReport) {
             "",
         ),
     }
-}
-
-fn probe_directory(report: &mut MachineReport, data_dir: &Path) {
-    let shown = data_dir.display();
-    if is_memory(data_dir) {
-        report.add(
-            Severity::Warning,
-            format!("{shown} is in memory (tmpfs): nothing there survives a restart."),
-            "Put the data directory on a disk.",
-        );
-        return;
-    }
-    match direct_round_trip(data_dir) {
-        Ok(()) => {
-            report.add(
-                Severity::Info,
-                format!("{shown} takes direct I/O of 4 KiB blocks."),
-                "",
-            );
-        }
-        Err(error) if is_full(&error) => report.add(
-            Severity::Warning,
-            format!("{shown} has no space left: whether it takes direct I/O was not tried."),
-            "Free some space: until then, the broker rejects produce requests.",
-        ),
-        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => report.add(
-            Severity::Blocker,
-            format!("The file system of {shown} has no direct I/O (O_DIRECT)."),
-            "Put the data directory on ext4 or xfs.",
-        ),
-        Err(error) => report.add(
-            Severity::Blocker,
-            format!("{shown} cannot be written and read directly: {error}."),
-            "Give the broker's user an existing directory on a local disk with room.",
-        ),
-    }
-}
-
-/// Writes a block with `O_DIRECT` and reads it back.
-fn direct_round_trip(data_dir: &Path) -> io::Result<()> {
-    let path = data_dir.join(format!(".direct-io-probe-{}", std::process::id()));
-    let result = (|| {
-        let file = fs::OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .custom_flags(libc::O_DIRECT)
-            .open(&path)?;
-        let mut memory = vec![0xA5; 2 * BLOCK];
-        let start = memory.as_ptr().align_offset(BLOCK);
-        let block = &mut memory[start..start + BLOCK];
-        file.write_all_at(block, 0)?;
-        block.fill(0);
-        file.read_exact_at(block, 0)?;
-        if block.iter().any(|byte| *byte != 0xA5) {
-            return Err(io::Error::other(
-                "it returned other bytes than were written",
-            ));
-        }
-        Ok(())
-    })();
-    // The file may not have been created.
-    let _ = fs::remove_file(&path);
-    result
-}
-
-fn is_memory(path: &Path) -> bool {
-    rustix::fs::statfs(path).is_ok_and(|found| found.f_type == libc::TMPFS_MAGIC)
 }
 
 /// The C libraries disagree on the type of `RLIMIT_NOFILE` and its like.

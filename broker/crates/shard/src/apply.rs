@@ -1,16 +1,20 @@
 //! Applies metadata images to a shard: changes roles, starts removals, and opens replicas.
 
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_log::{CreatedLogs, LogConfig, LogError, NewPartition, PartitionStart, Recovered};
+use corelog_log::{
+    CreatedLogs, LogConfig, LogError, NewPartition, PartitionStart, REREAD_PAUSES, Recovered,
+    Suspect,
+};
 use corelog_metadata::MetadataImage;
 use corelog_protocol::{ErrorCode, TopicId};
 use corelog_replica::replication::ReplicaFault;
 use corelog_runtime::latest::Subscriber;
-use corelog_runtime::{Event, Progress};
+use corelog_runtime::{Event, Progress, sleep};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::select;
 use futures_util::{StreamExt, stream};
@@ -111,10 +115,10 @@ impl ShardState {
             let slot = self.offline(&owned, "its earlier replica has to go to quarantine first");
             self.replicas.insert(owned.id, slot);
         }
-        let suspects: HashMap<TopicPartition, &str> = start
+        let suspects: HashMap<TopicPartition, &Suspect> = start
             .iter()
             .flat_map(|start| &start.recovered.suspects)
-            .map(|suspect| (suspect.topic_partition, suspect.reason.as_str()))
+            .map(|suspect| (suspect.topic_partition, suspect))
             .collect();
         let found = |id: TopicPartition| start.as_ref()?.recovered.partitions.get(&id);
         let is_new = |id| found(id).is_none() && !suspects.contains_key(&id);
@@ -128,7 +132,11 @@ impl ShardState {
         let mut to_open = Vec::new();
         for owned in assigned {
             let slot = match (suspects.get(&owned.id), created.get(&owned.id)) {
-                (Some(reason), _) => {
+                (Some(suspect), _) if suspect.is_unreadable() => {
+                    self.unreadable(&owned, &suspect.reason)
+                }
+                (Some(suspect), _) => {
+                    let reason = &suspect.reason;
                     let reason = format!("it does not hold what was acknowledged: {reason}");
                     self.offline(&owned, &format!("{reason}; {}", self.remedy(&owned)))
                 }
@@ -169,15 +177,30 @@ impl ShardState {
         }
     }
 
-    /// Schedules the repair of a suspect partition if it has other replicas. Returns the advice for
-    /// the operator.
-    fn remedy(&self, owned: &OwnedPartition) -> String {
-        let by_itself = match self.schedule_repair(owned) {
+    /// Schedules the repair of a partition if it has other replicas. Returns the start of the advice
+    /// for the operator.
+    fn automatic_remedy(&self, owned: &OwnedPartition) -> &'static str {
+        match self.schedule_repair(owned) {
             true => {
                 "it is copied anew as soon as another replica holds all that is committed; if none does, "
             }
             false => "",
-        };
+        }
+    }
+
+    /// Takes a partition offline whose files could not be read, though the read was repeated.
+    fn unreadable(&self, owned: &OwnedPartition, reason: &str) -> PartitionSlot {
+        let by_itself = self.automatic_remedy(owned);
+        let reason = format!(
+            "{reason}; {by_itself}check the disk and the file's permissions, and restart the broker, \
+             which reads it again. For a bad sector, see \"Unreadable files\" in the manual's faults.md"
+        );
+        self.offline(owned, &reason)
+    }
+
+    /// Schedules the repair of a suspect partition if possible. Returns the advice for the operator.
+    fn remedy(&self, owned: &OwnedPartition) -> String {
+        let by_itself = self.automatic_remedy(owned);
         format!(
             "{by_itself}restore it from a backup, or delete its topic, or stop the broker and have it serve \
              what the segments hold: corelog log repair {} --partition {} --accept --apply",
@@ -190,8 +213,27 @@ impl ShardState {
     pub(super) async fn open(
         &self,
         image: &MetadataImage,
-        partitions: Vec<(Option<PartitionStart>, OwnedPartition)>,
+        mut partitions: Vec<(Option<PartitionStart>, OwnedPartition)>,
     ) {
+        for pause in REREAD_PAUSES {
+            partitions = self.try_open(image, partitions, true).await;
+            if partitions.is_empty() {
+                return;
+            }
+            sleep(pause).await;
+        }
+        self.try_open(image, partitions, false).await;
+    }
+
+    /// With `may_retry`, the partitions whose files the disk could not read get no slot, and are
+    /// returned.
+    async fn try_open(
+        &self,
+        image: &MetadataImage,
+        partitions: Vec<(Option<PartitionStart>, OwnedPartition)>,
+        may_retry: bool,
+    ) -> Vec<(Option<PartitionStart>, OwnedPartition)> {
+        let unreadable = &RefCell::new(Vec::new());
         let directories = partitions.iter();
         let directories = directories.map(|(found, owned)| (owned.directory(), found.as_ref()));
         let views = self.storage.log().look_into(directories.collect()).await;
@@ -208,12 +250,21 @@ impl ShardState {
                         .open_viewed(owned.id, &directory, config, start, view);
                     let slot = match opened.await {
                         Ok(log) => self.open_partition(image, &owned, log),
+                        Err(error)
+                            if may_retry
+                                && error.is_unreadable()
+                                && !self.storage.log().is_open(owned.id) =>
+                        {
+                            unreadable.borrow_mut().push((found, owned));
+                            return;
+                        }
                         Err(error) => self.not_opened(image, &owned, found, &error),
                     };
                     self.replicas.insert(owned.id, slot);
                 },
             )
             .await;
+        unreadable.take()
     }
 
     /// Handles a failure to open a log, scheduling a retry or a repair where possible.
@@ -228,9 +279,7 @@ impl ShardState {
             LogError::Suspect { .. } => {
                 self.offline(owned, &format!("{error}; {}", self.remedy(owned)))
             }
-            _ if error.is_unreadable() && owned.state().replicas.len() > 1 => {
-                self.offline(owned, &format!("{error}; {}", self.remedy(owned)))
-            }
+            _ if error.is_unreadable() => self.unreadable(owned, &error.to_string()),
             // Another shard has not yet removed the directory of a deleted topic with the same
             // name.
             LogError::ForeignFolder { found: owner, .. }

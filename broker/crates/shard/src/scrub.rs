@@ -64,7 +64,7 @@ pub(super) async fn scrub_logs(shard: Rc<ShardState>, interval: Duration) {
     }
 }
 
-/// Checks the segments whose moment lies in `window`.
+/// Checks the segments whose moment lies in `window`, and those that lack checksums.
 async fn round(shard: &ShardState, window: &Range<u64>, interval_ms: u64) {
     for (visited, id) in (1..).zip(shard.replicas.ids()) {
         if visited % PARTITIONS_PER_YIELD == 0 {
@@ -73,6 +73,10 @@ async fn round(shard: &ShardState, window: &Range<u64>, interval_ms: u64) {
         let Some(log) = shard.storage.log().open_log(id) else {
             continue;
         };
+        match log.complete_checksums().await {
+            Ok(()) | Err(RepairError::Interrupted) => {}
+            Err(error) => tracing::warn!("a segment's checksums were not written: {error}"),
+        }
         let awaiting_repair = log.corrupt_segments();
         for base in log.segments().into_iter().map(|it| it.base_offset) {
             let moment = FixedState::default().hash_one((shard.broker_id(), id, base));

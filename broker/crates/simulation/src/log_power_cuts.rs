@@ -331,11 +331,6 @@ fn a_copy_in_the_page_cache_that_is_not_read_is_caught() {
 }
 
 #[test]
-fn a_ring_that_is_reused_too_early_is_caught() {
-    assert_is_caught_after(Stop::Kill, Canary::RingFreedEarly, is_lost);
-}
-
-#[test]
 fn a_copy_that_is_acknowledged_before_earlier_bytes_is_caught() {
     assert_is_caught_after(Stop::Kill, Canary::CopyAcknowledgedEarly, is_lost);
 }
@@ -386,6 +381,12 @@ impl Machine {
         let plan = plan(&mut random, worst);
         let simulator = Simulator::new(seed);
         simulator.disk().set_flushes_as_one(seed.is_multiple_of(2));
+        if seed.is_multiple_of(3) {
+            let (percent, millis) = [(30, 0), (10, 5), (2, 150)][(seed / 3 % 3) as usize];
+            simulator
+                .disk()
+                .delay_cached_writes(percent, Duration::from_millis(millis));
+        }
         Machine {
             models: new_models(&plan),
             simulator,

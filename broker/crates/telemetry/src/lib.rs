@@ -1,6 +1,7 @@
 //! The broker's metrics and its logging: counters for each shard, their Prometheus text, the levels
 //! of loggers, a rate limit for log lines, and the kinds of trouble.
 
+mod log_file;
 pub mod log_rate_limiter;
 pub mod loggers;
 pub mod logging;

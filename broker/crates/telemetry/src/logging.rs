@@ -7,7 +7,9 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
+use crate::log_file::LogFile;
 use crate::loggers::{LineFormat, is_below, with_targets};
 use crate::printable::PrintableFields;
 
@@ -67,8 +69,12 @@ pub fn start() {
     let initial_directives = std::env::var(EnvFilter::DEFAULT_ENV).ok();
     let valid = initial_directives.filter(|it| !it.is_empty() && EnvFilter::try_new(it).is_ok());
     let initial_directives = valid.unwrap_or_else(|| "info".to_owned());
+    let writer = match LogFile::of_stderr() {
+        Some(file) => BoxMakeWriter::new(file),
+        None => BoxMakeWriter::new(io::stderr),
+    };
     let builder = tracing_subscriber::fmt()
-        .with_writer(io::stderr)
+        .with_writer(writer)
         .with_ansi(io::stderr().is_terminal())
         .fmt_fields(PrintableFields)
         .event_format(LineFormat)

@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use corelog_broker::log::TopicPartition;
 use corelog_broker::log::inspect::{
     Checkpoint, JOURNAL_FOLDER, PartitionPlace, START_CHECKPOINT, SegmentManifest,
 };
+use corelog_broker::log::{Suspect, TopicPartition};
 
+use super::UNREADABLE_REMEDY;
 use super::quarantine::{Quarantine, replace};
 use crate::log::small_file::{LARGEST_CHECKPOINT, read_bounded};
 use crate::log::verify::journal::{self, DurableState, JournalState};
@@ -33,6 +34,10 @@ impl Checkpoints {
             }
         }
         let journal = journal::read(&root.join(JOURNAL_FOLDER), journal_files);
+        if let Some((path, problem)) = &journal.unreadable {
+            anyhow::bail!("{}: {problem}; {UNREADABLE_REMEDY}", path.display());
+        }
+        anyhow::ensure!(journal.start.is_some(), "cannot read {}", path.display());
         Ok(Checkpoints { files, journal })
     }
 
@@ -46,10 +51,13 @@ impl Checkpoints {
         self.journal.known(id)
     }
 
-    pub(super) fn suspicion(&self, id: TopicPartition) -> Option<&str> {
+    pub(super) fn suspect(&self, id: TopicPartition) -> Option<&Suspect> {
         let mut suspects = self.journal.start.iter().flat_map(|it| &it.suspects);
-        let found = suspects.find(|suspect| suspect.topic_partition == id);
-        found.map(|suspect| suspect.reason.as_str())
+        suspects.find(|suspect| suspect.topic_partition == id)
+    }
+
+    pub(super) fn suspicion(&self, id: TopicPartition) -> Option<&str> {
+        self.suspect(id).map(|suspect| suspect.reason.as_str())
     }
 
     /// Makes the next startup open the partition at `place`. Keeps copies of the changed files.

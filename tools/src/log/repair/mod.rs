@@ -1,15 +1,18 @@
 //! `corelog log repair`: plans a repair, and runs it with `--apply`.
 //!
 //! Nothing is deleted: data is quarantined before it is removed. Checkpointed data is given up only
-//! with `--accept`. Data after the checkpoint is left to journal replay at the next startup.
+//! with `--accept`. Data after the checkpoint is left to journal replay at the next startup, except
+//! for a suspect partition, whose journals were set aside.
 
 mod checkpoints;
 mod decisions;
+mod journal_replay;
 mod lost_segments;
 mod partition;
 mod producers;
 mod quarantine;
 mod segment_plan;
+mod set_aside;
 mod transactions;
 
 use std::path::{Path, PathBuf};
@@ -25,6 +28,10 @@ use super::arguments::RepairArguments;
 use super::place::{LogPath, NotALog, PartitionDirectory};
 use crate::args::Format;
 use crate::output;
+
+/// A repair gives up nothing that it cannot read, since the error may pass.
+const UNREADABLE_REMEDY: &str = "check the disk and the file's permissions, and repair again. For a \
+    bad sector, see \"Unreadable files\" in the manual's faults.md";
 
 /// What a repair does, or would do.
 #[derive(Debug, Serialize)]

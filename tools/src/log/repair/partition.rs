@@ -1,6 +1,7 @@
 //! Repairs one partition directory.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 
 use anyhow::Context;
@@ -10,12 +11,14 @@ use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Transact
 
 use super::checkpoints::Checkpoints;
 use super::decisions::{self, Decision};
+use super::journal_replay::replay;
 use super::lost_segments::first_loss;
 use super::producers::remembered;
 use super::quarantine::{Quarantine, RepairAction, reindex, replace, take_out};
 use super::segment_plan::{RepairScope, plan_segment, problems};
+use super::set_aside::SetAside;
 use super::transactions::{EndMarkers, TransactionScanner, TxnIndex};
-use super::{Step, Unrepaired, segments_of};
+use super::{Step, UNREADABLE_REMEDY, Unrepaired, segments_of};
 use crate::log::headers::{self, Headers};
 use crate::log::manifest::{FOREIGN, foreign_segments};
 use crate::log::place::{PartitionDirectory, SegmentFile};
@@ -26,6 +29,7 @@ use crate::log::survey::{LogScan, SegmentScan, survey};
 use crate::log::swap::{SettledLog, Swap, SwapOutcome};
 use crate::log::{partial_block, txn_index};
 
+const METADATA: &str = "partition.metadata";
 const EPOCHS: &str = "leader-epoch-checkpoint";
 
 pub(super) struct Repair<'a> {
@@ -55,11 +59,52 @@ struct RepairedLog {
     told: String,
     /// Which closed segments are missing or shortened.
     loss: Option<String>,
+    /// The log start offset according to the journals that were set aside.
+    deleted_below: Offset,
 }
 
 impl Repair<'_> {
     pub(super) fn run(&mut self) -> anyhow::Result<()> {
-        let id = owner_of(self.folder);
+        let id = match owner_of(self.folder) {
+            Ok(id) => id,
+            Err(error) => {
+                self.leave_unreadable(&self.folder.path.join(METADATA), &error);
+                return Ok(());
+            }
+        };
+        let quarantine = Quarantine::new(self.root, &self.folder.name());
+        let journals = id.and_then(|id| Some((id, self.checkpoints?.suspect(id)?.journals()?)));
+        let Some((id, dir)) = journals else {
+            return self.repair_files(id, Offset::ZERO, quarantine);
+        };
+        let replayed = SetAside::read(&self.root.join(dir), id).and_then(|journals| {
+            let steps = replay(&journals, &self.folder.path, &quarantine, self.apply)?;
+            Ok((steps, journals.log_start))
+        });
+        let (steps, log_start) = match replayed {
+            Ok(replayed) => replayed,
+            Err(error) => {
+                self.leave(&self.folder.path.clone(), format!("{error:#}"));
+                return Ok(());
+            }
+        };
+        self.steps.extend(steps);
+        let folder = PartitionDirectory::read(&self.folder.path)?;
+        let mut repair = Repair {
+            folder: &folder,
+            steps: &mut *self.steps,
+            left: &mut *self.left,
+            ..*self
+        };
+        repair.repair_files(Some(id), log_start, quarantine)
+    }
+
+    fn repair_files(
+        &mut self,
+        id: Option<TopicPartition>,
+        deleted_below: Offset,
+        quarantine: Quarantine,
+    ) -> anyhow::Result<()> {
         let checkpoints = self.checkpoints;
         let known = id.and_then(|id| Some(checkpoints?.known(id)));
         let known = known.unwrap_or_default();
@@ -113,6 +158,12 @@ impl Repair<'_> {
             }
         }
         let mut standing = survey(log.segments.iter());
+        let mut scans = log.segments.iter().zip(&standing.segments);
+        let unreadable = scans.find_map(|(segment, it)| Some((segment, it.unreadable.as_ref()?)));
+        if let Some((segment, error)) = unreadable.filter(|_| self.accept) {
+            self.leave_unreadable(&segment.path, error);
+            return Ok(());
+        }
         let loss = first_loss(self.folder, known, &log.segments, &standing.segments);
         if let Some(loss) = loss.as_ref().filter(|_| !self.accept) {
             let why = format!(
@@ -133,7 +184,6 @@ impl Repair<'_> {
         let checkpointed = place.filter(|_| self.accept);
         let checkpointed = checkpointed
             .and_then(|it| decisions::Checkpointed::read(self.folder, it, suspicion.is_some()));
-        let quarantine = Quarantine::new(self.root, &self.folder.name());
         for swap in &log.swaps {
             self.swap(swap, &quarantine)?;
         }
@@ -172,6 +222,7 @@ impl Repair<'_> {
                 self.end_open(follower, checkpointed.as_ref(), end)?;
         }
         repaired.loss = loss;
+        repaired.deleted_below = deleted_below;
         // Do not derive leader epochs from corrupt headers.
         let are_believed = standing
             .segments
@@ -199,8 +250,13 @@ impl Repair<'_> {
             .transaction_state
             .iter()
             .filter(|it| it.name() != self.folder.name());
-        let mut known = others.filter_map(|it| Some(self.checkpoints?.known(owner_of(it)?)));
-        known.any(|it| it.is_behind_the_journal())
+        others
+            .map(owner_of)
+            .any(|owner| match (owner, self.checkpoints) {
+                (Ok(Some(id)), Some(checkpoints)) => checkpoints.known(id).is_behind_the_journal(),
+                (Err(_), Some(checkpoints)) => checkpoints.are_behind(),
+                _ => false,
+            })
     }
 
     /// Builds markers with the recorded outcomes for the transactions open at `end`, and a
@@ -322,6 +378,13 @@ impl Repair<'_> {
         });
     }
 
+    fn leave_unreadable(&mut self, file: &Path, error: &io::Error) {
+        self.leave(
+            file,
+            format!("it cannot be read: {error}; {UNREADABLE_REMEDY}"),
+        );
+    }
+
     fn step(&mut self, file: &Path, what: String) -> bool {
         self.steps.push(Step {
             file: file.to_owned(),
@@ -347,8 +410,7 @@ impl Repair<'_> {
         quarantine: &Quarantine,
     ) -> anyhow::Result<Option<u64>> {
         if let Some(error) = &found.unreadable {
-            let why = format!("it cannot be read: {error}; copy what can be read elsewhere");
-            self.leave(&segment.path, why);
+            self.leave_unreadable(&segment.path, error);
             return Ok(Some(segment.bytes));
         }
         if found.is_whole(segment.bytes) {
@@ -467,7 +529,9 @@ impl Repair<'_> {
         let first = self.folder.segments.first();
         let first = first.map_or(Offset::ZERO, |segment| segment.base_offset);
         let log_start = known.map_or(first, |known| known.log_start.max(first));
-        let log_start = log_start.min(standing.next_offset);
+        let log_start = log_start
+            .max(repaired.deleted_below)
+            .min(standing.next_offset);
         let loss = repaired.loss.as_ref().map(|it| format!(", although {it}"));
         let what = format!(
             "serve it with what its segments hold, offsets {log_start} up to, but not including, \
@@ -534,14 +598,20 @@ fn write_markers(
     quarantine.replace_list(&txn_index::path_of(&segment), &list)
 }
 
-fn owner_of(dir: &PartitionDirectory) -> Option<TopicPartition> {
+/// `None` if the directory's `partition.metadata` is missing or corrupt.
+fn owner_of(dir: &PartitionDirectory) -> io::Result<Option<TopicPartition>> {
+    use io::ErrorKind::{InvalidData, NotFound};
+    let text = match read_bounded(&dir.path.join(METADATA), LARGEST_TEXT) {
+        Err(error) if matches!(error.kind(), NotFound | InvalidData) => return Ok(None),
+        text => text?,
+    };
     let name = dir.name();
-    let partition = name.rsplit_once('-')?.1.parse::<i32>().ok()?;
-    let metadata = dir.path.join("partition.metadata");
-    Some(TopicPartition {
-        topic_id: topic_id(&read_bounded(&metadata, LARGEST_TEXT).ok()?)?,
-        partition: PartitionIndex::try_from(partition).ok()?,
-    })
+    Ok(name.rsplit_once('-').and_then(|(_, index)| {
+        Some(TopicPartition {
+            topic_id: topic_id(&text)?,
+            partition: PartitionIndex::try_from(index.parse::<i32>().ok()?).ok()?,
+        })
+    }))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -187,7 +187,7 @@ impl Quarantine {
 
     /// Moves a file, if it is there.
     fn take(&self, file: &Path) -> anyhow::Result<()> {
-        if !file.exists() {
+        if !exists(file)? {
             return Ok(());
         }
         let place = self.place_of(file)?;
@@ -200,14 +200,17 @@ impl Quarantine {
     /// Durably links or copies a file into the quarantine, if it exists. Replacing the original
     /// later does not affect the quarantined file.
     pub(super) fn keep(&self, file: &Path) -> anyhow::Result<()> {
-        if !file.exists() {
-            return Ok(());
+        match exists(file)? {
+            true => self.keep_as(file, &self.place_of(file)?),
+            false => Ok(()),
         }
-        let place = self.place_of(file)?;
+    }
+
+    fn keep_as(&self, file: &Path, place: &Path) -> anyhow::Result<()> {
         // Not every file system supports hard links.
-        if fs::hard_link(file, &place).is_err() {
+        if fs::hard_link(file, place).is_err() {
             let all = 0..length_of(file)?;
-            copy_parts(file, std::slice::from_ref(&all), &[], &[], &place)?;
+            copy_parts(file, std::slice::from_ref(&all), &[], &[], place)?;
         }
         sync(&self.folder)
     }
@@ -228,11 +231,40 @@ impl Quarantine {
     /// unless the segment's repair already did.
     pub(super) fn replace_list(&self, list: &Path, bytes: &[u8]) -> anyhow::Result<()> {
         self.keep_once(list)?;
-        match (bytes.is_empty(), list.exists()) {
+        match (bytes.is_empty(), exists(list)?) {
             (false, _) => replace(list, bytes),
             (true, true) => self.perform(&[RepairAction::Remove(list.to_owned())]),
             (true, false) => Ok(()),
         }
+    }
+
+    /// Atomically replaces a segment, which may be missing, by a copy with these bytes at these
+    /// positions. Writing in place could tear a block that holds intact batches.
+    pub(super) fn patch(&self, file: &Path, writes: &[(u64, &[u8])]) -> anyhow::Result<()> {
+        let (temporary, is_there) = (temporary(file), exists(file)?);
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        let name = format!("{name}.before-replay");
+        if is_there && !exists(&self.folder.join(&name))? {
+            self.keep_as(file, &self.place(&name)?)?;
+        }
+        let write = || -> io::Result<()> {
+            let mut new = File::create(&temporary)?;
+            // The broker must be able to append to it. Only root may give a file away.
+            let dir = fs::metadata(file.parent().unwrap_or(file))?;
+            let _ = fchown(&new, Some(dir.uid()), Some(dir.gid()));
+            if is_there {
+                io::copy(&mut File::open(file)?, &mut new)?;
+            }
+            for (position, bytes) in writes {
+                new.write_all_at(bytes, *position)?;
+            }
+            new.sync_all()?;
+            fs::rename(&temporary, file)
+        };
+        // A partial copy must not keep the disk full.
+        let written = write().inspect_err(|_| drop(fs::remove_file(&temporary)));
+        written.with_context(|| format!("cannot write a copy of {}", file.display()))?;
+        sync_parent(file)
     }
 
     fn keep_end(&self, file: &Path, position: u64) -> anyhow::Result<()> {
@@ -342,6 +374,11 @@ fn temporary(file: &Path) -> PathBuf {
     let mut temporary = file.as_os_str().to_owned();
     temporary.push(".tmp");
     PathBuf::from(temporary)
+}
+
+fn exists(file: &Path) -> anyhow::Result<bool> {
+    let exists = file.try_exists();
+    exists.with_context(|| format!("cannot look up {}", file.display()))
 }
 
 fn length_of(file: &Path) -> anyhow::Result<u64> {

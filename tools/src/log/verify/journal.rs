@@ -45,6 +45,8 @@ pub(crate) struct JournalState {
     /// A page cache ring has appends that no checkpoint covers.
     has_uncovered_copies: bool,
     shards: BTreeMap<u16, Shard>,
+    /// A shard's journal or checkpoint that could not be read, and why.
+    pub(crate) unreadable: Option<(PathBuf, String)>,
 }
 
 /// A partition's journaled changes since its checkpoint.
@@ -161,7 +163,12 @@ pub(super) fn check(
             Some((_, ShardFile::CACHE_RING)) => found.ring(path, progress),
             Some((shard, ShardFile::Journal(_))) => found.journal(shard.get(), path, progress),
             Some((_, ShardFile::SavedBlocks)) => found.blocks(path),
-            None if name == START_CHECKPOINT || name == "disk.failed" => Ok(()),
+            None if name == START_CHECKPOINT
+                || name == "start.identity"
+                || name == "disk.failed" =>
+            {
+                Ok(())
+            }
             None if ShardFile::progress_owner(path).is_some() => found.progress(path),
             None if name.ends_with(".blocks") => found.blocks(path),
             None => {
@@ -171,6 +178,9 @@ pub(super) fn check(
             }
         };
         if let Err(problem) = checked {
+            if let Some((_, ShardFile::Journal(_) | ShardFile::Checkpoint)) = ShardFile::of(path) {
+                found.unreadable = Some((path.clone(), problem.clone()));
+            }
             findings.add(Finding::damage(path, problem));
         }
     }

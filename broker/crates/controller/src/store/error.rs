@@ -4,7 +4,7 @@ use std::io;
 
 use corelog_metadata::{ApplyError, RecordError};
 use corelog_protocol::BrokerId;
-use corelog_runtime::is_full;
+use corelog_runtime::{is_full, is_media_error};
 
 use super::ENTRY_BYTES_MAX;
 use super::snapshot::VERSION;
@@ -12,7 +12,7 @@ use super::snapshot::VERSION;
 /// Why metadata could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataError {
-    #[error("{0}")]
+    #[error("{}{}", .0, remedy(.0))]
     Io(#[from] io::Error),
     #[error("the metadata snapshot cannot be used: {error}")]
     Snapshot {
@@ -115,4 +115,14 @@ pub enum SnapshotError {
     LeftOver { count: usize },
     #[error(transparent)]
     Apply(#[from] ApplyError),
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            "; the data directory and its files must belong to the broker's user"
+        }
+        _ if is_media_error(error) => "; check the disk, and start again",
+        _ => "",
+    }
 }

@@ -45,9 +45,19 @@ pub(super) async fn write_checksums(
     storage: &Storage,
     closed: impl Iterator<Item = &Rc<Segment>>,
 ) -> Result<(), LogFailure> {
+    let closed: Vec<_> = closed.collect();
+    let files = closed.iter().filter_map(|it| it.checksums_file()).collect();
+    let written = write_checksum_files(storage, files).await;
+    closed.iter().for_each(|it| it.release_checksums());
+    written
+}
+
+async fn write_checksum_files(
+    storage: &Storage,
+    files: Vec<(PathBuf, Vec<u8>)>,
+) -> Result<(), LogFailure> {
     use io::ErrorKind::{NotFound, PermissionDenied, StorageFull};
 
-    let files: Vec<_> = closed.filter_map(|it| it.take_checksums_file()).collect();
     if files.is_empty() {
         return Ok(());
     }

@@ -8,6 +8,7 @@
 mod active_indexes;
 mod caches;
 pub(crate) mod format;
+mod invariants;
 mod schedule;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use super::paths::{DATA_FOLDER, ShardFile};
 use super::resources::{Need, Resources};
 use super::segments::{Segment, Segments};
 use format::Checkpoint;
+use invariants::{assert_consistent, assert_covers};
 
 /// Partitions written out and synced at a time.
 const CONCURRENCY: usize = 8;
@@ -97,7 +99,7 @@ struct WrittenLog {
 }
 
 impl WrittenLog {
-    fn segments(&self) -> impl Iterator<Item = Rc<Segment>> {
+    fn segments(&self) -> impl Iterator<Item = Rc<Segment>> + Clone {
         self.closed.iter().chain(&self.active).cloned()
     }
 
@@ -138,6 +140,10 @@ impl Checkpointer {
             .all()
             .into_iter()
             .partition(|log| scope.includes(log));
+        for log in &unchanged {
+            let state = log.state();
+            assert_covers(state.checkpointed(), &state, covered);
+        }
         self.save_partial_blocks(&included).await?;
         // The last `CONCURRENCY` logs complete together at the end, so they do not count.
         let counted = included.len().saturating_sub(CONCURRENCY);
@@ -152,11 +158,21 @@ impl Checkpointer {
         // Fsync the journal first: recovery takes a trimmed segment as proof that the journal or a
         // checkpoint mentions it. See `recovery::omitted`.
         commit_queue.flush_allocated().await?;
+        for it in &written {
+            assert_covers(&it.log_snapshot.start, &it.log.state(), covered);
+        }
         let finished = written.iter().flat_map(WrittenLog::finished);
         self.trim_segments(finished.collect()).await?;
         if !is_planted(Canary::RecycleBeforeSegmentSync) {
             let segments = written.iter().flat_map(WrittenLog::segments);
-            self.sync(segments.collect()).await?;
+            let changes: Vec<_> = segments.clone().map(|it| it.changes()).collect();
+            self.sync(segments.clone().collect()).await?;
+            assert!(
+                segments
+                    .zip(changes)
+                    .all(|(it, changes)| it.has_synced(changes)),
+                "the journal keeps a segment's bytes until it is fsynced"
+            );
         }
         let ends = written.iter();
         let ends = ends.map(|it| (&*it.log, it.log_snapshot.start.next_offset));
@@ -237,14 +253,16 @@ impl Checkpointer {
         }
         partitions.extend(self.logs.removed_logs());
         let commit_queue = &self.resources.commit_queue;
-        Checkpoint {
+        let checkpoint = Checkpoint {
             generation: self.resources.generation,
             covered_sequence: covered,
             flushed_sequence: commit_queue.flushed().min(commit_queue.last_allocated()),
             partitions,
             suspects: BTreeMap::new(),
             has_manifests: self.resources.checkpoints.keep_manifests.get(),
-        }
+        };
+        assert_consistent(&checkpoint);
+        checkpoint
     }
 
     /// Backs up the partial blocks that this checkpoint's write-outs will overwrite.

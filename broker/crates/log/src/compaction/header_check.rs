@@ -30,18 +30,15 @@ impl<'a> HeaderCheck<'a> {
         // Without gaps, each batch's own checks cover its whole header.
         let may_have_gaps = segment.base_offset() < log.state().gaps().end;
         let read = match may_have_gaps {
-            true => checksums::read_pieces(&log.resources.storage, segment).await,
-            false => Ok(Vec::new()),
+            true => checksums::read_fitting(&log.resources.storage, segment).await,
+            false => Ok(None),
         };
-        let fitting = read.and_then(|pieces| match pieces.last().map(|it| it.bytes.end) {
-            Some(end) if end != segment.size() => Err(format!("it ends at byte {end}")),
-            _ => Ok(pieces),
-        });
-        let pieces = fitting.unwrap_or_else(|problem| {
+        let checksums = read.unwrap_or_else(|problem| {
             let path = segment.path().display();
             tracing::warn!(%path, "compaction ignores the segment's file of checksums: {problem}");
-            Vec::new()
+            None
         });
+        let pieces = checksums.map(|it| it.covered_pieces()).unwrap_or_default();
         Self {
             segment,
             pieces: pieces.into(),

@@ -119,13 +119,14 @@ pub(super) async fn swap(
             tracing::warn!(path = %segment.path().display(), "index not written: {error}");
         }
     }
-    if let Some((path, bytes)) = segment.take_checksums_file()
+    if let Some((path, bytes)) = segment.checksums_file()
         && let Err(error) = storage
             .replace_with_space(SpacePriority::Compaction, &path, &bytes)
             .await
     {
         tracing::warn!(path = %segment.path().display(), "checksums not written: {error}");
     }
+    segment.release_checksums();
     Ok(())
 }
 

@@ -19,6 +19,7 @@ use corelog_types::TopicPartition;
 use super::extent_checksum::extent_checksum;
 use super::format::{EntryHeader, EntryKind};
 use super::forming::{BypassWrite, FormingGroup, GROUP_BYTES, PartitionEntry};
+use super::invariants::{assert_entries, assert_extent};
 use crate::canary::{Canary, is_planted};
 use crate::partition::{
     Chunk, JournalPosition, LARGE_APPEND, LogState, MAX_CHUNK_BYTES, MIN_DEFERRED_EXTENT,
@@ -115,7 +116,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     let state = &mut *borrowed;
     let id = log.id();
     let log_end = state.tail().end();
-    let first_bypassing = group.bypassing.len();
+    let (first_entry, first_bypassing) = (group.builder.entry_count(), group.bypassing.len());
     let mut journal_position = state.journaled().clone();
     let (pending, was_deferred) = (
         log_end - journal_position.cursor(),
@@ -155,6 +156,12 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
     if !takes_all && state.requested_log_start() < journal_position.end_offset() {
         push_log_start(id, state, &mut journal_position, group);
     }
+    assert_entries(
+        state.journaled().into(),
+        group.builder.entries_from(first_entry),
+        (&journal_position).into(),
+        takes_all.then(|| state.active().size()),
+    );
     if takes_bytes || has_moved {
         journal_position.end_with(group.sequence);
         let bypassing = &group.bypassing[first_bypassing..];
@@ -401,6 +408,8 @@ fn push_entries(
             carried_to = extent.end;
             let data_crc = extent_checksum(tail, &extent);
             let header = entry(EntryKind::Extent, &extent, data_crc);
+            let bytes: usize = write.chunks.iter().map(|it| it.len()).sum();
+            assert_extent(&header, write.position..write.position + bytes as u64);
             group.builder.push(header, None);
             group.bypassing.push(write);
         }

@@ -4,18 +4,23 @@
 //! are acknowledged. The file has [`PARTS`] parts. The lowest free one is filled next, so a light
 //! load dirties few pages. A part is free once all its copies are in written groups. See "The page
 //! cache ring" in `broker/docs/journal.md`.
+//!
+//! One copy is written at a time. If the kernel delays it, the shard goes on and a task waits for it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{BLOCK, CachedFile, Instant, TurnHook, now, turn_time};
+use corelog_runtime::{
+    BLOCK, CachedWrite, CachedWriter, Instant, TurnHook, now, timeout, turn_time,
+};
 
 use super::bypass::epoch_at;
 use super::copy_builder::{CopyBuilder, copy_bytes};
-use super::format::{ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, EntryKind};
+use super::format::{COPY_ALIGNMENT, ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, EntryKind};
 use super::group::GroupMetadata;
 use super::progress_file::ProgressFile;
 use crate::ShardFile;
@@ -26,18 +31,22 @@ use crate::resources::{Resources, RingPin};
 const PARTS: usize = 16;
 /// A copy takes no more logs beyond this size, which bounds its buffer.
 const COPY_BYTES: usize = 256 << 10;
-/// A copy that takes this long is slow. Some file systems block it behind their own writes, which
-/// stalls the shard.
+/// A copy that is delayed this long is slow, and a direct write to the journal may well be faster.
 const SLOW: Duration = Duration::from_millis(1);
 /// Slow copies may take this fraction of the time, and this much in a row.
 const SLOW_TIME_DIVISOR: u32 = 4;
 const SLOW_BURST: Duration = Duration::from_millis(100);
+/// No copy counts for longer, so that the ring is soon used again after a long freeze.
+const SLOW_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct CacheRing {
     resources: Rc<Resources>,
     progress: Rc<ProgressFile>,
     /// `None` if it could not be created, as on a full disk, or after a failed write.
-    file: Option<CachedFile>,
+    file: Option<CachedWriter>,
+    last_write: LastWrite,
+    /// A delayed write and since when, until a task takes it.
+    delayed: Option<(CachedWrite, Instant)>,
     part_bytes: usize,
     /// The current part, and the bytes used in it.
     part: usize,
@@ -51,8 +60,17 @@ pub(crate) struct CacheRing {
     /// When slow copies are within their fraction of the time again.
     slow_until: Instant,
     builder: CopyBuilder,
-    /// The logs in `builder`.
+    /// The logs in `builder`, or in `delayed`.
     logs: Vec<Rc<PartitionLog>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastWrite {
+    Ended,
+    /// New appends wait for it to end.
+    Delayed,
+    /// Its appends and all new ones go to the journal.
+    Overdue,
 }
 
 struct CopyHook {
@@ -66,7 +84,46 @@ impl TurnHook for CopyHook {
     }
 
     fn run(self: Rc<Self>) {
-        self.ring.borrow_mut().copy_appends();
+        let mut ring = self.ring.borrow_mut();
+        ring.copy_appends();
+        if let Some((write, began)) = ring.delayed.take() {
+            let logs = std::mem::take(&mut ring.logs);
+            let task = Rc::clone(&self).await_delayed(write, began, logs);
+            ring.resources.tasks.spawn(task);
+        }
+    }
+}
+
+impl CopyHook {
+    async fn await_delayed(
+        self: Rc<Self>,
+        write: CachedWrite,
+        began: Instant,
+        logs: Vec<Rc<PartitionLog>>,
+    ) {
+        let resources = Rc::clone(&self.ring.borrow().resources);
+        let progress = Rc::clone(&self.ring.borrow().progress);
+        let mut recorded = pin!(async {
+            write.result().await?;
+            progress.copied().await;
+            io::Result::Ok(())
+        });
+        let result = match timeout(SLOW_BURST, &mut recorded).await {
+            Ok(result) => result,
+            Err(_) => {
+                self.ring.borrow_mut().last_write = LastWrite::Overdue;
+                logs.iter().for_each(|log| release(log, false));
+                resources.copies.wake();
+                recorded.await
+            }
+        };
+        let is_written = result.is_ok();
+        self.ring.borrow_mut().end_write(result);
+        self.ring.borrow_mut().count_delay(began);
+        if !resources.lifecycle.is_stopped() {
+            logs.iter().for_each(|log| release(log, is_written));
+            resources.copies.wake();
+        }
     }
 }
 
@@ -80,13 +137,15 @@ impl CacheRing {
         let opened = async {
             let file = storage.open_cached(&path, part_bytes * PARTS).await?;
             storage.sync_dir(path.parent().unwrap_or(&path)).await?;
-            Ok(file)
+            file.into_writer()
         };
         let opened = opened.await.inspect_err(|error| report(resources, error));
         CacheRing {
             resources: Rc::clone(resources),
             progress: Rc::clone(progress),
             file: opened.ok(),
+            last_write: LastWrite::Ended,
+            delayed: None,
             part_bytes,
             part: 0,
             used: 0,
@@ -119,7 +178,7 @@ impl CacheRing {
         if self.resources.lifecycle.is_stopped() {
             return;
         }
-        while !self.resources.copies.is_empty() && self.collect() {
+        while !self.is_delayed() && !self.resources.copies.is_empty() && self.collect() {
             self.write_collected();
         }
         // A ring that is full stays so until some deferred log is journaled.
@@ -128,9 +187,13 @@ impl CacheRing {
             commit_queue,
             ..
         } = &*self.resources;
-        if !copies.is_empty() && !commit_queue.has_work() {
+        if !copies.is_empty() && !self.is_delayed() && !commit_queue.has_work() {
             commit_queue.release_oldest();
         }
+    }
+
+    fn is_delayed(&self) -> bool {
+        self.last_write == LastWrite::Delayed
     }
 
     /// Moves queued logs into the next copy. Returns whether it has any.
@@ -166,6 +229,7 @@ impl CacheRing {
     fn may_copy(&self, state: &LogState, bytes: usize) -> bool {
         let limit = self.resources.options.journal.max_copied_bytes() as u64;
         self.file.is_some()
+            && self.last_write == LastWrite::Ended
             && self.slow_until - turn_time() <= SLOW_BURST * SLOW_TIME_DIVISOR
             && !state.is_deleted()
             && !state.has_unjournaled_roll()
@@ -187,7 +251,7 @@ impl CacheRing {
         // An empty copy says that the free part is redundant, before a crash can tear it.
         self.write();
         (self.part, self.used) = (free, 0);
-        true
+        !self.is_delayed()
     }
 
     fn push(&mut self, log: Rc<PartitionLog>) {
@@ -199,6 +263,8 @@ impl CacheRing {
             (batch.previous_end_offset(), gaps || batch.gap > 0)
         });
         let length = cursors.end - cursors.start;
+        assert!(length <= segment.size(), "a copy lies in one segment");
+        assert!(base_offset < state.log_end(), "a copy has batches");
         let header = EntryHeader {
             leader_epoch: epoch_at(state.epochs(), base_offset),
             segment_base: segment.base_offset(),
@@ -219,22 +285,27 @@ impl CacheRing {
     }
 
     fn write_collected(&mut self) {
-        let is_written = self.write();
+        self.write();
         let (sequence, mut pin) = (self.sequence, None);
-        for log in self.logs.drain(..) {
-            if is_written {
-                let pin = || Rc::clone(pin.get_or_insert_with(|| Rc::new(sequence)));
-                log.state_mut().mark_copied(pin);
-                log.notify_changed();
-            } else {
-                log.end_deferral();
-            }
+        for log in &self.logs {
+            let pin = || Rc::clone(pin.get_or_insert_with(|| Rc::new(sequence)));
+            log.state_mut().mark_copied(pin);
         }
         self.pins.extend(pin);
+        if !self.is_delayed() {
+            let is_written = self.file.is_some();
+            self.logs
+                .drain(..)
+                .for_each(|log| release(&log, is_written));
+        }
     }
 
-    /// Writes the builder's entries as the next copy. Returns whether that succeeded.
-    fn write(&mut self) -> bool {
+    /// Begins to write the builder's entries as the next copy. Normally that ends at once.
+    fn write(&mut self) {
+        assert!(
+            self.last_write == LastWrite::Ended,
+            "one copy is written at a time"
+        );
         let metadata = GroupMetadata {
             shard: self.resources.shard.get(),
             generation: self.resources.generation,
@@ -248,25 +319,46 @@ impl CacheRing {
             true => end.next_multiple_of(BLOCK),
             false => end,
         };
-        let bytes = self.builder.finish(&metadata, padded_end - self.used);
-        let Some(file) = &self.file else {
-            return false;
-        };
-        let began = now();
+        assert!(padded_end <= self.part_bytes, "a copy stays in its part");
+        let length = padded_end - self.used;
+        let buffer = self.builder.finish(&metadata, length);
+        let Some(file) = &self.file else { return };
         let position = self.part * self.part_bytes + self.used;
-        if let Err(error) = file.write_at(bytes, position as u64) {
-            report(&self.resources, &error);
-            self.file = None;
-            return false;
-        }
-        let took = began.elapsed();
-        if took >= SLOW {
-            self.slow_until = self.slow_until.max(began) + took * SLOW_TIME_DIVISOR;
-        }
-        self.progress.copied();
+        assert!(position.is_multiple_of(COPY_ALIGNMENT), "a copy is aligned");
+        assert!(
+            metadata.flushed_sequence < metadata.sequence,
+            "a copy calls only earlier ones redundant"
+        );
+        assert!(
+            self.used > 0 || self.last_copies[self.part] <= metadata.flushed_sequence,
+            "a part is used again only when written groups have its copies"
+        );
+        let write = file.write_at(buffer, length, position as u64);
         (self.sequence, self.used) = (metadata.sequence, end);
         self.last_copies[self.part] = self.sequence;
-        true
+        match write {
+            // The first copy also waits for the progress file.
+            CachedWrite::Ended(result) if self.sequence > 1 => self.end_write(result),
+            write => (self.last_write, self.delayed) = (LastWrite::Delayed, Some((write, now()))),
+        }
+    }
+
+    fn end_write(&mut self, result: io::Result<()>) {
+        self.last_write = LastWrite::Ended;
+        if let Err(error) = result {
+            report(&self.resources, &error);
+            self.file = None;
+        }
+    }
+
+    /// Only a delayed write counts. Any other was slow because another program had the core.
+    fn count_delay(&mut self, began: Instant) {
+        let took = began.elapsed();
+        if took >= SLOW {
+            let counted = took.min(SLOW_MAX);
+            let since = self.slow_until.max(began + (took - counted));
+            self.slow_until = since + counted * SLOW_TIME_DIVISOR;
+        }
     }
 
     /// All copies up to this one are in written groups.
@@ -276,6 +368,19 @@ impl CacheRing {
             self.pins.pop_front();
         }
         self.pins.front().map_or(self.sequence, |pin| **pin - 1)
+    }
+}
+
+/// Lets the appends in a log's last copy be acknowledged: now if it is written, else after their group.
+fn release(log: &PartitionLog, is_written: bool) {
+    if !log.is_open() {
+        return;
+    }
+    if is_written {
+        log.state_mut().mark_copy_written();
+        log.notify_changed();
+    } else {
+        log.end_deferral();
     }
 }
 

@@ -12,7 +12,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_runtime::{AppendBuffer, BufferSlice, Instant, now, timeout};
+use corelog_runtime::{AppendBuffer, BLOCK, BufferSlice, Instant, now, timeout};
 use corelog_types::DiskActivity;
 use futures_util::future::{join_all, select};
 
@@ -181,6 +181,7 @@ impl GroupCommitter {
                 return;
             }
             commit_queue.mark_slot_allocated(group.sequence);
+            self.assert_is_next(&metadata);
             group.builder.encode(&metadata, &mut buffer);
             // A running checkpoint frees files, and then checks whether another is needed.
             if slot.file_changed && self.files.is_half_used() && !resources.checkpoints.is_running()
@@ -204,6 +205,23 @@ impl GroupCommitter {
             }
             spare = Some(self.begin_write(group, is_gathered, slot, buffer));
         }
+    }
+
+    /// Recovery trusts a header's sequences, and takes a group that they name for durable.
+    fn assert_is_next(&self, header: &GroupMetadata) {
+        let (flushed, written) = (header.flushed_sequence, header.written_sequence);
+        assert!(
+            flushed <= written,
+            "a group is written before it is fsynced"
+        );
+        assert!(
+            written < header.sequence,
+            "a header names only earlier groups"
+        );
+        assert!(
+            header.sequence == flushed + self.groups.borrow().len() as u64 + 1,
+            "every earlier group is fsynced, or waits for it"
+        );
     }
 
     /// Waits for journal space. Write-outs do not yield meanwhile.
@@ -292,6 +310,20 @@ impl GroupCommitter {
         slot: JournalSlot,
         buffer: AppendBuffer,
     ) -> GroupBuilder<BufferSlice> {
+        assert!(
+            slot.position.is_multiple_of(BLOCK as u64),
+            "a group begins at a block"
+        );
+        assert!(buffer.len().is_multiple_of(BLOCK), "a group is padded");
+        assert!(
+            slot.position + buffer.len() as u64 <= self.resources.options.journal.file_bytes,
+            "a journal file never grows"
+        );
+        assert!(
+            group.wants_flush || !group.has_fsync_waiters,
+            "a group that a request waits for is fsynced at once"
+        );
+        assert!(self.writing.get() < GROUPS_IN_FLIGHT, "writes are bounded");
         let segments = group.bypassing.iter().map(|write| &write.segment);
         let files = UnsyncedFiles::new(&slot.journal, segments);
         if slot.position == 0 {
@@ -365,8 +397,12 @@ impl GroupCommitter {
         if self.resources.check_running().is_err() {
             return;
         }
+        self.progress.written(self.mark_written(sequence)).await;
+        if self.resources.check_running().is_err() {
+            return;
+        }
         self.writing.set(self.writing.get() - 1);
-        self.written(sequence);
+        self.advance_written();
         self.resources.commit_queue.group_written();
     }
 
@@ -400,24 +436,34 @@ impl GroupCommitter {
         Ok(())
     }
 
-    /// Marks a group as written. Writes complete in any order; positions advance only over the
+    /// Marks a group as written. Writes complete in any order, so this returns the last group of the
     /// contiguous prefix.
-    fn written(&self, sequence: u64) {
+    fn mark_written(&self, sequence: u64) -> u64 {
+        let mut groups = self.groups.borrow_mut();
+        let group = index_of(&groups, sequence).and_then(|index| groups.get_mut(index));
+        let group = group.expect("a group is not fsynced during its write");
+        assert!(!group.is_written, "a group is written once");
+        group.is_written = true;
+        self.disk_times.writes.add(group.began.elapsed());
+        let prefix = groups_after(&groups, self.written.get()).take_while(|it| it.is_written);
+        self.written.get() + prefix.count() as u64
+    }
+
+    /// Advances the positions over the contiguous prefix of written groups.
+    fn advance_written(&self) {
         let before = self.written.get();
         {
             let mut groups = self.groups.borrow_mut();
-            let group = index_of(&groups, sequence).and_then(|index| groups.get_mut(index));
-            if let Some(group) = group {
-                group.is_written = true;
-                self.disk_times.writes.add(group.began.elapsed());
-            }
             let next = index_of(&groups, before + 1).map_or(0, |it| it.min(groups.len()));
             for group in groups.range_mut(next..).take_while(|it| it.is_written) {
-                self.written.set(group.sequence);
+                let previous = self.written.replace(group.sequence);
+                assert!(
+                    group.sequence == previous + 1,
+                    "the written groups have no gap"
+                );
                 group.pins = Vec::new();
             }
         }
-        self.progress.written(self.written.get());
         let groups = self.groups.borrow();
         for group in groups_after(&groups, before).take_while(|it| it.is_written) {
             for entry in &group.partitions {
@@ -450,9 +496,12 @@ impl GroupCommitter {
             if lifecycle.is_stopped() {
                 return;
             }
-            self.progress.flushed(written);
-            self.flush_began.set(None);
             let took = now() - started;
+            self.progress.flushed(written).await;
+            if lifecycle.is_stopped() {
+                return;
+            }
+            self.flush_began.set(None);
             self.disk_times.fsyncs.add(took);
             self.resources.flush_times.observe(took);
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
@@ -466,6 +515,10 @@ impl GroupCommitter {
                 let through = groups.partition_point(|group| group.sequence <= written);
                 groups.drain(..through).collect()
             };
+            assert!(
+                commit_queue.flushed() + flushed.len() as u64 == written,
+                "an fsync covers all groups since the previous one"
+            );
             let mut wanting = self.wanting_flush.borrow_mut();
             let through = wanting.partition_point(|group| *group <= written);
             wanting.drain(..through);
@@ -501,6 +554,10 @@ impl GroupCommitter {
         let (mut files, mut bytes, mut is_gathered) = (UnsyncedFiles::default(), 0, false);
         for group in self.groups.borrow().iter() {
             if group.sequence <= written {
+                assert!(
+                    group.is_written,
+                    "an fsync begins after the writes that it covers"
+                );
                 files.add(&group.files);
                 bytes += group.bytes;
                 is_gathered |= group.is_gathered;

@@ -51,8 +51,9 @@ impl CopyBuilder {
         self.entries += 1;
     }
 
-    /// Returns the copy, padded with zeros to `length`, and empties the builder.
-    pub(super) fn finish(&mut self, metadata: &GroupMetadata, length: usize) -> &[u8] {
+    /// Empties the builder. The buffer begins with the copy, padded with zeros to `length`. The caller
+    /// may take it, but not change its bytes.
+    pub(super) fn finish(&mut self, metadata: &GroupMetadata, length: usize) -> &mut Vec<u8> {
         let end = GROUP_HEADER_BYTES + std::mem::take(&mut self.body_length);
         self.grow_to(length);
         let used = self.zeros_from.max(end);
@@ -61,7 +62,7 @@ impl CopyBuilder {
         let (head, body) = self.buffer[..end].split_at_mut(GROUP_HEADER_BYTES);
         let header = metadata.header(body, std::mem::take(&mut self.entries));
         header.encode_as(COPY_MAGIC, head);
-        &self.buffer[..length]
+        &mut self.buffer
     }
 
     #[inline]

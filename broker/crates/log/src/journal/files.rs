@@ -261,11 +261,16 @@ impl JournalFiles {
 
     /// Assigns the next group its location. Returns `None` if no file is free.
     pub(crate) fn allocate_slot(&self, length: usize, sequence: u64) -> Option<JournalSlot> {
-        debug_assert!(length.is_multiple_of(BLOCK), "a group is whole blocks");
+        assert!(length.is_multiple_of(BLOCK), "a group is whole blocks");
         let length = length as u64;
         assert!(length <= self.file_bytes, "a group fits an empty file");
         let mut files = self.files.borrow_mut();
         let mut index = self.active.get();
+        let previous = files[index].last_sequence.unwrap_or(0);
+        assert!(
+            sequence == previous + 1,
+            "groups count from 1, without gaps"
+        );
         let mut position = self.position.get();
         let file_changed = position + length > self.file_bytes;
         if file_changed {
@@ -275,6 +280,10 @@ impl JournalFiles {
             position = 0;
         }
         let chosen = &mut files[index];
+        assert!(
+            (position == 0) == chosen.last_sequence.is_none(),
+            "a file is written from its front, and only once a checkpoint has freed it"
+        );
         chosen.last_sequence = Some(sequence);
         self.active.set(index);
         self.position.set(position + length);

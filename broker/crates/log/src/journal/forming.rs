@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use corelog_runtime::BufferSlice;
+use corelog_runtime::{BLOCK, BufferSlice};
 
 use super::bypass::{BypassRule, MAX_THRESHOLD, take_from};
 use super::format::{EntryHeader, EntryKind};
@@ -82,7 +82,7 @@ impl FormingGroup {
         is_gathered: bool,
         builder: GroupBuilder<BufferSlice>,
     ) -> FormingGroup {
-        debug_assert!(builder.is_empty(), "a group starts empty");
+        assert!(builder.is_empty(), "a group starts empty");
         let (commit_queue, journal) = (&resources.commit_queue, &resources.options.journal);
         let (max_bytes, inline_limit) = match is_gathered {
             true => (
@@ -147,6 +147,11 @@ impl FormingGroup {
                 position,
                 bytes,
             } => {
+                assert!(
+                    position.is_multiple_of(BLOCK as u64),
+                    "a block is saved from its start"
+                );
+                assert!(bytes.len() < BLOCK, "only a partial block is rewritten");
                 let header = EntryHeader {
                     segment_base,
                     position,

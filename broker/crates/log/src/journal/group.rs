@@ -59,6 +59,15 @@ impl<D: Deref<Target = [u8]>> GroupBuilder<D> {
         self.entries.is_empty()
     }
 
+    pub(super) fn entry_count(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// The entries from the index `first` on.
+    pub(super) fn entries_from(&self, first: usize) -> impl Iterator<Item = &EntryHeader> {
+        self.entries[first..].iter().map(|(header, _)| header)
+    }
+
     /// Adds an entry that carries `pieces`, in order; their lengths must add up to what the header
     /// says it carries.
     pub(crate) fn push(&mut self, header: EntryHeader, pieces: impl IntoIterator<Item = D>) {

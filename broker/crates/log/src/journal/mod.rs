@@ -12,6 +12,7 @@ pub(crate) mod format;
 mod forming;
 mod gathering;
 mod group;
+mod invariants;
 pub(crate) mod partial_blocks;
 mod progress_file;
 pub(crate) mod ring_scan;

@@ -11,9 +11,10 @@ use std::io;
 use std::path::Path;
 
 use corelog_protocol::ShardId;
-use corelog_runtime::{BLOCK, CachedFile, Storage};
+use corelog_runtime::{BLOCK, CachedFile, CachedWriter, Notify, Storage};
 
 use super::format::{GROUP_HEADER_BYTES, GroupHeader};
+use crate::reread::read_evidence;
 use crate::{Generation, ShardFile};
 
 /// What the record has in place of a body's CRC, while the shard runs and after a clean shutdown.
@@ -22,7 +23,7 @@ const STOPPED: u32 = u32::from_le_bytes(*b"STOP");
 
 pub(crate) struct ProgressFile {
     /// `None` if the file could not be created, for example on a full disk.
-    file: Option<CachedFile>,
+    file: Option<CachedWriter>,
     shard: ShardId,
     generation: Generation,
     written: Cell<u64>,
@@ -30,13 +31,18 @@ pub(crate) struct ProgressFile {
     /// Every advance is recorded until it reaches this group.
     wanted: Cell<u64>,
     has_copies: Cell<bool>,
+    /// The state for the next record, if one is due.
+    due: Cell<Option<u32>>,
+    is_writing: Cell<bool>,
+    write_ended: Notify,
 }
 
 impl ProgressFile {
     pub(crate) async fn open(storage: &Storage, shard: ShardId, generation: Generation) -> Self {
         let opened = storage
             .open_cached(&ShardFile::progress_path(shard), BLOCK)
-            .await;
+            .await
+            .and_then(CachedFile::into_writer);
         Self {
             file: opened.inspect_err(|error| report(shard, error)).ok(),
             shard,
@@ -45,6 +51,9 @@ impl ProgressFile {
             flushed: Cell::new(0),
             wanted: Cell::new(0),
             has_copies: Cell::new(false),
+            due: Cell::new(None),
+            is_writing: Cell::new(false),
+            write_ended: Notify::new(),
         }
     }
 
@@ -54,12 +63,10 @@ impl ProgressFile {
         path: &Path,
         shard: ShardId,
         generation: Generation,
-    ) -> Option<GroupHeader> {
-        let part = (path.to_owned(), 0, GROUP_HEADER_BYTES);
-        let read = storage.read_parts(vec![part]).await.pop()?;
-        let (bytes, _) = read.inspect_err(|error| report(shard, error)).ok()?;
+    ) -> io::Result<Option<GroupHeader>> {
+        let bytes = read_evidence(storage, path, GROUP_HEADER_BYTES).await?;
         let expected = (shard.get(), generation.number, generation.salt);
-        GroupHeader::decode(&bytes).filter(|it| (it.shard, it.generation, it.salt) == expected)
+        Ok(GroupHeader::decode(&bytes).filter(|it| (it.shard, it.generation, it.salt) == expected))
     }
 
     /// Asks for the write and the fsync of a group to be recorded. Its write has not begun.
@@ -67,16 +74,23 @@ impl ProgressFile {
         self.wanted.set(self.wanted.get().max(sequence));
     }
 
-    pub(super) fn written(&self, sequence: u64) {
+    pub(super) async fn written(&self, sequence: u64) {
+        assert!(sequence >= self.written.get(), "a group stays written");
         if self.written.replace(sequence) < sequence.min(self.wanted.get()) {
-            self.write(RUNNING);
+            self.due.set(Some(RUNNING));
         }
+        self.write_due().await;
     }
 
-    pub(super) fn flushed(&self, sequence: u64) {
+    pub(super) async fn flushed(&self, sequence: u64) {
+        assert!(
+            sequence <= self.written.get(),
+            "a group is written before it is fsynced"
+        );
         if self.flushed.replace(sequence) < self.wanted.get() {
-            self.write(RUNNING);
+            self.due.set(Some(RUNNING));
         }
+        self.write_due().await;
     }
 
     pub(super) fn written_sequence(&self) -> u64 {
@@ -84,10 +98,11 @@ impl ProgressFile {
     }
 
     /// Records that the page cache ring has a copy, as it will for the rest of the generation.
-    pub(super) fn copied(&self) {
+    pub(super) async fn copied(&self) {
         if !self.has_copies.replace(true) {
-            self.write(RUNNING);
+            self.due.set(Some(RUNNING));
         }
+        self.write_due().await;
     }
 
     /// Whether `record` says that the page cache ring has a copy.
@@ -97,10 +112,11 @@ impl ProgressFile {
 
     /// Records that the journal ends with the group `last`, if that is fsynced. No task may form
     /// another.
-    pub(crate) fn close(&self, last: u64) {
+    pub(crate) async fn close(&self, last: u64) {
         if self.flushed.get() == last {
-            self.write(STOPPED);
+            self.due.set(Some(STOPPED));
         }
+        self.write_due().await;
     }
 
     /// The journal's last group, if `record` is that of a clean shutdown.
@@ -108,8 +124,23 @@ impl ProgressFile {
         (record.body_crc == STOPPED).then_some(record.flushed_sequence)
     }
 
-    #[cold]
-    fn write(&self, state: u32) {
+    /// Resolves when no record is due or being written, whoever has asked for it. It must not be
+    /// cancelled, or later calls never resolve.
+    async fn write_due(&self) {
+        loop {
+            if self.is_writing.get() {
+                self.write_ended.notified().await;
+                continue;
+            }
+            let Some(state) = self.due.take() else { return };
+            self.is_writing.set(true);
+            self.write(state).await;
+            self.is_writing.set(false);
+            self.write_ended.notify_waiters();
+        }
+    }
+
+    async fn write(&self, state: u32) {
         let header = GroupHeader {
             shard: self.shard.get(),
             generation: self.generation.number,
@@ -122,10 +153,10 @@ impl ProgressFile {
             body_crc: state,
         };
         // A whole block, which the kernel need not read first.
-        let mut block = [0; BLOCK];
+        let mut block = vec![0; BLOCK];
         header.encode(&mut block[..GROUP_HEADER_BYTES]);
         if let Some(file) = &self.file
-            && let Err(error) = file.write_at(&block, 0)
+            && let Err(error) = file.write_at(&mut block, BLOCK, 0).result().await
         {
             report(self.shard, &error);
         }

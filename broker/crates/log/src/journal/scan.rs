@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 
-use corelog_protocol::ShardId;
+use corelog_protocol::{Offset, ShardId};
 use corelog_runtime::{BLOCK, File, OpenMode, Storage};
 use corelog_types::TopicPartition;
 use crc32c::crc32c;
@@ -72,6 +72,8 @@ pub(crate) struct ScannedJournal {
     pub(crate) touched: BTreeSet<TopicPartition>,
     /// The first group with an entry for each of these partitions.
     pub(crate) first_groups: BTreeMap<TopicPartition, u64>,
+    /// The last group with an extent, for each partition and base offset of a segment.
+    pub(crate) last_extents: BTreeMap<(TopicPartition, Offset), u64>,
     /// The old bytes of blocks that were about to be rewritten.
     pub(crate) blocks: BTreeMap<TopicPartition, Vec<Vec<u8>>>,
 }
@@ -240,6 +242,11 @@ impl ScannedJournal {
             first
                 .and_modify(|first| *first = sequence.min(*first))
                 .or_insert(sequence);
+            if entry.kind == EntryKind::Extent {
+                let segment = (entry.topic_partition, entry.segment_base);
+                let last = self.last_extents.entry(segment).or_default();
+                *last = sequence.max(*last);
+            }
             if entry.kind != EntryKind::Block {
                 named.insert(entry.topic_partition);
             } else if whole {

@@ -186,7 +186,7 @@ impl LogLoader<'_> {
     ) -> Result<(), LogError> {
         if self.is_compacted(entries)
             || start.dropped_tombstones_end > Offset::ZERO
-            || self.was_repaired().await
+            || self.was_repaired().await?
         {
             return Ok(());
         }
@@ -197,14 +197,18 @@ impl LogLoader<'_> {
     }
 
     /// Looks for `quarantine/<partition>-<time>`, where a repair keeps what it removed.
-    async fn was_repaired(&self) -> bool {
+    async fn was_repaired(&self) -> Result<bool, LogError> {
         let name = self.dir.file_name().unwrap_or_default();
         let name = name.to_string_lossy();
         // Older versions of the tool shorten no name.
         let prefixes = [format!("{name}-"), format!("{}-", quarantine_stem(&name))];
         let is_own = |entry: &str| prefixes.iter().any(|it| entry.starts_with(it));
-        let kept = self.storage().list(Path::new(QUARANTINE_DIR)).await;
-        kept.is_ok_and(|kept| kept.iter().any(|it| is_own(&it.name)))
+        let dir = Path::new(QUARANTINE_DIR);
+        match self.storage().list(dir).await {
+            Ok(kept) => Ok(kept.iter().any(|it| is_own(&it.name))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(LogError::io("list", dir)(error)),
+        }
     }
 
     /// Scans a closed segment from its last index entry, or from its start if that entry is

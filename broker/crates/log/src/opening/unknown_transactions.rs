@@ -14,7 +14,7 @@ use std::pin::pin;
 
 use corelog_config::OFFSETS_TOPIC;
 use corelog_protocol::{LeaderEpoch, Offset};
-use corelog_runtime::{DirEntry, is_out_of_descriptors};
+use corelog_runtime::DirEntry;
 use futures_util::future::{Either, select};
 
 use crate::partition::{PartitionLog, PartitionStart};
@@ -131,7 +131,7 @@ impl TransactionRecovery {
         Ok(())
     }
 
-    /// Reads all segments, skipping the rest of an unreadable one. Returns the first read error.
+    /// Reads all segments, skipping the rest of a corrupt one. Returns the first corruption.
     async fn read_segments(&mut self, log: &PartitionLog) -> Result<Option<ReadError>, LogError> {
         let mut ends: Vec<Offset> = log.state().segments().keys().skip(1).copied().collect();
         ends.push(log.log_end_offset());
@@ -139,7 +139,10 @@ impl TransactionRecovery {
         for end in ends {
             match self.read_until(log, end).await {
                 Ok(()) => {}
-                Err(ReadError::Io { path, source }) if is_out_of_descriptors(&source) => {
+                // What cannot be read now may hold transactions, and no later startup looks again.
+                Err(ReadError::Io { path, source })
+                    if source.kind() != io::ErrorKind::InvalidData =>
+                {
                     return Err(LogError::io("read", &path)(source));
                 }
                 Err(error) => damage = damage.or(Some(error)),

@@ -414,15 +414,16 @@ impl PartitionLog {
         {
             self.flush_by(now() + interval);
         }
+        if appended.flush_due {
+            // This ends the deferral, and the groups that take these records are fsynced at once.
+            self.fsync_requested_until.set(state.log_end());
+        }
         self.enqueue_append(&mut state, bytes);
         if state.config().compaction.is_some() {
             let compactable = &self.resources.compactable_bytes;
             compactable.update(|total| total + bytes as u64);
         }
         drop(state);
-        if appended.flush_due {
-            self.request_fsync();
-        }
         if durability == Durability::Memory {
             self.notify_changed();
         }

@@ -28,7 +28,7 @@ impl PartitionLog {
             Durability::Written => !resources.copies.is_enabled.get(),
             Durability::Memory => false,
         };
-        if needs_disk || self.bypasses_alone(bytes) {
+        if needs_disk || state.is_at_record_limit() || self.bypasses_alone(bytes) {
             return self.enqueue_commit(state, bytes);
         }
         if durability == Durability::Written && !state.set_awaits_copy(true) {

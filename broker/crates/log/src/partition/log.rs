@@ -40,7 +40,7 @@ pub struct PartitionLog {
     /// See [`PartitionLog::on_change`].
     change_hook: RefCell<Option<Weak<dyn TurnHook>>>,
     /// See [`PartitionLog::request_fsync`].
-    fsync_requested_until: Cell<Offset>,
+    pub(super) fsync_requested_until: Cell<Offset>,
     /// When `flush.ms` ends for data that is in no journal group yet.
     flush_deadline: Cell<Option<Instant>>,
     /// Held while this partition's bytes are written out.
@@ -149,6 +149,14 @@ impl PartitionLog {
         self.state().end_at(level)
     }
 
+    /// All offsets below may be acknowledged at `level`: they have reached it, and fewer than
+    /// [`LogConfig::flush_records`] of them lack an fsync.
+    #[doc(hidden)]
+    #[inline]
+    pub fn durable_end_offset(&self, level: Durability) -> Offset {
+        self.state().durable_end(level)
+    }
+
     /// Resolves once an offset has advanced or the log directory has stopped since the previous
     /// call resolved.
     pub async fn changed(&self) {
@@ -196,13 +204,16 @@ impl PartitionLog {
         look(self.state_mut().producers_mut())
     }
 
-    /// Takes new settings. A higher durability also applies to what was appended before.
+    /// Takes new settings. A higher durability or a lower `flush.messages` also applies to what was
+    /// appended before.
     pub fn set_config(&self, config: LogConfig) {
         let raised = config.durability == Durability::Sync;
         self.state_mut().set_config(config);
         self.end_deferral();
         if raised {
             self.resources.commit_queue.request_fsync();
+        } else if self.state().is_at_record_limit() {
+            self.request_fsync();
         }
         self.notify_changed();
     }

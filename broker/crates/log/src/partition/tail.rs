@@ -497,6 +497,11 @@ impl Tail {
         let first = self.chunk_at(cursors.start).expect("a chunk of the tail");
         let chunks = self.chunks.range_mut(first..);
         for chunk in chunks.take_while(|chunk| chunk.start < cursors.end) {
+            assert!(
+                chunk.written_out == 0,
+                "a bypass write is the first of its blocks"
+            );
+            assert!(!chunk.write_in_flight, "a block has one write at a time");
             chunk.write_in_flight = true;
         }
     }

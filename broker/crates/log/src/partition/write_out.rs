@@ -130,7 +130,7 @@ impl PartitionLog {
         mode: WriteOutMode,
         until: u64,
     ) -> Result<(), LogFailure> {
-        debug_assert!(self.writing.available() == 0, "the write lock is held");
+        assert!(self.writing.available() == 0, "the write lock is held");
         loop {
             self.resources.check_running()?;
             let next = self.state().next_write(mode, until);
@@ -189,6 +189,14 @@ impl PartitionLog {
         assert!(
             write.without_backup == 0,
             "a block is backed up before it is rewritten"
+        );
+        assert!(
+            write.position.is_multiple_of(BLOCK as u64),
+            "a write begins at a block"
+        );
+        assert!(
+            write.start + write.length as u64 <= self.state().journaled().cursor(),
+            "only journaled bytes are written out"
         );
         let (resources, disk_space) = (&self.resources, &self.resources.disk_space);
         let failed = |error| LogFailure::new("write", write.segment.path(), &error);

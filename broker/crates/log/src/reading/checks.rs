@@ -2,9 +2,9 @@
 //!
 //! A batch's CRC does not cover its base offset, length, leader epoch or magic. A wrong length
 //! still fails the CRC. The epoch is checked against the leader epoch cache, and the base offset
-//! against the adjacent batches and the allowed [gaps](crate::partition::Gaps). A segment's
-//! first batch must also have the recorded CRC. Batches in the tail were validated on append and
-//! are not checked again.
+//! against the adjacent batches and the allowed [gaps](crate::partition::Gaps); beside a gap, also
+//! against [the segment's checksums](super::base_offsets). A segment's first batch must have the
+//! recorded CRC. Batches in the tail were validated on append and are not checked again.
 
 use std::fmt::Display;
 

@@ -3,7 +3,7 @@
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchView, EndMarker, split_batches};
 
-use super::{MemoryWait, ReadLimits};
+use super::{MemoryWait, OffsetCheck, ReadLimits};
 use crate::ReadError;
 use crate::partition::PartitionLog;
 
@@ -31,7 +31,14 @@ impl PartitionLog {
                 return Ok(());
             }
             let bytes = match self
-                .read_pieces(at, until, &PORTION, usize::MAX, None)
+                .read_pieces(
+                    at,
+                    until,
+                    &PORTION,
+                    usize::MAX,
+                    None,
+                    OffsetCheck::Checksums,
+                )
                 .await
             {
                 Err(ReadError::OutOfRange { .. }) => continue,

@@ -9,7 +9,7 @@ use corelog_runtime::{BLOCK, ReadBuffer};
 use super::checks::{BatchPrefix, PEEK_BYTES};
 use super::search::{BatchPosition, SEARCH_BYTES};
 use super::span::SegmentSpan;
-use super::{Bounds, check_in_range};
+use super::{Bounds, OffsetCheck, check_in_range};
 use crate::ReadError;
 use crate::partition::{LogState, PartitionLog};
 use crate::segments::{BufferChain, Demand, LogEnd, ReadAhead, Segment};
@@ -37,10 +37,11 @@ impl PartitionLog {
         &self,
         bounds: &Bounds,
         window: usize,
+        check: OffsetCheck,
     ) -> Result<SegmentRead, ReadError> {
         let mut span = self.span_of(bounds.from);
         while let Some(at) = span {
-            match self.read_span(&at, bounds, window).await {
+            match self.read_span(&at, bounds, window, check).await {
                 // The segment was replaced before its file was opened. Retry with its replacement.
                 Err(error) if at.segment.is_retired() => {
                     span = self.span_of(bounds.from);
@@ -66,6 +67,7 @@ impl PartitionLog {
         span: &SegmentSpan,
         bounds: &Bounds,
         window: usize,
+        check: OffsetCheck,
     ) -> Result<SegmentRead, ReadError> {
         // A reader that holds memory must not wait for more, or readers could deadlock.
         let has_memory = |length: usize| {
@@ -81,7 +83,7 @@ impl PartitionLog {
         let mut ahead = match self.read_aheads.take(bounds.from, &span.segment) {
             Some(ahead) => ahead,
             None if !has_memory(SEARCH_BYTES) => return Ok(SegmentRead::Nothing),
-            None => match self.find_batch(span, bounds.from).await? {
+            None => match self.find_batch(span, bounds.from, check).await? {
                 Some(at) => ReadAhead::begin(bounds.from, &span.segment, at.position, at.follows),
                 None => return self.behind(span, bounds.from),
             },
@@ -150,7 +152,18 @@ impl PartitionLog {
                 Box::pin(self.check_after_gap(span, &ahead, &first, bounds.from)).await?;
             }
         }
-        let valid = valid_batches(&self.state(), span, &ahead, bounds)?;
+        let mut valid = valid_batches(&self.state(), span, &ahead, bounds)?;
+        let may_have_gaps = ahead.follows < self.state().gaps().end;
+        if may_have_gaps && check == OffsetCheck::Checksums {
+            let max_bytes = Box::pin(self.confirmed_bytes(span, &mut ahead, valid.bytes)).await?;
+            if max_bytes < valid.bytes {
+                let confirmed = Bounds {
+                    max_bytes,
+                    ..*bounds
+                };
+                valid = valid_batches(&self.state(), span, &ahead, &confirmed)?;
+            }
+        }
         let bytes = valid.bytes;
         if bytes == 0 {
             // The next read begins here.
@@ -289,8 +302,8 @@ impl PartitionLog {
         offset: Offset,
     ) -> Result<(Rc<Segment>, u64, Offset), ReadError> {
         let span = self.span_of(offset).expect("the offset is in the log");
-        let Some(BatchPosition { position, follows }) = self.find_batch(&span, offset).await?
-        else {
+        let found = self.find_batch(&span, offset, OffsetCheck::Neighbours);
+        let Some(BatchPosition { position, follows }) = found.await? else {
             return Ok((span.segment.clone(), span.end, offset));
         };
         let header = span

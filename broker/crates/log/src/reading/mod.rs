@@ -7,6 +7,7 @@
 //! after the requested offset, in a later segment if necessary. Any other gap is corruption; see
 //! `checks`.
 
+mod base_offsets;
 mod checks;
 mod committed;
 mod each_batch;
@@ -32,6 +33,7 @@ use corelog_runtime::{BLOCK, BufferSlice, Instant, ReadBuffer, now, timeout};
 use super::ReadError;
 use super::partition::{LogState, PartitionLog};
 use super::resources::FetchPermit;
+use base_offsets::OffsetCheck;
 use from_segments::SegmentRead;
 pub use from_tail::ReadCursor;
 use from_tail::read_tail;
@@ -110,6 +112,18 @@ pub struct ReadLimits {
     pub max_bytes: usize,
     /// Return the first batch even if it exceeds `max_bytes`.
     pub may_exceed: bool,
+}
+
+impl ReadLimits {
+    /// The limits of [`PartitionLog::read`].
+    fn up_to(max_bytes: usize) -> Self {
+        Self {
+            room: MemoryWait::Awaited,
+            min_bytes: 0,
+            max_bytes,
+            may_exceed: true,
+        }
+    }
 }
 
 /// The most lists of slices that a thread keeps for reuse, and their largest capacity.
@@ -211,13 +225,21 @@ impl PartitionLog {
         until: Offset,
         max_bytes: usize,
     ) -> Result<ReadBatches, ReadError> {
-        let portion = ReadLimits {
-            room: MemoryWait::Awaited,
-            min_bytes: 0,
-            max_bytes,
-            may_exceed: true,
-        };
-        self.read_portion(portion, from, until).await
+        self.read_portion(ReadLimits::up_to(max_bytes), from, until)
+            .await
+    }
+
+    /// Like [`PartitionLog::read`], but a batch may have moved within a gap. A repair checks that
+    /// by itself, and needs the batches near a corrupt header.
+    pub(crate) async fn read_unconfirmed(
+        &self,
+        from: Offset,
+        until: Offset,
+        max_bytes: usize,
+    ) -> Result<ReadBatches, ReadError> {
+        let limits = ReadLimits::up_to(max_bytes);
+        self.read_with_permit(limits, from, until, None, OffsetCheck::Neighbours)
+            .await
     }
 
     /// Like [`PartitionLog::read`], with explicit limits.
@@ -232,12 +254,23 @@ impl PartitionLog {
 
     /// Like [`PartitionLog::read_portion`], but returns nothing if it still waits for memory at
     /// `deadline`, and has waited for a second. Disk I/O is never abandoned.
-    pub(crate) async fn read_with_deadline(
+    pub(crate) fn read_with_deadline(
         &self,
         portion: ReadLimits,
         from: Offset,
         until: Offset,
         deadline: Option<Instant>,
+    ) -> impl Future<Output = Result<ReadBatches, ReadError>> {
+        self.read_with_permit(portion, from, until, deadline, OffsetCheck::Checksums)
+    }
+
+    async fn read_with_permit(
+        &self,
+        portion: ReadLimits,
+        from: Offset,
+        until: Offset,
+        deadline: Option<Instant>,
+        check: OffsetCheck,
     ) -> Result<ReadBatches, ReadError> {
         let resources = &self.resources;
         let is_on_disk = || from < until && self.state().tail().batch_at(from).is_none();
@@ -283,7 +316,7 @@ impl PartitionLog {
                 fetch_permit = grown.unwrap_or_default();
             }
             let mut read = self
-                .read_pieces(from, until, &limits, max_held, deadline)
+                .read_pieces(from, until, &limits, max_held, deadline, check)
                 .await?;
             wanted = read.held_bytes();
             if let Some(fetch_permit) = resources
@@ -312,6 +345,7 @@ impl PartitionLog {
         portion: &ReadLimits,
         max_held: usize,
         memory_deadline: Option<Instant>,
+        check: OffsetCheck,
     ) -> Result<ReadBatches, ReadError> {
         check_in_range(&self.state(), from)?;
         let mut read = ReadBatches::default();
@@ -337,7 +371,7 @@ impl PartitionLog {
             if read.bytes >= portion.min_bytes.max(1) && began.elapsed() >= MAX_FILL_TIME {
                 break;
             }
-            let (pieces, valid) = match self.read_segment(&bounds, window).await {
+            let (pieces, valid) = match self.read_segment(&bounds, window, check).await {
                 Ok(SegmentRead::Batches(pieces, valid)) => (pieces, valid),
                 Ok(SegmentRead::Gap(next_offset)) => {
                     bounds.from = next_offset;

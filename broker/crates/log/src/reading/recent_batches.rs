@@ -11,7 +11,7 @@ use corelog_protocol::{Offset, ProducerId, Sequence};
 use corelog_runtime::yield_now;
 
 use super::checks::BatchPrefix;
-use super::{MemoryWait, ReadBatches, ReadLimits};
+use super::{MemoryWait, OffsetCheck, ReadBatches, ReadLimits};
 use crate::producers::REMEMBERED_BATCHES;
 use crate::{PartitionLog, ReadError};
 
@@ -122,8 +122,15 @@ impl PartitionLog {
 
     /// Takes no fetch permit, so that consumers cannot delay a produce.
     async fn read_one_batch(&self, from: Offset) -> Result<ReadBatches, ReadError> {
-        self.read_pieces(from, self.log_end_offset(), &ONE_BATCH, usize::MAX, None)
-            .await
+        self.read_pieces(
+            from,
+            self.log_end_offset(),
+            &ONE_BATCH,
+            usize::MAX,
+            None,
+            OffsetCheck::Checksums,
+        )
+        .await
     }
 }
 

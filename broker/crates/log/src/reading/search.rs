@@ -8,6 +8,7 @@ use corelog_protocol::Offset;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
 use futures_util::future::join;
 
+use super::OffsetCheck;
 use super::checks::BatchPrefix;
 use super::span::SegmentSpan;
 use crate::ReadError;
@@ -35,6 +36,7 @@ impl PartitionLog {
         &self,
         span: &SegmentSpan,
         offset: Offset,
+        check: OffsetCheck,
     ) -> Result<Option<BatchPosition>, ReadError> {
         let follows = span.segment.base_offset();
         if offset <= follows {
@@ -44,7 +46,7 @@ impl PartitionLog {
         self.shard_segments.indexes.load(&span.segment).await;
         // Boxed, so that it does not enlarge every read's future.
         let checked = Box::pin(span.check_first_batch(&self.resources));
-        let (checked, place) = join(checked, self.search(span, offset)).await;
+        let (checked, place) = join(checked, self.search(span, offset, check)).await;
         checked.and(place)
     }
 
@@ -52,11 +54,12 @@ impl PartitionLog {
         &self,
         span: &SegmentSpan,
         offset: Offset,
+        check: OffsetCheck,
     ) -> Result<Option<BatchPosition>, ReadError> {
         let mut below = offset;
         loop {
             let entry = span.segment.index.borrow().entry_below(below);
-            if let SearchOutcome::To(place) = self.scan_to(span, entry, offset).await? {
+            if let SearchOutcome::To(place) = self.scan_to(span, entry, offset, check).await? {
                 return Ok(place);
             }
             (below, _) = entry.expect("a search from the segment's start has no entry");
@@ -70,6 +73,7 @@ impl PartitionLog {
         span: &SegmentSpan,
         mut entry: Option<(Offset, u64)>,
         offset: Offset,
+        check: OffsetCheck,
     ) -> Result<SearchOutcome, ReadError> {
         let mut position = entry.map_or(0, |(_, position)| position);
         let (mut end, mut misplaced) = (span.segment.base_offset().get(), None);
@@ -95,7 +99,8 @@ impl PartitionLog {
                     found = Some((here, prefix.base_offset));
                     break;
                 }
-                (end, previous) = (prefix.last_offset + 1, Some((here, prefix.size)));
+                end = prefix.last_offset + 1;
+                previous = Some((here, prefix.size, prefix.base_offset));
                 at += prefix.size;
             }
             position += at as u64;
@@ -109,11 +114,16 @@ impl PartitionLog {
             }
             // A corrupt length or last offset in the previous batch would also look like a gap.
             // Skip the check if that batch is still partly in the tail.
-            if let Some((at, size)) = previous
+            if let Some((at, size, base_offset)) = previous
                 && (at + size as u64 <= span.end || span.is_whole)
             {
                 // Boxed: only compacted logs get here, and it would enlarge every read's future.
                 Box::pin(span.verify_batch(&self.resources, at, size)).await?;
+                // That batch may have held `offset`, and have moved down within a gap.
+                let may_have_moved = base_offset < self.state().gaps().end.get();
+                if may_have_moved && check == OffsetCheck::Checksums {
+                    Box::pin(self.confirm_base_offset(span, at, base_offset)).await?;
+                }
             }
         }
         let follows = Offset::new(end);

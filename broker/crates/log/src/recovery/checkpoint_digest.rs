@@ -4,6 +4,7 @@
 //! journals are consistent, and newer records in the segments would be discarded as torn writes.
 
 use std::fmt;
+use std::io;
 use std::path::Path;
 
 use corelog_runtime::Storage;
@@ -11,9 +12,9 @@ use futures_util::future::LocalBoxFuture;
 
 use crc32c::crc32c_append;
 
-use crate::ShardFile;
 use crate::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
 use crate::paths::JOURNAL_FOLDER;
+use crate::{RecoveryError, ShardFile};
 
 /// A digest of all checkpoint headers, each of which contains its file's CRC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,28 +25,30 @@ pub struct CheckpointDigest {
 }
 
 impl CheckpointDigest {
-    /// A checkpoint that cannot be read counts as missing.
-    pub fn read(storage: &Storage) -> LocalBoxFuture<'_, Self> {
+    /// A missing checkpoint is left out, and one that cannot be read is an error.
+    pub fn read(storage: &Storage) -> LocalBoxFuture<'_, Result<Self, RecoveryError>> {
         Box::pin(async move {
             let dir = Path::new(JOURNAL_FOLDER);
-            let entries = storage.list(dir).await.unwrap_or_default();
+            let entries = match storage.list(dir).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+                listed => listed.map_err(RecoveryError::io("list", dir))?,
+            };
             let mut paths: Vec<_> = entries.iter().map(|it| dir.join(&it.name)).collect();
             paths.retain(|it| matches!(ShardFile::of(it), Some((_, ShardFile::Checkpoint))));
             paths.sort();
             let (mut generation, mut crc) = (0, 0);
             for paths in [vec![start_checkpoint_path()], paths] {
-                let parts = paths.into_iter().map(|path| (path, 0, HEADER_BYTES));
-                for (bytes, _) in storage
-                    .read_parts(parts.collect())
-                    .await
-                    .into_iter()
-                    .flatten()
-                {
+                let parts = paths.iter().map(|path| (path.clone(), 0, HEADER_BYTES));
+                for (path, read) in paths.iter().zip(storage.read_parts(parts.collect()).await) {
+                    let (bytes, _) = match read {
+                        Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                        read => read.map_err(RecoveryError::io("read", path))?,
+                    };
                     generation = generation.max(header(&bytes).map_or(0, |(_, it)| it.number));
                     crc = crc32c_append(crc, &bytes);
                 }
             }
-            Self { generation, crc }
+            Ok(Self { generation, crc })
         })
     }
 

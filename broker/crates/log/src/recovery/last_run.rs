@@ -120,14 +120,47 @@ impl LastRun {
         if exists.map_err(RecoveryError::io("stat", &quarantine_dir))? {
             files.extend(list_files(storage, &quarantine_dir).await?);
         }
+        run.load_shards(storage, files, rules).await?;
+        Ok(run)
+    }
+
+    /// Loads an earlier run, with those of its shards that were set aside in `dir`.
+    pub(super) async fn load_set_aside(
+        storage: &Storage,
+        dir: &Path,
+    ) -> Result<LastRun, RecoveryError> {
+        let rules = RecoveryRules::ALONE;
+        let path = dir.join(start_checkpoint_path().file_name().unwrap_or_default());
+        let start = load_checkpoint(storage, &path, None, rules).await?;
+        let Some((start, has_high_watermarks)) = start else {
+            let problem = "missing".to_owned();
+            return Err(RecoveryError::Checkpoint { path, problem });
+        };
+        let mut run = LastRun {
+            partitions: start.partitions,
+            is_all_committed: !has_high_watermarks,
+            ..LastRun::empty(start.generation)
+        };
+        let files = list_files(storage, dir).await?;
+        run.load_shards(storage, files, rules).await?;
+        Ok(run)
+    }
+
+    async fn load_shards(
+        &mut self,
+        storage: &Storage,
+        files: Vec<PathBuf>,
+        rules: RecoveryRules,
+    ) -> Result<(), RecoveryError> {
         let mut shards: BTreeMap<ShardId, Vec<(ShardFile, PathBuf)>> = BTreeMap::new();
         let mut progress = BTreeMap::new();
         for path in files {
             if let Some((shard, file)) = ShardFile::of(&path) {
                 shards.entry(shard).or_default().push((file, path));
             } else if let Some(shard) = ShardFile::progress_owner(&path)
-                && let Some(record) =
-                    ProgressFile::load(storage, &path, shard, run.generation).await
+                && let Some(record) = ProgressFile::load(storage, &path, shard, self.generation)
+                    .await
+                    .map_err(RecoveryError::io("read", &path))?
             {
                 // All other files of the shard may be gone.
                 shards.entry(shard).or_default();
@@ -138,10 +171,10 @@ impl LastRun {
         let is_relevant = |(file, _): &(ShardFile, PathBuf)| *file != ShardFile::SavedBlocks;
         shards.retain(|id, files| progress.contains_key(id) || files.iter().any(is_relevant));
         for (shard, files) in shards {
-            run.load_shard(storage, shard, files, progress.remove(&shard), rules)
+            self.load_shard(storage, shard, files, progress.remove(&shard), rules)
                 .await?;
         }
-        Ok(run)
+        Ok(())
     }
 
     /// The partitions that had journal entries, according to the shard's checkpoint.
@@ -180,7 +213,8 @@ impl LastRun {
             let data = Path::new(DATA_FOLDER);
             let listed = storage.list(data).await;
             let dirs = listed.map_err(RecoveryError::io("list", data))?;
-            let has_run = rules.has_replicas && later_generation(storage, files, 0).await.is_some();
+            let has_run =
+                rules.has_replicas && later_generation(storage, files, 0).await?.is_some();
             if has_run || !dirs.is_empty() || files.iter().any(|path| is_journal(path)) {
                 let problem = "missing".to_owned();
                 return Err(RecoveryError::Checkpoint { path, problem });
@@ -190,7 +224,7 @@ impl LastRun {
         // Only with replicas: the operator of a single broker may restore preserved journals on
         // purpose.
         if rules.has_replicas
-            && let Some(later) = later_generation(storage, files, start.generation.number).await
+            && let Some(later) = later_generation(storage, files, start.generation.number).await?
         {
             let problem = format!("older than generation {later}, which has run since");
             return Err(RecoveryError::Checkpoint { path, problem });
@@ -244,7 +278,7 @@ impl LastRun {
                 Ok(Some((overlay, _))) => overlay,
                 Ok(None) => continue,
                 Err(RecoveryError::Checkpoint { problem, .. }) if rules.has_replicas => {
-                    if !is_outdated(storage, &path, self.generation).await {
+                    if !is_outdated(storage, &path, self.generation).await? {
                         shard.lost_checkpoint = Some(format!("{} is {problem}", path.display()));
                         shard.checkpoint = Some(path);
                     }
@@ -313,6 +347,13 @@ impl LastRun {
                 }
                 let moved = storage.rename(path, &target).await;
                 moved.map_err(RecoveryError::io("move", path))?;
+            }
+            // A later replay needs it to notice a lost journal file.
+            let path = ShardFile::progress_path(shard.id);
+            let target = dir.join(path.file_name().unwrap_or_default());
+            match storage.rename(&path, &target).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                moved => moved.map_err(RecoveryError::io("move", &path))?,
             }
         }
         // Fsync the target first, so that a crash cannot leave a file in neither directory.

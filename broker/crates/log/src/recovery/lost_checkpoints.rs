@@ -15,6 +15,7 @@ use super::{KnownTopics, RecoveryRules};
 use crate::checkpoint::format::{Checkpoint, HEADER_BYTES, MAX_CHECKPOINT_BYTES, header};
 use crate::journal::format::{GROUP_HEADER_BYTES, GroupHeader};
 use crate::paths::JOURNAL_FOLDER;
+use crate::reread::{evidence_in, read_evidence, read_with_retries};
 use crate::{Generation, RecoveryError, ShardFile};
 
 /// The file that records the newest generation. It is outside `journal/`, to detect a rollback of
@@ -44,11 +45,13 @@ pub(super) async fn record_generation(storage: &Storage, number: u64, rules: Rec
 }
 
 /// Returns `None` if the file is missing or corrupt.
-async fn noted_generation(storage: &Storage) -> Option<u64> {
-    let bytes = storage.read_file(Path::new(NEWEST_GENERATION), 64).await;
-    let text = String::from_utf8(bytes.ok()?).ok()?;
-    let number = text.split_once(' ')?.0.parse().ok()?;
-    (text == describe(number)).then_some(number)
+async fn noted_generation(storage: &Storage) -> Result<Option<u64>, RecoveryError> {
+    let path = Path::new(NEWEST_GENERATION);
+    let bytes = read_evidence(storage, path, 64).await;
+    let bytes = bytes.map_err(RecoveryError::io("read", path))?;
+    let text = String::from_utf8_lossy(&bytes);
+    let number = text.split_once(' ').and_then(|it| it.0.parse::<u64>().ok());
+    Ok(number.filter(|number| text == describe(*number)))
 }
 
 /// The highest generation above `known`, in the generation file or in any of `files`.
@@ -56,13 +59,14 @@ pub(super) async fn later_generation(
     storage: &Storage,
     files: &[PathBuf],
     known: u64,
-) -> Option<u64> {
+) -> Result<Option<u64>, RecoveryError> {
     let length = HEADER_BYTES.max(GROUP_HEADER_BYTES);
-    let parts = files.iter().map(|path| (path.clone(), 0, length));
-    let heads = storage.read_parts(parts.collect()).await;
-    let mut newest = known.max(noted_generation(storage).await.unwrap_or(0));
-    for (path, head) in files.iter().zip(heads) {
-        let Ok((head, _)) = head else { continue };
+    let files = files.iter().filter(|path| ShardFile::of(path).is_some());
+    let parts = files.clone().map(|path| (path.clone(), 0, length));
+    let heads = read_with_retries(storage, parts.collect()).await;
+    let mut newest = known.max(noted_generation(storage).await?.unwrap_or(0));
+    for (path, head) in files.zip(heads) {
+        let head = evidence_in(path, head).map_err(RecoveryError::io("read", path))?;
         let number = match ShardFile::of(path) {
             Some((_, ShardFile::Journal(_))) => GroupHeader::decode(&head).map(|it| it.generation),
             // The header is protected only by the CRC of the whole file.
@@ -70,14 +74,15 @@ pub(super) async fn later_generation(
                 if header(&head).is_some_and(|(_, it)| it.number > newest) =>
             {
                 let bytes = storage.read_file(path, MAX_CHECKPOINT_BYTES).await;
-                let whole = bytes.ok().and_then(|it| Checkpoint::decode(&it).ok());
+                let bytes = bytes.map_err(RecoveryError::io("read", path))?;
+                let whole = Checkpoint::decode(&bytes).ok();
                 whole.map(|it| it.generation.number)
             }
             _ => None,
         };
         newest = newest.max(number.unwrap_or(0));
     }
-    (newest > known).then_some(newest)
+    Ok((newest > known).then_some(newest))
 }
 
 /// A substitute for the generation of a lost `start.checkpoint`, which no file or directory of
@@ -93,7 +98,7 @@ pub(super) async fn unused_generation(
         let number = entry.name.strip_prefix(QUARANTINE_PREFIX)?;
         number.parse::<u64>().ok()
     });
-    let used = quarantined.chain(later_generation(storage, files, 0).await);
+    let used = quarantined.chain(later_generation(storage, files, 0).await?);
     Ok(Generation {
         number: used.max().unwrap_or(0) + 1,
         salt: 0,
@@ -102,11 +107,15 @@ pub(super) async fn unused_generation(
 
 /// Whether the corrupt checkpoint at `path` is from a run before `current`, and so is not needed. A
 /// single bit flip cannot change both the number and the salt.
-pub(super) async fn is_outdated(storage: &Storage, path: &Path, current: Generation) -> bool {
+pub(super) async fn is_outdated(
+    storage: &Storage,
+    path: &Path,
+    current: Generation,
+) -> Result<bool, RecoveryError> {
     let part = (path.to_owned(), 0, HEADER_BYTES);
-    let head = storage.read_parts(vec![part]).await.pop();
-    let named = head.and_then(|head| header(&head.ok()?.0));
-    named.is_some_and(|(_, it)| it.number < current.number && it.salt != current.salt)
+    let head = storage.read_parts(vec![part]).await.remove(0);
+    let (head, _) = head.map_err(RecoveryError::io("read", path))?;
+    Ok(header(&head).is_some_and(|(_, it)| it.number < current.number && it.salt != current.salt))
 }
 
 /// The partitions that a lost checkpoint may have named, each with the reason why it is suspect.

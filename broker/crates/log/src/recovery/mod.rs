@@ -10,6 +10,7 @@
 
 pub(crate) mod adoption;
 mod checkpoint_digest;
+mod copied_directory;
 mod departed;
 mod journal_holes;
 mod last_run;
@@ -21,6 +22,7 @@ mod replay;
 mod ring;
 mod rules;
 mod segment_rewrite;
+mod unreadable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -34,12 +36,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::canary::{Canary, is_planted};
 use super::checkpoint::format::{Checkpoint, start_checkpoint_path};
 use super::journal::ring_scan::ScannedRing;
-use super::journal::{ScannedJournal, scan_shard_journals};
+use super::journal::{ScannedJournal, partial_blocks, scan_shard_journals};
 use super::partition::Redundancy;
 use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use super::resources::failure_marker;
 use super::{Generation, PartitionStart, RecoveryError};
 pub use checkpoint_digest::CheckpointDigest;
+use copied_directory::{has_restored_extents, record_copy, record_identity};
+pub use copied_directory::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};
 pub use departed::AbsenceReason;
 use departed::finish_departures;
 use journal_holes::possible_partitions;
@@ -53,6 +57,7 @@ use replay::{Replay, ShardJournal};
 use ring::{find_loss, read_ring};
 pub use rules::RecoveryRules;
 use segment_rewrite::Disk;
+use unreadable::{retry_unreadable, with_journals_in};
 
 /// Shards whose journals are read at the same time.
 const SCANNED_AT_ONCE: usize = 4;
@@ -67,7 +72,8 @@ pub struct KnownTopics {
 }
 
 /// A partition that may have lost acknowledged records. It must not become leader, and nothing of
-/// it was truncated. It stays suspect across restarts until its log is deleted or replaced.
+/// it was truncated. It stays suspect across restarts until its log is deleted or replaced, or, if
+/// it was only unreadable, until a startup can read it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suspect {
     /// The partition.
@@ -109,13 +115,16 @@ pub async fn recover_telling(
     topics: &KnownTopics,
     progress: &Progress,
 ) -> Result<Recovered, RecoveryError> {
+    let synced = sync_data_directory(storage).await;
+    synced.map_err(RecoveryError::io("sync", Path::new(".")))?;
     let (replicated, rules) = (BTreeSet::new(), RecoveryRules::ALONE);
     recover_with_rules(storage, topics, &replicated, &|_| None, progress, rules).await
 }
 
 /// Like [`recover_telling`], and drops the partitions that have left this broker. `absence` is
 /// called for each partition of the last run that is not in `topics`, and returns `None` if it
-/// cannot explain why. The `replicated` partitions have replicas on other brokers.
+/// cannot explain why. The `replicated` partitions have replicas on other brokers. The caller has
+/// made the data directory durable, with `sync_data_directory`.
 pub fn recover_with_rules<'a>(
     storage: &'a Storage,
     topics: &'a KnownTopics,
@@ -127,7 +136,10 @@ pub fn recover_with_rules<'a>(
     Box::pin(async move {
         let recovered =
             replay_journals(storage, topics, replicated, absence, progress, rules).await;
-        if let Err(RecoveryError::Io { .. }) = &recovered {
+        if recovered
+            .as_ref()
+            .is_err_and(RecoveryError::is_write_failure)
+        {
             failure_marker::leave(storage).await;
         }
         recovered
@@ -182,7 +194,7 @@ async fn replay_journals(
     let disk = Disk::new(storage, disk_failed);
     let mut replay = Replay::new(disk, topics, partitions, suspects, progress);
     replay
-        .back_up_partial_blocks(&journals, last_run.generation)
+        .back_up_partial_blocks(&journals, last_run.generation, &partial_blocks::path())
         .await?;
     replay.apply_journals(journals).await?;
     let mut outcome = replay.finish().await?;
@@ -191,6 +203,7 @@ async fn replay_journals(
             start.high_watermark = start.next_offset;
         }
     }
+    retry_unreadable(storage, topics, replicated, progress, &mut outcome).await?;
 
     // Preserve journals before the new generation invalidates them.
     let is_new = |id: &TopicPartition| !old_suspects.contains_key(id);
@@ -204,7 +217,7 @@ async fn replay_journals(
         let dir = journal_quarantine_dir(last_run.generation);
         for id in new_suspects.iter().filter(|_| !discards_journals) {
             let reason = outcome.suspects.entry(*id).or_default();
-            *reason = format!("{reason}; its journals are kept in {}", dir.display());
+            *reason = with_journals_in(reason, &dir);
         }
         let about = new_suspects
             .union(&unknown)
@@ -224,12 +237,8 @@ async fn replay_journals(
         report_unknown_topics(&(&unknown | &dropped), &dir);
         for id in unknown {
             // If the metadata is restored, the unreplayed segments must not be taken as complete.
-            let reason = format!(
-                "an earlier start found metadata that does not know its topic; its journals are \
-                 kept in {}",
-                dir.display()
-            );
-            outcome.suspects.insert(id, reason);
+            let reason = "an earlier start found metadata that does not know its topic";
+            outcome.suspects.insert(id, with_journals_in(reason, &dir));
         }
     }
     let generation = last_run.generation.next(storage.boot());
@@ -242,6 +251,7 @@ async fn replay_journals(
         let removed = failure_marker::remove(storage).await;
         removed.map_err(RecoveryError::io("remove a mark in", mark))?;
     }
+    record_identity(storage, generation).await?;
     Ok(Recovered {
         generation,
         report: format!(
@@ -272,7 +282,6 @@ async fn scan(
     disk_failed: bool,
 ) -> Result<Vec<ShardJournal>, RecoveryError> {
     let generation = last_run.generation;
-    let trusts_writes = generation.is_since(storage.boot()) && !disk_failed;
     let may_skip = !may_omit_any(storage, topics, last_run).await?;
     let mut scans = stream::iter(&last_run.shards)
         .map(|shard| async move {
@@ -287,18 +296,10 @@ async fn scan(
                     .await
                     .map_err(RecoveryError::io("read", Path::new(JOURNAL_FOLDER)))?,
             };
-            let mut kept = journal.flushed_sequence.max(shard.flushed_sequence);
-            if trusts_writes {
-                kept = kept
-                    .max(journal.written_sequence)
-                    .max(ring.written_sequence());
-            }
-            if let Some(progress) = &shard.progress {
-                kept = kept.max(match trusts_writes {
-                    true => progress.written_sequence,
-                    false => progress.flushed_sequence,
-                });
-            }
+            let recorded = shard.progress.as_ref().map_or(0, |it| it.flushed_sequence);
+            let kept = recorded
+                .max(journal.flushed_sequence)
+                .max(shard.flushed_sequence);
             Ok::<_, RecoveryError>(ShardJournal {
                 shard: shard.clone(),
                 touched: ring
@@ -306,8 +307,7 @@ async fn scan(
                     .map(|it| it.entry.topic_partition)
                     .chain(journal.touched.iter().copied())
                     .collect(),
-                ring_loss: find_loss(&ring, shard)
-                    .filter(|_| trusts_writes && !shard.is_all_covered()),
+                ring_loss: None,
                 ring,
                 journal,
                 kept,
@@ -318,6 +318,19 @@ async fn scan(
     let mut journals = Vec::new();
     while let Some(journal) = scans.try_next().await? {
         journals.push(journal);
+    }
+    if generation.is_since(storage.boot()) && !disk_failed {
+        if is_journal_copied(storage).await? {
+            tracing::info!(
+                "the journal is read as after a power cut: its files have new inodes or ctimes, as \
+                 after a copy, chown or chmod"
+            );
+        } else if has_restored_extents(storage, topics, &journals).await? {
+            tracing::warn!("segments were restored, so the journal is read as after a power cut");
+            record_copy(storage, generation).await?;
+        } else {
+            journals.iter_mut().for_each(expect_unsynced_writes);
+        }
     }
     let owned: Vec<BTreeSet<TopicPartition>> = journals
         .iter()
@@ -334,6 +347,17 @@ async fn scan(
             .collect();
     }
     Ok(journals)
+}
+
+/// If only the process has ended, every completed write must be there, fsynced or not.
+fn expect_unsynced_writes(scanned: &mut ShardJournal) {
+    let (shard, ring) = (&scanned.shard, &scanned.ring);
+    let recorded = shard.progress.as_ref().map_or(0, |it| it.written_sequence);
+    let written = recorded
+        .max(scanned.journal.written_sequence)
+        .max(ring.written_sequence());
+    scanned.kept = scanned.kept.max(written);
+    scanned.ring_loss = find_loss(ring, shard).filter(|_| !shard.is_all_covered());
 }
 
 /// Partitions in checkpoints or journals that the metadata neither assigns here nor marks as

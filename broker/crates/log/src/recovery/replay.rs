@@ -13,6 +13,7 @@ use super::journal_holes::{Hole, UnverifiedPartitions, find_holes};
 use super::last_run::LastShard;
 use super::partition_replay::{PartitionReplay, ReplayError};
 use super::segment_rewrite::{Disk, Unsynced, WRITE_BYTES};
+use super::unreadable::{is_unreadable, unreadable_reason};
 use super::{KnownTopics, SCANNED_AT_ONCE};
 use crate::canary::{Canary, is_planted};
 use crate::journal::format::{EntryHeader, EntryKind};
@@ -21,6 +22,7 @@ use crate::journal::ring_scan::ScannedRing;
 use crate::journal::{Prefetched, ScannedGroup, ScannedJournal};
 use crate::partition::Redundancy;
 use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
+use crate::reread::read_with_retries;
 use crate::segments::log_file_name;
 use crate::{Generation, PartitionStart, RecoveryError};
 
@@ -116,16 +118,16 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Backs up the partial last blocks of the partitions that will be rewritten. One that is intact
-    /// nowhere is taken as it is, if other replicas can repair it.
+    /// Backs up the partial last blocks of the partitions that will be rewritten, in `backup`. One that
+    /// is intact nowhere is taken as it is, if other replicas can repair it.
     pub(super) async fn back_up_partial_blocks(
         &mut self,
         journals: &[ShardJournal],
         generation: Generation,
+        backup: &Path,
     ) -> Result<(), RecoveryError> {
         let storage = self.disk.storage;
-        let mut saved =
-            vec![partial_blocks::load(storage, &partial_blocks::path(), generation).await?];
+        let mut saved = vec![partial_blocks::load(storage, backup, generation).await?];
         for path in journals.iter().flat_map(|it| &it.shard.saved_blocks) {
             saved.push(partial_blocks::load(storage, path, generation).await?);
         }
@@ -149,7 +151,7 @@ impl<'a> Replay<'a> {
                 checkpointed.push((id, path, start));
             }
         }
-        let ends = storage.read_parts(ends).await;
+        let ends = read_with_retries(storage, ends).await;
         let (mut torn, mut corrupt) = (Vec::new(), Vec::new());
         for ((id, path, start), end) in checkpointed.into_iter().zip(ends) {
             let on_disk = match partial_block(&path, start, end) {
@@ -188,10 +190,12 @@ impl<'a> Replay<'a> {
             });
         }
         if !self.begun.is_empty() {
-            let path = partial_blocks::path();
-            let bytes = partial_blocks::encode(generation, &self.begun);
-            let written = storage.replace_file(&path, &bytes).await;
-            written.map_err(RecoveryError::io("write", &path))?;
+            // An interrupted recovery may have torn a block that this one cannot read.
+            let mut blocks = saved.swap_remove(0);
+            blocks.extend(self.begun.clone());
+            let bytes = partial_blocks::encode(generation, &blocks);
+            let written = storage.replace_file(backup, &bytes).await;
+            written.map_err(RecoveryError::io("write", backup))?;
         }
         for id in torn {
             // Restore the torn block even if no entry is replayed.
@@ -323,7 +327,10 @@ impl<'a> Replay<'a> {
         suspects: impl IntoIterator<Item = (TopicPartition, String)>,
     ) -> Result<(), RecoveryError> {
         for (id, reason) in suspects {
-            self.suspects.entry(id).or_insert(reason);
+            // A later startup may lack the evidence of this loss, and must not replay the partition.
+            if self.suspects.get(&id).is_none_or(|it| is_unreadable(it)) {
+                self.suspects.insert(id, reason);
+            }
             if let Some(mut partition) = self.open.remove(&id) {
                 self.buffered_bytes -= partition.buffered_bytes().min(self.buffered_bytes);
                 partition.close_file().await?;
@@ -608,7 +615,7 @@ fn partial_bytes(start: &PartitionStart) -> usize {
 ///
 /// # Errors
 /// The reason why the partition is suspect: the segment lacks data before that block, which has no
-/// backup.
+/// backup, or it [cannot be read](super::unreadable).
 fn partial_block(path: &Path, start: &PartitionStart, read: PartRead) -> Result<Vec<u8>, String> {
     let begun = partial_bytes(start);
     let block = start.position - begun as u64;
@@ -623,6 +630,6 @@ fn partial_block(path: &Path, start: &PartitionStart, read: PartRead) -> Result<
             0 => Ok(Vec::new()),
             _ => Err(format!("{} is missing", path.display())),
         },
-        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+        Err(error) => Err(unreadable_reason(path, &error)),
     }
 }

@@ -394,7 +394,7 @@ impl CommitQueue {
 
     /// Records that a group is formed and about to be allocated.
     pub(crate) fn begin_slot_allocation(&self) {
-        debug_assert!(
+        assert!(
             !self.is_allocating.get(),
             "one group is allocated at a time"
         );
@@ -403,8 +403,8 @@ impl CommitQueue {
 
     /// Records that `group` is allocated.
     pub(crate) fn mark_slot_allocated(&self, group: u64) {
-        debug_assert!(self.is_allocating.get(), "the group was formed");
-        debug_assert!(
+        assert!(self.is_allocating.get(), "the group was formed");
+        assert!(
             group == self.last_allocated.get() + 1,
             "sequences are consecutive"
         );
@@ -435,10 +435,11 @@ impl CommitQueue {
 
     /// Records that all groups up to `group` are fsynced.
     pub(crate) fn mark_flushed(&self, group: u64) {
-        debug_assert!(
+        assert!(
             group <= self.last_allocated.get(),
             "only allocated groups are fsynced"
         );
+        assert!(group > self.flushed(), "an fsync covers a new group");
         self.flushed.advance(group);
         self.work.notify_waiters();
     }

@@ -9,7 +9,7 @@ use corelog_runtime::{Storage, TrailingBytes};
 
 use super::Resources;
 
-const PATH: &str = "journal/disk.failed";
+pub(crate) const PATH: &str = "journal/disk.failed";
 
 pub async fn exists(storage: &Storage) -> io::Result<bool> {
     storage.exists(Path::new(PATH)).await

@@ -142,7 +142,7 @@ impl<F: AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>> Sources<'_, F> {
     ) -> bool {
         let before = (offsets.start > Offset::ZERO).then(|| Offset::new(offsets.start.get() - 1));
         for at in before.into_iter().chain([offsets.end]) {
-            let own = log.read(at, log.log_end_offset(), 1).await;
+            let own = log.read_unconfirmed(at, log.log_end_offset(), 1).await;
             let own = own.map(|it| it.to_bytes()).unwrap_or_default();
             let sent = self.fetch_from(source, at..Offset::new(at.get() + 1)).await;
             let sent = sent.map(|it| it.batches).unwrap_or_default();

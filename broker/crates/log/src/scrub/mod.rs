@@ -10,6 +10,7 @@
 mod candidate;
 mod checkpoints;
 mod damaged;
+mod missing_checksums;
 mod moved;
 mod named;
 mod patch;

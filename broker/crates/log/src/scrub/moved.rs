@@ -1,5 +1,5 @@
-//! Checks that no base offset has moved within a gap, before another replica relies on it. A read
-//! cannot: only the `.checksums` file covers it.
+//! Checks that no base offset has moved within a gap, before another replica relies on it. Unlike a
+//! consumer's read, it does not fail on doubt: the other replica may be able to end that.
 
 use std::io;
 use std::ops::Range;

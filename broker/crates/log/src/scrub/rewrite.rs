@@ -21,7 +21,7 @@ use super::patch::{Fit, Patch};
 use super::reader::{PacedReader, failed};
 use super::scan::RawHeader;
 use crate::partition::PartitionLog;
-use crate::segments::{FirstCrc, SIDECAR_EXTENSIONS, Segment};
+use crate::segments::{FirstCrc, SIDECAR_EXTENSIONS, Segment, checksums};
 use crate::{LogFailure, transactions};
 
 /// The ending of a repaired copy that has not replaced its segment yet.
@@ -245,6 +245,10 @@ async fn forget_positions(log: &PartitionLog, segment: &Segment) -> Result<(), R
     // The patch may bring back records that compaction has to remove again.
     let lowered = log.compacted_only_below(segment.base_offset()).await;
     lowered.map_err(|failure| failed(log.dir(), io::Error::other(failure)))?;
+    // The corrupt segment is still read until the rename.
+    if let Ok(Some(written)) = checksums::read_fitting(storage, segment).await {
+        segment.checksums.replace(written);
+    }
     for extension in SIDECAR_EXTENSIONS {
         if extension != transactions::EXTENSION {
             let path = segment.path().with_extension(extension);

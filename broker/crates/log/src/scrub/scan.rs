@@ -16,7 +16,7 @@ use zerocopy::FromBytes;
 use super::RepairError;
 use super::reader::PacedReader;
 use crate::segments::SegmentIndex;
-use crate::segments::checksums::{self, CoveredPiece};
+use crate::segments::checksums::{self, Checksums, CoveredPiece};
 
 /// With more corrupt ranges than this, the rest of the segment counts as one.
 const MAX_RANGES: usize = 1024;
@@ -180,6 +180,55 @@ async fn next_fault(
         Err(reason) if reader.is_closed => fault(unconfirmed.unwrap_or(at), reader.end, reason),
         _ => Ok(None),
     }
+}
+
+/// What the headers of an intact segment show.
+pub(super) struct IntactHeaders {
+    pub(super) checksums: Checksums,
+    pub(super) has_gap: bool,
+    /// Its last offsets are missing.
+    pub(super) ends_early: bool,
+}
+
+/// Returns `None` unless all batches pass their checks, and agree with the `stored` checksums.
+pub(super) async fn intact_headers(
+    reader: &mut PacedReader<'_>,
+    stored: Option<&Checksums>,
+) -> Result<Option<IntactHeaders>, RepairError> {
+    let (position, offset) = (0, reader.segment.base_offset());
+    let (mut at, mut has_gap) = (Boundary { position, offset }, false);
+    let (mut checksums, mut covered) = (Checksums::new(0), stored.map(Checksums::begin_same));
+    while at.position < reader.end {
+        let Ok(header) = read_batch(reader, at, false).await? else {
+            return Ok(None);
+        };
+        if at.position == 0 && reader.segment.check_first_crc(header.crc()).is_err() {
+            return Ok(None);
+        }
+        let end = at.position + header.size();
+        checksums.observe(end, &header.0);
+        if let Some(covered) = covered
+            .as_mut()
+            .filter(|it| it.covered_from() <= at.position)
+        {
+            covered.observe(end, &header.0);
+        }
+        has_gap |= header.offsets().start != at.offset;
+        (at.position, at.offset) = (end, header.offsets().end);
+    }
+    let differs = stored
+        .zip(covered)
+        .is_some_and(|(stored, found)| stored.first_difference(&found).is_some());
+    let last_gap = reader
+        .log
+        .state()
+        .check_gap_before_segment(at.offset, reader.end_offset);
+    let is_corrupt = differs || (reader.is_closed && last_gap.is_err());
+    Ok((!is_corrupt).then_some(IntactHeaders {
+        checksums,
+        has_gap,
+        ends_early: at.offset < reader.end_offset,
+    }))
 }
 
 /// Whether each batch of the piece passes its own checks, and yet their headers differ from its CRC.

@@ -9,8 +9,7 @@ use super::reader::{PacedReader, failed};
 use crate::segments::SegmentIndex;
 use crate::segments::checksums::{self, CoveredPiece};
 
-/// The pieces of a closed segment's `.checksums` file. A corrupt file is removed: it is optional,
-/// and one made from the batches as they are now would prove nothing.
+/// The pieces of a closed segment's `.checksums` file. A corrupt file is removed: it is optional.
 pub(super) async fn read_checksums(
     reader: &PacedReader<'_>,
 ) -> Result<Vec<CoveredPiece>, RepairError> {
@@ -29,6 +28,7 @@ pub(super) async fn read_checksums(
     tracing::warn!(path = %path.display(), "removing a corrupt file of checksums: {problem}");
     let removed = storage.remove_if_there(&path).await;
     removed.map_err(|error| failed(&path, error))?;
+    segment.are_checksums_examined.set(false);
     Ok(Vec::new())
 }
 

@@ -61,7 +61,7 @@ impl PartitionLog {
             false => disk.step(READ_BYTES),
         };
         // The read goes past `offsets.end`, because only a later batch shows where a gap ends.
-        let read = self.read(from, end_offset, step).await;
+        let read = self.read_unconfirmed(from, end_offset, step).await;
         let read = read.map_err(|error| failed(self.dir(), std::io::Error::other(error)))?;
         let (bytes, mut next_offset) = (read.to_bytes(), read.next_offset.max(from));
         drop(read);

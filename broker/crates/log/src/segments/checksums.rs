@@ -5,8 +5,8 @@
 //! bytes is accumulated on append and written when the segment is closed. There is one per roughly
 //! [`PIECE_BYTES`], ending at a batch boundary.
 //!
-//! Nothing is read back to compute them, so data appended before the last startup is not covered.
-//! The file records where coverage starts.
+//! Data appended before the last startup is not covered, and the file records where coverage starts.
+//! Only where a log may have gaps does the scrub read the rest back.
 
 use std::io;
 use std::ops::Range;
@@ -213,19 +213,49 @@ impl Checksums {
     }
 }
 
-/// The pieces of a closed segment's file: none if it is missing or of a later format. The error says
-/// what is wrong with the file.
+/// Why a `.checksums` file is of no use.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FileError {
+    #[error(transparent)]
+    Unreadable(io::Error),
+    #[error("{0}")]
+    Corrupt(String),
+}
+
+/// Reads a closed segment's file: `None` if it is missing or of a later format.
+async fn read(storage: &Storage, segment: &Segment) -> Result<Option<Checksums>, FileError> {
+    let path = segment.path().with_extension(EXTENSION);
+    match storage.read_file(&path, MAX_SMALL_FILE_BYTES as u64).await {
+        Ok(bytes) if Checksums::is_of_later_format(&bytes) => Ok(None),
+        Ok(bytes) => Checksums::decode(&bytes, segment.base_offset())
+            .map(Some)
+            .map_err(FileError::Corrupt),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(FileError::Unreadable(error)),
+    }
+}
+
+/// Like [`read`], but a file that was written for a segment of another length is an error too.
+pub(crate) async fn read_fitting(
+    storage: &Storage,
+    segment: &Segment,
+) -> Result<Option<Checksums>, FileError> {
+    let checksums = read(storage, segment).await?;
+    match checksums.as_ref().map(Checksums::covered_to) {
+        Some(end) if end != segment.size() => {
+            Err(FileError::Corrupt(format!("it ends at byte {end}")))
+        }
+        _ => Ok(checksums),
+    }
+}
+
+/// The pieces of what [`read`] returns.
 pub(crate) async fn read_pieces(
     storage: &Storage,
     segment: &Segment,
-) -> Result<Vec<CoveredPiece>, String> {
-    let path = segment.path().with_extension(EXTENSION);
-    match storage.read_file(&path, MAX_SMALL_FILE_BYTES as u64).await {
-        Ok(bytes) if Checksums::is_of_later_format(&bytes) => Ok(Vec::new()),
-        Ok(bytes) => Ok(Checksums::decode(&bytes, segment.base_offset())?.covered_pieces()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error.to_string()),
-    }
+) -> Result<Vec<CoveredPiece>, FileError> {
+    let checksums = read(storage, segment).await?;
+    Ok(checksums.map(|it| it.covered_pieces()).unwrap_or_default())
 }
 
 fn position(at: u64) -> u32 {

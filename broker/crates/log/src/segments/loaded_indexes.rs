@@ -1,4 +1,5 @@
-//! A per-shard LRU cache, bounded in bytes, of closed segments' indexes and of transaction indexes.
+//! A per-shard LRU cache, bounded in bytes, of closed segments' indexes, of transaction indexes
+//! and of confirmed base offsets.
 //!
 //! Indexes are loaded on demand. Checkpoints bound those of active segments.
 
@@ -82,6 +83,13 @@ impl IndexCache {
         self.track(loaded, &list.used, list.memory_bytes());
     }
 
+    /// Counts what was added to a segment's cache of base offsets.
+    pub(crate) fn touch_base_offsets(&self, segment: &Rc<Segment>) {
+        let cache = &segment.base_offsets;
+        let loaded = Loaded::BaseOffsets(Rc::downgrade(segment));
+        self.track(loaded, &cache.used, cache.memory_bytes());
+    }
+
     fn track(&self, loaded: Loaded, used: &Cell<u64>, bytes: usize) {
         self.clock.set(self.clock.get() + 1);
         let last_use = used.replace(self.clock.get());
@@ -101,6 +109,7 @@ impl IndexCache {
 
 enum Loaded {
     Index(Weak<Segment>),
+    BaseOffsets(Weak<Segment>),
     List(Weak<TransactionIndex>),
 }
 
@@ -111,6 +120,11 @@ impl Loaded {
                 // A truncation may have made it the active segment again.
                 if let Some(segment) = segment.upgrade().filter(|it| it.may_evict_index()) {
                     segment.evict_index();
+                }
+            }
+            Loaded::BaseOffsets(segment) => {
+                if let Some(segment) = segment.upgrade() {
+                    segment.base_offsets.clear();
                 }
             }
             Loaded::List(list) => {

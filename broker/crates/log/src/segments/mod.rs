@@ -3,6 +3,7 @@
 //! Also manages the shard's open files, cached indexes and file deletion. Does not know which
 //! segments make up a log.
 
+mod base_offsets;
 mod batch_scan;
 pub(crate) mod checksums;
 mod first_crc;
@@ -17,6 +18,7 @@ mod write_times;
 
 use std::rc::Rc;
 
+pub(crate) use base_offsets::PieceOffsets;
 pub(crate) use batch_scan::{ScanResult, ScanStart, Source, find_batch, walk, walk_with};
 pub(crate) use checksums::Checksums;
 pub(crate) use first_crc::FirstCrc;

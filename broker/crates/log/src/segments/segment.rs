@@ -17,6 +17,7 @@ use corelog_runtime::{
 };
 use zerocopy::FromBytes;
 
+use super::base_offsets::BaseOffsetCache;
 use super::batch_scan::{ScanStart, Source, walk, walk_with};
 use super::checksums::{self, Checksums};
 use super::first_crc::FirstCrc;
@@ -110,7 +111,11 @@ pub(crate) struct Segment {
     /// The directory entry is not known to be durable.
     dir_unsynced: Cell<bool>,
     syncing: Semaphore,
+    /// Empty while the `.checksums` file has them.
     pub(crate) checksums: RefCell<Checksums>,
+    /// The scrub has looked for batches without checksums.
+    pub(crate) are_checksums_examined: Cell<bool>,
+    pub(crate) base_offsets: BaseOffsetCache,
     pub(crate) index: RefCell<SegmentIndex>,
     /// When the index was last used, on the clock of `IndexCache`.
     pub(crate) index_used: Cell<u64>,
@@ -155,6 +160,8 @@ impl Segment {
             dir_unsynced: Cell::new(true),
             syncing: Semaphore::new(1),
             checksums: RefCell::new(Checksums::new(0)),
+            are_checksums_examined: Cell::new(false),
+            base_offsets: BaseOffsetCache::default(),
             index: RefCell::new(SegmentIndex::new(base_offset, index_interval_bytes)),
             index_used: Cell::new(0),
             is_partly_in_memory: Cell::new(false),
@@ -225,6 +232,7 @@ impl Segment {
     /// Closes it for appends. Its last bytes may be in memory until [`Segment::written_out`].
     pub(crate) fn seal(&self) {
         self.sealed.set(true);
+        self.are_checksums_examined.set(false);
         self.is_partly_in_memory.set(true);
         self.index.borrow_mut().close();
     }
@@ -372,6 +380,16 @@ impl Segment {
         self.changes.set(self.changes.get() + 1);
     }
 
+    /// The number of changes to the file so far.
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes.get()
+    }
+
+    /// Whether an fsync has covered this many changes.
+    pub(crate) fn has_synced(&self, changes: u64) -> bool {
+        self.synced_changes.get() >= changes
+    }
+
     fn mark_synced(&self, changes: u64) {
         let known = self.synced_changes.get();
         self.synced_changes.set(known.max(changes));
@@ -456,6 +474,8 @@ impl Segment {
         self.index_revision.set(self.index_revision.get() + 1);
         self.found_size.set(size);
         *self.checksums.borrow_mut() = Checksums::new(size);
+        self.are_checksums_examined.set(false);
+        self.base_offsets.clear();
         self.size.set(size);
         self.sealed.set(false);
         if size == 0 {
@@ -543,11 +563,22 @@ impl Segment {
     }
 
     /// The path and contents of a closed segment's checksums file, if any of the segment was
-    /// appended since it was opened. Releases the checksums' memory.
-    pub(crate) fn take_checksums_file(&self) -> Option<(PathBuf, Vec<u8>)> {
-        let checksums = self.checksums.replace(Checksums::new(self.size.get()));
+    /// appended since it was opened.
+    pub(crate) fn checksums_file(&self) -> Option<(PathBuf, Vec<u8>)> {
+        let checksums = self.checksums.borrow();
         let path = self.path.with_extension(checksums::EXTENSION);
         (!checksums.is_empty()).then(|| (path, checksums.encode(self.base_offset)))
+    }
+
+    pub(crate) fn may_lack_checksums(&self) -> bool {
+        !self.are_checksums_examined.get() && self.checksums.borrow().covered_from() > 0
+    }
+
+    /// Frees a closed segment's checksums. Reads need them until their file is written.
+    pub(crate) fn release_checksums(&self) {
+        if self.is_sealed() {
+            self.checksums.replace(Checksums::new(self.size.get()));
+        }
     }
 
     /// Installs an index that covers the whole segment.

@@ -4,4 +4,5 @@
 
 pub mod model;
 pub mod rig;
+pub mod volume_faults;
 pub mod workload;

@@ -152,6 +152,21 @@ async fn open_recovered(
     pool: BufferPool,
     recovered: Recovered,
 ) -> Result<Rig, RecoveryError> {
+    let opened = try_open_recovered(simulated, options, configs, pool, recovered);
+    let (rig, errors) = opened.await.unwrap();
+    assert!(errors.is_empty(), "partitions cannot be opened: {errors:?}");
+    Ok(rig)
+}
+
+/// Starts the shard and opens what it can, as a broker does. Also returns the errors of the
+/// partitions that are neither open nor suspect.
+pub(crate) async fn try_open_recovered(
+    simulated: Storage,
+    options: LogOptions,
+    configs: &[LogConfig],
+    pool: BufferPool,
+    recovered: Recovered,
+) -> Result<(Rig, BTreeMap<usize, LogError>), LogError> {
     let topics = known(i32::try_from(configs.len()).unwrap());
     let shard = ShardLog::start(
         simulated,
@@ -160,12 +175,12 @@ async fn open_recovered(
         ShardId::new(0),
         recovered.generation,
     )
-    .await
-    .unwrap();
+    .await?;
     shard.keep_manifests();
     shard.use_cache_ring();
     let mut logs = BTreeMap::new();
     let mut suspects = BTreeMap::new();
+    let mut errors = BTreeMap::new();
     for (index, config) in configs.iter().enumerate() {
         let id = partition(i32::try_from(index).unwrap());
         let mut found = recovered.suspects.iter();
@@ -182,15 +197,18 @@ async fn open_recovered(
             Err(LogError::Suspect { reason, .. }) => {
                 suspects.insert(index, reason);
             }
-            Err(error) => panic!("partition {index}: {error}"),
+            Err(error) => {
+                errors.insert(index, error);
+            }
         }
     }
-    Ok(Rig {
+    let rig = Rig {
         shard,
         logs,
         suspects,
         recovered,
-    })
+    };
+    Ok((rig, errors))
 }
 
 pub fn storage(simulator: &Simulator) -> Storage {

@@ -39,7 +39,7 @@ impl Stop {
 
 /// The parameters derived from a seed.
 pub struct Plan {
-    stop: Stop,
+    pub(super) stop: Stop,
     pub configs: Vec<LogConfig>,
     pub options: LogOptions,
     pub rounds: usize,
@@ -100,7 +100,7 @@ fn log_config(random: &mut StdRng) -> LogConfig {
     }
 }
 
-fn pick<'a, T>(random: &mut StdRng, choices: &'a [T]) -> &'a T {
+pub(super) fn pick<'a, T>(random: &mut StdRng, choices: &'a [T]) -> &'a T {
     &choices[random.random_range(0..choices.len())]
 }
 
@@ -221,6 +221,17 @@ pub async fn round_of_appends(
     context: &str,
 ) -> Result<(), Fault> {
     let rig = start_checked(disk, plan, models, context).await?;
+    Err(run_load(&rig, plan, models, seed, context).await)
+}
+
+/// Runs the workload on the open logs, of which there must be one, until a read is wrong.
+pub(super) async fn run_load(
+    rig: &Rig,
+    plan: &Plan,
+    models: &[Rc<RefCell<Model>>],
+    seed: u64,
+    context: &str,
+) -> Fault {
     let (mut readers, mut appenders) = (Vec::new(), Vec::new());
     for (&index, log) in &rig.logs {
         let mut random = StdRng::seed_from_u64(seed ^ index as u64);
@@ -240,12 +251,12 @@ pub async fn round_of_appends(
             level,
         )));
     }
-    appenders.push(spawn(compact_for_ever(&rig, plan.stop.survived_by())));
+    appenders.push(spawn(compact_for_ever(rig, plan.stop.survived_by())));
     if let Some(disk) = &plan.filled {
         appenders.push(spawn(fill_for_ever(disk.clone(), seed)));
     }
     let (problem, ..) = select_all(readers).await;
-    Err(Fault::Wrong(format!("{context}: {problem}")))
+    Fault::Wrong(format!("{context}: {problem}"))
 }
 
 /// Simulates another process that repeatedly uses up the disk's space or inodes, or nearly so, and

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use corelog_protocol::{Durability, Offset, ShardId};
-use corelog_runtime::{Simulator, sleep};
+use corelog_runtime::sim::{Fault, Operation};
+use corelog_runtime::{SimulatedDisk, Simulator, now, sleep};
 
 use super::shared_disk::{append, configs};
 use crate::canary::{Canary, plant};
@@ -58,9 +59,10 @@ fn records_that_are_only_in_the_ring_survive_the_process() {
     assert_eq!(log_end(&mut with_three_copies()), 3);
 }
 
-#[test]
-fn records_are_acknowledged_while_the_disk_stalls() {
-    let mut simulator = Simulator::new(1);
+/// Acknowledges 31 records while their first group is in flight, and kills the process. The seed decides
+/// whether that group reaches the disk.
+fn log_end_after_stall(seed: u64) -> i64 {
+    let mut simulator = Simulator::new(seed);
     let (disk, storage) = (simulator.disk(), storage(&simulator));
     simulator.run(async {
         let rig = start(storage, small_options(), &configs(Durability::Written, 1)).await;
@@ -73,7 +75,118 @@ fn records_are_acknowledged_while_the_disk_stalls() {
     });
     simulator.kill();
     disk.resume();
-    assert_eq!(log_end(&mut simulator), 31);
+    log_end(&mut simulator)
+}
+
+#[test]
+fn records_are_acknowledged_while_the_disk_stalls() {
+    for seed in 0..16 {
+        assert_eq!(log_end_after_stall(seed), 31, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_ring_that_is_reused_too_early_is_caught() {
+    plant(Some(Canary::RingFreedEarly));
+    let is_caught = (0..16).any(|seed| log_end_after_stall(seed) < 31);
+    plant(None);
+    assert!(is_caught);
+}
+
+/// How long the kernel holds a write beside another program's dirty pages.
+const THROTTLE: Duration = Duration::from_secs(60);
+
+/// Appends a record that is fsynced and one that is only in the ring. Then runs `work` while the copy
+/// of a third is delayed, and kills the process. Returns the log end after recovery.
+fn log_end_after_delay(delay: Duration, work: impl AsyncFnOnce(&Rig, &SimulatedDisk)) -> i64 {
+    let mut simulator = Simulator::new(1);
+    let (disk, storage) = (simulator.disk(), storage(&simulator));
+    simulator.run(async {
+        let rig = start(storage, small_options(), &configs(Durability::Written, 1)).await;
+        let log = &rig.logs[&0];
+        acknowledged(log, 100).await;
+        while log.end_offset_at(Durability::Sync) < log.log_end_offset() {
+            sleep(Duration::from_secs(1)).await;
+        }
+        acknowledged(log, 100).await;
+        disk.delay_cached_writes(100, delay);
+        append(log, &batch(&[vec![7; 100]], 1)).await;
+        sleep(Duration::from_millis(1)).await;
+        disk.delay_cached_writes(0, delay);
+        assert_eq!(written_end(&rig), 2);
+        work(&rig, &disk).await;
+    });
+    simulator.kill();
+    disk.clear_faults();
+    log_end(&mut simulator)
+}
+
+fn written_end(rig: &Rig) -> i64 {
+    rig.logs[&0].end_offset_at(Durability::Written).get()
+}
+
+#[test]
+fn a_briefly_delayed_copy_and_the_next_are_acknowledged_without_a_group() {
+    let log_end = log_end_after_delay(Duration::from_millis(5), async |rig, _| {
+        let groups = rig.shard.stats().journal_groups;
+        acknowledged(&rig.logs[&0], 100).await;
+        assert_eq!(rig.shard.stats().journal_groups, groups);
+    });
+    assert_eq!(log_end, 4);
+}
+
+#[test]
+fn the_journal_takes_over_from_a_throttled_ring_until_soon_after() {
+    let log_end = log_end_after_delay(THROTTLE, async |rig, _| {
+        let began = now();
+        for _ in 0..5 {
+            acknowledged(&rig.logs[&0], 100).await;
+        }
+        assert!(began.elapsed() < Duration::from_millis(500));
+        sleep(THROTTLE + Duration::from_secs(3)).await;
+        let groups = rig.shard.stats().journal_groups;
+        acknowledged(&rig.logs[&0], 100).await;
+        assert_eq!(rig.shard.stats().journal_groups, groups);
+    });
+    assert_eq!(log_end, 9);
+}
+
+#[test]
+fn on_a_frozen_file_system_nothing_is_acknowledged_until_the_thaw() {
+    let log_end = log_end_after_delay(Duration::from_millis(5), async |rig, disk| {
+        disk.stall();
+        append(&rig.logs[&0], &batch(&[vec![7; 100]], 1)).await;
+        sleep(Duration::from_secs(6)).await;
+        assert_eq!(written_end(rig), 2);
+        disk.resume();
+        acknowledged(&rig.logs[&0], 100).await;
+    });
+    assert_eq!(log_end, 5);
+}
+
+#[test]
+fn the_records_of_a_delayed_copy_that_fails_wait_for_their_group() {
+    let log_end = log_end_after_delay(Duration::from_millis(5), async |rig, disk| {
+        disk.set_fault_hook(|operation, path| {
+            (operation == Operation::Write && path == Path::new(RING)).then_some(Fault::Device)
+        });
+        let groups = rig.shard.stats().journal_groups;
+        while written_end(rig) < 3 {
+            rig.logs[&0].changed().await;
+        }
+        assert!(rig.shard.stats().journal_groups > groups);
+    });
+    assert_eq!(log_end, 3);
+}
+
+#[test]
+fn a_copy_that_arrives_after_its_truncation_is_neither_acknowledged_nor_replayed() {
+    let log_end = log_end_after_delay(THROTTLE, async |rig, _| {
+        rig.logs[&0].truncate(Offset::new(2)).await.unwrap();
+        sleep(2 * THROTTLE).await;
+        assert_eq!(written_end(rig), 2);
+    });
+    assert_eq!(log_end, 2);
 }
 
 #[test]

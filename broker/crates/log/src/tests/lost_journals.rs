@@ -112,6 +112,6 @@ fn a_progress_file_is_a_group_header_and_counts_only_in_its_generation() {
     let salt = number(40);
     for (number, salt, counts) in [(1, salt, true), (2, salt, false), (1, !salt, false)] {
         let load = ProgressFile::load(&storage, &path, SHARD, Generation { number, salt });
-        assert_eq!(simulator.run(load).is_some(), counts);
+        assert_eq!(simulator.run(load).unwrap().is_some(), counts);
     }
 }

@@ -41,4 +41,6 @@ mod shared_disk;
 mod stalls;
 mod suspects;
 mod transactions;
+mod unreadable;
+mod volume_faults;
 mod without_timestamps;

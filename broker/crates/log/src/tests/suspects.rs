@@ -259,8 +259,8 @@ fn a_journal_of_an_unknown_topic_is_kept() {
 /// failed flush it reads them: what the disk had in its cache may be gone.
 #[test]
 fn written_batches_are_read_after_a_failed_flush() {
-    for fails in [false, true] {
-        let mut simulator = Simulator::new(11);
+    for (seed, fails) in (8..16).flat_map(|seed| [(seed, false), (seed, true)]) {
+        let mut simulator = Simulator::new(seed);
         let (disk, simulated) = (storage(&simulator), simulator.disk());
         let mut options = small_options();
         options.bypass_bytes = 1;
@@ -269,6 +269,8 @@ fn written_batches_are_read_after_a_failed_flush() {
         simulator.run(async {
             let rig = start_any(disk.clone(), options.clone(), &config).await;
             let log = &rig.logs[&0];
+            // Until the second journal file is filled, a group would start a checkpoint.
+            sleep(Duration::from_secs(1)).await;
             // The last group proves that the previous one was written.
             for length in [5, 300_000, 5] {
                 let batch = batch(&[vec![b'x'; length]], 1);
@@ -294,7 +296,7 @@ fn written_batches_are_read_after_a_failed_flush() {
         simulated.flip_bit(segment, 10_000, 3).unwrap();
         let found = recovered(&mut simulator, &known(1));
         let end = found.partitions[&partition(0)].log_end_offset();
-        assert_eq!(end, Offset::new(if fails { 1 } else { 3 }));
+        assert_eq!(end, Offset::new(if fails { 1 } else { 3 }), "seed {seed}");
     }
 }
 

@@ -271,6 +271,9 @@ impl PartitionLog {
             file.read_at(position - begun as u64, begun).await
         };
         let bytes = read.await.map_err(failed)?;
+        if bytes.len() < begun {
+            return Err(failed(io::ErrorKind::UnexpectedEof.into()));
+        }
         Ok(TruncationPoint {
             position,
             next_offset: base_offset.min(to),

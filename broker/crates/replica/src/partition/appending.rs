@@ -441,7 +441,7 @@ fn respond_to_retry(
     } else {
         let acks = inner.note_acks(command.acks, inner.log.log_end_offset());
         let mut replica = inner.replica.borrow_mut();
-        let durable_end = inner.log.end_offset_at(replica.durability());
+        let durable_end = inner.log.durable_end_offset(replica.durability());
         let retry = DuplicateProduce {
             original,
             durable_end,

@@ -602,7 +602,7 @@ fn log_offsets(log: &PartitionLog, durability: Durability) -> LogOffsets {
     LogOffsets {
         log_start_offset: log.log_start_offset(),
         log_end_offset: log.log_end_offset(),
-        durable_end_offset: log.end_offset_at(durability),
+        durable_end_offset: log.durable_end_offset(durability),
         flushed_end_offset: log.end_offset_at(Durability::Sync),
         first_unstable_offset: log.first_unstable_offset(),
     }

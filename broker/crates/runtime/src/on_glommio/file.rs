@@ -52,6 +52,7 @@ impl File {
                 let copy = Buffer::new(parts.iter().map(|(_, part)| part.len()).sum());
                 let mut at = 0;
                 for (buffer, part) in parts {
+                    assert!(part.start <= part.end, "a range runs forward");
                     assert!(
                         part.end <= buffer.memory.len(),
                         "a part lies within the whole"

@@ -1,5 +1,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::os::unix::fs::{MetadataExt, symlink};
+
+use rustix::fs::{major, minor};
+use rustix::io::Errno;
+
 use super::*;
 
 fn beside_the_binary() -> tempfile::TempDir {
@@ -35,6 +40,47 @@ fn a_directory_that_is_missing_is_a_blocker_with_its_name() {
             .starts_with("/no/such/directory cannot be written")
     );
     assert!(!blockers[0].mend.is_empty());
+}
+
+#[test]
+fn a_file_system_without_fallocate_is_a_blocker_and_a_full_one_is_not() {
+    for (allocated, blockers) in [
+        (Err(Errno::OPNOTSUPP), 1),
+        (Err(Errno::NOSPC), 0),
+        (Ok(()), 0),
+    ] {
+        let mut report = MachineReport::default();
+        file_system::report_allocation(&mut report, Path::new("/data"), allocated);
+        assert_eq!(report.blockers().count(), blockers, "{allocated:?}");
+    }
+}
+
+#[test]
+fn ext4_without_a_journal_is_a_warning_that_names_the_device() {
+    let directory = tempfile::tempdir().unwrap();
+    let sysfs = directory.path();
+    let findings = || {
+        let mut report = MachineReport::default();
+        file_system::probe_journal(&mut report, sysfs, sysfs);
+        report.findings
+    };
+    assert_eq!(findings(), []);
+    let number = fs::metadata(sysfs).unwrap().dev();
+    let link = sysfs.join(format!("dev/block/{}:{}", major(number), minor(number)));
+    let task = sysfs.join("fs/ext4/sdb1/journal_task");
+    for path in [&link, &task] {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+    }
+    symlink("../../devices/block/sdb/sdb1", link).unwrap();
+    // In a container, the journal's thread has the id 0.
+    for id in ["412\n", "0\n"] {
+        fs::write(&task, id).unwrap();
+        assert_eq!(findings(), []);
+    }
+    fs::write(&task, "<none>\n").unwrap();
+    let finding = findings().pop().unwrap();
+    assert_eq!(finding.severity, Severity::Warning);
+    assert!(finding.mend.contains("has_journal /dev/sdb1"));
 }
 
 #[test]

@@ -17,28 +17,20 @@ use rustix::io::Errno;
 use super::super::buffer::BLOCK;
 use super::super::engine::{self, blocking};
 use super::super::fs::{
-    DirEntry, FileEnd, FileTimes, FreeSpace, OpenMode, Part, PartRead, SmallFile, TrailingBytes,
-    after_commit_point, at, is_out_of_descriptors, temporary, too_long,
+    DirEntry, FileEnd, FileStamp, FileTimes, FreeSpace, OpenMode, Part, PartRead, SmallFile,
+    TrailingBytes, after_commit_point, at, is_out_of_descriptors, temporary, too_long,
 };
 use super::boot::since;
 use super::descriptors::Descriptors;
 use super::directory_syncs::DirectorySyncs;
 use super::file::DirectFile;
-use super::file_system_syncs::FILE_SYSTEM_SYNCS;
 use super::parallel_map::parallel_open;
 use super::retry::retry_transient;
+use super::syncfs::{SYNCFS_FILES_MIN, read_kernel_version, sync_file_system};
+use super::tree_sync::sync_tree;
 
 /// Holds one block of data, which a build with glommio reads before any other.
 const POLLING_PROBE: &str = ".polling-probe";
-/// The statfs(2) magic numbers of ext4, XFS and btrfs. Other file systems, such as FUSE, may ignore
-/// syncfs(2) and report success.
-const SYNCFS_FILE_SYSTEMS: [i64; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
-/// syncfs(2) is avoided if the dirty pages exceed both this total and this amount per fsync saved.
-/// Those pages belong to other programs, or to cached files that need not reach the disk.
-const DIRTY_BYTES_MAX: u64 = 8 << 20;
-const DIRTY_BYTES_PER_FILE: u64 = 128 << 10;
-/// Fewer files get parallel fsyncs instead.
-const SYNCFS_FILES_MIN: usize = 32;
 
 pub(crate) struct Directory {
     root: PathBuf,
@@ -48,6 +40,7 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) async fn open(root: PathBuf) -> io::Result<Self> {
+        read_kernel_version();
         let opened = async {
             let dir = root.clone();
             blocking(|| fs::create_dir_all(dir)).await?;
@@ -118,6 +111,16 @@ impl Directory {
             failed.min_by_key(is_out_of_descriptors).map_or(Ok(()), Err)
         })
         .await
+    }
+
+    pub(crate) async fn sync_tree(
+        &self,
+        dirs: &'static [&'static str],
+        local_dirs: &'static [&'static str],
+        since_ns: i64,
+    ) -> io::Result<()> {
+        let root = self.root.clone();
+        blocking(move || sync_tree(&root, dirs, local_dirs, since_ns)).await
     }
 
     pub(crate) async fn write_files(
@@ -280,6 +283,17 @@ impl Directory {
         })
     }
 
+    pub(crate) async fn file_stamp(&self, path: &Path) -> io::Result<FileStamp> {
+        let path = self.path(path);
+        let found = blocking(move || fs::metadata(path)).await?;
+        let nanos = |seconds: i64, rest| seconds.saturating_mul(1_000_000_000).saturating_add(rest);
+        Ok(FileStamp {
+            inode: found.ino(),
+            changed_ns: nanos(found.ctime(), found.ctime_nsec()),
+            modified_ns: nanos(found.mtime(), found.mtime_nsec()),
+        })
+    }
+
     pub(crate) async fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
         let path = self.path(path);
         let time = UNIX_EPOCH + Duration::from_millis(modified_ms.try_into().unwrap_or(0));
@@ -411,31 +425,6 @@ fn read_part(path: &Path, position: u64, len: usize) -> PartRead {
     Ok((bytes, held))
 }
 
-/// Calls syncfs(2) on the files' file system. Returns `false` if that would not cover them all, or
-/// would be slow.
-fn sync_file_system(paths: &[PathBuf]) -> io::Result<bool> {
-    // Errors can be ignored here: the per-file fsyncs will report them.
-    let Ok(Some((first, metadata))) = syncfs_target(paths) else {
-        return Ok(false);
-    };
-    let sync = || {
-        match rustix::fs::syncfs(&first) {
-            // The error is another program's, since our files' space was reserved before writing.
-            Err(Errno::NOSPC | Errno::DQUOT) => return Ok(false),
-            synced => synced?,
-        }
-        // Flush the device cache. XFS skips that if it had no metadata to write, and ext4 without a
-        // journal writes metadata after its flush.
-        first.sync_data()?;
-        Ok(true)
-    };
-    // The fsync of a directory may flush nothing, so other threads' files must not depend on it.
-    match metadata.is_file() {
-        true => FILE_SYSTEM_SYNCS.share(metadata.dev(), sync),
-        false => sync(),
-    }
-}
-
 /// Overwrites a file from position 0, reusing its blocks so that this works on a full disk.
 fn write_in_place(path: &Path, mut bytes: Vec<u8>, trailing: TrailingBytes) -> io::Result<()> {
     let mut options = fs::OpenOptions::new();
@@ -465,34 +454,4 @@ fn write_end(path: &Path, position: u64, bytes: &[u8]) -> io::Result<()> {
         .open(path)?;
     file.write_all_at(bytes, position)?;
     file.set_len(position + bytes.len() as u64)
-}
-
-/// Opens one of the files, provided that syncfs(2) on it covers them all and is expected to be
-/// fast.
-fn syncfs_target(paths: &[PathBuf]) -> io::Result<Option<(fs::File, fs::Metadata)>> {
-    let Some(first) = paths.first() else {
-        return Ok(None);
-    };
-    let first = fs::File::open(first)?;
-    let metadata = first.metadata()?;
-    for path in paths {
-        if fs::metadata(path)?.dev() != metadata.dev() {
-            return Ok(None);
-        }
-    }
-    let commits_everything = SYNCFS_FILE_SYSTEMS.contains(&rustix::fs::fstatfs(&first)?.f_type);
-    let most = DIRTY_BYTES_MAX.max(paths.len() as u64 * DIRTY_BYTES_PER_FILE);
-    let is_quick = dirty_bytes()? <= most;
-    Ok((commits_everything && is_quick).then_some((first, metadata)))
-}
-
-/// Dirty and writeback bytes in the page cache, across all devices.
-fn dirty_bytes() -> io::Result<u64> {
-    let memory = fs::read_to_string("/proc/meminfo")?;
-    let kib_of = |name: &str| {
-        let line = memory.lines().find_map(|line| line.strip_prefix(name));
-        line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok())
-            .ok_or_else(|| io::Error::other(format!("/proc/meminfo has no {name}")))
-    };
-    Ok((kib_of("Dirty:")? + kib_of("Writeback:")?) << 10)
 }

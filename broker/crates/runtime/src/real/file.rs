@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use rustix::fs::{AtFlags, Statx, StatxFlags, statx};
+use rustix::fs::{AtFlags, OFlags, Statx, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
 
 use super::super::buffer::{BLOCK, BufferSlice};
 use super::super::engine;
@@ -28,6 +28,9 @@ pub(crate) struct DirectFile {
 
 impl DirectFile {
     pub(super) fn new(file: engine::File, path: PathBuf) -> Self {
+        // A read would update the access time on the executor's thread, and ext4 makes that wait for
+        // its journal. Only the file's owner may set the flag.
+        let _ = fcntl_getfl(&file).and_then(|flags| fcntl_setfl(&file, flags | OFlags::NOATIME));
         let flushes = OnceCell::new();
         Self {
             file,
@@ -206,7 +209,18 @@ impl DirectFile {
     }
 
     pub(crate) async fn close(self) -> io::Result<()> {
+        // The last close of a removed file frees its blocks, which waits for the disk. io_uring would
+        // do that on the executor's thread.
+        let is_removed = self.links().is_ok_and(|links| links == 0);
+        let last = is_removed.then(|| self.file.as_fd().try_clone_to_owned());
         let closed = self.file.close().await;
+        if let Some(Ok(last)) = last {
+            let close = move || {
+                drop(last);
+                Ok(())
+            };
+            engine::blocking(close).await?;
+        }
         closed.map_err(|error| at("close", &self.path, &error))
     }
 }

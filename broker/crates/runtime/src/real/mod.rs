@@ -11,10 +11,13 @@ mod file_system_syncs;
 mod parallel_map;
 mod retry;
 mod shared_flush;
+mod syncfs;
 mod tcp;
+mod tree_sync;
 
 pub(super) use directory::Directory;
 pub(super) use file::DirectFile;
 #[cfg(not(feature = "glommio"))]
 pub(crate) use tcp::receive_now;
 pub(super) use tcp::{TcpStream, send_now};
+pub use tree_sync::sync_tree;

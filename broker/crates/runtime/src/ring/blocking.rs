@@ -20,6 +20,13 @@ impl BlockingThread {
         Ok(Self(RefCell::new(Some((calls, thread)))))
     }
 
+    /// Queues a call, or drops it if the thread is gone.
+    pub(super) fn push(&self, call: Call) {
+        if let Some((calls, _)) = &*self.0.borrow() {
+            let _ = calls.send(call);
+        }
+    }
+
     /// Waits for all queued calls, and joins the thread.
     pub(super) fn finish(&self) {
         if let Some((calls, thread)) = self.0.take() {
@@ -35,10 +42,8 @@ pub(crate) async fn blocking<T: Send + 'static>(
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (response, result) = remote::channel();
-    let call: Call = Box::new(move || drop(response.send(call())));
-    if let Some((calls, _)) = &*current().blocking.0.borrow() {
-        // If the thread is gone, the reply channel closes.
-        let _ = calls.send(call);
-    }
+    current()
+        .blocking
+        .push(Box::new(move || drop(response.send(call()))));
     result.await.expect("no blocking call has panicked")
 }

@@ -122,6 +122,11 @@ pub(super) fn current() -> Rc<Executor> {
     current.expect("called outside an executor: use launch_shard")
 }
 
+/// `None` outside an executor, and while the thread exits.
+pub(super) fn try_current() -> Option<Rc<Executor>> {
+    CURRENT.try_with(|it| it.try_borrow().ok()?.clone()).ok()?
+}
+
 pub(crate) fn io_engine() -> IoEngine {
     current().operations.engine()
 }

@@ -15,11 +15,15 @@ use rustix::fs::{OFlags, fcntl_setfl, fstatfs};
 
 use super::super::buffer::BLOCK;
 use super::super::fs::OpenMode;
-use super::file_call::{FileCall, Transfer};
+use super::descriptor::Descriptor;
+use super::file_call::{FileCall, Submission, Transfer};
 use super::operations::{Operation, OwnedResources};
-use super::{Buffer, blocking};
+use super::{Buffer, blocking, inline_writes};
 
-pub(crate) struct File(Arc<OwnedFd>);
+pub(crate) struct File {
+    descriptor: Arc<Descriptor>,
+    write_submission: Submission,
+}
 
 impl File {
     pub(crate) async fn open(path: &Path, mode: OpenMode) -> io::Result<Self> {
@@ -29,19 +33,25 @@ impl File {
             OpenMode::CreateNew => libc::O_RDWR | libc::O_CREAT | libc::O_EXCL,
             OpenMode::CreateOrOpen => libc::O_RDWR | libc::O_CREAT,
         };
-        let path = Rc::new(CString::new(path.as_os_str().as_bytes())?);
+        let c_path = Rc::new(CString::new(path.as_os_str().as_bytes())?);
         let open = FileCall::Open {
-            path: path.as_ptr(),
+            path: c_path.as_ptr(),
             flags: flags | libc::O_CLOEXEC,
         };
         // SAFETY: the call refers only to the path, which the operation owns.
-        let opened = unsafe { Operation::start(open, OwnedResources::PathToOpen(path)) }.await?;
+        let opened = unsafe { Operation::start(open, OwnedResources::PathToOpen(c_path)) }.await?;
         // SAFETY: the descriptor is newly opened and has no other owner.
         let file = unsafe { OwnedFd::from_raw_fd(opened as RawFd) };
         match fcntl_setfl(&file, OFlags::DIRECT) {
             // tmpfs rejects `O_DIRECT` before Linux 6.6, and does not need it.
             Err(rejected) if fstatfs(&file)?.f_type != libc::TMPFS_MAGIC => Err(rejected.into()),
-            _ => Ok(Self(Arc::new(file))),
+            _ => Ok(Self {
+                write_submission: match inline_writes::may_block(file.as_fd(), path) {
+                    true => Submission::OnWorker,
+                    false => Submission::Inline,
+                },
+                descriptor: Arc::new(Descriptor::new(file)),
+            }),
         }
     }
 
@@ -54,8 +64,11 @@ impl File {
     ) -> io::Result<usize> {
         assert!(part.end <= buffer.len(), "a part lies within the whole");
         let start = buffer.start().as_ptr().wrapping_add(part.start);
-        let write = FileCall::Write(self.transfer(start.cast_const(), part.len(), position));
-        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.0), buffer);
+        let write = FileCall::Write(
+            self.transfer(start.cast_const(), part.len(), position),
+            self.write_submission,
+        );
+        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.descriptor), buffer);
         // SAFETY: the call refers only to the file and the buffer, which the operation owns.
         unsafe { Operation::start(write, resources) }.await
     }
@@ -76,9 +89,11 @@ impl File {
         });
         let memory: Rc<(Vec<_>, Vec<_>)> = Rc::new(parts.unzip());
         let vectors = &memory.0;
-        let write =
-            FileCall::WriteVectored(self.transfer(vectors.as_ptr(), vectors.len(), position));
-        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.0), memory);
+        let write = FileCall::WriteVectored(
+            self.transfer(vectors.as_ptr(), vectors.len(), position),
+            self.write_submission,
+        );
+        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.descriptor), memory);
         // SAFETY: the operation owns the file, the vectors and the buffers that they point to.
         unsafe { Operation::start(write, resources) }.await
     }
@@ -88,7 +103,7 @@ impl File {
         debug_assert!(len.is_multiple_of(BLOCK), "a direct read has whole blocks");
         let buffer = Rc::new(Buffer::new(len));
         let read = FileCall::Read(self.transfer(buffer.start().as_ptr(), len, position));
-        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.0), buffer.clone());
+        let resources = OwnedResources::FileAndMemory(Arc::clone(&self.descriptor), buffer.clone());
         // SAFETY: the operation owns the file and the buffer, and nothing else accesses the buffer.
         let len = unsafe { Operation::start(read, resources) }.await?;
         Ok(ReadBytes { buffer, len })
@@ -96,7 +111,7 @@ impl File {
 
     pub(crate) async fn sync_data(&self) -> io::Result<()> {
         // SAFETY: the call refers only to this file.
-        unsafe { self.change(FileCall::SyncData(self.0.as_raw_fd())) }.await
+        unsafe { self.change(FileCall::SyncData(self.descriptor.as_raw_fd())) }.await
     }
 
     pub(crate) async fn allocate(
@@ -110,7 +125,7 @@ impl File {
         } else {
             0
         };
-        let fd = self.0.as_raw_fd();
+        let fd = self.descriptor.as_raw_fd();
         let call = FileCall::Allocate {
             fd,
             position,
@@ -123,15 +138,15 @@ impl File {
 
     /// Uses the blocking thread, because io_uring has no ftruncate before Linux 6.9.
     pub(crate) async fn truncate(&self, len: u64) -> io::Result<()> {
-        let file = Arc::clone(&self.0);
-        blocking(move || Ok(rustix::fs::ftruncate(file, len)?)).await
+        let file = Arc::clone(&self.descriptor);
+        blocking(move || Ok(rustix::fs::ftruncate(&**file, len)?)).await
     }
 
     pub(crate) async fn close(self) -> io::Result<()> {
-        let Some(file) = Arc::into_inner(self.0) else {
+        let Some(file) = Arc::into_inner(self.descriptor) else {
             return Ok(()); // it is closed when the last abandoned operation ends
         };
-        let close = FileCall::Close(file.into_raw_fd());
+        let close = FileCall::Close(file.into_inner().into_raw_fd());
         // SAFETY: we were the descriptor's only owner, and ownership passes to the operation.
         unsafe { Operation::start(close, OwnedResources::Nothing) }
             .await
@@ -142,14 +157,14 @@ impl File {
     /// `call` must refer to no memory, and to no descriptor but this file's.
     async unsafe fn change(&self, call: FileCall) -> io::Result<()> {
         // SAFETY: as the caller promises.
-        unsafe { Operation::start(call, OwnedResources::File(Arc::clone(&self.0))) }
+        unsafe { Operation::start(call, OwnedResources::File(Arc::clone(&self.descriptor))) }
             .await
             .map(drop)
     }
 
     fn transfer<P>(&self, start: P, count: usize, position: u64) -> Transfer<P> {
         Transfer {
-            fd: self.0.as_raw_fd(),
+            fd: self.descriptor.as_raw_fd(),
             start,
             count: u32::try_from(count).expect("a single I/O is bounded"),
             position,
@@ -159,7 +174,7 @@ impl File {
 
 impl AsFd for File {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
+        self.descriptor.as_fd()
     }
 }
 

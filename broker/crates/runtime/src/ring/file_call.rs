@@ -6,7 +6,7 @@ use std::io;
 use std::os::fd::RawFd;
 
 use io_uring::opcode;
-use io_uring::squeue::Entry;
+use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{Fd, FsyncFlags};
 
 /// Of a new file, before the umask.
@@ -19,8 +19,8 @@ pub(super) enum FileCall {
         flags: i32,
     },
     Read(Transfer<*mut u8>),
-    Write(Transfer<*const u8>),
-    WriteVectored(Transfer<*const libc::iovec>),
+    Write(Transfer<*const u8>, Submission),
+    WriteVectored(Transfer<*const libc::iovec>, Submission),
     SyncData(RawFd),
     Allocate {
         fd: RawFd,
@@ -39,6 +39,22 @@ pub(super) struct Transfer<Pointer> {
     pub(super) position: u64,
 }
 
+/// Where io_uring begins a call.
+#[derive(Clone, Copy)]
+pub(super) enum Submission {
+    Inline,
+    OnWorker,
+}
+
+impl Submission {
+    fn flags(self) -> Flags {
+        match self {
+            Self::Inline => Flags::empty(),
+            Self::OnWorker => Flags::ASYNC,
+        }
+    }
+}
+
 // SAFETY: only the kernel dereferences the pointers, on whichever thread makes the call.
 unsafe impl Send for FileCall {}
 
@@ -53,12 +69,16 @@ impl FileCall {
             Self::Read(it) => opcode::Read::new(Fd(it.fd), it.start, it.count)
                 .offset(it.position)
                 .build(),
-            Self::Write(it) => opcode::Write::new(Fd(it.fd), it.start, it.count)
+            Self::Write(it, submission) => opcode::Write::new(Fd(it.fd), it.start, it.count)
                 .offset(it.position)
-                .build(),
-            Self::WriteVectored(it) => opcode::Writev::new(Fd(it.fd), it.start, it.count)
-                .offset(it.position)
-                .build(),
+                .build()
+                .flags(submission.flags()),
+            Self::WriteVectored(it, submission) => {
+                opcode::Writev::new(Fd(it.fd), it.start, it.count)
+                    .offset(it.position)
+                    .build()
+                    .flags(submission.flags())
+            }
             Self::SyncData(fd) => opcode::Fsync::new(Fd(fd))
                 .flags(FsyncFlags::DATASYNC)
                 .build(),
@@ -87,10 +107,10 @@ impl FileCall {
                 Self::Read(it) => {
                     libc::pread(it.fd, it.start.cast(), it.count as _, it.position as _) as i32
                 }
-                Self::Write(it) => {
+                Self::Write(it, _) => {
                     libc::pwrite(it.fd, it.start.cast(), it.count as _, it.position as _) as i32
                 }
-                Self::WriteVectored(it) => {
+                Self::WriteVectored(it, _) => {
                     libc::pwritev(it.fd, it.start, it.count as _, it.position as _) as i32
                 }
                 Self::SyncData(fd) => libc::fdatasync(fd),

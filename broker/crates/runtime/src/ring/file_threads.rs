@@ -46,10 +46,11 @@ impl FileThreads {
     pub(super) unsafe fn submit(&mut self, key: usize, call: FileCall) {
         let pool = match call {
             FileCall::Read(_) => &mut self.reads,
-            FileCall::Write(_) | FileCall::WriteVectored(_) => &mut self.writes,
+            FileCall::Write(..) | FileCall::WriteVectored(..) => &mut self.writes,
             _ => &mut self.others,
         };
-        pool.push(key, call);
+        // SAFETY: as the caller promises.
+        unsafe { pool.push(key, call) };
     }
 
     pub(super) fn next_completion(&self) -> Option<Completion> {
@@ -89,7 +90,9 @@ impl Pool {
         Ok(Self { shared, threads })
     }
 
-    fn push(&mut self, key: usize, call: FileCall) {
+    /// # Safety
+    /// As for [`FileThreads::submit`].
+    unsafe fn push(&mut self, key: usize, call: FileCall) {
         let mut queue = self.shared.lock();
         queue.calls.push_back((key, call));
         queue.unfinished += 1;
@@ -125,7 +128,7 @@ impl Shared {
     fn serve(&self) {
         block_signals();
         while let Some((key, call)) = self.next_call() {
-            // SAFETY: as the caller of `FileThreads::submit` promises.
+            // SAFETY: as the caller of `Pool::push` promises.
             let result = unsafe { call.run() };
             self.lock().unfinished -= 1;
             self.completed.push(Completion { key, result });

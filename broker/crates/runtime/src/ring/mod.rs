@@ -8,12 +8,14 @@
 //! its future is dropped or the executor exits.
 
 mod blocking;
+mod descriptor;
 mod epoll;
 mod executor;
 mod file;
 mod file_call;
 mod file_threads;
 mod idle_wait;
+mod inline_writes;
 mod operations;
 mod socket;
 #[cfg(test)]

@@ -14,6 +14,7 @@ use std::{io, mem};
 
 use slab::Slab;
 
+use super::descriptor::Descriptor;
 use super::epoll::Epoll;
 use super::executor::{Executor, current};
 use super::file_call::FileCall;
@@ -50,8 +51,8 @@ pub(super) enum OwnedResources {
     Nothing,
     /// A socket poll may never complete, so it is cancelled.
     Socket(Arc<OwnedFd>),
-    File(Arc<OwnedFd>),
-    FileAndMemory(Arc<OwnedFd>, Rc<dyn Any>),
+    File(Arc<Descriptor>),
+    FileAndMemory(Arc<Descriptor>, Rc<dyn Any>),
     /// An open returns a new descriptor, which must be closed.
     PathToOpen(Rc<dyn Any>),
 }

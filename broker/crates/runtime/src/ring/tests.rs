@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use super::Socket;
+use super::{Socket, blocking};
 use crate::testing::launch_for_test;
 use crate::{
     BLOCK, BufferPool, Connection, ExecutorOptions, IoEngine, OpenMode, Storage, launch_shard,
@@ -148,6 +148,42 @@ fn writes_that_nobody_waits_for_end_with_their_own_bytes() {
             .unwrap();
         assert_eq!(bytes, [block as u8; BLOCK]);
     }
+}
+
+#[test]
+fn a_removed_file_is_closed_by_the_blocking_thread() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().canonicalize().unwrap();
+    let shard = launch_for_test(|| async move {
+        let is_open = || {
+            let descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+            let mut targets = descriptors.filter_map(|it| it.path().read_link().ok());
+            targets.any(|it| it.parent() == Some(root.as_path()))
+        };
+        let (storage, path) = (
+            Storage::real(root.clone()).await.unwrap(),
+            Path::new("file"),
+        );
+        for is_dropped in [true, false] {
+            let file = storage.open(path, OpenMode::CreateNew).await.unwrap();
+            storage.remove_file(path).await.unwrap();
+            let (release, held) = std::sync::mpsc::channel::<()>();
+            assert!(blocking(move || Ok(held.recv())).now_or_never().is_none());
+            let mut close = pin!(async move {
+                if is_dropped {
+                    drop(file);
+                    return blocking(|| Ok(())).await;
+                }
+                file.close().await
+            });
+            assert!(timeout(Duration::from_millis(5), &mut close).await.is_err());
+            assert!(is_open());
+            drop(release);
+            close.await.unwrap();
+            assert!(!is_open());
+        }
+    });
+    shard.join().unwrap();
 }
 
 #[test]

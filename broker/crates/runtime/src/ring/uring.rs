@@ -30,6 +30,10 @@ const FILE_CALL: u64 = 1 << 62;
 /// more. `IORING_SQ_TASKRUN` is no substitute, because it can stay set when there are none.
 const COMPLETION_BATCH: usize = 16;
 
+/// The kernel allows four workers for each CPU. On a small machine, a checkpoint's fsyncs would take
+/// them all, and hold up the journal's writes.
+const IO_WORKERS_MIN: u32 = 32;
+
 pub(super) struct Uring {
     ring: IoUring,
     /// Entries not yet in the submission queue, in order.
@@ -52,6 +56,8 @@ impl Uring {
         if let Some(cpu) = cpu {
             pin_io_workers(&ring, cpu);
         }
+        // Best effort: the limit only affects latency.
+        let _ = raise_worker_limit(&ring);
         let idle = match ring.params().is_feature_no_iowait() {
             true => None,
             false => Some(IdleWait::new(&mut ring)?),
@@ -184,6 +190,13 @@ impl Uring {
         }
         count
     }
+}
+
+/// The first of the two limits is that for files. A zero only asks for the current one.
+fn raise_worker_limit(ring: &IoUring) -> io::Result<()> {
+    let (submitter, mut limits) = (ring.submitter(), [0; 2]);
+    submitter.register_iowq_max_workers(&mut limits)?;
+    submitter.register_iowq_max_workers(&mut [limits[0].max(IO_WORKERS_MIN), 0])
 }
 
 /// Pins the ring's io-wq workers, which run its fsyncs, to its own core, so that they never wait

@@ -17,7 +17,12 @@
 //! Latencies are drawn from the seed, with occasional outliers, so concurrent operations complete
 //! in any order. Bandwidth and IOPS are unlimited unless a test [sets them](SimulatedDisk::set_limits).
 //! A write that fails by an injected fault may be partly applied. A failed fsync makes nothing
-//! durable. Reads have no side effects and are never torn.
+//! durable. Reads have no side effects and are never torn. Reads, opens and listings can
+//! [fail for a while](SimulatedDisk::fail_reads) although no byte is damaged.
+//!
+//! A [**snapshot**](SimulatedDisk::volume_snapshot) holds what a power loss would leave at that
+//! moment. A folder that is [copied back](SimulatedDisk::copy_back) is visible but not durable, and
+//! the machine has not rebooted.
 //!
 //! Durable data is **corrupted** only when a test asks for it, with [`SimulatedDisk::flip_bit`],
 //! [`overwrite`](SimulatedDisk::overwrite), [`shorten`](SimulatedDisk::shorten),
@@ -48,13 +53,18 @@ use super::super::sync::oneshot;
 use super::image::{Change, Image};
 use super::namespace::Namespace;
 
+mod copies;
 mod corruption;
 mod limits;
 mod operations;
+mod read_faults;
 
+pub use copies::CopyTool;
 pub use corruption::DirectorySnapshot;
 use limits::Limits;
 pub(crate) use operations::{SimulatedCachedFile, SimulatedFile};
+pub use read_faults::ReadFault;
+use read_faults::ReadFaultHook;
 
 /// Bytes needed to create a directory.
 const DIRECTORY: u64 = 4096;
@@ -133,6 +143,9 @@ struct Inode {
     /// The sequence number and byte range of the last completed write.
     last_write: Option<(u64, Range<u64>)>,
     times: FileTimes,
+    /// Its ctime and mtime by `State::stamp_ns`.
+    changed_ns: i64,
+    modified_ns: i64,
     /// The numbers of the blocks that a reflink copy has too.
     shared_blocks: BTreeSet<u64>,
 }
@@ -153,6 +166,8 @@ struct State {
     generation: u64,
     /// Incremented on every power loss.
     boot: u32,
+    /// The clock of file stamps. Only a copy advances it.
+    stamp_ns: i64,
     /// Limits on bytes and on inodes.
     capacity: Option<u64>,
     files_max: Option<u64>,
@@ -161,6 +176,7 @@ struct State {
     counters: DiskCounters,
     bytes_read: u64,
     hook: Option<FaultHook>,
+    read_hook: Option<ReadFaultHook>,
     is_write_lost: Option<WriteHook>,
     /// `Some` during a stall, with the deferred completions.
     stalled: Option<Vec<Completion>>,
@@ -168,6 +184,8 @@ struct State {
     sync_delay: Duration,
     io_delay: Duration,
     has_outliers: bool,
+    /// The percentage of writes to the page cache that are delayed, and their extra delay.
+    cached_delays: (u64, Duration),
     limits: Option<Limits>,
 }
 
@@ -189,6 +207,7 @@ impl SimulatedDisk {
             next_sequence: 1,
             generation: 0,
             boot: 1,
+            stamp_ns: 0,
             capacity: None,
             files_max: None,
             syncs_together: true,
@@ -196,11 +215,13 @@ impl SimulatedDisk {
             counters: DiskCounters::default(),
             bytes_read: 0,
             hook: None,
+            read_hook: None,
             is_write_lost: None,
             stalled: None,
             sync_delay: Duration::ZERO,
             io_delay: Duration::ZERO,
             has_outliers: true,
+            cached_delays: (0, Duration::ZERO),
             limits: None,
         })))
     }
@@ -221,7 +242,7 @@ impl SimulatedDisk {
 
     pub fn clear_faults(&self) {
         let mut state = self.0.borrow_mut();
-        (state.hook, state.is_write_lost) = (None, None);
+        (state.hook, state.read_hook, state.is_write_lost) = (None, None, None);
     }
 
     /// Adds `sync` to every fsync submitted from now on, and `other` to every other operation.
@@ -235,6 +256,13 @@ impl SimulatedDisk {
     #[doc(hidden)]
     pub fn set_has_outliers(&self, has_outliers: bool) {
         self.0.borrow_mut().has_outliers = has_outliers;
+    }
+
+    /// Makes this share of the writes to the page cache wait for `delay`, and then for the disk. With
+    /// all of them, a [stall](SimulatedDisk::stall) is a frozen file system.
+    #[doc(hidden)]
+    pub fn delay_cached_writes(&self, percent: u64, delay: Duration) {
+        self.0.borrow_mut().cached_delays = (percent, delay);
     }
 
     /// The bytes that count against the capacity.
@@ -489,9 +517,10 @@ impl SimulatedDisk {
         action: impl FnOnce(&mut State) -> io::Result<T> + 'static,
     ) -> io::Result<T> {
         trace(operation as u64, path.as_os_str().as_encoded_bytes());
-        if let Some(fault) = self.fault(operation, path) {
+        let error = self.fault(operation, path).map(io::Error::from);
+        if let Some(error) = error.or_else(|| self.read_error(operation, path)) {
             return self
-                .complete_later(operation, bytes, move |_| Err(fault.into()))
+                .complete_later(operation, bytes, move |_| Err(error))
                 .await;
         }
         self.complete_later(operation, bytes, action).await
@@ -570,7 +599,14 @@ impl State {
         self.namespace.link_file(path, inode, sequence)?;
         self.next_inode += 1;
         self.inodes.insert(inode, Inode::default());
+        self.stamp(inode);
         Ok(inode)
+    }
+
+    fn stamp(&mut self, inode: u64) {
+        let now = self.stamp_ns;
+        let file = self.inode(inode);
+        (file.changed_ns, file.modified_ns) = (now, now);
     }
 
     fn finish_change(&mut self, id: u64, change: Change, fault: Option<Fault>) -> io::Result<()> {
@@ -579,6 +615,7 @@ impl State {
         let growth = change.space_after(file).saturating_sub(file.space());
         self.unshare(id, &change)?;
         self.ensure_space(growth)?;
+        self.stamp(id);
         let State { random, inodes, .. } = self;
         let inode = inodes.get_mut(&id).expect("an open file keeps its inode");
         match fault {

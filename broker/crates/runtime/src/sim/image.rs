@@ -55,6 +55,11 @@ impl Image {
         bytes
     }
 
+    pub(super) fn has_bytes_of(&self, other: &Self) -> bool {
+        let mut pages = self.pages.keys().chain(other.pages.keys());
+        self.len == other.len && pages.all(|it| self.page(*it) == other.page(*it))
+    }
+
     fn page(&self, page: u64) -> &[u8] {
         match self.pages.get(&page) {
             Some(Page(bytes, start)) => &bytes[*start..start + PAGE],
@@ -129,10 +134,15 @@ fn locate(position: u64) -> (u64, usize) {
 /// One change of a file's bytes or length.
 #[derive(Debug, Clone)]
 pub(super) enum Change {
-    Write { position: u64, bytes: Rc<[u8]> },
+    Write {
+        position: u64,
+        bytes: Rc<[u8]>,
+    },
     SetLen(u64),
     ExtendTo(u64),
     HoldTo(u64),
+    /// Another program writes the whole file, through the page cache.
+    CopyOf(Box<Image>),
 }
 
 impl Change {
@@ -143,13 +153,14 @@ impl Change {
             Self::SetLen(to) => *to,
             Self::ExtendTo(to) => len.max(*to),
             Self::HoldTo(_) => len,
+            Self::CopyOf(source) => source.len,
         }
     }
 
     /// The disk space that the file uses after this change.
     pub(super) fn space_after(&self, image: &Image) -> u64 {
         let held = match self {
-            Self::SetLen(_) => 0,
+            Self::SetLen(_) | Self::CopyOf(_) => 0,
             Self::HoldTo(to) => image.held.max(*to),
             Self::Write { .. } | Self::ExtendTo(_) => image.held,
         };
@@ -170,15 +181,26 @@ impl Change {
                 image.held = 0;
             }
             Self::HoldTo(to) => image.held = image.held.max(*to),
+            Self::CopyOf(source) => {
+                *image = Image::clone(source);
+                image.held = 0;
+            }
         }
     }
 
     /// Applies what a power loss leaves of a non-durable change: all, nothing, or any subset of a
-    /// write's sectors. An extending write's new length survives independently of its data.
+    /// write's sectors or a copy's pages. An extending write's new length survives independently of
+    /// its data.
     pub(super) fn apply_damaged(&self, image: &mut Image, random: &mut StdRng) {
         let Self::Write { position, bytes } = self else {
             if random.next_u32().is_multiple_of(2) {
                 self.apply(image);
+                if matches!(self, Self::CopyOf(_)) && random.next_u32().is_multiple_of(2) {
+                    image
+                        .pages
+                        .retain(|_, _| random.next_u32().is_multiple_of(2));
+                    image.filled = 0;
+                }
             }
             return;
         };

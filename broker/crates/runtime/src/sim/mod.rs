@@ -24,7 +24,9 @@ mod simulator;
 mod world;
 
 pub use bandwidth::Bandwidth;
-pub use disk::{DirectorySnapshot, DiskCounters, Fault, Operation, SimulatedDisk};
+pub use disk::{
+    CopyTool, DirectorySnapshot, DiskCounters, Fault, Operation, ReadFault, SimulatedDisk,
+};
 pub(super) use disk::{SimulatedCachedFile, SimulatedFile};
 pub(super) use executor::{Core, Task};
 pub use heap::MeteredAllocator;

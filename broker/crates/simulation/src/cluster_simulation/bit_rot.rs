@@ -6,8 +6,8 @@
 //! and so allows no loss. Only committed batches that a checkpoint covers are hit;
 //! [`super::bad_disks`] corrupts the rest, on one disk. Those that startup reads are preferred.
 //!
-//! In a compacted log, a base offset moves only onto or past a neighbour. If it stayed within its
-//! gap, consumers and followers would get the wrong offset until the scrub comes.
+//! In a compacted log, a base offset moves only onto or past a neighbour. Only checksums show a move
+//! within a gap, and the crashes leave some batches without them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

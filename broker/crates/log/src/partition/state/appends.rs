@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, EndMarker, patch_base_offset};
-use corelog_protocol::{Durability, LeaderEpoch, Offset, Timestamp};
+use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 use corelog_runtime::AppendBuffer;
 
 use super::LogState;
@@ -46,6 +46,8 @@ fn is_too_far(batch: &BatchView<'_>, base: Offset) -> bool {
 
 /// A run of batches while it is appended.
 struct AppendInProgress {
+    /// The log end offset before the batches.
+    start: Offset,
     offset_assignment: OffsetAssignment,
     max_timestamp: Timestamp,
     new_producers: usize,
@@ -184,6 +186,7 @@ impl LogState {
         let first_append = &self.active().first_append_ms;
         first_append.set(first_append.get().or_else(|| Some(clock())));
         AppendInProgress {
+            start: self.log_end(),
             offset_assignment,
             max_timestamp: Timestamp::new(-1),
             new_producers: 0,
@@ -285,24 +288,13 @@ impl LogState {
         }
     }
 
-    fn end_run(&self, run: &AppendInProgress) -> Appended {
+    fn end_run(&mut self, run: &AppendInProgress) -> Appended {
         Appended {
             max_timestamp: run.max_timestamp,
             last_batch_bytes: self.tail.batches.back().map_or(0, |it| it.length as usize),
             new_producers: run.new_producers,
             new_transactions: run.new_transactions,
-            flush_due: self.flush_is_due(),
+            flush_due: self.apply_flush_limits(run.start),
         }
-    }
-
-    /// Whether a topic below `sync` has reached its limit of unsynced bytes or records.
-    fn flush_is_due(&self) -> bool {
-        let config = &self.config;
-        let flushed = self.end_at(Durability::Sync);
-        let records = u64::try_from(self.log_end().distance_from(flushed)).unwrap_or(0);
-        let is_beyond = |limit: Option<u64>, held| limit.is_some_and(|limit| held >= limit);
-        config.durability != Durability::Sync
-            && (is_beyond(config.flush_bytes, self.unflushed_bytes)
-                || is_beyond(config.flush_records, records))
     }
 }

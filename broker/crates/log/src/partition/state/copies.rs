@@ -15,8 +15,10 @@ use crate::resources::RingPin;
 
 #[derive(Default)]
 pub(super) struct Copies {
-    /// The cursor and the offset after the last copy.
+    /// The cursor and the offset after the last copy, whose write may not have ended.
     end: Option<(u64, Offset)>,
+    /// The offset after the last copy that is written.
+    written_end: Option<Offset>,
     /// Set while there are copies that no group has taken.
     pin: Option<RingPin>,
     /// The last group with a roll, or with bytes that have no copy. Recovery reaches later copies
@@ -47,7 +49,7 @@ impl Copies {
     /// Advances the recoverable end, given the log's last `written` group.
     pub(super) fn advance(&mut self, written: u64) {
         if written >= self.needed_group || is_planted(Canary::CopyAcknowledgedEarly) {
-            self.recoverable_end = self.end.map(|(_, offset)| offset);
+            self.recoverable_end = self.written_end;
         }
     }
 }
@@ -73,12 +75,20 @@ impl LogState {
         !Rc::ptr_eq(&self.journaled().segment, self.active())
     }
 
-    /// Records that the rest of the log is in the ring, in the copy of `pin`.
+    /// Records that the rest of the log is in the copy of `pin`, which may reach the ring at any time
+    /// from now on.
     pub(crate) fn mark_copied(&mut self, pin: impl FnOnce() -> RingPin) {
-        let (end, written) = (self.log_end(), self.positions.written().group);
+        let end = self.log_end();
         let copies = &mut self.positions.copies;
         copies.end = Some((self.tail.end(), end));
         copies.pin.get_or_insert_with(pin);
+    }
+
+    /// Records that the last copy is written. That changes nothing if the log was truncated meanwhile.
+    pub(crate) fn mark_copy_written(&mut self) {
+        let written = self.positions.written().group;
+        let copies = &mut self.positions.copies;
+        copies.written_end = copies.end.map(|(_, offset)| offset);
         copies.advance(written);
     }
 

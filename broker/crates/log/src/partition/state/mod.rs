@@ -10,6 +10,7 @@ mod appends;
 mod committed;
 mod copies;
 mod epochs;
+mod flush_limits;
 mod positions;
 mod rolls;
 mod segments;
@@ -150,10 +151,6 @@ impl LogState {
 
     pub fn config(&self) -> &LogConfig {
         &self.config
-    }
-
-    pub(super) fn set_config(&mut self, config: LogConfig) {
-        self.config = config;
     }
 
     pub(crate) fn log_start(&self) -> Offset {
@@ -323,7 +320,9 @@ impl LogState {
             self.unflushed_bytes = 0;
         }
         self.transactions.flushed(to.end_offset);
-        self.positions.flush_group(to)
+        let starts_later = self.positions.flush_group(to);
+        self.raise_durable_limit();
+        starts_later
     }
 
     /// Whether the tail is large enough for a write-out. Measuring visits many chunks and this runs

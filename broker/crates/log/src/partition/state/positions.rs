@@ -75,6 +75,8 @@ pub(super) struct LogPositions {
     written: JournalPosition,
     pub(super) copies: Copies,
     flushed_end: Offset,
+    /// Set while `flush.messages` records lack an fsync. Acknowledgements stop at this batch boundary.
+    pub(super) durable_limit: Option<Offset>,
     /// Becomes `log_start`, and visible to readers, once its journal entry is fsynced.
     requested_log_start: Offset,
     log_start: Offset,
@@ -86,6 +88,7 @@ impl LogPositions {
         LogPositions {
             log_end: all.end_offset,
             flushed_end: all.end_offset,
+            durable_limit: None,
             requested_log_start: all.log_start,
             log_start: all.log_start,
             journaled: all.clone(),
@@ -183,6 +186,7 @@ impl LogPositions {
         self.copies = Copies::default();
         self.log_end = end_offset;
         self.flushed_end = end_offset;
+        self.durable_limit = None;
     }
 
     /// Moves all positions to a new log start offset. No write may be in flight.

@@ -190,7 +190,7 @@ fn a_base_offset_that_moves_within_a_gap_is_put_back() {
     });
 }
 
-/// Scenario: the source's base offset has moved too, which no read of it shows.
+/// Scenario: the source's base offset has moved too.
 #[test]
 fn a_base_offset_that_has_moved_in_the_source_is_not_copied() {
     // This replica's has moved as well, or the batch that the source has moved fails its CRC here.

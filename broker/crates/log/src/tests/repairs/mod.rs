@@ -7,6 +7,7 @@
 mod compacted;
 mod damaged;
 mod moved;
+mod moved_reads;
 mod scrub;
 mod startup;
 

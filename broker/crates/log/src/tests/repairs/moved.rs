@@ -1,4 +1,4 @@
-//! Repairs beside a base offset that may have moved within a gap, where no read shows it.
+//! Repairs beside a base offset that may have moved within a gap.
 
 use super::compacted::compacted;
 use super::*;
@@ -59,7 +59,11 @@ fn a_source_whose_search_meets_corruption_is_in_doubt() {
         replicas.compact(1).await;
         let (log, end) = (replicas.log(1), Offset::new(10));
         replicas.flip(1, 4, 7, 0);
-        let from = log.read(Offset::new(2), end, 1).await.unwrap().next_offset;
+        let from = log
+            .read_unconfirmed(Offset::new(2), end, 1)
+            .await
+            .unwrap()
+            .next_offset;
         replicas.flip(1, 2, 100, 0);
         let searched = log.place_in_file(from).await;
         assert!(searched.is_err_and(|it| it.is_corruption()));

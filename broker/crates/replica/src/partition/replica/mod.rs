@@ -108,7 +108,7 @@ pub(crate) struct ReplicaConfig {
 pub(crate) struct LogOffsets {
     pub(crate) log_start_offset: Offset,
     pub(crate) log_end_offset: Offset,
-    /// Everything below has reached the topic's durability.
+    /// Everything below has reached the topic's durability, and is within `flush.messages`.
     pub(crate) durable_end_offset: Offset,
     /// Everything below has reached `sync`.
     pub(crate) flushed_end_offset: Offset,

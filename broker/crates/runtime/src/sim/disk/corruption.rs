@@ -12,9 +12,9 @@ use super::{SimulatedDisk, State};
 /// A point-in-time copy of a directory tree.
 #[derive(Clone)]
 pub struct DirectorySnapshot {
-    root: PathBuf,
+    pub(super) root: PathBuf,
     /// In pre-order. Directories have no image.
-    entries: Vec<(PathBuf, Option<Image>)>,
+    pub(super) entries: Vec<(PathBuf, Option<Image>)>,
 }
 
 impl SimulatedDisk {
@@ -151,7 +151,7 @@ impl State {
     }
 
     /// The tree at `path`, in pre-order.
-    fn walk(&self, path: &Path) -> io::Result<Vec<(PathBuf, Entry)>> {
+    pub(super) fn walk(&self, path: &Path) -> io::Result<Vec<(PathBuf, Entry)>> {
         let entry = self.namespace.lookup(path)?;
         let mut entries = vec![(path.to_path_buf(), entry)];
         if matches!(entry, Entry::Directory(_)) {

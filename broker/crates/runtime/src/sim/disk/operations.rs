@@ -5,6 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use rand::RngCore;
+
 use super::super::super::fs::{Device, DirEntry, FileTimes, FreeSpace, OpenMode};
 use super::super::super::wall_clock::system_millis;
 use super::super::image::Change;
@@ -208,7 +210,7 @@ impl SimulatedDisk {
     }
 }
 
-/// A buffered file, whose writes complete immediately.
+/// A buffered file, whose writes complete immediately unless a test delays them.
 pub(crate) struct SimulatedCachedFile(SimulatedFile);
 
 impl SimulatedDisk {
@@ -226,6 +228,18 @@ impl SimulatedDisk {
 }
 
 impl SimulatedCachedFile {
+    pub(crate) fn delays_next_write(&self) -> bool {
+        let mut state = self.0.disk.0.borrow_mut();
+        let (percent, _) = state.cached_delays;
+        percent > 0 && state.random.next_u64() % 100 < percent
+    }
+
+    pub(crate) async fn write_delayed(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        let (_, delay) = self.0.disk.0.borrow().cached_delays;
+        crate::sleep(delay).await;
+        self.0.write_at(bytes, position).await
+    }
+
     pub(crate) fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         let SimulatedFile { disk, inode, .. } = &self.0;
         self.0.check_generation()?;

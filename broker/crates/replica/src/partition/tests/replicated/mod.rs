@@ -17,6 +17,7 @@ use crate::partition::{
 
 mod appends;
 mod durability;
+mod flush_messages;
 mod follower_reads;
 mod hung_disk;
 mod lease;
