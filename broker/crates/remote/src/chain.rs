@@ -5,7 +5,7 @@
 //! leave a doubt, the caller compares the records with its log.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use corelog_protocol::{LeaderEpoch, Offset};
@@ -121,19 +121,25 @@ impl ObjectList {
             })
     }
 
-    /// The objects of `recorded` that a higher epoch in `listed` voids, the last first. Each comes with
-    /// the epoch of the next that is not void: put again in that epoch, it counts and voids nothing.
+    /// The objects of `recorded` that `listed` voids, or that overlap a void one of their epoch, the
+    /// last first. Each comes with the epoch of the next other object. Put again in that epoch, it
+    /// outranks the void ones and voids nothing.
     pub fn voided_by(
         &self,
         listed: Vec<RemoteObject>,
         recorded: Range<Offset>,
     ) -> Vec<(RemoteObject, Option<LeaderEpoch>)> {
-        let (_, void) = split_off_void(listed);
+        let mut void_from = BTreeMap::new();
+        for RemoteObject { name, .. } in split_off_void(listed).1 {
+            void_from
+                .entry(name.leader_epoch)
+                .or_insert(name.base_offset);
+        }
         let (mut voided, mut next_epoch) = (Vec::new(), None);
         for object in Vec::from_iter(self.serving(recorded)).into_iter().rev() {
-            match void.binary_search(object) {
-                Ok(_) => voided.push((*object, next_epoch)),
-                Err(_) => next_epoch = Some(object.name.leader_epoch),
+            match void_from.get(&object.name.leader_epoch) {
+                Some(from) if *from < object.name.end_offset => voided.push((*object, next_epoch)),
+                _ => next_epoch = Some(object.name.leader_epoch),
             }
         }
         voided

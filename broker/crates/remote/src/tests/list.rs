@@ -40,6 +40,18 @@ fn a_foreign_object_goes_once_those_that_it_voids_are_put_again() {
     assert_eq!(list.voided_by(listed, offsets(0..6)), []);
 }
 
+/// Scenario: without conditional writes, two clusters have uploaded in the same epoch.
+#[test]
+fn an_object_within_a_void_one_of_its_epoch_is_put_again() {
+    let listed =
+        [(0..2, 1), (2..3, 1), (2..16, 1), (3..19, 2)].map(|(it, epoch)| object(it, epoch, 0));
+    let list = ObjectList::recorded(listed.to_vec(), offsets(0..19));
+    assert_eq!(
+        list.voided_by(listed.to_vec(), offsets(0..19)),
+        [(listed[1], Some(LeaderEpoch::new(2)))]
+    );
+}
+
 /// Scenario: a copy of the cluster has put one object, in a higher epoch.
 #[test]
 fn a_foreign_epoch_voids_no_recorded_object_and_no_upload_of_the_leader() {
