@@ -72,9 +72,10 @@ fn without_producers_a_copy_takes_the_whole_link() {
     });
 }
 
-/// Scenario: a burst has left 3.5 MB on the in-sync stream, where a replica batch takes 2.6 s.
+/// Scenario: a burst has left 3.5 MB on the in-sync stream. The frame that is being sent ends within
+/// 4 s, and a further replica batch would take 2.5 s.
 #[test]
-fn a_record_waits_for_only_one_replica_batch_of_another_partition() {
+fn a_record_waits_for_only_one_frame_of_another_partition() {
     World::run(1, async |world| {
         let (leader, follower) = start(&world, 2, &[]).await;
         leader.machine.limit_bandwidth(Some(Bandwidth {
@@ -84,10 +85,10 @@ fn a_record_waits_for_only_one_replica_batch_of_another_partition() {
         leader.assign(Roles::WITHOUT_FOLLOWER).await;
         follower.assign(Roles::WITHOUT_FOLLOWER).await;
         sleep(SECOND).await;
-        leader.produce(0, Acks::All, 70, 50_000).await;
+        leader.produce(0, Acks::Leader, 70, 50_000).await;
         sleep(SECOND).await;
         let waited = median(&leader, &follower, |count| count == 0).await;
-        assert!(waited < 3 * SECOND, "{waited:?}");
+        assert!(waited < 4 * SECOND, "{waited:?}");
         assert_ne!(follower.ends()[0], leader.ends()[0]);
     });
 }

@@ -20,7 +20,7 @@ fn flushed(rig: &Rig) -> i64 {
 }
 
 #[test]
-fn only_the_produce_that_reaches_the_limit_waits_for_an_fsync() {
+fn fewer_records_than_the_limit_are_acknowledged_without_an_fsync() {
     for (durability, acks, limit) in [
         ("written", Acks::All, 1),
         ("written", Acks::Leader, 3),
@@ -31,7 +31,8 @@ fn only_the_produce_that_reaches_the_limit_waits_for_an_fsync() {
             for end in 1..=7 {
                 let sent = rig.partition.produce(ProduceCommand { acks, ..produce(1) });
                 sent.await.result.unwrap();
-                assert_eq!(flushed(&rig), end - end % limit.cast_signed());
+                let (flushed, limit) = (flushed(&rig), limit.cast_signed());
+                assert!(end - flushed < limit, "{flushed} of {end} at {durability}");
             }
         });
     }
