@@ -13,17 +13,26 @@ kcat. If anything fails, the brokers' files and logs stay.
 import argparse
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 import threading
 import time
 import urllib.request
-from collections.abc import Sequence
 from pathlib import Path
+from subprocess import PIPE
 
-from clusters import ANSWER, Corelog, end_by_signals, until
-from peers import ROOT, START, Failed, free_ports, run
+from clusters import ANSWER, Corelog
+from launcher import (
+    START,
+    Command,
+    Failed,
+    Process,
+    end_by_signals,
+    free_ports,
+    run,
+    until,
+)
+from peers import ROOT
 
 # The disk is shared with whatever else is on the machine.
 SETTINGS = (
@@ -38,8 +47,6 @@ QUIET_SECONDS = 3
 # Far less than `metadata.max.age.ms`, after which they would find their leaders anyway.
 REDIRECT_SECONDS = 60
 
-Command = Sequence[str | Path]
-
 
 class Producer(threading.Thread):
     """Feeds numbered lines to a client. Each has a key before a colon, so that all partitions get some."""
@@ -49,9 +56,7 @@ class Producer(threading.Thread):
         self.topic, self.sent = topic, 0
         self._cluster, self._ending = cluster, threading.Event()
         cluster.corelog("topic", "create", topic, f"--partitions={PARTITIONS}", "--replication-factor=3")
-        with (cluster.folder / f"{topic}.log").open("w") as log:
-            self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, bufsize=0)
-        cluster.callback(self._process.kill)
+        self._process = cluster.enter_context(Process(command, cluster.folder / f"{topic}.log", stdin=PIPE))
         cluster.callback(self._ending.set)
         self.start()
 
@@ -65,7 +70,7 @@ class Producer(threading.Thread):
     def finish(self) -> None:
         self._ending.set()
         self.join()
-        if self._process.wait(START):
+        if self._process.wait_for_exit(START):
             raise Failed(f"{self.topic} has failed")
 
     def stored(self) -> list[str]:

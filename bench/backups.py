@@ -15,9 +15,9 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from clusters import ANSWER, until
+from clusters import ANSWER
 from faulty_machines import call
-from peers import START, Failed
+from launcher import START, Failed, until
 from self_care import FIRST_SEGMENT, GrowingCluster
 from verified_load import Ends, Topic
 from volumes import SYNC, WRITTEN, Machines, Scenario, run_scenarios

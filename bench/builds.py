@@ -20,13 +20,16 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
-from contextlib import contextmanager
 from pathlib import Path
+
+from launcher import Failed, StandaloneBroker, end_by_signals
 
 RELEASE = Path(__file__).resolve().parent.parent / "target/release"
 
 PARTITIONS = 10_000
 IDLE_SECONDS = 3
+# For a start or a stop with all partitions on a slow disk.
+TIMEOUT_SECONDS = 3600
 
 LONE = {
     f"lone records, `{level}`": f"--workload commit-latency --durability {level} --rate 1000 --record-size 100"
@@ -49,27 +52,15 @@ def cpu_seconds(process):
     return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
 
 
-@contextmanager
-def running(binary, folder, cores):
-    """A broker on these cores and its address. It is killed at the end, unless it was stopped before."""
-    log = Path(folder) / "log"
-    ports = [f"--{name}=127.0.0.1:0" for name in ("listen", "kafka-listen", "http-listen")]
-    with log.open("w") as errors:
-        broker = subprocess.Popen(
-            [binary, "--data-dir", Path(folder) / "data", "--cores", str(len(cores)), *ports],
-            stdout=subprocess.PIPE,
-            stderr=errors,
-            text=True,
-            preexec_fn=lambda: os.sched_setaffinity(0, cores),
-        )
+def start(binary, folder, cores):
+    """A broker on these cores, which it inherits."""
+    command = [binary, "--data-dir", Path(folder, "data"), "--cores", str(len(cores))]
+    all_cores = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, cores)
     try:
-        line = broker.stdout.readline()
-        if not line:
-            sys.exit(f"{binary} did not start:\n{log.read_text()}")
-        yield broker, line.split()[1]
+        return StandaloneBroker(command, Path(folder, "log"), timeout=TIMEOUT_SECONDS)
     finally:
-        broker.kill()
-        broker.wait()
+        os.sched_setaffinity(0, all_cores)
 
 
 def measure_starts(chosen, binary):
@@ -78,9 +69,8 @@ def measure_starts(chosen, binary):
     with tempfile.TemporaryDirectory(prefix="corelog-builds-", dir=chosen.folder) as folder:
         for number, what in enumerate(("a new folder", "no topics", f"{PARTITIONS:,} partitions")):
             os.sync()
-            began = time.monotonic()
-            with running(binary, folder, cores) as (broker, address):
-                figures[f"start, {what}", "ms"] = 1e3 * (time.monotonic() - began)
+            with start(binary, folder, cores) as broker:
+                figures[f"start, {what}", "ms"] = 1e3 * broker.startup_seconds
                 if number:
                     time.sleep(1)
                     before = cpu_seconds(broker)
@@ -89,10 +79,10 @@ def measure_starts(chosen, binary):
                     pages = int(Path(f"/proc/{broker.pid}/statm").read_text().split()[1])
                     figures[f"idle, {what}", "resident, KiB"] = pages * os.sysconf("SC_PAGE_SIZE") / 1024
                 if number == 1:
-                    create = [chosen.bench.with_name("corelog"), "--brokers", address, "topic", "create", "many"]
+                    create = [chosen.bench.with_name("corelog"), "--brokers", broker.addresses["native"]]
+                    create += ["topic", "create", "many"]
                     subprocess.run([*create, "--partitions", str(PARTITIONS)], check=True, stdout=subprocess.DEVNULL)
-                broker.terminate()
-                broker.wait()
+                broker.stop(timeout=TIMEOUT_SECONDS)
     return figures
 
 
@@ -100,9 +90,9 @@ def measure(chosen, binary, flags):
     """The figures of one load on a new broker, by name and unit."""
     cores = sorted(os.sched_getaffinity(0))
     with tempfile.TemporaryDirectory(prefix="corelog-builds-", dir=chosen.folder) as folder:
-        with running(binary, folder, cores[:1]) as (broker, address):
+        with start(binary, folder, cores[:1]) as broker:
             started = cpu_seconds(broker)
-            command = [chosen.bench, "--brokers", address, "--client-cores", f"{cores[-1]},"]
+            command = [chosen.bench, "--brokers", broker.addresses["native"], "--client-cores", f"{cores[-1]},"]
             command += ["--format", "json", "--duration", str(chosen.seconds), *flags.split()]
             run = subprocess.run(command, capture_output=True, text=True)
             if run.returncode:
@@ -154,4 +144,8 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    end_by_signals()
+    try:
+        main()
+    except Failed as why:
+        sys.exit(str(why))

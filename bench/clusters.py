@@ -2,40 +2,20 @@
 
 import io
 import os
-import signal
+import re
 import socket
 import struct
-import sys
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from peers import START, STOP, Broker, Failed, free_ports, last_line, run, started
+from launcher import START, Failed, Process, free_ports, last_line, run, until
+from peers import Broker
 
 METADATA, DESCRIBE_QUORUM = 3, 55
 # Response timeout, in seconds.
 ANSWER = 5
-
-
-def end_by_signals() -> None:
-    """Makes termination signals stop the child processes too, even if the shell ignores SIGINT."""
-    for one in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(one, lambda *_: sys.exit("ended by a signal"))
-
-
-def until(what: str, look: Callable[[], Any], patience: float = START, step: float = 0.05) -> Any:
-    """Polls until there is a result. An unresponsive broker counts as no result."""
-    deadline = time.monotonic() + patience
-    while time.monotonic() < deadline:
-        try:
-            if found := look():
-                return found
-        except (OSError, struct.error):
-            pass
-        time.sleep(step)
-    raise Failed(f"it did not come true within {patience} s that {what}")
 
 
 class Partition(NamedTuple):
@@ -87,33 +67,25 @@ class Cluster(ExitStack):
 
     def start(self, *ids: int) -> None:
         """Starts these brokers concurrently, and waits until all are ready."""
-        logged = {}
         for id in ids:
-            with self.log(id).open("a") as log:
-                logged[id] = log.tell()
-                self.processes[id] = self.enter_context(started(self.command(id), log))
-
-        def serves(id):
-            said = self.log(id).read_bytes()[logged[id] :].decode(errors="replace")
-            if self.processes[id].poll() is not None:
-                del self.processes[id]
-                raise Failed(f"broker {id} ended at its start: {last_line(said)}")
-            return self.ready in said
-
-        until(f"brokers {ids} serve", lambda: all(map(serves, ids)))
+            self.processes[id] = self.enter_context(Process(self.command(id), self.log(id), name=f"broker {id}"))
+        for id in ids:
+            try:
+                self.processes[id].wait_for_log(re.escape(self.ready))
+            except Failed:
+                self.kill(id)
+                raise
 
     def stop(self, *ids):
         processes = {id: self.processes.pop(id) for id in ids}
         for process in processes.values():
             process.terminate()
         for id, process in processes.items():
-            if process.wait(STOP):
-                raise Failed(f"broker {id} did not stop cleanly: {last_line(self.log(id).read_text())}")
+            if process.wait_for_exit():
+                raise Failed(f"broker {id} did not stop cleanly: {last_line(process.logged())}")
 
     def kill(self, id):
-        process = self.processes.pop(id)
-        process.kill()
-        process.wait(STOP)
+        self.processes.pop(id).close()
 
     def cpu_seconds(self) -> float:
         return sum(Broker("", process).cpu_seconds() for process in self.processes.values())

@@ -14,7 +14,6 @@ import argparse
 import json
 import os
 import random
-import re
 import statistics
 import struct
 import sys
@@ -30,9 +29,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import replicated
-from clusters import Corelog, ask, end_by_signals, until
+from clusters import Corelog, ask
+from launcher import START, Failed, Process, end_by_signals, until
 from markdown_tables import spread
-from peers import ROOT, START, Failed, started
+from peers import ROOT
 
 CREATE_TOPICS = 19
 PARTITIONS = 6
@@ -82,9 +82,8 @@ def console_of(options: argparse.Namespace, cluster: Corelog) -> Iterator[Consol
     command = ["taskset", "-c", ",".join(map(str, cores[1:] or cores)), options.binaries / "corelog", "console"]
     command += [f"--brokers={cluster.servers()}", "--listen=127.0.0.1:0"]
     command += [f"--search-rate={options.search_rate}"] if options.search_rate else []
-    output = cluster.folder / "console.log"
-    with output.open("w") as log, started(command, log):
-        address = until("the console listens", lambda: re.search(r":(\d+)/#(\w+)", output.read_text()))
+    with Process(command, cluster.folder / "console.log", name="the console") as console:
+        address = console.wait_for_log(r":(\d+)/#(\w+)")
         yield Console(int(address[1]), address[2])
 
 

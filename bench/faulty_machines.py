@@ -15,10 +15,12 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from subprocess import PIPE
 
-from clusters import Corelog, until
+from clusters import Corelog
 from figures.disks import unmount
-from peers import ROOT, START, Failed, run
+from launcher import START, Failed, Process, run, until
+from peers import ROOT
 
 DISK_BYTES = 1 << 30
 MKFS = {"ext4": ("mkfs.ext4", "-qF", "-b4096", "-N16384", "-Jsize=16", "-Enodiscard"), "xfs": ("mkfs.xfs", "-qfK")}
@@ -60,9 +62,7 @@ class Disk:
         self._device.parent.mkdir()
         server = ROOT / "broker/tests/log_writes/disk.py"
         command = [sys.executable, str(server), str(self._device.parent), str(DISK_BYTES), str(seed)]
-        self._server = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
-        )
+        self._server = Process(command, name="a disk's process", stdin=PIPE, stdout=PIPE)
         self._expect("ready")
         call(*MKFS[file_system], self._device)
 
@@ -108,13 +108,12 @@ class Disk:
         self.mount()
 
     def _tell(self, command: str) -> None:
-        print(command, file=self._server.stdin, flush=True)
+        self._server.write_line(command)
         self._expect("done")
 
     def _expect(self, response: str) -> None:
-        assert self._server.stdout
-        if self._server.stdout.readline().strip() != response:
-            raise Failed("a disk's process has ended")
+        if (line := self._server.read_line()) != response:
+            raise Failed(f"a disk's process has printed {line!r} instead of {response!r}")
 
 
 def mount_disks(cluster: Corelog, seed: int, file_system: str) -> dict[int, Disk]:

@@ -17,11 +17,13 @@ import threading
 import time
 from contextlib import ExitStack
 from pathlib import Path
+from subprocess import PIPE
 from typing import NamedTuple
 
-from clusters import Corelog, end_by_signals, until
+from clusters import Corelog
 from faulty_machines import FaultyMachines, rerun_in_namespaces
-from peers import ROOT, Failed
+from launcher import Failed, Process, end_by_signals, until
+from peers import ROOT
 
 FAULTS = (
     "failed-disk", "large-packets-lost", "clock-ahead", "slow-disk", "power-cut", "one-link-cut", "all-disks-slow",
@@ -52,17 +54,12 @@ class Copiers:
             "-cp", f"{jars}/*", f"{ROOT}/tools/conformance/java/{self.program}.java",
             cluster.kafka_servers().removeprefix("kafka://"), *arguments,
         ]
-        with (cluster.folder / f"{self.program}.log").open("w") as log:
-            self._process = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
-            )
-        cluster.callback(self._process.kill)
+        log, name = cluster.folder / f"{self.program}.log", f"{self.program}.java"
+        self._process = cluster.enter_context(Process(command, log, name=name, stdin=PIPE, stdout=PIPE))
 
     def counts(self) -> Counts:
-        assert self._process.stdout
-        if self._process.poll() is None:
-            print(file=self._process.stdin, flush=True)
-        line = self._process.stdout.readline()
+        self._process.write_line("")
+        line = self._process.read_line(RECOVERY_S)
         if not line[:1].isdigit():
             raise Failed(f"{self.program}.java has ended: {line}")
         return Counts(*map(int, line.split()))
@@ -74,7 +71,7 @@ class Copiers:
 
     def finish(self) -> str:
         try:
-            report, _ = self._process.communicate(timeout=2 * PROGRESS_S)
+            report = self._process.communicate(timeout=2 * PROGRESS_S)[0].decode()
         except subprocess.TimeoutExpired:
             raise Failed("the output cannot be read to its end") from None
         if self._process.returncode:

@@ -20,10 +20,12 @@ import threading
 import urllib.request
 from contextlib import suppress
 from pathlib import Path
+from subprocess import PIPE
 from typing import IO, Any
 
-from clusters import Corelog, end_by_signals, until
-from peers import ROOT, START, Failed, last_line, run
+from clusters import Corelog
+from launcher import START, Failed, Process, end_by_signals, last_line, run, until
+from peers import ROOT
 
 SETTINGS = ["offsets.topic.num.partitions=6", "journal.file.bytes=4MiB", "journal.files=2"]
 PROTOCOLS = ("native", "kafka")
@@ -98,12 +100,11 @@ class Load:
             produce = ["-P", "-X", "enable.idempotence=true", "-t", name]
             consume = ["-u", "-X", "auto.offset.reset=earliest", "-f", r"%s\n", "-G", name, name]
         self.output, self.log = (Path(brokers.folder, f"{name}.{it}") for it in ("out", "log"))
-        with self.output.open("w") as output, self.log.open("a") as log:
-            self.producer = subprocess.Popen(client + produce, stdin=subprocess.PIPE, stderr=log, bufsize=0)
-            brokers.callback(self.producer.kill)
-            self.consumer = subprocess.Popen(client + consume, stdout=output, stderr=log)
-            brokers.callback(self.consumer.kill)
+        self.producer = brokers.enter_context(Process(client + produce, self.log, stdin=PIPE))
+        with self.output.open("w") as output:
+            self.consumer = brokers.enter_context(Process(client + consume, self.log, stdout=output))
         self.sent, self.ending = 0, threading.Event()
+        brokers.callback(self.ending.set)
         self.feeder = threading.Thread(target=self.feed, args=[self.producer.stdin], daemon=True)
         self.feeder.start()
 
@@ -124,12 +125,11 @@ class Load:
     def end(self) -> None:
         self.ending.set()
         self.feeder.join(START)
-        self.producer.wait(START)
+        self.producer.wait_for_exit(START)
         self.wait_for(self.sent)
         if (received := len(self.received())) != self.sent:
             raise Failed(f"{self.name}: {self.sent} records were sent, and {received} arrived")
-        self.consumer.terminate()
-        self.consumer.wait(START)
+        self.consumer.stop(timeout=START)
         print(f"  {self.name}: {self.sent} records, each once", flush=True)
 
 

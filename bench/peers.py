@@ -22,25 +22,22 @@ import os
 import re
 import resource
 import shutil
-import signal
-import socket
-import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Callable, NamedTuple
 
 import long_loads
+from launcher import START, Failed, Process, end_by_signals, free_ports, run
 from markdown_tables import spread
 
 ROOT = Path(__file__).resolve().parent.parent
 BROKER_CORE, CLIENT_CORE = "0", "1"
 
 # Timeouts, in seconds.
-INSTALL, START, STOP, FLUSH = 1800, 180, 60, 300
+INSTALL, FLUSH = 1800, 300
 
 # Seconds before each long load. Only Kafka needs the whole of --warm-up.
 WARM_UP_WITHOUT_JVM = 5
@@ -52,69 +49,6 @@ LOADS = {
     "lone": {"kind": "end-to-end", "rate": 1000, "warm-up": 1},
     "read": {"kind": "consume", "slices": 1},
 }
-
-
-class Failed(Exception):
-    """Why something cannot be installed or measured, in a line."""
-
-
-# --- Processes
-
-
-@contextmanager
-def started(command, log):
-    """A context manager that stops a process and its children on exit."""
-    try:
-        process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True
-        )
-    except FileNotFoundError:
-        raise Failed(f"there is no {command[0]}") from None
-    try:
-        yield process
-    finally:
-        if process.poll() is None:
-            os.killpg(process.pid, signal.SIGKILL)
-            process.wait(STOP)
-
-
-def run(command: Sequence[str | Path], patience: float) -> str:
-    """Returns the output of a command, which must succeed within the timeout."""
-    name = Path(command[0]).name
-    with tempfile.TemporaryFile("w+") as log, started(command, log) as process:
-        try:
-            process.wait(patience)
-        except subprocess.TimeoutExpired:
-            raise Failed(f"{name} did not end within {patience} s") from None
-        log.seek(0)
-        printed = log.read()
-    if process.returncode:
-        raise Failed(f"{name}: {last_line(printed).removeprefix(f'{name}: ')}")
-    return printed
-
-
-def last_line(text: str) -> str:
-    return (text.strip() or "it failed without a word").splitlines()[-1]
-
-
-def wait_until_ready(peer, process, log):
-    """Waits for a broker's readiness log line."""
-    deadline = time.monotonic() + START
-    while peer.ready not in log.read_text(errors="replace"):
-        if process.poll() is not None:
-            raise Failed(f"{peer.name} ended at its start: {last_line(log.read_text(errors='replace'))}")
-        if time.monotonic() > deadline:
-            raise Failed(f"{peer.name} did not log {peer.ready!r} within {START} s")
-        time.sleep(0.05)
-
-
-def free_ports(count):
-    """Free ports on 127.0.0.1. All are bound at once, so that they are distinct."""
-    with ExitStack() as taken:
-        sockets = [taken.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
 
 
 # --- Installing. Each function returns where the broker is, and its version.
@@ -307,7 +241,7 @@ class Broker(NamedTuple):
     """A running broker."""
 
     address: str
-    process: subprocess.Popen
+    process: Process
 
     def cpu_seconds(self) -> float:
         """User and kernel time, with that of its children that have ended (proc_pid_stat(5))."""
@@ -329,9 +263,8 @@ def serving(peer: Peer, installed: Any, value: str, folder: Path) -> Iterator[Br
     """A broker with a temporary data directory."""
     with tempfile.TemporaryDirectory(prefix="data-", dir=folder) as data:
         command, address = peer.start(installed, Path(data), value)
-        log = Path(data, "log")
-        with log.open("w") as out, started(["taskset", "-c", BROKER_CORE, *command], out) as process:
-            wait_until_ready(peer, process, log)
+        with Process(["taskset", "-c", BROKER_CORE, *command], Path(data, "log"), name=peer.name) as process:
+            process.wait_for_log(re.escape(peer.ready))
             yield Broker(address, process)
 
 
@@ -538,9 +471,7 @@ def parse_arguments():
 
 
 def main():
-    # These signals also stop the child processes, even if the shell ignores SIGINT.
-    for one in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(one, lambda *_: sys.exit("ended by a signal"))
+    end_by_signals()
     options = parse_arguments()
     program = [options.binaries.resolve() / "corelog-broker"]
     try:

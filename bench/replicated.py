@@ -30,9 +30,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import long_loads
-from clusters import Corelog, Kafka, end_by_signals, until
+from clusters import Corelog, Kafka
+from launcher import Failed, Process, end_by_signals, last_line, run, until
 from markdown_tables import spread, table
-from peers import FLUSH, ROOT, STOP, Failed, install_kafka, last_line, run, started
+from peers import FLUSH, ROOT, install_kafka
 
 PARTS = ["corelog", "librdkafka", "kafka", "copy", "many", "steady", "steady-kafka"]
 LOADS = {
@@ -88,13 +89,12 @@ def speed(options, cluster, servers, durability):
 
 def outage(options, cluster, servers, is_controller, is_silent):
     """Milliseconds from a leader's failure until a record sent to its partition afterwards is acknowledged."""
-    out = cluster.folder / "probe"
     command = [options.bench, "--probe", "--brokers", servers, "--partitions", "3", "--duration", "600"]
     command += [ON_THE_LAST_CORE]
-    with out.open("w") as log, started(command, log) as probe:
+    with Process(command, cluster.folder / "probe") as probe:
 
         def records():
-            said = out.read_text()
+            said = probe.logged()
             if probe.poll() is not None:
                 raise Failed(f"the probe has ended: {last_line(said)}")
             lines = (line.split() for line in said.split("\n")[:-1] if line.startswith("corelog-bench-"))
@@ -119,8 +119,7 @@ def outage(options, cluster, servers, is_controller, is_silent):
         cluster.kill(victim)
         cluster.start(victim)
         cluster.wait_until_in_sync()
-        probe.terminate()
-        probe.wait(STOP)
+        probe.stop()
     return 1000 * (acknowledged - ended)
 
 

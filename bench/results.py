@@ -27,14 +27,14 @@ import traceback
 from datetime import UTC, datetime
 from pathlib import Path
 
-from clusters import end_by_signals
 from figures import chart, machine
 from figures.java_client import PARTITIONS, RECORD_BYTES
 from figures.sections import SECTIONS, Rig, Skipped
 from figures.tables import TABLES
+from launcher import START, Failed, end_by_signals, run
 from long_loads import Json
 from markdown_tables import table
-from peers import ROOT, START, Failed, run
+from peers import ROOT
 
 FIGURES = "figures.json"
 RATES = [2000, 20_000]

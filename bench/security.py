@@ -32,12 +32,12 @@ from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
 
 import replicated
-from clusters import Corelog, ask, end_by_signals, until
+from clusters import Corelog, ask
+from launcher import START, Failed, Process, end_by_signals, run, until
 from markdown_tables import spread
-from peers import ROOT, START, Failed, run, started
+from peers import ROOT
 
 Figures = dict[str, float]
 
@@ -181,27 +181,24 @@ def storm(options: argparse.Namespace, is_on: bool) -> Figures:
         """Returns the failed attempts. The clients yield their core to the producer, and stay connected."""
         command = ["chrt", "--idle", "0", "taskset", "-c", str(client_core()), program, f"-secure={is_on}"]
         command += [f"-address=127.0.0.1:{cluster.kafka[1]}", f"-clients={options.clients}"]
-        output = cluster.folder / "storm"
-        with output.open("w") as log, patch.dict(os.environ, environment):
-            process = cluster.enter_context(started(command, log))
+        process = cluster.enter_context(Process(command, cluster.folder / "storm", env=os.environ | environment))
         # Where the kernel schedules by session, a priority counts only within one.
         with suppress(FileNotFoundError):
             Path(f"/proc/{process.pid}/autogroup").write_text("19")
-        return int(until("all clients have logged in", lambda: re.match(r"failures: (\d+)", output.read_text()))[1])
+        return int(until("all clients have logged in", lambda: re.match(r"failures: (\d+)", process.logged()))[1])
 
     def p99(since: float, to: float) -> float:
         waits = [float(back) - float(sent) for sent, back in times if since < float(back) < to]
         return 1e6 * statistics.quantiles(waits, n=100, method="inclusive")[-1]
 
     with brokers(options, is_secure=is_on) as cluster:
-        output = cluster.folder / "probe"
         probe = [options.bench, "--probe", "-b", cluster.servers(), f"--client-cores={client_core()},"]
-        with output.open("w") as log, started([*probe, "--duration=600"], log):
-            until("the producer is under way", lambda: output.read_text().count("\n") > 2000)
+        with Process([*probe, "--duration=600"], cluster.folder / "probe") as producer:
+            until("the producer is under way", lambda: producer.logged().count("\n") > 2000)
             began = time.time()
             failures = connect_all(cluster)
             ended = time.time()
-        times = re.findall(r"^corelog-bench-.* (\S+) (\S+)\n", output.read_text(), re.MULTILINE)
+        times = re.findall(r"^corelog-bench-.* (\S+) (\S+)\n", producer.logged(), re.MULTILINE)
     # Without a producer, whose records would take memory too.
     with brokers(options, is_secure=is_on) as cluster:
         before = cluster.memory()

@@ -24,9 +24,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from clusters import ANSWER, Corelog, Partition, end_by_signals, until
+from clusters import ANSWER, Corelog, Partition
 from half_dead import Copiers
-from peers import ROOT, START, Failed, free_ports, run
+from launcher import START, Failed, end_by_signals, free_ports, run, until
+from peers import ROOT
 
 REPLICAS = 3
 SHORT_WAITS = (

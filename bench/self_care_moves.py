@@ -27,9 +27,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from clusters import Answer, end_by_signals, until
+from clusters import Answer
+from launcher import START, Failed, end_by_signals, run, until
 from markdown_tables import table
-from peers import ROOT, START, Failed, run
+from peers import ROOT
 from self_care import REPLICAS, SHARED_MACHINE, STEP_S, GrowingCluster
 
 PRODUCE = 0

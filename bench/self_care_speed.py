@@ -28,11 +28,12 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TypeVar
 
-from clusters import Partition, end_by_signals, until
+from clusters import Partition
 from figures import machine, sections
+from launcher import START, Failed, Process, end_by_signals, run, until
 from long_loads import Json
 from markdown_tables import spread, table
-from peers import ROOT, START, Failed, run, started
+from peers import ROOT
 from self_care import REPLICAS, STEP_S, GrowingCluster
 
 T = TypeVar("T")
@@ -306,8 +307,8 @@ def cores(options: argparse.Namespace) -> None:
                 topic = f"topic-{number}"
                 cluster.create(topic, 1, REPLICAS)
                 load = {"kind": "commit-latency", "rate": rate, "duration": 2 * STEP_S, "linger-ms": 20}
-                log = loads.enter_context((cluster.folder / f"{topic}.log").open("w"))
-                loads.enter_context(started(cluster.bench(topic, load, "--topic", topic), log))
+                log = cluster.folder / f"{topic}.log"
+                loads.enter_context(Process(cluster.bench(topic, load, "--topic", topic), log))
             cluster.wait_for_records(len(rates))
             unbalanced = busiest(cluster, metrics, AT_REST_S)
             cluster.corelog("config", "set", "--cluster", "auto.balance.enable=true")

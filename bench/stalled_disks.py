@@ -5,12 +5,11 @@
 Needs root, FUSE, loop devices and confluent-kafka. CORELOG_IO_ENGINE=epoll tests the other engine.
 """
 
-import subprocess
 import time
 
 from clusters import ask
 from faulty_machines import call
-from peers import Failed
+from launcher import Failed, Process
 from volumes import SYNC, WRITTEN, Machines, Scenario, run_scenarios
 
 API_VERSIONS = 18
@@ -59,11 +58,12 @@ def neighbour(machines: Machines) -> None:
     for topic in WRITTEN, SYNC:
         with load.running(topic):
             disk.delay_flushes(STALL_S)
-            with subprocess.Popen(write):
+            with Process(write) as writer:
                 try:
                     expect_answers(machines, 3 * STALL_S)
                 finally:
                     disk.delay_flushes(0)
+                writer.wait_for_exit()
             load.wait_for_progress()
             machines.kill(1)
         restart_and_verify(machines)

@@ -11,8 +11,6 @@ for each number of partitions: medians, in seconds. Needs Python alone.
 """
 
 import argparse
-import shutil
-import signal
 import statistics
 import subprocess
 import sys
@@ -20,71 +18,57 @@ import tempfile
 import time
 from pathlib import Path
 
+from launcher import Failed, StandaloneBroker, end_by_signals
+
 STEPS = ["create", "start after kill -9", "stop", "start after a stop", "idle stop"]
 # Average records per partition. They are keyed, so that almost every partition gets some.
 RECORDS = 10
+# For a start with many partitions on a slow disk.
+TIMEOUT_SECONDS = 3600
 
 
-class Broker:
-    """A broker that serves. `took` is how long it needed until then."""
+def start(binaries, folder):
+    command = [binaries / "corelog-broker", "--data-dir", folder / "data"]
+    return StandaloneBroker(command, folder / "log", timeout=TIMEOUT_SECONDS)
 
-    running = []
 
-    def __init__(self, binaries, folder):
-        begun = time.monotonic()
-        ports = [f"--{name}=127.0.0.1:0" for name in ("listen", "kafka-listen", "http-listen")]
-        self.process = subprocess.Popen(
-            [binaries / "corelog-broker", "--data-dir", folder / "data", *ports],
-            stdout=subprocess.PIPE,
-            stderr=(folder / "log").open("a"),
-            text=True,
-        )
-        self.running.append(self)
-        line = self.process.stdout.readline()
-        if not line:
-            sys.exit(f"the broker did not start:\n{(folder / 'log').read_text()}")
-        self.took = time.monotonic() - begun
-        self.address = line.split()[1]
-
-    def end(self, how):
-        begun = time.monotonic()
-        self.process.send_signal(how)
-        self.process.wait()
-        self.running.remove(self)
-        return time.monotonic() - begun
+def stop(broker):
+    begun = time.monotonic()
+    broker.terminate()
+    # A wait with a timeout polls, which would add to the time.
+    broker.wait()
+    return time.monotonic() - begun
 
 
 def create(binaries, broker, partitions):
     begun = time.monotonic()
-    command = [binaries / "corelog", "--brokers", broker.address, "topic", "create", "many"]
+    command = [binaries / "corelog", "--brokers", broker.addresses["native"], "topic", "create", "many"]
     command += ["--partitions", str(partitions), "--if-not-exists"]
     # The command may time out. A retry waits for the same topic creation.
     while subprocess.run(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL).returncode:
-        if broker.process.poll() is not None:
+        if broker.poll() is not None:
             sys.exit("the broker ended")
     return time.monotonic() - begun
 
 
 def fill(binaries, broker, partitions):
     lines = "".join(f"key {number}:some value, {number}\n" for number in range(RECORDS * partitions))
-    command = [binaries / "corelog", "--brokers", broker.address, "produce", "many", "--quiet"]
+    command = [binaries / "corelog", "--brokers", broker.addresses["native"], "produce", "many", "--quiet"]
     filled = subprocess.run([*command, "--key-separator", ":"], input=lines, text=True, capture_output=True)
     if filled.returncode:
         sys.exit(filled.stderr)
 
 
 def measure(binaries, folder, partitions):
-    broker = Broker(binaries, folder)
-    took = [create(binaries, broker, partitions)]
-    fill(binaries, broker, partitions)
-    broker.end(signal.SIGKILL)
-    broker = Broker(binaries, folder)
-    took.append(broker.took)
-    fill(binaries, broker, partitions)
-    took.append(broker.end(signal.SIGTERM))
-    broker = Broker(binaries, folder)
-    took.append(broker.took)
-    took.append(broker.end(signal.SIGTERM))
+    with start(binaries, folder) as broker:
+        took = [create(binaries, broker, partitions)]
+        fill(binaries, broker, partitions)
+        broker.kill()
+    with start(binaries, folder) as broker:
+        fill(binaries, broker, partitions)
+        took += [broker.startup_seconds, stop(broker)]
+    with start(binaries, folder) as broker:
+        took += [broker.startup_seconds, stop(broker)]
     return took
 
 
@@ -101,16 +85,15 @@ def main():
     for partitions in map(int, chosen.partitions.split(",")):
         rounds = []
         for _ in range(chosen.rounds):
-            folder = Path(tempfile.mkdtemp(prefix="corelog-starts-", dir=chosen.folder))
-            try:
-                rounds.append(measure(chosen.binaries, folder, partitions))
-            finally:
-                for broker in Broker.running:
-                    broker.process.kill()
-                shutil.rmtree(folder)
+            with tempfile.TemporaryDirectory(prefix="corelog-starts-", dir=chosen.folder) as folder:
+                rounds.append(measure(chosen.binaries, Path(folder), partitions))
         medians = [f"{statistics.median(step):.1f}" for step in zip(*rounds)]
         print(f"| {partitions:,} |", " | ".join(medians), "|", flush=True)
 
 
 if __name__ == "__main__":
-    main()
+    end_by_signals()
+    try:
+        main()
+    except Failed as why:
+        sys.exit(str(why))

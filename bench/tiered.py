@@ -19,9 +19,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from clusters import end_by_signals, until
 from half_dead import Copiers
-from peers import ROOT, Failed
+from launcher import Failed, end_by_signals, until
+from peers import ROOT
 from self_care import SHARED_MACHINE, SMALL_LOGS, STEP_S, GrowingCluster
 
 sys.path.append(str(ROOT / "broker/tests"))

@@ -22,7 +22,6 @@ import os
 import random
 import shutil
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -31,9 +30,9 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext
 from pathlib import Path
+from subprocess import PIPE
 from typing import NamedTuple
 
-from clusters import end_by_signals, until
 from figures import disks, distant_store
 from figures.distant_store import UNREAD
 from figures.raw_client import (
@@ -57,8 +56,9 @@ from figures.tiered_brokers import (
     running,
     wait_for_upload,
 )
+from launcher import START, Failed, Process, end_by_signals, until
 from markdown_tables import spread, table
-from peers import ROOT, START, Failed, install_kafka
+from peers import ROOT, install_kafka
 from self_care import REPLICAS, STEP_S
 from self_care_speed import (
     LONE_RECORDS,
@@ -233,19 +233,14 @@ def java_reader(options: argparse.Namespace) -> Iterator[Callable[[Topic, int], 
     source = ROOT / "bench/figures/TimedReader.java"
     command = ["java", "-Xms512M", "-Xmx512M", "-XX:+AlwaysPreTouch", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
     command += ["-cp", f"{jars}/*", str(source)]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as java:
+    with Process(command, name="Java's consumer", stdin=PIPE, stdout=PIPE) as java:
 
         def read(topic: Topic, end: int) -> tuple[float, float]:
-            assert java.stdout
-            print(f"127.0.0.1:{topic.port}", topic.name, end, options.seconds, file=java.stdin, flush=True)
-            if not (words := java.stdout.readline().split()):
-                raise Failed("Java's consumer has ended")
+            java.write_line(f"127.0.0.1:{topic.port} {topic.name} {end} {options.seconds}")
+            words = java.read_line(START + options.seconds).split()
             return int(words[0]) * len(batch_of(BATCH_RECORDS)) / BATCH_RECORDS, float(words[1])
 
-        try:
-            yield read
-        finally:
-            java.kill()
+        yield read
 
 
 def reader(options: argparse.Namespace) -> Iterator[Result]:

@@ -23,8 +23,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from clusters import Corelog, end_by_signals, until
-from peers import ROOT, START, Failed, run, started
+from clusters import Corelog
+from launcher import START, Failed, Process, end_by_signals, run, until
+from peers import ROOT
 
 SETTINGS = ["offsets.topic.num.partitions=6", "journal.file.bytes=8MiB"]
 # Seconds of load between two steps.
@@ -163,7 +164,7 @@ def prove(options, folder):
         cluster.programs = dict.fromkeys(cluster.ids, old)
         cluster.start(*cluster.ids)
         command = [options.binaries / "corelog-bench", "--verify", "--cluster", "3", "--brokers", cluster.servers()]
-        with started([*command, "--duration", "3600", "--rate", str(options.rate)], sys.stdout) as load:
+        with Process([*command, "--duration", "3600", "--rate", str(options.rate)], stderr=sys.stdout) as load:
             until("the group has begun", lambda: any(it.topic == "__consumer_offsets" for it in cluster.partitions()))
             topic = next(it.topic for it in cluster.partitions() if it.topic.startswith("corelog-bench"))
             if options.from_level == 1:
@@ -172,8 +173,7 @@ def prove(options, folder):
                 there_and_back_with_replicas(cluster, old, new, options.from_level)
             replicate_and_kill(cluster, topic, old, new, options.from_level)
             step("the load ends")
-            load.send_signal(signal.SIGUSR1)
-            if load.wait(START):
+            if load.stop(signal.SIGUSR1, START):
                 raise Failed("the load has found a fault, or could not be judged")
         cluster.wait_until_in_sync()
         compare_replicas(cluster, topic)

@@ -19,8 +19,9 @@ import urllib.request
 from collections import Counter
 from pathlib import Path
 
-from clusters import ANSWER, Corelog, end_by_signals, until
-from peers import ROOT, Failed, free_ports
+from clusters import ANSWER, Corelog
+from launcher import Failed, end_by_signals, free_ports, until
+from peers import ROOT
 
 INTERVAL_MS, DEAD_AFTER_MS = 50, 500
 # Enough for a fenced broker to count as dead.

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from threading import Event, Thread
 from typing import NamedTuple
 
-from clusters import Corelog, until
+from clusters import Corelog
 from confluent_kafka import KafkaError, Message, Producer
-from peers import START, Failed, run
+from launcher import START, Failed, run, until
 
 PAUSE_S = 0.005
 READ_S = 30

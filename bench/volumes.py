@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from clusters import end_by_signals
 from faulty_machines import MKFS, call, mount_disks, rerun_in_namespaces
-from peers import ROOT, Failed
+from launcher import Failed, end_by_signals
+from peers import ROOT
 from self_care import SHARED_MACHINE, GrowingCluster
 from verified_load import Topic, VerifiedLoad
 

@@ -7,8 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from clusters import until
-from peers import START, run
+from launcher import START, run, until
 
 from . import machine
 

@@ -10,8 +10,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from clusters import until
-from peers import START, Failed, run, started
+from launcher import START, Failed, Process, run
 
 BUCKET = "bench"
 # The store keeps only the sizes and trailers of the objects of topics whose names begin so.
@@ -90,8 +89,11 @@ def built() -> Iterator[Path]:
 @contextmanager
 def running(command: Sequence[str | Path]) -> Iterator[Store]:
     """An empty store. `command` runs the program of `built`."""
-    with tempfile.NamedTemporaryFile("w") as log, started([*command, f"-discard=/{UNREAD}"], log):
-        store = Store(until("the store listens", lambda: Path(log.name).read_text().strip()))
+    with (
+        tempfile.NamedTemporaryFile() as log,
+        Process([*command, f"-discard=/{UNREAD}"], Path(log.name), name="the store") as process,
+    ):
+        store = Store(process.wait_for_log(r"\S+")[0])
         yield store
         if store.counter("unsupported"):
             raise Failed("the store got a request that it does not support")

@@ -1,14 +1,14 @@
 """Drives KeyedLoad.java, and reads the counters of brokers and disk over the time that it measures."""
 
 import json
-import subprocess
-import threading
 from collections.abc import Callable
 from pathlib import Path
+from subprocess import PIPE
 from typing import NamedTuple
 
+from launcher import Failed, Process
 from long_loads import Json
-from peers import CLIENT_CORE, Broker, Failed, last_line
+from peers import CLIENT_CORE, Broker
 
 from . import machine
 
@@ -35,18 +35,13 @@ class JavaClient:
     """One JVM for all loads, so that every broker meets an equally warm client."""
 
     def __init__(self, jars: Path, folder: Path) -> None:
-        self._log = folder / "java.log"
         java = ["java", "-Xms1G", "-Xmx1G", "-XX:+AlwaysPreTouch", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
         source = Path(__file__).with_name("KeyedLoad.java")
         command = ["taskset", "-c", CLIENT_CORE, *java, "-cp", f"{jars}/*", str(source)]
-        with self._log.open("w") as log:
-            self._process = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, start_new_session=True
-            )
+        self._process = Process(command, folder / "java.log", name="Java's client", stdin=PIPE, stdout=PIPE)
 
     def close(self) -> None:
-        self._process.kill()
-        self._process.communicate()
+        self._process.close()
 
     def load(self, target: Target, durability: str | None, rate: int, warm_up: float, seconds: float) -> Json:
         """The figures of one load on a new topic. `rate` is in records a second; Kafka has no `durability`."""
@@ -62,17 +57,13 @@ class JavaClient:
             **({"topic.durability": durability} if durability else {}),
         }
         machine.settle(target.folder, patience=warm_up)
-        watchdog = threading.Timer(warm_up + seconds + PATIENCE, self._process.kill)
-        watchdog.start()
-        try:
-            print(*(f"{name}={value}" for name, value in words.items()), file=self._process.stdin, flush=True)
-            self._next_line()
-            before = self._counters(target)
-            self._next_line()
-            used = {name: value - before[name] for name, value in self._counters(target).items()}
-            result = self._next_line()
-        finally:
-            watchdog.cancel()
+        timeout = warm_up + seconds + PATIENCE
+        self._process.write_line(" ".join(f"{name}={value}" for name, value in words.items()))
+        self._next_line(timeout)
+        before = self._counters(target)
+        self._next_line(timeout)
+        used = {name: value - before[name] for name, value in self._counters(target).items()}
+        result = self._next_line(timeout)
         records, seconds = result.pop("records"), result["seconds"]
         if not records:
             raise Failed(f"no record was acknowledged in {seconds:.0f} s")
@@ -99,11 +90,11 @@ class JavaClient:
             "disk_writes": written.operations,
         }
 
-    def _next_line(self) -> Json:
-        assert self._process.stdout
-        line = self._process.stdout.readline()
-        if not line:
-            is_killed = self._process.wait() < 0
-            raise Failed(f"Java's client: {'it timed out' if is_killed else last_line(self._log.read_text())}")
-        parsed: Json = json.loads(line)
+    def _next_line(self, timeout: float) -> Json:
+        try:
+            parsed: Json = json.loads(self._process.read_line(timeout))
+        except Failed:
+            # The next load would take a late line for its own.
+            self._process.kill()
+            raise
         return parsed

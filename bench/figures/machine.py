@@ -7,9 +7,9 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from clusters import until
+from launcher import START, Failed, run, until
 from long_loads import Json
-from peers import FLUSH, START, Failed, run
+from peers import FLUSH
 
 SECTOR_BYTES = 512
 

@@ -18,7 +18,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from typing import NamedTuple
 
 from clusters import ask
-from peers import START, Failed
+from launcher import START, Failed
 
 PRODUCE, FETCH, LIST_OFFSETS = 0, 1, 2
 LATEST, EARLIEST_LOCAL, LATEST_TIERED = -1, -4, -5

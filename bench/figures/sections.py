@@ -13,8 +13,9 @@ from typing import Any, TypeVar
 
 import peers
 from clusters import Corelog
+from launcher import Failed
 from long_loads import Json, Sample
-from peers import BROKER_CORE, PEERS, Broker, Failed
+from peers import BROKER_CORE, PEERS, Broker
 
 from . import disks, machine
 from .java_client import FULL_SPEED, JavaClient, Target

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from clusters import until
+from launcher import until
 from self_care import STEP_S
 from self_care_speed import (
     PROMPT_DELETION,

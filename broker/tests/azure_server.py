@@ -14,27 +14,16 @@ import hmac
 import http.client
 import json
 import os
-import re
 import secrets
-import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
+
+from launcher import Failed, Process, end_by_signals
 
 HOST = "127.0.0.1"
 ACCOUNT = "account"
 CONTAINER = "corelog"
-START_SECONDS = 120
-
-
-def await_address(process: subprocess.Popen[bytes], log: Path) -> str:
-    deadline = time.monotonic() + START_SECONDS
-    while process.poll() is None and time.monotonic() < deadline:
-        if found := re.search(r"listens on http://(\S+)\n", log.read_text()):
-            return found[1]
-        time.sleep(0.05)
-    raise RuntimeError(f"Azurite did not start:\n{log.read_text()[-4000:]}")
 
 
 def create_container(address: str, key: str) -> None:
@@ -53,18 +42,18 @@ def create_container(address: str, key: str) -> None:
 
 
 def main() -> None:
+    end_by_signals()
     key = base64.b64encode(secrets.token_bytes(32)).decode()
     command = [sys.argv[1], "--blobHost", HOST, "--blobPort", "0", "--silent"]
     command += ["--disableTelemetry", "--inMemoryPersistence"]
     environment = {"PATH": os.environ["PATH"], "AZURITE_ACCOUNTS": f"{ACCOUNT}:{key}"}
     with tempfile.TemporaryDirectory(prefix="azure-") as directory:
         log = Path(directory, "log")
-        with log.open("wb") as output:
-            process = subprocess.Popen(
-                command, cwd=directory, env=environment, stdout=output, stderr=output
-            )
-        try:
-            address = await_address(process, log)
+        with Process(command, log, cwd=log.parent, env=environment) as process:
+            try:
+                address = process.wait_for_log(r"listens on http://(\S+)\n")[1]
+            except Failed:
+                sys.exit(f"Azurite did not start:\n{process.logged()[-4000:]}")
             create_container(address, key)
             server = {
                 "endpoint": f"http://{address}/{ACCOUNT}",
@@ -74,9 +63,6 @@ def main() -> None:
             }
             print(json.dumps(server), flush=True)
             sys.stdin.read()
-        finally:
-            process.kill()
-            process.wait()
 
 
 if __name__ == "__main__":

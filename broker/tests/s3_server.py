@@ -19,13 +19,13 @@ import http.client
 import json
 import os
 import secrets
-import socket
-import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
+
+from launcher import Failed, Process, end_by_signals, free_ports
 
 HOST = "127.0.0.1"
 REGION = "us-east-1"
@@ -57,16 +57,16 @@ def running(parent: Path | None = None, weed: str | None = None) -> Iterator[Ser
     for _ in range(ATTEMPTS):
         with tempfile.TemporaryDirectory(prefix="s3-", dir=parent) as name:
             directory = Path(name).resolve()
-            ports = free_ports([f"{part}.port{kind}" for part in PARTS for kind in ["", ".grpc"]])
+            flags = [f"{part}.port{kind}" for part in PARTS for kind in ["", ".grpc"]]
+            ports = dict(zip(flags, free_ports(len(flags)), strict=True))
             process, server = start(weed, directory, ports)
             try:
                 if becomes_ready(process, server):
                     yield server
                     return
-                log = (directory / "log").read_text(errors="replace")
+                log = process.logged()
             finally:
-                process.kill()
-                process.wait()
+                process.close()
                 # No flag moves these out of /tmp.
                 for part in PARTS:
                     port = ports[f"{part}.port.grpc"]
@@ -74,9 +74,7 @@ def running(parent: Path | None = None, weed: str | None = None) -> Iterator[Ser
     raise RuntimeError(f"SeaweedFS did not start:\n{log[-4000:]}")
 
 
-def start(
-    weed: str, directory: Path, ports: dict[str, int]
-) -> tuple[subprocess.Popen[bytes], Server]:
+def start(weed: str, directory: Path, ports: dict[str, int]) -> tuple[Process, Server]:
     key_id, secret = secrets.token_hex(10), secrets.token_hex(20)
     identity = {
         "name": "test",
@@ -105,10 +103,7 @@ def start(
     command = [weed, "server", *(f"-{name}={value}" for name, value in flags.items())]
     # Without the caller's environment it finds no other keys, settings or proxy.
     environment = {"HOME": str(directory), "TMPDIR": str(directory)}
-    with (directory / "log").open("wb") as log:
-        process = subprocess.Popen(
-            command, cwd=directory, env=environment, stdout=log, stderr=log
-        )
+    process = Process(command, directory / "log", cwd=directory, env=environment)
     endpoint = f"http://{HOST}:{ports['s3.port']}"
     return process, Server(endpoint, "corelog", key_id, secret, process.pid)
 
@@ -119,7 +114,7 @@ def running_minio(minio: str) -> Iterator[Server]:
     key_id, secret = secrets.token_hex(10), secrets.token_hex(20)
     for _ in range(ATTEMPTS):
         with tempfile.TemporaryDirectory(prefix="s3-") as directory:
-            address = f"{HOST}:{free_ports(['s3'])['s3']}"
+            address = f"{HOST}:{free_ports(1)[0]}"
             environment = {
                 "HOME": directory,
                 "MINIO_ROOT_USER": key_id,
@@ -128,18 +123,13 @@ def running_minio(minio: str) -> Iterator[Server]:
                 "MINIO_UPDATE": "off",
             }
             command = [minio, "server", "--quiet", "--address", address, f"{directory}/data"]
-            with Path(directory, "log").open("wb") as output:
-                process = subprocess.Popen(command, env=environment, stdout=output, stderr=output)
-            server = Server(f"http://{address}", "corelog", key_id, secret, process.pid)
-            try:
+            with Process(command, Path(directory, "log"), env=environment) as process:
+                server = Server(f"http://{address}", "corelog", key_id, secret, process.pid)
                 if becomes_ready(process, server):
                     create_locked_bucket(server)
                     yield server
                     return
-                log = Path(directory, "log").read_text(errors="replace")
-            finally:
-                process.kill()
-                process.wait()
+                log = process.logged()
     raise RuntimeError(f"MinIO did not start:\n{log[-4000:]}")
 
 
@@ -158,26 +148,23 @@ def create_locked_bucket(server: Server) -> None:
         raise RuntimeError(f"the server refuses Object Lock: {statuses}")
 
 
-def free_ports(names: list[str]) -> dict[str, int]:
-    with contextlib.ExitStack() as held:
-        sockets = {name: held.enter_context(socket.create_server((HOST, 0))) for name in names}
-        return {name: it.getsockname()[1] for name, it in sockets.items()}
-
-
-def becomes_ready(process: subprocess.Popen[bytes], server: Server) -> bool:
+def becomes_ready(process: Process, server: Server) -> bool:
     """Creates the bucket, and waits until it stores an object."""
     probe = f"/{server.bucket}/probe"
     # Once it has its first volume, a young master holds up all further puts for some seconds.
     puts = [("PUT", probe, b"1")] * 2
     steps = [("PUT", f"/{server.bucket}", b""), *puts, ("DELETE", probe, b"")]
-    deadline = time.monotonic() + START_SECONDS
-    while steps and process.poll() is None and time.monotonic() < deadline:
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            if request(server, *steps[0]) in (200, 204, 409):
+
+    def takes_all_steps() -> bool:
+        with contextlib.suppress(http.client.HTTPException):
+            while steps and request(server, *steps[0]) in (200, 204, 409):
                 del steps[0]
-                continue
-        time.sleep(0.02)
-    return not steps
+        return not steps
+
+    try:
+        return process.wait_until_ready(takes_all_steps, START_SECONDS)
+    except Failed:
+        return False
 
 
 def request(
@@ -207,6 +194,7 @@ def request(
 
 
 def main() -> None:
+    end_by_signals()
     kind, program = sys.argv[1:]
     with running_minio(program) if kind == "minio" else running(weed=program) as server:
         print(json.dumps(dataclasses.asdict(server)), flush=True)

@@ -7,7 +7,8 @@ import tempfile
 from pathlib import Path
 
 from interface import read_list, write_list
-from programs import ProgramError, Programs
+from launcher import Failed
+from programs import Programs
 from rustdoc import Crate
 
 RECORDED = Path(__file__).parent / "recorded"
@@ -47,5 +48,5 @@ def main() -> int:
 if __name__ == "__main__":
     try:
         sys.exit(main())
-    except (ProgramError, OSError, subprocess.SubprocessError) as error:
+    except (Failed, OSError, subprocess.SubprocessError) as error:
         sys.exit(f"cannot read the interfaces: {error}")

@@ -6,15 +6,15 @@ import re
 import signal
 import socket
 import subprocess
-import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
-from typing import IO
+from subprocess import PIPE
 
 from interface import Entry, Interface
+from launcher import Failed, Process
 from outputs import add_help, add_json, add_metrics, add_settings
 
 # Only a program that hangs takes this long.
@@ -35,10 +35,6 @@ OPTIONAL_FIELDS = (
     "corelog-bench $.latency[].distribution",
     "corelog-bench $.latency[].ceiling.distribution",
 )
-
-
-class ProgramError(Exception):
-    """A program failed, so its interface could not be read."""
 
 
 class Programs:
@@ -82,8 +78,8 @@ class Programs:
         ports = " ".join(f"--{it}listen 127.0.0.1:0" for it in ("", "kafka-", "http-"))
         # The defaults of Kafka's thread counts follow `--cores`.
         command = f"corelog-broker --data-dir one --cores 1 {ports} {BROKER_SETTINGS}"
-        with self._start(command) as output:
-            native, _, http = (next_line(output).split()[1] for _ in range(3))
+        with self._start(command) as process:
+            native, _, http = (process.read_line(TIMEOUT_S).split()[1] for _ in range(3))
             self._environment["CORELOG_BROKERS"] = native
             wait_until(lambda: get(http, "/ready")[0] == 200, TIMEOUT_S)
             self._read_topics()
@@ -150,8 +146,8 @@ class Programs:
 
     def _read_groups(self, http: str) -> None:
         self._json("corelog group reset-offsets", "idle --topic events --to-earliest --execute")
-        with self._start("corelog consume events --group readers") as output:
-            next_line(output)
+        with self._start("corelog consume events --group readers") as process:
+            process.read_line(TIMEOUT_S)
             self._json("corelog group list")
             self._json("corelog group describe", "readers idle")
             self._read_http(http)
@@ -166,8 +162,8 @@ class Programs:
         # On a loopback address of this process's own, no other test takes the ports.
         host = f"127.{os.getpid() >> 8 & 255}.{os.getpid() & 255}.200"
         command = f"corelog cluster start --data-dir three --free-ports --host {host}"
-        with self._start(f"{command} --format json {BROKER_SETTINGS}") as output:
-            started = next_line(output)
+        with self._start(f"{command} --format json {BROKER_SETTINGS}") as process:
+            started = process.read_line(TIMEOUT_S)
             add_json(self.found["json"], "corelog cluster start", started)
             cluster = json.loads(started)
             self._environment["CORELOG_BROKERS"] = cluster["native"]
@@ -241,43 +237,23 @@ class Programs:
             check=False,
         )
         if done.returncode not in codes:
-            raise ProgramError(f"`{command}` exited with {done.returncode}:\n{done.stderr}")
+            raise Failed(f"`{command}` exited with {done.returncode}:\n{done.stderr}")
         return done
 
     @contextmanager
-    def _start(self, command: str) -> Iterator[IO[str]]:
-        """Runs a program for the length of a block, and yields its standard output."""
+    def _start(self, command: str) -> Iterator[Process]:
+        """Runs a program for the length of a block."""
         program, *arguments = command.split()
-        log = self._folder / f"{program}.log"
-        with (
-            log.open("w") as errors,
-            subprocess.Popen(
-                [self._binaries / program, *arguments],
-                cwd=self._folder,
-                env=self._environment,
-                stdout=subprocess.PIPE,
-                stderr=errors,
-                encoding="utf-8",
-            ) as process,
-        ):
-            assert process.stdout is not None
-            watchdog = threading.Timer(2 * TIMEOUT_S, process.kill)
-            watchdog.daemon = True
-            watchdog.start()
-            try:
-                yield process.stdout
-            except EOFError:
-                raise ProgramError(f"`{command}` ended early:\n{log.read_text()}") from None
-            finally:
-                process.terminate()
-                process.wait()
-                watchdog.cancel()
-
-
-def next_line(output: IO[str]) -> str:
-    if line := output.readline():
-        return line
-    raise EOFError
+        with Process(
+            [self._binaries / program, *arguments],
+            self._folder / f"{program}.log",
+            name=f"`{command}`",
+            stdout=PIPE,
+            env=self._environment,
+            cwd=self._folder,
+        ) as process:
+            yield process
+            process.stop(timeout=TIMEOUT_S)
 
 
 def get(address: str, route: str) -> tuple[int, str, str]:

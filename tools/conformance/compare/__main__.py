@@ -12,13 +12,12 @@ import tempfile
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parent))
-
-import brokers  # noqa: E402
-import codec  # noqa: E402
-import differences  # noqa: E402
-import requests  # noqa: E402
-import transactions  # noqa: E402
+import brokers
+import codec
+import differences
+import requests
+import transactions
+from launcher import Failed, end_by_signals
 
 NEAR_MS = 3_600_000
 CONCURRENT_TRANSACTIONS = 51
@@ -137,16 +136,16 @@ def main():
     options = parser.parse_args()
     jar = next(options.kafka.glob("kafka-clients-*.jar"))
     schemas = codec.Schemas(jar)
-    with tempfile.TemporaryDirectory(prefix="compare-") as folder:
-        folder = Path(folder)
-        both = []
-        try:
-            both.append(brokers.start_kafka(options.kafka, folder / "kafka"))
-            both.append(brokers.start_corelog(options.corelog, folder / "corelog"))
-            transcripts = ask_both(both, schemas)
-        finally:
-            for broker in both:
-                broker.stop()
+    end_by_signals()
+    try:
+        with (
+            tempfile.TemporaryDirectory(prefix="compare-") as folder,
+            brokers.kafka(options.kafka, Path(folder, "kafka")) as kafka,
+            brokers.corelog(options.corelog, Path(folder, "corelog")) as corelog,
+        ):
+            transcripts = ask_both([kafka, corelog], schemas)
+    except Failed as why:
+        sys.exit(str(why))
     return tell(*transcripts, options.all)
 
 

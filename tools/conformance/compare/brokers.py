@@ -1,73 +1,37 @@
 """The two brokers under comparison, each with one data directory and one core."""
 
-import os
-import signal
 import socket
 import struct
-import subprocess
-import time
+from contextlib import contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
-START_S = 90
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
+from launcher import START, Process, StandaloneBroker, free_ports, run
 
 
-class Broker:
+class Broker(NamedTuple):
     """A process that speaks Kafka's protocol at `address`."""
 
-    def __init__(self, name, command, folder, address, environment=None):
-        self.name, self.folder = name, folder
-        self.log = open(folder / "log", "w")
-        self.process = subprocess.Popen(
-            command, stdout=subprocess.PIPE, stderr=self.log, cwd=folder, env={**os.environ, **(environment or {})})
-        self.address = address or self._told()
-
-    def _told(self):
-        """Corelog prints its addresses once it serves."""
-        for line in self.process.stdout:
-            name, address = line.decode().split()
-            if name == "kafka":
-                host, port = address.rsplit(":", 1)
-                return host, int(port)
-        raise SystemExit(f"{self.name} did not start: see {self.folder / 'log'}")
-
-    def wait(self):
-        """Returns when it takes connections."""
-        deadline = time.monotonic() + START_S
-        while True:
-            try:
-                socket.create_connection(self.address, timeout=5).close()
-                return self
-            except OSError:
-                if self.process.poll() is not None or time.monotonic() > deadline:
-                    raise SystemExit(f"{self.name} does not listen: see {self.folder / 'log'}") from None
-                time.sleep(0.2)
-
-    def stop(self):
-        self.process.send_signal(signal.SIGTERM)
-        try:
-            self.process.wait(30)
-        except subprocess.TimeoutExpired:
-            self.process.kill()
+    name: str
+    address: tuple[str, int]
 
 
-def start_corelog(binary, folder):
+@contextmanager
+def corelog(binary, folder):
     folder.mkdir()
-    command = [binary, "--data-dir", folder / "data", "--cores", "1", "--listen", "127.0.0.1:0",
-               "--kafka-listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0",
+    command = [binary, "--data-dir", folder / "data", "--cores", "1",
                "--set", "journal.file.bytes=4MiB", "--set", "num.partitions=1", "--set", "offsets.topic.num.partitions=1",
                "--set", "transaction.state.log.num.partitions=1"]
-    return Broker("corelog", command, folder, None).wait()
+    with StandaloneBroker(command, folder / "log") as process:
+        host, port = process.addresses["kafka"].rsplit(":", 1)
+        yield Broker("corelog", (host, int(port)))
 
 
-def start_kafka(jars, folder):
+@contextmanager
+def kafka(jars, folder):
     """A combined broker and controller, with default settings except those that a single node needs."""
     folder.mkdir()
-    port, controller = free_port(), free_port()
+    port, controller = free_ports(2)
     properties = folder / "server.properties"
     properties.write_text(f"""process.roles=broker,controller
 node.id=1
@@ -83,13 +47,11 @@ transaction.state.log.num.partitions=1
 group.initial.rebalance.delay.ms=0
 """)
     java = ["java", "-Xmx512m", "-cp", f"{Path(jars)}/*"]
-    formatted = subprocess.run(
-        [*java, "kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", properties],
-        capture_output=True, cwd=folder, text=True)
-    if formatted.returncode:
-        raise SystemExit(f"Kafka's folder could not be formatted: {formatted.stdout}{formatted.stderr}")
-    command = [*java, "kafka.Kafka", properties]
-    return Broker("kafka", command, folder, ("127.0.0.1", port)).wait()
+    run([*java, "kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", properties], START)
+    address = "127.0.0.1", port
+    with Process([*java, "kafka.Kafka", properties], folder / "log", name="kafka", cwd=folder) as process:
+        process.wait_until_ready(lambda: socket.create_connection(address, timeout=5)).close()
+        yield Broker("kafka", address)
 
 
 class Connection:

@@ -279,10 +279,10 @@ def goes_on_while_brokers_are_killed():
         eventually(has_read_all, "all is read")
         for killed in range(1, BROKERS + 1):
             send_to_all()
-            cluster.kill(killed)
+            cluster.stop_broker(killed, signal.SIGKILL)
             send_to_all()
             eventually(has_read_all, f"all is read without broker {killed}")
-            cluster.start_again()
+            cluster.start_stopped()
         equal(producer.flush(10), 0, "records without an answer")
         equal(set(failures), {None}, "errors of records")
         for partition in partitions:
@@ -310,8 +310,8 @@ def goes_on_through_restarts_and_drains():
         def roll():
             eventually(lambda: found, "the first record is read")
             for broker in range(1, BROKERS + 1):
-                cluster.kill(broker, signal.SIGTERM)
-                cluster.start_again()
+                cluster.stop_broker(broker)
+                cluster.start_stopped()
                 eventually(is_in_sync, f"broker {broker} is in sync again")
                 cluster.corelog("topic", "elect")
                 cluster.corelog("broker", "drain", str(broker))
@@ -362,10 +362,10 @@ def moves_the_leader_back():
             return error and error.name()
 
         equal(elect(), "ELECTION_NOT_NEEDED")
-        cluster.kill(3)
+        cluster.stop_broker(3, signal.SIGKILL)
         eventually(lambda: has(1, [1, 2]), "the next replica leads")
         equal(elect(), "PREFERRED_LEADER_NOT_AVAILABLE")
-        cluster.start_again()
+        cluster.start_stopped()
         eventually(lambda: has(1, [1, 2, 3]), "the first replica is in sync again")
         equal(elect(), None)
         eventually(lambda: has(3, [1, 2, 3]), "the first replica leads")

@@ -1,5 +1,7 @@
 """kafka-python 2 and 3: the old client in pure Python, and its rewrite."""
 
+import signal
+
 import kafka
 import kafka_interface
 from checks import BOOTSTRAP, BROKERS, REPLICAS, check, equal, eventually, run
@@ -142,13 +144,13 @@ def moves_replicas_and_the_leader():
         equal(admin.alter_partition_reassignments({moved: [1, 9]})[moved].__name__, "InvalidReplicationAssignmentError")
 
         # The reassignment stays pending while this broker is down.
-        cluster.kill(4)
+        cluster.stop_broker(4, signal.SIGKILL)
         admin.close()
         admin = eventually(lambda: admin_among(cluster, 3), "broker 4 is fenced")
         equal(admin.alter_partition_reassignments({moved: [4, 1, 2]}), {moved: None})
         moving = {moved: {"replicas": [4, 1, 2, 3], "adding_replicas": [4], "removing_replicas": [3]}}
         eventually(lambda: admin.list_partition_reassignments() == moving, "the move is listed")
-        cluster.start_again()
+        cluster.start_stopped()
         eventually(lambda: has(1, [4, 1, 2]) and not admin.list_partition_reassignments(), "the move is complete")
         admin.elect_leaders(0, {"moved": [0]})
         eventually(lambda: has(4, [4, 1, 2]), "the first replica leads")

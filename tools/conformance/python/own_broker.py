@@ -2,9 +2,10 @@
 
 import os
 import shutil
-import signal
-import subprocess
 import tempfile
+from pathlib import Path
+
+from launcher import ANY_PORT, StandaloneBroker
 
 
 class OwnBroker:
@@ -13,7 +14,7 @@ class OwnBroker:
     def __init__(self, *settings):
         self.settings = settings
         self.folder = tempfile.mkdtemp(prefix="own-broker-")
-        self.address = "127.0.0.1:0"
+        self.address = ANY_PORT
         self.process = None
 
     def __enter__(self):
@@ -21,28 +22,19 @@ class OwnBroker:
         return self
 
     def __exit__(self, *error):
-        self.end(signal.SIGKILL)
+        self.process.close()
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def start(self):
         """Starts on the previous port, and waits until the broker is ready."""
         command = [
-            os.environ["BROKER"], "--data-dir", f"{self.folder}/data", "--cores", "1", "--listen", "127.0.0.1:0",
-            "--http-listen", "127.0.0.1:0", "--kafka-listen", self.address, "--set", "journal.file.bytes=4MiB",
+            os.environ["BROKER"], "--data-dir", f"{self.folder}/data", "--cores", "1", "--set", "journal.file.bytes=4MiB",
             *(f"--set={setting}" for setting in self.settings),
         ]
-        with open(f"{self.folder}/log", "a") as log:
-            self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
-        for line in self.process.stdout:
-            name, address = line.split()
-            if name == "kafka":
-                self.address = address
-                return
-        with open(f"{self.folder}/log") as log:
-            raise RuntimeError(f"the broker did not start: {log.read()[-500:]}")
+        self.process = StandaloneBroker(command, Path(self.folder, "log"), kafka=self.address)
+        self.address = self.process.addresses["kafka"]
 
     def end(self, how):
         """Sends a signal and waits for the end."""
-        self.process.send_signal(how)
-        self.process.stdout.close()
-        self.process.wait(30)
+        with self.process:
+            self.process.stop(how)

@@ -10,6 +10,8 @@ import urllib.request
 from collections import Counter
 from pathlib import Path
 
+from launcher import LocalCluster
+
 PASSWORD = "correct-horse"
 SASL = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 SESSION_SECONDS = 2
@@ -45,17 +47,16 @@ class Cluster:
             "offsets.topic.num.partitions": 3,
             "journal.file.bytes": "4MiB",
         }
-        command = [
-            os.environ["CORELOG"], "cluster", "start", "--secure", "--free-ports", "--format=json", "--cores=2",
+        flags = [
+            "--secure", "--cores=2",
             "--brokers", os.environ["BROKERS"], "--program", os.environ["BROKER"], f"--data-dir={directory}/cluster",
             *(f"--set={name}={value}" for name, value in settings.items()),
         ]
-        self._process = subprocess.Popen(command, stdout=subprocess.PIPE)
+        self._process = LocalCluster(os.environ["CORELOG"], flags)
+        self._started = self._process.description
+        self.bootstrap: str = self._started["kafka"]
 
     def set_up(self) -> None:
-        assert self._process.stdout
-        self._started = json.loads(self._process.stdout.readline())
-        self.bootstrap: str = self._started["kafka"]
         for directory in self.certificates, self.other_certificates:
             output_of(os.environ["CORELOG"], "cert", "create", directory, "--client", "alice")
         self.corelog("user", "create", "alice", stdin=PASSWORD)
@@ -65,8 +66,8 @@ class Cluster:
         self.corelog("topic", "create", "forbidden", "--partitions=12")
 
     def close(self) -> None:
-        self._process.terminate()
-        self._process.wait()
+        with self._process:
+            self._process.stop()
 
     def corelog(self, *arguments: str, stdin: str = "") -> str:
         options = ["--brokers", self._started["native"], "--client-config", self._started["client_config"]]

@@ -15,12 +15,13 @@ import tempfile
 from pathlib import Path
 
 import chart
-from checks import Failure, run
+from checks import run
 from compose import Compose
 from container import Host
 from deployment import Deployment
 from image import Image
 from kubernetes import RESOLVER_OPTIONS, ZONES, Kubernetes
+from launcher import Failed, end_by_signals
 from mounts import check_mounts
 from network import GATEWAY, Network
 from scenario import Bootstrap, Scenario
@@ -42,6 +43,7 @@ def main() -> int:
     if os.geteuid() != 0:
         parser.error("creating the namespaces needs root")
     if not options.inside:
+        end_by_signals()
         plays = [options.only] if options.only else PLAYS
         return max(isolate(it, options.binaries, options.logs) for it in plays)
     try:
@@ -56,7 +58,7 @@ def main() -> int:
         if options.only == "from-kafka":
             check_mounts(host)
         Scenario(deployment, bootstrap).play(all_orders=not options.quick)
-    except (Failure, subprocess.TimeoutExpired) as failure:
+    except (Failed, subprocess.TimeoutExpired) as failure:
         for log in sorted(options.inside.glob("*.log")):
             print(f"-- {log.name}", *log.read_text().splitlines()[-20:], sep="\n")
         print(f"FAIL: {failure}")

@@ -2,7 +2,6 @@
 
 import shlex
 import shutil
-import subprocess
 import time
 import urllib.request
 from collections.abc import Callable
@@ -13,6 +12,7 @@ from threading import Event, Thread
 import seccomp
 from checks import TIMEOUT_S, require, run
 from image import Image
+from launcher import Process
 from network import GATEWAY, Network
 
 # systemd's default, which a container runtime passes on to pods.
@@ -61,7 +61,7 @@ class Container:
         self.ready_since: float | None = None
         self.host, self._root = host, host.directory / self.address
         self.log = host.directory / f"{spec.name}.log"
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: Process | None = None
         self._is_live, self._stopping = True, Event()
         self._probes: list[Thread] = []
 
@@ -104,10 +104,9 @@ class Container:
         ]
 
     def start(self) -> None:
-        with self.log.open("a") as log:
-            entrypoint = self.spec.entrypoint or self.host.image.entrypoint
-            command = self.command(*entrypoint, *self.spec.arguments)
-            self._process = subprocess.Popen(command, stdout=log, stderr=log)
+        entrypoint = self.spec.entrypoint or self.host.image.entrypoint
+        command = self.command(*entrypoint, *self.spec.arguments)
+        self._process = Process(command, self.log, name=self.spec.name)
         for probe, report in (
             (self.spec.readiness, self._set_ready),
             (self.spec.liveness, self._set_live),
@@ -140,11 +139,9 @@ class Container:
         self.ready_since = None
         if crash:
             self.host.network.detach(self.address)
-            self._process.kill()
-            self._process.wait()
+            self._process.close()
         else:
-            self._process.send_signal(self.host.image.stop_signal)
-            status = self._process.wait(self.spec.grace_s)
+            status = self._process.stop(self.host.image.stop_signal, self.spec.grace_s)
             require(status == 0, f"{self.spec.name} stopped with {status}")
             self.host.network.detach(self.address)
         shutil.rmtree(self._root)

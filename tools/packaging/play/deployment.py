@@ -4,8 +4,8 @@ import shutil
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-from checks import until
 from container import Container, Host, Spec
+from launcher import until
 
 
 class Deployment(ABC):
@@ -52,4 +52,4 @@ class Deployment(ABC):
             self.check()
             return len(self.ready()) == len(self.specs)
 
-        until(all_are_ready, "all brokers are ready")
+        until("all brokers are ready", all_are_ready)

@@ -16,9 +16,10 @@ import yaml
 
 import seccomp
 from api_server import ACCOUNT, NAMESPACE, ApiServer, Object
-from checks import require, require_known, until
+from checks import require, require_known
 from container import Container, Host, Probe, Spec
 from deployment import Deployment
+from launcher import until
 from network import GATEWAY, Address, forward, serve_names
 
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
@@ -64,10 +65,10 @@ class Kubernetes(Deployment):
         """Changes the pods' template while the first pod is down, and cannot start for a while."""
         api, [first, *others] = self._api, self.specs
         rollout = self._start_rollout()
-        until(lambda: "up to date" in rollout.log.read_text(), "the rollout has nothing to do")
+        until("the rollout has nothing to do", lambda: "up to date" in rollout.log.read_text())
         self.remove(first, crash=True)
         api.revision += 1
-        until(lambda: api.evicted, "the unready pod is evicted")
+        until("the unready pod is evicted", lambda: api.evicted)
         require(api.evicted == [first], f"{api.evicted} is evicted while {first} is unready")
         api.replace(first)
         meanwhile()
@@ -76,7 +77,7 @@ class Kubernetes(Deployment):
         print("ok: a rollout stops no second pod while one is unready")
         self.start(first)
         for name in reversed(others):
-            until(lambda: api.evicted, "the next pod is evicted")
+            until("the next pod is evicted", lambda: api.evicted)
             require(api.evicted == [name], f"{api.evicted} is evicted instead of {name}")
             ready_s = time.time() - max(it.ready_since or 0 for it in self.ready())
             # The API's times are in whole seconds.

@@ -8,7 +8,8 @@ from threading import Event, Thread
 
 from confluent_kafka import KafkaError, Message, Producer
 
-from checks import TIMEOUT_S, require, until
+from checks import TIMEOUT_S, require
+from launcher import until
 
 TOPIC = "played"
 PARTITIONS = 6
@@ -45,7 +46,7 @@ class Load:
     def wait_for_progress(self) -> None:
         """Returns when each partition has acknowledged a record that was sent after this call."""
         wanted = (len(self.acknowledged) + len(self._producer)) // PARTITIONS + 50
-        until(lambda: self._errors or min(self._counts) > wanted, "all partitions take records")
+        until("all partitions take records", lambda: self._errors or min(self._counts) > wanted)
         require(not self._errors, f"records failed: {self._errors[:3]}")
 
     def take_longest_wait(self) -> float:

@@ -7,9 +7,10 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from checks import require, run, until
+from checks import require, run
 from deployment import Deployment
 from kubernetes import Kubernetes
+from launcher import until
 from load import FORMAT, PARTITIONS, TOPIC, Load
 
 # Long enough for a broker to look for the others in vain.
@@ -84,7 +85,7 @@ class Scenario:
         alone = self._deployment.running[name]
         alone.check()
         if liveness := alone.spec.liveness:
-            until(lambda: liveness.passes(alone), f"{name} is live without a quorum")
+            until(f"{name} is live without a quorum", lambda: liveness.passes(alone))
         if readiness := alone.spec.readiness:
             require(not readiness.passes(alone), f"{name} is ready without a quorum")
 

@@ -5,8 +5,9 @@ import secrets
 import subprocess
 
 import seccomp
-from checks import require, run, until
+from checks import require, run
 from container import Container, Host, Spec
+from launcher import until
 from network import forward, serve_names
 
 # The variables of org.testcontainers.kafka.KafkaContainer, and of testcontainers_modules::kafka::apache.
@@ -122,7 +123,7 @@ def wait_for(container: Container, phrase: str) -> None:
         container.check()
         return phrase in container.log.read_text()
 
-    until(is_logged, f"the log has {phrase!r}")
+    until(f"the log has {phrase!r}", is_logged)
 
 
 def expect_advertised(bootstrap: str, expected: str) -> None:

@@ -6,12 +6,8 @@ use std::{env, fs, io};
 use crate::server_script::{ServerScript, program_in};
 use crate::{signal, until};
 
-/// Compiled in, because `corelog-bench` also runs without the sources. If this process dies while
-/// the server is paused, the kernel sends the script SIGHUP, which must not keep it from cleaning up.
-const SCRIPT: &str = concat!(
-    "import signal; signal.signal(signal.SIGHUP, signal.SIG_IGN)\n",
-    include_str!("../../../tests/s3_server.py")
-);
+/// Compiled in, because `corelog-bench` also runs without the sources.
+const SCRIPT: &str = include_str!("../../../tests/s3_server.py");
 
 /// An S3 server with one empty bucket. It ends when it is dropped, or when this process ends.
 pub struct S3Server {

@@ -7,6 +7,12 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+const LAUNCHER: &str = include_str!("../../../tests/launcher.py");
+/// Makes the first argument the module `launcher`, which the scripts import.
+const PRELUDE: &str = "import sys, types; \
+    sys.modules['launcher'] = types.ModuleType('launcher'); \
+    exec(sys.argv.pop(1), vars(sys.modules['launcher']))";
+
 pub(crate) struct ServerScript {
     pub(crate) fields: serde_json::Value,
     process: Child,
@@ -16,7 +22,7 @@ impl ServerScript {
     /// The server keeps its data below `parent`.
     pub(crate) fn run(source: &str, arguments: &[&OsStr], parent: &Path) -> io::Result<Self> {
         let mut process = Command::new("python3")
-            .args(["-I", "-c", source])
+            .args(["-I", "-c", &format!("{PRELUDE}\n{source}"), LAUNCHER])
             .args(arguments)
             .env("TMPDIR", parent)
             // Ctrl-C is for this process, whose end ends the script.
