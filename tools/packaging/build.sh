@@ -1,23 +1,23 @@
 #!/usr/bin/env bash
 # Makes a Debian package and a Docker image of the release build.
 #
-#   tools/packaging/build.sh [--bins DIR] [--out DIR] [deb|docker|programs]...
+#   tools/packaging/build.sh [--bins DIR] [--out DIR] [deb|docker|programs|archive]...
 #
 # Without a name it makes the package, and the image where Docker runs. --bins takes corelog-broker and
 # corelog as they are from a folder instead of building them; --out is where the package goes (.).
 # `docker` alone compiles in a container, so it needs neither Linux nor Rust. `programs` puts the two
-# programs and their licences into --out.
+# programs and their licences into --out. `archive` makes a .tar.gz of these and corelog-bench.
 set -euo pipefail
 umask 022
 here=$(cd "$(dirname "$0")" && pwd)
 top=$here/../..
 
-bins= out=. wanted=()
+bins='' out=. wanted=()
 while [ $# -gt 0 ]; do
     case $1 in
     --bins) bins=${2:?--bins needs a folder} && shift ;;
     --out) out=${2:?--out needs a folder} && shift ;;
-    deb | docker | programs) wanted+=("$1") ;;
+    deb | docker | programs | archive) wanted+=("$1") ;;
     *) sed -n '2,/^set/{/^set/d;s/^# \{0,1\}//p}' "$0" >&2 && exit 2 ;;
     esac
     shift
@@ -34,8 +34,10 @@ fi
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 programs=$work/programs
+packages=(corelog-broker corelog)
+[[ " ${wanted[*]} " != *" archive "* ]] || packages+=(corelog-bench)
 if [ -z "$bins" ] && [ "${wanted[*]}" != docker ]; then
-    (cd "$top" && cargo build --release --locked -p corelog-broker -p corelog)
+    (cd "$top" && cargo build --release --locked "${packages[@]/#/--package=}")
     bins=${CARGO_TARGET_DIR:-$top/target}/release
 fi
 if [ -n "$bins" ]; then
@@ -110,6 +112,17 @@ CONTROL
     dpkg-deb --root-owner-group --build "$root" "$package"
 }
 
+archive() {
+    local name
+    name=corelog-$version-$(uname -m)-linux
+    cp --recursive "$programs" "$work/$name"
+    strip --strip-debug -o "$work/$name/corelog-bench" "$bins/corelog-bench"
+    cp "$top/LICENSE" "$work/$name"
+    "$here/notices.py" "${packages[@]}" > "$work/$name/third-party-notices"
+    mkdir -p "$out"
+    tar --create --gzip --file "$out/$name.tar.gz" --owner 0 --group 0 --sort name --directory "$work" "$name"
+}
+
 docker_image() {
     docker build --file "$here/Dockerfile" --tag "corelog:$version" ${bins:+--build-context "programs=$programs"} "$top"
     # The image's C library may be older than this machine's.
@@ -119,6 +132,7 @@ docker_image() {
 for what in "${wanted[@]}"; do
     case $what in
     deb) deb ;;
+    archive) archive ;;
     docker) docker_image ;;
     programs) mkdir -p "$out" && cp "$programs"/* "$out" ;;
     esac

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Prints the licences and notices of the crates that corelog-broker and corelog are built from."""
+"""Prints the licences and notices of the crates that packages are built from.
+
+usage: notices.py [PACKAGE...]    (default: corelog-broker corelog)
+"""
 
 import json
 import re
@@ -17,7 +20,8 @@ def cargo(arguments: str) -> str:
 
 
 def main() -> None:
-    tree = cargo("tree -p corelog-broker -p corelog --edges normal --prefix none")
+    packages = " ".join(f"-p {it}" for it in sys.argv[1:] or ("corelog-broker", "corelog"))
+    tree = cargo(f"tree {packages} --edges normal --prefix none")
     used = {tuple(line.split()[:2]) for line in tree.splitlines()}
     crates_by_text: dict[bytes, list[str]] = {}
     for package in json.loads(cargo("metadata --format-version 1"))["packages"]:
