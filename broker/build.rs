@@ -37,8 +37,8 @@ fn packed() -> Option<String> {
     Some(behind.split('"').nth(1)?.chars().take(12).collect())
 }
 
-/// The workspace crates that a package may depend on.
-const CRATES: [&str; 3] = ["protocol", "client", "broker"];
+/// What a crate is compiled from. Those after its manifest hold files that a program embeds.
+const INPUTS: [&str; 4] = ["src", "Cargo.toml", "console", "workloads"];
 
 /// Returns the checked-out commit and its date. Tells cargo to rerun this script when HEAD or a
 /// source changes.
@@ -67,31 +67,52 @@ fn checked_out() -> Option<String> {
     git(&["log", "-1", "--abbrev=12", "--date=short", &format])
 }
 
-/// The package's inputs. Watching only these causes no additional rebuilds.
+/// The inputs of this package, and of all the workspace's crates that it links. Watching only these
+/// causes no additional rebuilds.
 fn sources() -> Vec<String> {
-    let manifest = std::fs::read_to_string("Cargo.toml").unwrap_or_default();
-    let used = manifest
-        .split("[dev-dependencies]")
-        .next()
-        .unwrap_or_default();
-    let used = CRATES
+    // The patch is linked through openraft.
+    let mut crates = vec![
+        ".".to_owned(),
+        "../broker/patches/base2histogram".to_owned(),
+    ];
+    let mut visited = 0;
+    while let Some(dir) = crates.get(visited) {
+        for dependency in dependencies(dir) {
+            if !crates.contains(&dependency) {
+                crates.push(dependency);
+            }
+        }
+        visited += 1;
+    }
+    let inputs = crates
         .iter()
-        .filter(|name| used.contains(&format!("corelog-{name}.workspace")));
-    let used = used.map(|name| format!("../{name}/src"));
-    let page = Path::new("console").exists().then(|| "console".to_owned());
-    used.chain(broker_crates())
-        .chain(page)
-        .chain(["src".to_owned(), "Cargo.toml".to_owned()])
+        .flat_map(|dir| INPUTS.map(|name| format!("{dir}/{name}")));
+    inputs.filter(|path| Path::new(path).exists()).collect()
+}
+
+/// The directories of the workspace's crates that the one in `dir` depends on directly.
+fn dependencies(dir: &str) -> Vec<String> {
+    let declared = table("..", "[workspace.dependencies]");
+    let dir_of = |line: &String| {
+        let name = line.split(['.', ' ']).next()?;
+        let prefix = format!("{name} = {{ path = \"");
+        let path = declared.iter().find_map(|it| it.strip_prefix(&prefix))?;
+        Some(format!("../{}", path.split('"').next()?))
+    };
+    table(dir, "[dependencies]")
+        .iter()
+        .filter_map(dir_of)
         .collect()
 }
 
-/// The folders of the broker's inner crates that all three programs link. The others are for tests.
-fn broker_crates() -> impl Iterator<Item = String> {
-    let directories = std::fs::read_dir("../broker/crates").into_iter().flatten();
-    directories
-        .flatten()
-        .filter(|dir| dir.file_name() != "harness" && dir.file_name() != "simulation")
-        .map(|dir| dir.path().display().to_string())
+/// The lines of one table of the manifest in `dir`.
+fn table(dir: &str, header: &str) -> Vec<String> {
+    let manifest = std::fs::read_to_string(format!("{dir}/Cargo.toml")).unwrap_or_default();
+    let lines = manifest.lines().skip_while(|line| *line != header).skip(1);
+    lines
+        .take_while(|line| !line.starts_with('['))
+        .map(str::to_owned)
+        .collect()
 }
 
 fn git(arguments: &[&str]) -> Option<String> {

@@ -1,19 +1,30 @@
 //! Corelog's broker: one shard per core over io_uring and direct I/O.
 //!
-//! This crate starts and stops the broker, serves HTTP and owns the data directory. The rest is in
-//! the crates under `broker/crates`. They are internal: only what is named here is public. A type
-//! that is re-exported under two names keeps the second for compatibility.
-
-// An `async fn` is compiled in every crate that awaits it, with all that it awaits. So the crates'
-// cold entry points return a `LocalBoxFuture`, which keeps their code in their own crate. Produce
-// and fetch are not boxed.
+//! This crate is a facade over those under `broker/crates`. They are internal: only what is named
+//! here is public. A type that is re-exported under two names keeps the second for compatibility.
 
 pub mod broker;
-mod build_info;
-pub mod data_dir;
-pub mod folder_check;
-mod http;
-pub mod metadata_copy;
+
+/// The version, and what it was built from in parentheses.
+const BUILT_VERSION: &str = env!("BUILT_VERSION");
+
+/// The data directory: its lock, identity and layout. All calls block.
+pub mod data_dir {
+    pub use corelog_datadir::data_dir::{DataDir, DataDirError, FolderLock, Ports};
+}
+
+/// Runs the startup checks on a data directory's `meta.properties` and `metadata/`. They only read,
+/// so they also work on a backup and beside a running broker.
+pub mod folder_check {
+    pub use corelog_datadir::folder_check::{Assignment, CheckError, check_metadata};
+}
+
+/// Offline access to a data directory's metadata, to recover a cluster whose quorum is lost.
+pub mod metadata_copy {
+    pub use corelog_datadir::metadata_copy::{
+        CopyError, CopyStatus, CopyStatus as Reach, MetadataCopy,
+    };
+}
 
 /// The broker's and the topics' configuration, each as one declarative table.
 pub mod config {
@@ -80,8 +91,14 @@ pub mod metrics {
         PartitionStats as PartitionFigures, RequestKind, RequestTimes, Sent, ShardMetrics,
         ShardSnapshot, ShardStats, ShardStats as ShardFigures, Times,
     };
+    use corelog_telemetry::metrics::{FollowerLags, encode_with_cluster};
 
-    pub use crate::build_info::encode;
+    /// The text that `/metrics` serves. Most metrics have the label `shard`. A shard that did not
+    /// respond is only reported as down.
+    pub fn encode(page: Page) -> String {
+        let revision = corelog_server::revision_of(crate::BUILT_VERSION);
+        encode_with_cluster(page, None, None, FollowerLags::default(), revision)
+    }
 }
 
 /// One partition on the shard that owns it.

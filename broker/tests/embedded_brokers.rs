@@ -7,7 +7,7 @@ use corelog_broker::config::{BrokerConfig, ByteSize, Cores, ListenAddress};
 use corelog_protocol::ErrorCode;
 use tempfile::TempDir;
 
-use crate::harness::{Connection, NewTopicBuilder, batch_of};
+use crate::harness::{Connection, Metrics, NewTopicBuilder, batch_of};
 
 fn config(data_dir: &Path) -> BrokerConfig {
     BrokerConfig {
@@ -76,4 +76,14 @@ fn a_failed_start_gives_everything_back() {
         Err(StartError::DataDir(_))
     ));
     broker.stop().unwrap();
+}
+
+#[test]
+fn an_embedded_broker_reports_what_the_library_was_built_from() {
+    let dir = TempDir::new().unwrap();
+    let broker = Broker::start(config(dir.path())).unwrap();
+    let revision = env!("BUILT_VERSION").split(['(', ')']).nth(1);
+    let label = format!("revision=\"{}\"", revision.unwrap_or_default());
+    let metrics = Metrics::read(broker.addresses().http);
+    assert_eq!(metrics.sum("corelog_build_info", &label), 1.0);
 }

@@ -54,9 +54,7 @@ fn produce_megabytes(connection: &mut Connection, topic: TopicId, megabytes: u32
 }
 
 fn value(number: u64) -> String {
-    let mut text = format!("{number:020}");
-    text.extend(std::iter::repeat_n('v', VALUE_BYTES - text.len()));
-    text
+    format!("{number:020}{}", "v".repeat(VALUE_BYTES - 20))
 }
 
 /// What was acknowledged: the number at each offset, by partition.

@@ -20,6 +20,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_protocol::native::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest,
 };
@@ -198,7 +199,7 @@ impl Admin {
                 partitions: topic.partitions.len(),
             })
             .collect();
-        topics.sort_by(|one, other| one.name.cmp(&other.name));
+        topics.dyn_sort_by(|one, other| one.name.cmp(&other.name));
         Ok(topics)
     }
 

@@ -10,6 +10,7 @@ use corelog_protocol::native::{
     InitTransactionsResponse, ListGroupsResponse, OffsetCommitResponse, OffsetDeleteResponse,
     OffsetFetchResponse, RouteHint, StableOffsetFetchResponse, TransactionOffsetCommitResponse,
 };
+use futures_util::future::BoxFuture;
 use tracing::debug;
 
 use crate::cluster::{Cluster, Node};
@@ -188,48 +189,54 @@ impl Coordinator {
         if let Some(node) = *self.node.lock().unwrap_or_else(PoisonError::into_inner) {
             return Ok(node);
         }
-        let (request, found) = match &self.subject {
-            Subject::Group(group) => {
-                let groups = vec![group.clone()];
-                let found = self
-                    .cluster
-                    .call_any(&FindCoordinatorRequest { groups })
-                    .await?;
-                let mine = found.coordinators.into_iter().find(|it| it.group == *group);
-                let mine = mine.map(|it| (it.error, it.error_message, it.broker, it.shard));
-                ("FindCoordinator", mine)
+        self.look_up().await
+    }
+
+    fn look_up(&self) -> BoxFuture<'_, Result<Node, RequestError>> {
+        Box::pin(async move {
+            let (request, found) = match &self.subject {
+                Subject::Group(group) => {
+                    let groups = vec![group.clone()];
+                    let found = self
+                        .cluster
+                        .call_any(&FindCoordinatorRequest { groups })
+                        .await?;
+                    let mine = found.coordinators.into_iter().find(|it| it.group == *group);
+                    let mine = mine.map(|it| (it.error, it.error_message, it.broker, it.shard));
+                    ("FindCoordinator", mine)
+                }
+                Subject::Transactions(id) => {
+                    let request = FindTransactionCoordinatorRequest {
+                        transactional_ids: vec![id.clone()],
+                    };
+                    let mut found = self
+                        .cluster
+                        .call_any(&request)
+                        .await?
+                        .coordinators
+                        .into_iter();
+                    let mine = found.find(|it| it.transactional_id == *id);
+                    let mine = mine.map(|it| (it.error, it.error_message, it.broker, it.shard));
+                    ("FindTransactionCoordinator", mine)
+                }
+            };
+            let refused = |code, message| RequestError::Broker {
+                request,
+                code,
+                message,
+            };
+            let (error, message, broker, shard) = found.ok_or_else(|| {
+                let what = "the broker's response omits it";
+                refused(ErrorCode::CoordinatorNotAvailable, what.to_owned())
+            })?;
+            if error != ErrorCode::None {
+                return Err(refused(error, message_or_default(error, message)));
             }
-            Subject::Transactions(id) => {
-                let request = FindTransactionCoordinatorRequest {
-                    transactional_ids: vec![id.clone()],
-                };
-                let mut found = self
-                    .cluster
-                    .call_any(&request)
-                    .await?
-                    .coordinators
-                    .into_iter();
-                let mine = found.find(|it| it.transactional_id == *id);
-                let mine = mine.map(|it| (it.error, it.error_message, it.broker, it.shard));
-                ("FindTransactionCoordinator", mine)
-            }
-        };
-        let refused = |code, message| RequestError::Broker {
-            request,
-            code,
-            message,
-        };
-        let (error, message, broker, shard) = found.ok_or_else(|| {
-            let what = "the broker's response omits it";
-            refused(ErrorCode::CoordinatorNotAvailable, what.to_owned())
-        })?;
-        if error != ErrorCode::None {
-            return Err(refused(error, message_or_default(error, message)));
-        }
-        let node = Node { broker, shard };
-        debug!(subject = ?self.subject, %node, "coordinator found");
-        self.set(Some(node));
-        Ok(node)
+            let node = Node { broker, shard };
+            debug!(subject = ?self.subject, %node, "coordinator found");
+            self.set(Some(node));
+            Ok(node)
+        })
     }
 
     fn set(&self, node: Option<Node>) {

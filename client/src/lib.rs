@@ -145,6 +145,10 @@
 //! socket: framing, pipelining, subscriptions). No layer depends on one above it.
 #![warn(missing_docs)]
 
+// An `async fn` is compiled in every crate that awaits it, with all that it awaits or spawns. So
+// whatever connects, looks up metadata or starts a task returns a `BoxFuture`, and is compiled once,
+// here. The usual paths of `send` and `poll` are not boxed.
+
 mod admin;
 pub mod assignors;
 mod backoff;
@@ -181,6 +185,7 @@ pub use admin::{
     RestoreTopic, ShardDescription, TieredTopic, TopicDescription, TopicListing, TopicOnDisk,
     TopicReplicas, TopicSelector, TransactionDescription, TransactionFilter, UnmetRule,
 };
+// For corelog-streams.
 #[doc(hidden)]
 pub use config::ConfigReader;
 pub use config::{AutoOffsetReset, ClientConfig, FetchMode, Partitioner, parse_iso_duration};

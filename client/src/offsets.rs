@@ -8,6 +8,7 @@ use corelog_protocol::native::{
     DecodeError, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, OffsetQuery,
 };
 use corelog_protocol::{IsolationLevel, LeaderEpoch, Offset, Timestamp};
+use futures_util::future::BoxFuture;
 
 use crate::cluster::Cluster;
 use crate::error::ConsumeError;
@@ -56,13 +57,13 @@ pub(crate) async fn list_offsets_each(
 
 /// Like [`list_offsets_each`], but also returns the leader epoch, which lets a later leader detect
 /// truncation.
-pub(crate) async fn positions_each(
-    cluster: &Cluster,
-    queries: &[(TopicPartition, OffsetQuery)],
+pub(crate) fn positions_each<'a>(
+    cluster: &'a Cluster,
+    queries: &'a [(TopicPartition, OffsetQuery)],
     isolation: IsolationLevel,
     within: Duration,
-) -> Found<Option<(ListedOffset, LeaderEpoch)>> {
-    query_leaders(cluster, &OffsetsAt { isolation }, queries, within).await
+) -> BoxFuture<'a, Found<Option<(ListedOffset, LeaderEpoch)>>> {
+    Box::pin(async move { query_leaders(cluster, &OffsetsAt { isolation }, queries, within).await })
 }
 
 struct OffsetsAt {

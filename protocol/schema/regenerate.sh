@@ -39,7 +39,8 @@ checksum=$(cat $(LC_ALL=C ls ./*.fbs) |
     python3 -c 'import sys, zlib; print("%08x" % zlib.crc32(sys.stdin.buffer.read()))')
 {
     echo "// schemas: crc32 $checksum"
-    cat "$work/native_generated.rs"
+    # An inline function is compiled only where it is used, and no program prints a table.
+    sed 's/^  fn fmt(/  #[inline]\n&/' "$work/native_generated.rs"
 } >"$work/generated.rs"
 
 if [ "${1:-}" = --check ]; then

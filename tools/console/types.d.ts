@@ -1,4 +1,4 @@
-// The JSON of `tools/src/console`. Null means unknown, and times are milliseconds since 1970.
+// The JSON of `tools/cli/src/console`. Null means unknown, and times are milliseconds since 1970.
 
 declare const uPlot: typeof import("uplot");
 

@@ -3,11 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use corelog_broker::log::{
-    KnownTopics, LogConfig, LogOptions, PartitionLog, ShardLog, TopicPartition, recover,
-};
-use corelog_broker::runtime::{BufferPool, ExecutorOptions, Storage, launch_shard};
+use corelog_log::{KnownTopics, LogConfig, LogOptions, PartitionLog, ShardLog, recover};
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, ShardId, TopicId};
+use corelog_runtime::{BufferPool, ExecutorOptions, Storage, launch_shard};
+use corelog_types::TopicPartition;
 use serde_json::Value;
 use tempfile::TempDir;
 

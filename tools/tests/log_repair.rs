@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use corelog_broker::log::inspect::{BLOCK, GROUP_HEADER_BYTES, JournalGroup};
+use corelog_log::inspect::{BLOCK, GROUP_HEADER_BYTES, JournalGroup};
 use corelog_protocol::Compression;
 use corelog_protocol::record::split_batches;
 

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use corelog_broker::log::inspect::Aborted;
+use corelog_log::inspect::Aborted;
 use corelog_protocol::TransactionOutcome::{self, Abort, Commit};
 use corelog_protocol::record::{
     EndMarker, coordinator_batch, empty_batch, patch_base_offset, split_batches,

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use corelog_broker::log::inspect::Checkpoint;
+use corelog_log::inspect::Checkpoint;
 use corelog_protocol::Compression;
 
 use crate::harness::{Running, TestBroker};

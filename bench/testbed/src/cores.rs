@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use anyhow::{Result, bail, ensure};
 use core_affinity::CoreId;
+use corelog_collections::DynSort;
 
 /// `--cores` and `--client-cores`: `2` asks for two cores, `0,2-3` or `1,` names them. A core that
 /// is named twice runs two threads.
@@ -20,7 +21,7 @@ pub enum CoreChoice {
 impl CoreChoice {
     fn named<'a>(cores: impl IntoIterator<Item = &'a usize>) -> Option<Self> {
         let mut named: Vec<usize> = cores.into_iter().copied().collect();
-        named.sort_unstable();
+        named.dyn_sort();
         (!named.is_empty()).then_some(Self::Named(named))
     }
 }
@@ -50,7 +51,7 @@ impl FromStr for CoreChoice {
             }
             named.extend(first..=last);
         }
-        named.sort_unstable();
+        named.dyn_sort();
         Ok(Self::Named(named))
     }
 }
@@ -155,7 +156,7 @@ impl CoreLayout {
                 ),
             },
         };
-        clients.sort_unstable();
+        clients.dyn_sort();
         Ok(Self {
             broker: Vec::new(),
             clients,
@@ -226,10 +227,11 @@ pub fn available() -> Vec<usize> {
 /// As many of the `available` cores as a container's CPU quota pays for. The hyperthreads of one
 /// physical core follow each other, so that broker and clients do not share one.
 fn usable(available: &[usize]) -> Vec<usize> {
-    let mut cores = available.to_vec();
-    cores.sort_by_cached_key(|core| first_sibling(*core).unwrap_or(*core));
+    let with_sibling = |&core: &usize| (first_sibling(core).unwrap_or(core), core);
+    let mut cores = Vec::from_iter(available.iter().map(with_sibling));
+    cores.dyn_sort_by_key(|(sibling, _)| *sibling);
     cores.truncate(std::thread::available_parallelism().map_or(usize::MAX, usize::from));
-    cores
+    cores.into_iter().map(|(_, core)| core).collect()
 }
 
 fn first_sibling(core: usize) -> Option<usize> {

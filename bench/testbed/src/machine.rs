@@ -7,9 +7,10 @@ use std::sync::LazyLock;
 use std::thread;
 use std::time::Duration;
 
+use corelog_runtime::probe_machine;
 use serde::{Deserialize, Serialize};
 
-use crate::embedded::io_fallback;
+pub use corelog_runtime::raise_open_files_limit;
 
 /// Share of CPU steal time above which a run is flagged as noisy.
 pub const STEAL_WORTH_SAYING: f64 = 0.02;
@@ -88,6 +89,13 @@ impl Machine {
             io_fallback: dir.and_then(io_fallback),
         }
     }
+}
+
+/// The cause and the remedy, if brokers that this process starts cannot use io_uring.
+pub fn io_fallback(data_dir: &Path) -> Option<String> {
+    let mut findings = probe_machine(data_dir).findings.into_iter();
+    let finding = findings.find(|it| it.what.contains("falls back to epoll"))?;
+    Some(format!("{} {}", finding.what, finding.mend))
 }
 
 /// Peak RSS of this process.

@@ -10,8 +10,8 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use corelog_embedded::{Embedded, Options};
 use corelog_telemetry::printable::Printable;
-use corelog_testbed::embedded::{Embedded, Options};
 use corelog_testbed::security;
 use tokio::net::TcpSocket;
 
@@ -148,7 +148,7 @@ pub(crate) fn serve_if_called() -> Option<ExitCode> {
     }
     let arguments: Vec<OsString> = arguments.collect();
     // Recovery warnings are expected after a kill.
-    corelog_testbed::logging::start("error");
+    corelog_embedded::logging::start("error");
     Some(match serve(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

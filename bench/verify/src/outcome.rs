@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use anyhow::{Context, Result};
-use corelog_testbed::embedded;
+use corelog_testbed::machine;
 use serde::Serialize;
 
 use crate::Options;
@@ -34,7 +34,7 @@ impl Outcome {
     ) -> Result<Self> {
         let io_fallback = match options.brokers {
             Some(_) => None,
-            None => embedded::io_fallback(&options.data_dir),
+            None => machine::io_fallback(&options.data_dir),
         };
         let warning = io_fallback.as_ref().map(|it| format!("Warning: {it}\n"));
         let json = serde_json::to_string_pretty(&Json {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 use serde::Serialize;
 
@@ -74,7 +75,7 @@ impl VerifyReport {
     }
 
     pub(super) fn note_recoveries(&mut self, mut recoveries: Vec<Duration>) {
-        recoveries.sort_unstable();
+        recoveries.dyn_sort();
         let millis = |duration: &Duration| duration.as_secs_f64() * 1e3;
         self.kills = recoveries.len();
         self.recovery_median_ms = recoveries.get(recoveries.len() / 2).map(millis);

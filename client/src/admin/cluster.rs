@@ -1,6 +1,7 @@
 //! Cluster administration: describe brokers and the quorum, change voters, remove a broker, and
 //! finalize an upgrade.
 
+use corelog_collections::DynSort;
 use corelog_protocol::native::{
     ApiKey, ChangeVoterRequest, DescribeClusterRequest, FinalizeUpgradeRequest, MetadataRequest,
     QuorumMember, RegisteredBroker, RemoveBrokerRequest,
@@ -60,7 +61,7 @@ impl Admin {
         let live = response.brokers.iter().map(|broker| broker.id);
         self.cluster.discover_brokers(live.collect()).await;
         let mut brokers = response.brokers;
-        brokers.sort_by_key(|broker| broker.id);
+        brokers.dyn_sort_by_key(|broker| broker.id);
         Ok(ClusterDescription {
             cluster_id: response.cluster_id,
             controller: response.controller,

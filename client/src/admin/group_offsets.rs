@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::native::{
     MetadataRequest, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
     OffsetDeleteRequest, OffsetDeleteTopic, OffsetFetchRequest, OffsetFetchResponse,
@@ -88,7 +89,7 @@ impl Admin {
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<Outcomes, AdminError> {
         const ACTION: &str = "committing offsets";
-        let topics: BTreeSet<&Arc<str>> = offsets.keys().map(|it| &it.topic).collect();
+        let topics: BTreeSet<&Arc<str>> = offsets.keys().map(|it| &it.topic).insert_all();
         let ids = self.ids_of(ACTION, topics).await?;
         let mut outcomes = Outcomes::with_capacity(offsets.len());
         let mut known = Vec::with_capacity(offsets.len());

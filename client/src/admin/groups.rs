@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::native::messages;
 use corelog_protocol::native::{
     ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
@@ -132,7 +133,11 @@ impl Admin {
         check_group_error(described.error, described.error_message.as_ref(), group)?;
         let place = coordinator.find().await?;
         let names = self.names_of(ACTION, &described.members).await?;
-        let standbys = described.members.iter().filter_map(standbys_of).collect();
+        let standbys = described
+            .members
+            .iter()
+            .filter_map(standbys_of)
+            .insert_all();
         let group = GroupDescription {
             group: described.group,
             kind: described.kind,
@@ -160,7 +165,7 @@ impl Admin {
             .iter()
             .flat_map(|member| member.assigned.iter().chain(&member.target))
             .map(|topic| topic.topic_id)
-            .collect();
+            .insert_all();
         if ids.is_empty() {
             return Ok(HashMap::new());
         }
@@ -264,7 +269,7 @@ impl GroupMember {
 fn standbys_of(member: &messages::GroupMember) -> Option<(String, BTreeSet<TopicPartition>)> {
     let standbys = rack_id::standbys(member.rack_id.as_deref()?)?;
     let standbys = standbys.map(|(topic, partition)| TopicPartition::new(topic, partition));
-    Some((member.member_id.clone(), standbys.collect()))
+    Some((member.member_id.clone(), standbys.insert_all()))
 }
 
 fn named(topics: &[TopicPartitions], names: &HashMap<TopicId, Arc<str>>) -> Vec<TopicPartition> {
@@ -277,7 +282,7 @@ fn named(topics: &[TopicPartitions], names: &HashMap<TopicId, Arc<str>>) -> Vec<
                 .map(|partition| TopicPartition::new(Arc::clone(name), *partition))
         })
         .collect();
-    partitions.sort();
+    partitions.sort_unstable();
     partitions
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_protocol::native::{DescribeReplicasRequest, ReplicasWithDamage};
 use corelog_protocol::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 use futures_util::future::join_all;
@@ -109,14 +110,14 @@ impl Admin {
         if topics.is_none() {
             response
                 .topics
-                .sort_by(|one, other| one.name.cmp(&other.name));
+                .dyn_sort_by(|one, other| one.name.cmp(&other.name));
         }
         Ok(Replicas {
             feature_level: response.feature_level,
             brokers: response.brokers,
             disks: BTreeMap::new(),
             quarantines: BTreeMap::new(),
-            damage: damage.map(|it| ((it.topic_id, it.index), it)).collect(),
+            damage: damage.map(|it| ((it.topic_id, it.index), it)).insert_all(),
             topics: response.topics,
         })
     }

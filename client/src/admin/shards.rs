@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::native::DescribeShardRequest;
 use corelog_protocol::{BrokerId, ShardId};
 use futures_util::future::join_all;
@@ -37,6 +38,6 @@ impl Admin {
                 });
             }
         }
-        Ok(join_all(asking).await.into_iter().collect())
+        Ok(join_all(asking).await.into_iter().insert_all())
     }
 }

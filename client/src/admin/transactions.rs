@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::native::{
     AbortTransactionRequest, AbortTransactionResponse, DescribeProducersRequest,
     DescribeProducersResponse, DescribeTransactionsRequest, DescribeTransactionsResponse,
@@ -146,7 +147,7 @@ impl Admin {
             let named = |index| TopicPartition::new(Arc::clone(&name), index);
             partitions.extend(topic.partitions.into_iter().map(named));
         }
-        partitions.sort();
+        partitions.sort_unstable();
         Ok(TransactionDescription {
             transactional_id: described.transactional_id,
             state: described.state,
@@ -171,7 +172,7 @@ impl Admin {
         let mut described = Producers::with_capacity(partitions.len());
         let mut by_leader: BTreeMap<Leader, Vec<&TopicPartition>> = BTreeMap::new();
         let topics = self.topics_of(ACTION, partitions).await?;
-        for partition in partitions.iter().collect::<BTreeSet<_>>() {
+        for partition in partitions.iter().insert_all::<BTreeSet<_>>() {
             match leader_of(ACTION, partition, &topics) {
                 Ok(leader) => by_leader.entry(leader).or_default().push(partition),
                 Err(error) => drop(described.insert(partition.clone(), Err(error))),
@@ -242,7 +243,7 @@ impl Admin {
         action: &'static str,
         partitions: &[TopicPartition],
     ) -> Result<HashMap<String, TopicMetadata>, AdminError> {
-        let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).collect();
+        let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).insert_all();
         let names = names.into_iter();
         let selectors = names.map(|name| TopicSelector::Name(name.to_owned()));
         let request = MetadataRequest {

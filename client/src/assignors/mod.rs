@@ -36,6 +36,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_protocol::PartitionIndex;
 
 use crate::record::TopicPartition;
@@ -87,7 +88,7 @@ impl Subscriber {
 /// member id does not change the assignment.
 fn in_assignment_order(members: &[Subscriber]) -> Vec<&Subscriber> {
     let mut sorted: Vec<&Subscriber> = members.iter().collect();
-    sorted.sort_by_key(|member| {
+    sorted.dyn_sort_by_key(|member| {
         let instance_id = member.instance_id.as_deref();
         (instance_id.is_none(), instance_id, &member.member_id)
     });
@@ -96,7 +97,7 @@ fn in_assignment_order(members: &[Subscriber]) -> Vec<&Subscriber> {
 
 fn empty_shares(members: &[Subscriber]) -> Shares {
     let ids = members.iter().map(|member| member.member_id.clone());
-    ids.map(|id| (id, Vec::new())).collect()
+    ids.map(|id| (id, Vec::new())).insert_all()
 }
 
 fn partitions(topic: &str, count: i32) -> impl Iterator<Item = TopicPartition> {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::{DynSort, InsertAll};
+
 use super::{PartitionCounts, Shares, Subscriber, partitions};
 use crate::record::TopicPartition;
 
@@ -45,10 +47,10 @@ struct StickyAssignment<'a> {
 impl<'a> StickyAssignment<'a> {
     fn new(topics: &'a PartitionCounts, members: &'a [Subscriber]) -> Self {
         let mut members: Vec<&Subscriber> = members.iter().collect();
-        members.sort_by_key(|member| &member.member_id);
+        members.dyn_sort_by_key(|member| &member.member_id);
         let mut subscribed: BTreeMap<&str, (i32, Vec<usize>)> = BTreeMap::new();
         for (index, member) in members.iter().enumerate() {
-            let wanted: BTreeSet<&String> = member.topics.iter().collect();
+            let wanted: BTreeSet<&str> = member.topics.iter().map(String::as_str).insert_all();
             for topic in wanted {
                 if let Some((topic, &count)) = topics.get_key_value(topic) {
                     let entry = subscribed.entry(topic).or_insert((count, Vec::new()));
@@ -68,7 +70,7 @@ impl<'a> StickyAssignment<'a> {
         self.fill(&kept);
         while self.balance() {}
         let ids = self.members.iter().map(|member| member.member_id.clone());
-        ids.zip(self.shares).collect()
+        ids.zip(self.shares).insert_all()
     }
 
     /// Keeps each member's owned partitions if it still subscribes to them. Of conflicting claims
@@ -79,7 +81,7 @@ impl<'a> StickyAssignment<'a> {
             for partition in member.owned.iter().filter(|owned| self.exists(owned)) {
                 let claim = claims.entry(partition).or_default();
                 if claim.1.is_empty() || member.generation > claim.0 {
-                    *claim = (member.generation, BTreeSet::from([index]));
+                    *claim = (member.generation, std::iter::once(index).insert_all());
                 } else if member.generation == claim.0 {
                     claim.1.insert(index);
                 }
@@ -107,7 +109,7 @@ impl<'a> StickyAssignment<'a> {
     /// subscribers go first, since they are the most constrained.
     fn fill(&mut self, kept: &BTreeSet<TopicPartition>) {
         let mut topics: Vec<_> = self.topics.iter().collect();
-        topics.sort_by_key(|(name, (_, subscribers))| (subscribers.len(), **name));
+        topics.dyn_sort_by_key(|(name, (_, subscribers))| (subscribers.len(), **name));
         for (name, (count, subscribers)) in topics {
             for partition in partitions(name, *count) {
                 if kept.contains(&partition) {
@@ -129,7 +131,7 @@ impl<'a> StickyAssignment<'a> {
     fn balance(&mut self) -> bool {
         let mut moved = false;
         let mut givers: Vec<usize> = (0..self.members.len()).collect();
-        givers.sort_by_key(|index| std::cmp::Reverse(self.shares[*index].len()));
+        givers.dyn_sort_by_key(|index| std::cmp::Reverse(self.shares[*index].len()));
         for giver in givers {
             while let Some((position, taker)) = self.find_move(giver) {
                 let partition = self.shares[giver].remove(position);
@@ -147,7 +149,7 @@ impl<'a> StickyAssignment<'a> {
         let mut best: Option<(usize, usize)> = None;
         let mut seen = BTreeSet::new();
         for (position, partition) in share.iter().enumerate().rev() {
-            if !seen.insert(&partition.topic) {
+            if !seen.insert(&*partition.topic) {
                 continue;
             }
             let Some((_, subscribers)) = self.topics.get(&*partition.topic) else {

@@ -4,6 +4,7 @@
 use std::pin::pin;
 
 use corelog_protocol::BrokerId;
+use futures_util::future::BoxFuture;
 use rand::seq::SliceRandom;
 use tracing::debug;
 
@@ -45,22 +46,24 @@ impl Cluster {
     }
 
     /// A connection to any broker.
-    pub(crate) async fn any(&self) -> Result<Connection, ConnectionError> {
-        let image = self.image();
-        let mut dials = live_brokers(&image);
-        let live = dials.len();
-        for server in &self.settings.bootstrap_servers {
-            if !dials.iter().any(|dial| dial.address == *server) {
-                dials.push(Dial {
-                    address: server.clone(),
-                    cluster_id: image.known_cluster_id(),
-                    broker: None,
-                    shard: None,
-                });
+    pub(crate) fn any(&self) -> BoxFuture<'_, Result<Connection, ConnectionError>> {
+        Box::pin(async move {
+            let image = self.image();
+            let mut dials = live_brokers(&image);
+            let live = dials.len();
+            for server in &self.settings.bootstrap_servers {
+                if !dials.iter().any(|dial| dial.address == *server) {
+                    dials.push(Dial {
+                        address: server.clone(),
+                        cluster_id: image.known_cluster_id(),
+                        broker: None,
+                        shard: None,
+                    });
+                }
             }
-        }
-        dials[live..].shuffle(&mut rand::rng());
-        self.control.get(&dials, &self.settings, &self.stalls).await
+            dials[live..].shuffle(&mut rand::rng());
+            self.control.get(&dials, &self.settings, &self.stalls).await
+        })
     }
 
     /// Refreshes the metadata if `live` has an unknown broker, so that the client learns of new
@@ -91,15 +94,17 @@ impl Cluster {
         drop(tokio::time::timeout(LIVENESS_CHECK_INTERVAL, self.connect_to_other(broker)).await);
     }
 
-    async fn connect_to_other(&self, broker: BrokerId) -> Option<Connection> {
-        let mut others = live_brokers(&self.image());
-        others.retain(|dial| dial.broker != Some(broker));
-        if others.is_empty() {
-            return None;
-        }
-        debug!(%broker, "switching to another broker");
-        let left = self.control.leave(broker, &others, &self.settings);
-        left.await.ok()
+    fn connect_to_other(&self, broker: BrokerId) -> BoxFuture<'_, Option<Connection>> {
+        Box::pin(async move {
+            let mut others = live_brokers(&self.image());
+            others.retain(|dial| dial.broker != Some(broker));
+            if others.is_empty() {
+                return None;
+            }
+            debug!(%broker, "switching to another broker");
+            let left = self.control.leave(broker, &others, &self.settings);
+            left.await.ok()
+        })
     }
 }
 

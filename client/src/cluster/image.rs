@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
+use corelog_collections::DynSort;
 use corelog_protocol::native::{BrokerInfo, MetadataResponse, PartitionMetadata, TopicMetadata};
 use corelog_protocol::{BrokerId, ErrorCode, LeaderEpoch, PartitionIndex, ShardId, TopicId};
 use tokio::time::Instant;
@@ -148,7 +149,7 @@ impl Topic {
     pub(crate) fn read(name: Arc<str>, topic: TopicMetadata, known: Option<&Arc<Self>>) -> Self {
         let known = known.filter(|known| known.id == topic.id);
         let mut partitions = topic.partitions;
-        partitions.sort_by_key(|partition| partition.index);
+        partitions.dyn_sort_by_key(|partition| partition.index);
         let partitions = partitions
             .into_iter()
             .enumerate()

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use corelog_protocol::native::{ApiVersionsRequest, MetadataRequest, TopicSelector};
 use corelog_protocol::{BrokerId, ErrorCode, ShardId};
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -59,36 +60,38 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Connects to any bootstrap server and learns the brokers, trying for `within`.
-    pub(crate) async fn connect(
+    pub(crate) fn connect(
         settings: ConnectionSettings,
         within: Duration,
-    ) -> Result<Arc<Self>, ConnectError> {
-        let start = Instant::now();
-        let cluster = Arc::new(Self {
-            control: ConnectionSlot::new(settings.reconnect_backoff),
-            settings,
-            image: RwLock::new(Arc::new(ClusterImage::default())),
-            refreshing: tokio::sync::Mutex::new(0),
-            topics: Mutex::new(BTreeSet::new()),
-            nodes: Mutex::new(HashMap::new()),
-            stalls: StallReporter::default(),
-        });
-        let mut backoff = Backoff::new(cluster.settings.retry_backoff);
-        loop {
-            let last = match cluster.refresh(0).await {
-                Ok(_) => return Ok(cluster),
-                Err(error) => error,
-            };
-            let wait = backoff.next_wait();
-            if !last.is_retriable() || start.elapsed() + wait >= within {
-                return Err(ConnectError::Unreachable {
-                    servers: cluster.settings.bootstrap_servers.join(","),
-                    waited: start.elapsed(),
-                    last,
-                });
+    ) -> BoxFuture<'static, Result<Arc<Self>, ConnectError>> {
+        Box::pin(async move {
+            let start = Instant::now();
+            let cluster = Arc::new(Self {
+                control: ConnectionSlot::new(settings.reconnect_backoff),
+                settings,
+                image: RwLock::new(Arc::new(ClusterImage::default())),
+                refreshing: tokio::sync::Mutex::new(0),
+                topics: Mutex::new(BTreeSet::new()),
+                nodes: Mutex::new(HashMap::new()),
+                stalls: StallReporter::default(),
+            });
+            let mut backoff = Backoff::new(cluster.settings.retry_backoff);
+            loop {
+                let last = match cluster.refresh(0).await {
+                    Ok(_) => return Ok(cluster),
+                    Err(error) => error,
+                };
+                let wait = backoff.next_wait();
+                if !last.is_retriable() || start.elapsed() + wait >= within {
+                    return Err(ConnectError::Unreachable {
+                        servers: cluster.settings.bootstrap_servers.join(","),
+                        waited: start.elapsed(),
+                        last,
+                    });
+                }
+                tokio::time::sleep(wait).await;
             }
-            tokio::time::sleep(wait).await;
-        }
+        })
     }
 
     pub(crate) fn settings(&self) -> &ConnectionSettings {
@@ -138,43 +141,48 @@ impl Cluster {
     }
 
     /// Refreshes the metadata, unless the image is already newer than version `seen`.
-    pub(crate) async fn refresh(&self, seen: u64) -> Result<Arc<ClusterImage>, RequestError> {
-        let mut unchanged_refreshes = self.refreshing.lock().await;
-        let current = self.image();
-        if current.version > seen {
-            return Ok(current);
-        }
-        let topics = {
-            let topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
-            topics
-                .iter()
-                .map(|name| TopicSelector::Name(name.to_string()))
-                .collect()
-        };
-        let request = MetadataRequest {
-            topics: Some(topics),
-        };
-        let (response, broker) = self.ask_any(&request).await?;
-        let metadata_position = (response.metadata_epoch, response.metadata_offset);
-        *unchanged_refreshes = match metadata_position.cmp(&current.metadata_position) {
-            Ordering::Greater => 0,
-            Ordering::Equal => *unchanged_refreshes + 1,
-            Ordering::Less => MAX_UNCHANGED_REFRESHES,
-        };
-        let image = Arc::new(current.updated(response));
-        debug!(
-            version = image.version,
-            brokers = image.brokers.len(),
-            topics = image.topics.len(),
-            "metadata refreshed"
-        );
-        self.forget_brokers_not_in(&image);
-        *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&image);
-        if *unchanged_refreshes >= MAX_UNCHANGED_REFRESHES {
-            *unchanged_refreshes = 0;
-            self.switch_broker(broker).await;
-        }
-        Ok(image)
+    pub(crate) fn refresh(
+        &self,
+        seen: u64,
+    ) -> BoxFuture<'_, Result<Arc<ClusterImage>, RequestError>> {
+        Box::pin(async move {
+            let mut unchanged_refreshes = self.refreshing.lock().await;
+            let current = self.image();
+            if current.version > seen {
+                return Ok(current);
+            }
+            let topics = {
+                let topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+                topics
+                    .iter()
+                    .map(|name| TopicSelector::Name(name.to_string()))
+                    .collect()
+            };
+            let request = MetadataRequest {
+                topics: Some(topics),
+            };
+            let (response, broker) = self.ask_any(&request).await?;
+            let metadata_position = (response.metadata_epoch, response.metadata_offset);
+            *unchanged_refreshes = match metadata_position.cmp(&current.metadata_position) {
+                Ordering::Greater => 0,
+                Ordering::Equal => *unchanged_refreshes + 1,
+                Ordering::Less => MAX_UNCHANGED_REFRESHES,
+            };
+            let image = Arc::new(current.updated(response));
+            debug!(
+                version = image.version,
+                brokers = image.brokers.len(),
+                topics = image.topics.len(),
+                "metadata refreshed"
+            );
+            self.forget_brokers_not_in(&image);
+            *self.image.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&image);
+            if *unchanged_refreshes >= MAX_UNCHANGED_REFRESHES {
+                *unchanged_refreshes = 0;
+                self.switch_broker(broker).await;
+            }
+            Ok(image)
+        })
     }
 
     /// Resolves when the control connection closes; immediately if the last connect failed.
@@ -185,28 +193,29 @@ impl Cluster {
     }
 
     /// The connection to one shard of one broker.
-    pub(crate) async fn node(&self, node: Node) -> Result<Connection, ConnectionError> {
-        let image = self.image();
-        let broker = image
-            .brokers
-            .get(&node.broker)
-            .ok_or(ConnectionError::UnknownBroker {
-                broker: node.broker,
-            })?;
-        let dial = Dial {
-            address: address_of(&broker.host, broker.port),
-            cluster_id: image.known_cluster_id(),
-            broker: Some(node.broker),
-            shard: Some(node.shard),
-        };
-        let slot =
-            {
+    pub(crate) fn node(&self, node: Node) -> BoxFuture<'_, Result<Connection, ConnectionError>> {
+        Box::pin(async move {
+            let image = self.image();
+            let broker = image
+                .brokers
+                .get(&node.broker)
+                .ok_or(ConnectionError::UnknownBroker {
+                    broker: node.broker,
+                })?;
+            let dial = Dial {
+                address: address_of(&broker.host, broker.port),
+                cluster_id: image.known_cluster_id(),
+                broker: Some(node.broker),
+                shard: Some(node.shard),
+            };
+            let slot = {
                 let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
                 Arc::clone(nodes.entry(node).or_insert_with(|| {
                     Arc::new(ConnectionSlot::new(self.settings.reconnect_backoff))
                 }))
             };
-        slot.get(&[dial], &self.settings, &self.stalls).await
+            slot.get(&[dial], &self.settings, &self.stalls).await
+        })
     }
 
     /// Like [`node`](Self::node), but refreshes the metadata on failure, in case the broker is new

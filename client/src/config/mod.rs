@@ -155,14 +155,14 @@ impl ClientConfig {
 
 impl fmt::Debug for ClientConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = self
-            .iter()
-            .map(|(name, value)| match Self::is_sensitive(name) {
-                true => (name, "[hidden]"),
-                false => (name, value),
-            });
+        let mut shown = self.settings.clone();
+        for (name, value) in &mut shown {
+            if Self::is_sensitive(name) {
+                *value = "[hidden]".to_owned();
+            }
+        }
         f.debug_struct("ClientConfig")
-            .field("settings", &BTreeMap::from_iter(shown))
+            .field("settings", &shown)
             .finish()
     }
 }

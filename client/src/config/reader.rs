@@ -6,6 +6,8 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
+use corelog_collections::DynSort;
+
 use super::{ClientConfig, ConfigError, ConnectionSettings};
 
 /// Reads settings, and rejects the names that were not read.
@@ -121,7 +123,7 @@ impl<'a> ConfigReader<'a> {
     /// # Errors
     /// [`ConfigError::UnknownName`].
     pub fn finish(mut self, role: impl Display) -> Result<(), ConfigError> {
-        self.known.sort_unstable();
+        self.known.dyn_sort_by(Ord::cmp);
         self.known.dedup();
         for (name, _) in self.config.iter() {
             if self.known.binary_search(&name).is_err() {

@@ -257,7 +257,7 @@ impl Assignment {
 
     pub(super) fn partitions(&self) -> Vec<TopicPartition> {
         let mut partitions: Vec<TopicPartition> = self.partitions.keys().cloned().collect();
-        partitions.sort();
+        partitions.sort_unstable();
         partitions
     }
 

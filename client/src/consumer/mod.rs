@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use corelog_protocol::Offset;
 use corelog_protocol::OffsetQuery;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -129,49 +130,51 @@ impl Consumer {
         Ok(())
     }
 
-    pub(crate) async fn check_exist(
-        &self,
-        partitions: &[TopicPartition],
-    ) -> Result<(), ConsumeError> {
-        let cluster = &self.shared.cluster;
-        let mut image = cluster.image();
-        for partition in partitions {
-            cluster.track_topic(&partition.topic);
-        }
-        let start = Instant::now();
-        let within = self.shared.settings.api_timeout;
-        let mut backoff = crate::backoff::Backoff::new(cluster.settings().retry_backoff);
-        let mut reason = "no broker responded".to_owned();
-        // A partition that the metadata lacks may have been added since it was fetched.
-        while partitions.iter().any(|partition| !image.has(partition)) {
-            let left = within.saturating_sub(start.elapsed());
-            let refreshed = tokio::time::timeout(left, cluster.refresh(image.version)).await;
-            reason = match refreshed {
-                Ok(Ok(newer)) => {
-                    image = newer;
-                    for partition in partitions {
-                        crate::leaders::check_exists(&image, partition)?;
+    pub(crate) fn check_exist<'a>(
+        &'a self,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<(), ConsumeError>> {
+        Box::pin(async move {
+            let cluster = &self.shared.cluster;
+            let mut image = cluster.image();
+            for partition in partitions {
+                cluster.track_topic(&partition.topic);
+            }
+            let start = Instant::now();
+            let within = self.shared.settings.api_timeout;
+            let mut backoff = crate::backoff::Backoff::new(cluster.settings().retry_backoff);
+            let mut reason = "no broker responded".to_owned();
+            // A partition that the metadata lacks may have been added since it was fetched.
+            while partitions.iter().any(|partition| !image.has(partition)) {
+                let left = within.saturating_sub(start.elapsed());
+                let refreshed = tokio::time::timeout(left, cluster.refresh(image.version)).await;
+                reason = match refreshed {
+                    Ok(Ok(newer)) => {
+                        image = newer;
+                        for partition in partitions {
+                            crate::leaders::check_exists(&image, partition)?;
+                        }
+                        "the metadata omits some topics".to_owned()
                     }
-                    "the metadata omits some topics".to_owned()
+                    Ok(Err(error)) if error.is_retriable() => error.to_string(),
+                    Ok(Err(error)) => return Err(error.into()),
+                    // The previous error is more informative than the timeout.
+                    Err(_elapsed) => reason,
+                };
+                let wait = backoff.next_wait();
+                if start.elapsed() + wait >= within {
+                    return Err(ConsumeError::Timeout {
+                        action: "asking for topics",
+                        waited: start.elapsed(),
+                        reason,
+                    });
                 }
-                Ok(Err(error)) if error.is_retriable() => error.to_string(),
-                Ok(Err(error)) => return Err(error.into()),
-                // The previous error is more informative than the timeout.
-                Err(_elapsed) => reason,
-            };
-            let wait = backoff.next_wait();
-            if start.elapsed() + wait >= within {
-                return Err(ConsumeError::Timeout {
-                    action: "asking for topics",
-                    waited: start.elapsed(),
-                    reason,
-                });
+                if !partitions.iter().all(|partition| image.has(partition)) {
+                    tokio::time::sleep(wait).await;
+                }
             }
-            if !partitions.iter().all(|partition| image.has(partition)) {
-                tokio::time::sleep(wait).await;
-            }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// The partitions assigned, in order.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::Offset;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::watch;
@@ -200,7 +201,7 @@ impl Member {
             };
             (progress.partition, committed)
         });
-        let mut offsets: BTreeMap<_, _> = positions.collect();
+        let mut offsets: BTreeMap<_, _> = positions.insert_all();
         offsets.extend(instead);
         GroupOffsets::of_member(self, offsets)
     }

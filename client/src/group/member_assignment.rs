@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::native::TopicPartitions;
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
 
@@ -87,7 +88,7 @@ impl MemberAssignment {
                     partition: *partition,
                 })
             })
-            .collect();
+            .insert_all();
         let target = &self.target;
         self.incoming.retain(|id, _| target.contains(id));
         for id in self.target.clone() {
@@ -271,7 +272,7 @@ impl MemberAssignment {
             .keys()
             .chain(self.incoming.keys())
             .copied()
-            .collect()
+            .insert_all()
     }
 
     /// Why a partition is not owned.

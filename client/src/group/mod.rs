@@ -23,7 +23,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::Offset;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream};
 use tokio::time::Instant;
 
@@ -131,19 +133,22 @@ impl GroupConsumer {
         Self::start(GroupSettings::read(config)?).await
     }
 
-    pub(crate) async fn start(settings: GroupSettings) -> Result<Self, ConnectError> {
-        let consumer = &settings.consumer;
-        let cluster = Cluster::connect(consumer.connection.clone(), consumer.api_timeout).await?;
-        let reader = Consumer::start(consumer.clone(), Arc::clone(&cluster));
-        let shared = Arc::new(Shared::new(settings, cluster));
-        let tasks = [
-            tokio::spawn(heartbeats::run(Arc::clone(&shared))).abort_handle(),
-            tokio::spawn(start_offsets::run(Arc::clone(&shared))).abort_handle(),
-            tokio::spawn(commits::run(Arc::clone(&shared))).abort_handle(),
-        ];
-        Ok(Self {
-            member: Member::new(shared, reader, tasks),
-            listener: None,
+    pub(crate) fn start(settings: GroupSettings) -> BoxFuture<'static, Result<Self, ConnectError>> {
+        Box::pin(async move {
+            let consumer = &settings.consumer;
+            let cluster =
+                Cluster::connect(consumer.connection.clone(), consumer.api_timeout).await?;
+            let reader = Consumer::start(consumer.clone(), Arc::clone(&cluster));
+            let shared = Arc::new(Shared::new(settings, cluster));
+            let tasks = [
+                tokio::spawn(heartbeats::run(Arc::clone(&shared))).abort_handle(),
+                tokio::spawn(start_offsets::run(Arc::clone(&shared))).abort_handle(),
+                tokio::spawn(commits::run(Arc::clone(&shared))).abort_handle(),
+            ];
+            Ok(Self {
+                member: Member::new(shared, reader, tasks),
+                listener: None,
+            })
         })
     }
 
@@ -156,7 +161,7 @@ impl GroupConsumer {
         &mut self,
         topics: impl IntoIterator<Item = T>,
     ) -> Result<(), GroupError> {
-        let topics: BTreeSet<String> = topics.into_iter().map(Into::into).collect();
+        let topics: BTreeSet<String> = topics.into_iter().map(Into::into).insert_all();
         for topic in &topics {
             self.member
                 .shared
@@ -279,7 +284,7 @@ impl GroupConsumer {
             Pending::Revoke(leaving) => names(&leaving),
             Pending::Lost(_) | Pending::Take | Pending::Nothing => Vec::new(),
         };
-        partitions.sort();
+        partitions.sort_unstable();
         partitions
     }
 
@@ -347,60 +352,62 @@ impl GroupConsumer {
 
     /// Reconciles with the target assignment, without waiting for the coordinator. Returns false if
     /// partitions must be released but `revoke_when` defers that.
-    async fn reconcile(&mut self, revoke_when: RevokeWhen) -> bool {
-        let Self { member, listener } = self;
-        loop {
-            if !member.to_announce.is_empty() {
-                let partitions = member.to_announce.clone();
-                if let Some(listener) = listener {
-                    let rebalance = Rebalance { member };
-                    listener.assigned(rebalance, &partitions).await;
-                }
-                member.to_announce.clear();
-            }
-            let pending = member.shared.membership().member_assignment.pending();
-            match pending {
-                Pending::Lost(_) | Pending::Revoke(_) if revoke_when == RevokeWhen::Later => {
-                    return false;
-                }
-                Pending::Lost(lost) => {
-                    let lost = names(&lost);
-                    member.revocation = None;
-                    member.give_up(&lost);
-                    if let Some(listener) = listener {
-                        listener.lost(&lost).await;
-                    }
-                    member
-                        .shared
-                        .change(|membership| membership.member_assignment.clear_lost());
-                }
-                // Finish a revocation in progress, even if the partitions were reassigned to this
-                // member.
-                _ if member.revocation.is_some() => {
-                    let Some(leaving) = member.revocable() else {
-                        // The commit task signals a change when it completes.
-                        member.is_behind = false;
-                        return true;
-                    };
-                    let partitions = names(&leaving);
+    fn reconcile(&mut self, revoke_when: RevokeWhen) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let Self { member, listener } = self;
+            loop {
+                if !member.to_announce.is_empty() {
+                    let partitions = member.to_announce.clone();
                     if let Some(listener) = listener {
                         let rebalance = Rebalance { member };
-                        listener.revoked(rebalance, &partitions).await;
+                        listener.assigned(rebalance, &partitions).await;
                     }
-                    member.give_up(&partitions);
-                    member.revocation = None;
-                    member
-                        .shared
-                        .change(|membership| membership.member_assignment.revoked(&leaving));
+                    member.to_announce.clear();
                 }
-                Pending::Revoke(leaving) => member.begin_revocation(leaving),
-                Pending::Take => member.add_assigned(),
-                Pending::Nothing => {
-                    member.is_behind = false;
-                    return true;
+                let pending = member.shared.membership().member_assignment.pending();
+                match pending {
+                    Pending::Lost(_) | Pending::Revoke(_) if revoke_when == RevokeWhen::Later => {
+                        return false;
+                    }
+                    Pending::Lost(lost) => {
+                        let lost = names(&lost);
+                        member.revocation = None;
+                        member.give_up(&lost);
+                        if let Some(listener) = listener {
+                            listener.lost(&lost).await;
+                        }
+                        member
+                            .shared
+                            .change(|membership| membership.member_assignment.clear_lost());
+                    }
+                    // Finish a revocation in progress, even if the partitions were reassigned to this
+                    // member.
+                    _ if member.revocation.is_some() => {
+                        let Some(leaving) = member.revocable() else {
+                            // The commit task signals a change when it completes.
+                            member.is_behind = false;
+                            return true;
+                        };
+                        let partitions = names(&leaving);
+                        if let Some(listener) = listener {
+                            let rebalance = Rebalance { member };
+                            listener.revoked(rebalance, &partitions).await;
+                        }
+                        member.give_up(&partitions);
+                        member.revocation = None;
+                        member
+                            .shared
+                            .change(|membership| membership.member_assignment.revoked(&leaving));
+                    }
+                    Pending::Revoke(leaving) => member.begin_revocation(leaving),
+                    Pending::Take => member.add_assigned(),
+                    Pending::Nothing => {
+                        member.is_behind = false;
+                        return true;
+                    }
                 }
             }
-        }
+        })
     }
 
     /// Returns an endless stream of records, which continues after errors. A record counts as

@@ -6,6 +6,7 @@ use corelog_protocol::native::{
     MemberEpoch, OffsetFetchRequest, OffsetFetchResponse, StableOffsetFetchRequest,
 };
 use corelog_protocol::{ErrorCode, IsolationLevel, LeaderEpoch, Offset};
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::member_assignment::{TopicIdPartition, by_topic};
@@ -159,66 +160,69 @@ pub(super) enum UnknownTopic {
 }
 
 /// Fetches committed offsets, retrying for up to `default.api.timeout.ms`.
-pub(super) async fn fetch(
-    shared: &Shared,
-    partitions: &HashMap<TopicIdPartition, TopicPartition>,
+pub(super) fn fetch<'a>(
+    shared: &'a Shared,
+    partitions: &'a HashMap<TopicIdPartition, TopicPartition>,
     unknown: UnknownTopic,
-) -> Result<HashMap<TopicPartition, Option<CommittedOffset>>, GroupError> {
-    let start = Instant::now();
-    let within = shared.settings.consumer.api_timeout;
-    let mut backoff = Backoff::new(shared.cluster.settings().retry_backoff);
-    let mut committed = HashMap::with_capacity(partitions.len());
-    loop {
-        let left = partitions
-            .iter()
-            .filter(|(_, name)| !committed.contains_key(*name))
-            .map(|(id, _)| id);
-        let asking = fetch_once(shared, None, left);
-        let remaining = within.saturating_sub(start.elapsed());
-        let mut reason = "the coordinator has not responded".to_owned();
-        match tokio::time::timeout(remaining, asking).await {
-            Ok(Ok(fetched)) => {
-                for (id, found) in fetched.found {
-                    if let Some(name) = partitions.get(&id) {
-                        committed.insert(name.clone(), found);
+) -> BoxFuture<'a, Result<HashMap<TopicPartition, Option<CommittedOffset>>, GroupError>> {
+    Box::pin(async move {
+        let start = Instant::now();
+        let within = shared.settings.consumer.api_timeout;
+        let mut backoff = Backoff::new(shared.cluster.settings().retry_backoff);
+        let mut committed = HashMap::with_capacity(partitions.len());
+        loop {
+            let left = partitions
+                .iter()
+                .filter(|(_, name)| !committed.contains_key(*name))
+                .map(|(id, _)| id);
+            let asking = fetch_once(shared, None, left);
+            let remaining = within.saturating_sub(start.elapsed());
+            let mut reason = "the coordinator has not responded".to_owned();
+            match tokio::time::timeout(remaining, asking).await {
+                Ok(Ok(fetched)) => {
+                    for (id, found) in fetched.found {
+                        if let Some(name) = partitions.get(&id) {
+                            committed.insert(name.clone(), found);
+                        }
+                    }
+                    for (id, (code, message)) in fetched.refused {
+                        let Some(partition) = partitions.get(&id).cloned() else {
+                            continue;
+                        };
+                        if code == ErrorCode::UnknownTopicId && unknown == UnknownTopic::HasNoOffset
+                        {
+                            committed.insert(partition, None);
+                            continue;
+                        }
+                        if !code.is_retriable() {
+                            return Err(GroupError::Partition {
+                                group: shared.settings.group_id.clone(),
+                                action: ACTION,
+                                partition,
+                                code,
+                                message,
+                            });
+                        }
+                        reason = format!("{partition}: {code}: {message}");
                     }
                 }
-                for (id, (code, message)) in fetched.refused {
-                    let Some(partition) = partitions.get(&id).cloned() else {
-                        continue;
-                    };
-                    if code == ErrorCode::UnknownTopicId && unknown == UnknownTopic::HasNoOffset {
-                        committed.insert(partition, None);
-                        continue;
-                    }
-                    if !code.is_retriable() {
-                        return Err(GroupError::Partition {
-                            group: shared.settings.group_id.clone(),
-                            action: ACTION,
-                            partition,
-                            code,
-                            message,
-                        });
-                    }
-                    reason = format!("{partition}: {code}: {message}");
-                }
+                Ok(Err(OffsetFetchError::Retriable(why))) => reason = why,
+                Ok(Err(OffsetFetchError::Fatal(error))) => return Err(error),
+                Err(_elapsed) => {}
             }
-            Ok(Err(OffsetFetchError::Retriable(why))) => reason = why,
-            Ok(Err(OffsetFetchError::Fatal(error))) => return Err(error),
-            Err(_elapsed) => {}
+            if committed.len() == partitions.len() {
+                return Ok(committed);
+            }
+            let wait = backoff.next_wait();
+            if start.elapsed() + wait >= within {
+                return Err(GroupError::Timeout {
+                    group: shared.settings.group_id.clone(),
+                    action: ACTION,
+                    waited: start.elapsed(),
+                    reason,
+                });
+            }
+            tokio::time::sleep(wait).await;
         }
-        if committed.len() == partitions.len() {
-            return Ok(committed);
-        }
-        let wait = backoff.next_wait();
-        if start.elapsed() + wait >= within {
-            return Err(GroupError::Timeout {
-                group: shared.settings.group_id.clone(),
-                action: ACTION,
-                waited: start.elapsed(),
-                reason,
-            });
-        }
-        tokio::time::sleep(wait).await;
-    }
+    })
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::native::{
     MemberEpoch, OffsetCommitPartition, OffsetCommitResponse, OffsetCommitTopic,
     TransactionOffsetCommitRequest,
@@ -83,7 +84,7 @@ impl GroupOffsets {
         Self {
             group: group.into(),
             member: None,
-            entries: entries.collect(),
+            entries: entries.insert_all(),
             abandoned: None,
         }
     }

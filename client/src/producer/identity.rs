@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use corelog_protocol::native::InitProducerIdRequest;
 use corelog_protocol::{ErrorCode, ProducerEpoch, ProducerId};
+use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -44,54 +45,56 @@ impl ProducerIdState {
 
 impl Shared {
     /// Obtains a producer id within `max.block.ms`, if the producer is idempotent.
-    pub(super) async fn ensure_producer_id(&self) -> Result<(), ProduceError> {
-        if !self.settings.idempotent || self.identity.current().is_some() {
-            return Ok(());
-        }
-        let start = Instant::now();
-        let mut backoff = Backoff::new(self.settings.connection.retry_backoff);
-        let mut reason = "no broker responded".to_owned();
-        loop {
-            let left = self.settings.max_block.saturating_sub(start.elapsed());
-            let asked = tokio::time::timeout(left, async {
-                let _asking = self.identity.asking.lock().await;
-                if self.identity.current().is_none() {
-                    let identity = self.init_producer_id(None).await?;
-                    self.identity.set(identity);
-                }
-                Ok(())
-            });
-            let is_final = match asked.await {
-                Ok(Ok(())) => {
-                    self.cluster.stalls().served(&STALL_SUBJECT);
-                    return Ok(());
-                }
-                Ok(Err(error)) => {
-                    let error: RequestError = error;
-                    if error.is_access_denied() {
-                        return Err(ProduceError::access_denied(&error));
-                    }
-                    reason = error.to_string();
-                    if let RequestError::Broker { .. } = error {
-                        self.cluster
-                            .stalls()
-                            .record_rejection(&STALL_SUBJECT, &reason);
-                    }
-                    !error.is_retriable()
-                }
-                // The previous error is more informative than the timeout.
-                Err(_elapsed) => true,
-            };
-            let wait = backoff.next_wait();
-            if is_final || start.elapsed() + wait >= self.settings.max_block {
-                self.cluster.stalls().given_up(&STALL_SUBJECT);
-                return Err(ProduceError::NoProducerId {
-                    waited: start.elapsed(),
-                    reason,
-                });
+    pub(super) fn ensure_producer_id(&self) -> BoxFuture<'_, Result<(), ProduceError>> {
+        Box::pin(async move {
+            if !self.settings.idempotent || self.identity.current().is_some() {
+                return Ok(());
             }
-            tokio::time::sleep(wait).await;
-        }
+            let start = Instant::now();
+            let mut backoff = Backoff::new(self.settings.connection.retry_backoff);
+            let mut reason = "no broker responded".to_owned();
+            loop {
+                let left = self.settings.max_block.saturating_sub(start.elapsed());
+                let asked = tokio::time::timeout(left, async {
+                    let _asking = self.identity.asking.lock().await;
+                    if self.identity.current().is_none() {
+                        let identity = self.init_producer_id(None).await?;
+                        self.identity.set(identity);
+                    }
+                    Ok(())
+                });
+                let is_final = match asked.await {
+                    Ok(Ok(())) => {
+                        self.cluster.stalls().served(&STALL_SUBJECT);
+                        return Ok(());
+                    }
+                    Ok(Err(error)) => {
+                        let error: RequestError = error;
+                        if error.is_access_denied() {
+                            return Err(ProduceError::access_denied(&error));
+                        }
+                        reason = error.to_string();
+                        if let RequestError::Broker { .. } = error {
+                            self.cluster
+                                .stalls()
+                                .record_rejection(&STALL_SUBJECT, &reason);
+                        }
+                        !error.is_retriable()
+                    }
+                    // The previous error is more informative than the timeout.
+                    Err(_elapsed) => true,
+                };
+                let wait = backoff.next_wait();
+                if is_final || start.elapsed() + wait >= self.settings.max_block {
+                    self.cluster.stalls().given_up(&STALL_SUBJECT);
+                    return Err(ProduceError::NoProducerId {
+                        waited: start.elapsed(),
+                        reason,
+                    });
+                }
+                tokio::time::sleep(wait).await;
+            }
+        })
     }
 
     /// Starts an epoch bump, unless one is in progress. All partitions are rescheduled when it

@@ -28,7 +28,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use corelog_protocol::{ErrorCode, PartitionIndex, Timestamp};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 
 pub use deliveries::{Deliveries, SettledRecords};
@@ -200,19 +200,21 @@ impl Producer {
         Self::start(ProducerSettings::read(config)?, Some(Box::new(partitioner))).await
     }
 
-    pub(crate) async fn start(
+    pub(crate) fn start(
         settings: ProducerSettings,
         partitioner: Option<CustomPartitioner>,
-    ) -> Result<Self, ConnectError> {
-        let cluster = Cluster::connect(settings.connection.clone(), settings.max_block).await?;
-        let shared = Arc::new(Shared::new(settings, partitioner, cluster));
-        shared.keep_task(shared.spawn(clock::run(Arc::clone(&shared))));
-        shared.keep_task(shared.spawn(router::run(Arc::clone(&shared))));
-        let producer = Self {
-            handle: Arc::new(Handle { shared }),
-        };
-        producer.init_transactions().await?;
-        Ok(producer)
+    ) -> BoxFuture<'static, Result<Self, ConnectError>> {
+        Box::pin(async move {
+            let cluster = Cluster::connect(settings.connection.clone(), settings.max_block).await?;
+            let shared = Arc::new(Shared::new(settings, partitioner, cluster));
+            shared.keep_task(shared.spawn(clock::run(Arc::clone(&shared))));
+            shared.keep_task(shared.spawn(router::run(Arc::clone(&shared))));
+            let producer = Self {
+                handle: Arc::new(Handle { shared }),
+            };
+            producer.init_transactions().await?;
+            Ok(producer)
+        })
     }
 
     /// Copies a record into a batch. Waits only for topic metadata or `buffer.memory`, for up to
@@ -234,7 +236,7 @@ impl Producer {
             Some(delivery) => Ok(delivery),
             // Boxed, so that the slow path does not enlarge every `send` future, which is moved
             // twice.
-            None => Box::pin(self.send_when_possible(record.as_record())).await,
+            None => self.send_when_possible(record.as_record()).await,
         }
     }
 
@@ -375,121 +377,125 @@ impl Producer {
     }
 
     /// The slow path: lets other tasks run if that is due, then waits for metadata and for memory.
-    async fn send_when_possible(
-        &self,
-        record: ProducerRecord<'_>,
-    ) -> Result<Delivery, ProduceError> {
-        let shared = &self.handle.shared;
-        // Yield before appending, for cancel safety.
-        if shared.yield_due.swap(false, Ordering::Relaxed) {
-            tokio::task::yield_now().await;
-            if let Some(delivery) = self.try_send(&record) {
-                return Ok(delivery);
-            }
-        }
-        let timestamp = record.timestamp.unwrap_or_else(Timestamp::now);
-        let start = Instant::now();
-        shared.ensure_producer_id().await?;
-        let topic = self.topic(record.topic, record.partition, start).await?;
-        let mut granted: Option<Reservation> = None;
-        loop {
-            // The topic may have been recreated with a different partition count during the wait.
-            let topic = shared.topic(record.topic).unwrap_or(Arc::clone(&topic));
-            if shared.closed.load(Ordering::Acquire) {
-                return Err(ProduceError::Closed);
-            }
-            let choice = choose(shared, &topic, &record)?;
-            match append(shared, &topic, &record, timestamp, &mut granted, &choice)? {
-                Attempt::Batched(delivery) => {
-                    choice.was_taken(&topic);
+    fn send_when_possible<'a>(
+        &'a self,
+        record: ProducerRecord<'a>,
+    ) -> BoxFuture<'a, Result<Delivery, ProduceError>> {
+        Box::pin(async move {
+            let shared = &self.handle.shared;
+            // Yield before appending, for cancel safety.
+            if shared.yield_due.swap(false, Ordering::Relaxed) {
+                tokio::task::yield_now().await;
+                if let Some(delivery) = self.try_send(&record) {
                     return Ok(delivery);
                 }
-                Attempt::WantsMemory(bytes) => {
-                    // Do not hold memory while waiting for more: two waiters could deadlock.
-                    drop(granted.take());
-                    shared.lingering.end_all(shared);
-                    let left = shared.settings.max_block.saturating_sub(start.elapsed());
-                    granted = shared.memory.reserve(bytes, left).await;
-                    if granted.is_none() {
-                        return Err(ProduceError::BufferFull {
-                            limit: shared.memory.limit(),
-                            waited: start.elapsed(),
-                        });
+            }
+            let timestamp = record.timestamp.unwrap_or_else(Timestamp::now);
+            let start = Instant::now();
+            shared.ensure_producer_id().await?;
+            let topic = self.topic(record.topic, record.partition, start).await?;
+            let mut granted: Option<Reservation> = None;
+            loop {
+                // The topic may have been recreated with a different partition count during the wait.
+                let topic = shared.topic(record.topic).unwrap_or(Arc::clone(&topic));
+                if shared.closed.load(Ordering::Acquire) {
+                    return Err(ProduceError::Closed);
+                }
+                let choice = choose(shared, &topic, &record)?;
+                match append(shared, &topic, &record, timestamp, &mut granted, &choice)? {
+                    Attempt::Batched(delivery) => {
+                        choice.was_taken(&topic);
+                        return Ok(delivery);
+                    }
+                    Attempt::WantsMemory(bytes) => {
+                        // Do not hold memory while waiting for more: two waiters could deadlock.
+                        drop(granted.take());
+                        shared.lingering.end_all(shared);
+                        let left = shared.settings.max_block.saturating_sub(start.elapsed());
+                        granted = shared.memory.reserve(bytes, left).await;
+                        if granted.is_none() {
+                            return Err(ProduceError::BufferFull {
+                                limit: shared.memory.limit(),
+                                waited: start.elapsed(),
+                            });
+                        }
                     }
                 }
             }
-        }
+        })
     }
 
     /// Returns a topic's accumulators. Refreshes the metadata if the topic or `partition` is
     /// unknown, until `max.block.ms` after `start`.
-    async fn topic(
-        &self,
-        name: &str,
+    fn topic<'a>(
+        &'a self,
+        name: &'a str,
         partition: Option<PartitionIndex>,
         start: Instant,
-    ) -> Result<Arc<TopicAccumulators>, ProduceError> {
-        let shared = &self.handle.shared;
-        if let Some(topic) = shared.topic(name)
-            && partition.is_none_or(|partition| topic.accumulator(partition).is_some())
-        {
-            return Ok(topic);
-        }
-        let name: Arc<str> = name.into();
-        shared.cluster.track_topic(&name);
-        let mut backoff = Backoff::new(shared.settings.connection.retry_backoff);
-        let mut seen = shared.cluster.image().version;
-        let mut reason = "no broker responded".to_owned();
-        loop {
-            if shared.closed.load(Ordering::Acquire) {
-                return Err(ProduceError::Closed);
+    ) -> BoxFuture<'a, Result<Arc<TopicAccumulators>, ProduceError>> {
+        Box::pin(async move {
+            let shared = &self.handle.shared;
+            if let Some(topic) = shared.topic(name)
+                && partition.is_none_or(|partition| topic.accumulator(partition).is_some())
+            {
+                return Ok(topic);
             }
-            let left = shared.settings.max_block.saturating_sub(start.elapsed());
-            let refreshed = tokio::time::timeout(left, shared.cluster.refresh(seen)).await;
-            reason = match refreshed {
-                Ok(Ok(image)) => {
-                    seen = image.version;
-                    if let Some(topic) = image.topics.get(&name)
-                        && !topic.partitions.is_empty()
-                    {
-                        shared.cluster.stalls().served(&name);
-                        return Ok(shared.learn_topic(topic, image.version));
-                    }
-                    image
-                        .check_authorized(&name)
-                        .map_err(|error| ProduceError::access_denied(&error))?;
-                    match image.missing.get(&name) {
-                        Some(ErrorCode::UnknownTopicOrPartition) => {
-                            let why = no_such_topic(&name);
-                            shared.cluster.stalls().missing(&name, &why);
-                            why
-                        }
-                        Some(code) => {
-                            let why = format!("{code}: {}", code.message());
-                            shared.cluster.stalls().record_rejection(&name, &why);
-                            why
-                        }
-                        None => "the metadata omits the topic".to_owned(),
-                    }
+            let name: Arc<str> = name.into();
+            shared.cluster.track_topic(&name);
+            let mut backoff = Backoff::new(shared.settings.connection.retry_backoff);
+            let mut seen = shared.cluster.image().version;
+            let mut reason = "no broker responded".to_owned();
+            loop {
+                if shared.closed.load(Ordering::Acquire) {
+                    return Err(ProduceError::Closed);
                 }
-                Ok(Err(error)) if error.is_access_denied() => {
-                    return Err(ProduceError::access_denied(&error));
+                let left = shared.settings.max_block.saturating_sub(start.elapsed());
+                let refreshed = tokio::time::timeout(left, shared.cluster.refresh(seen)).await;
+                reason = match refreshed {
+                    Ok(Ok(image)) => {
+                        seen = image.version;
+                        if let Some(topic) = image.topics.get(&name)
+                            && !topic.partitions.is_empty()
+                        {
+                            shared.cluster.stalls().served(&name);
+                            return Ok(shared.learn_topic(topic, image.version));
+                        }
+                        image
+                            .check_authorized(&name)
+                            .map_err(|error| ProduceError::access_denied(&error))?;
+                        match image.missing.get(&name) {
+                            Some(ErrorCode::UnknownTopicOrPartition) => {
+                                let why = no_such_topic(&name);
+                                shared.cluster.stalls().missing(&name, &why);
+                                why
+                            }
+                            Some(code) => {
+                                let why = format!("{code}: {}", code.message());
+                                shared.cluster.stalls().record_rejection(&name, &why);
+                                why
+                            }
+                            None => "the metadata omits the topic".to_owned(),
+                        }
+                    }
+                    Ok(Err(error)) if error.is_access_denied() => {
+                        return Err(ProduceError::access_denied(&error));
+                    }
+                    Ok(Err(error)) => error.to_string(),
+                    // The previous error is more informative than the timeout.
+                    Err(_elapsed) => reason,
+                };
+                let wait = backoff.next_wait();
+                if start.elapsed() + wait >= shared.settings.max_block {
+                    shared.cluster.stalls().given_up(&name);
+                    return Err(ProduceError::NoMetadata {
+                        topic: name.to_string(),
+                        waited: start.elapsed(),
+                        reason,
+                    });
                 }
-                Ok(Err(error)) => error.to_string(),
-                // The previous error is more informative than the timeout.
-                Err(_elapsed) => reason,
-            };
-            let wait = backoff.next_wait();
-            if start.elapsed() + wait >= shared.settings.max_block {
-                shared.cluster.stalls().given_up(&name);
-                return Err(ProduceError::NoMetadata {
-                    topic: name.to_string(),
-                    waited: start.elapsed(),
-                    reason,
-                });
+                tokio::time::sleep(wait).await;
             }
-            tokio::time::sleep(wait).await;
-        }
+        })
     }
 
     /// Returns a topic's partition metadata, waiting for up to `max.block.ms`.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use corelog_client::ClientConfig;
+use corelog_collections::DynSort;
 
 use crate::instance::{Instance, Lifecycle, Phase, TaskCounts, state_thread};
 use crate::settings::Settings;
@@ -194,7 +195,7 @@ impl Streams {
             workers.push(published.worker.clone());
             tasks.extend(published.tasks.values().cloned());
         }
-        tasks.sort_by_key(|it| it.id);
+        tasks.dyn_sort_by_key(|it| it.id);
         tasks.dedup_by_key(|it| it.id);
         let instance = self.instance.upgrade();
         StreamsMetrics {

@@ -47,6 +47,7 @@ impl Durability {
   }
 }
 impl ::core::fmt::Debug for Durability {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -131,6 +132,7 @@ impl IsolationLevel {
   }
 }
 impl ::core::fmt::Debug for IsolationLevel {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -219,6 +221,7 @@ impl ConfigSource {
   }
 }
 impl ::core::fmt::Debug for ConfigSource {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -307,6 +310,7 @@ impl OffsetPlace {
   }
 }
 impl ::core::fmt::Debug for OffsetPlace {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -391,6 +395,7 @@ impl ConfigResourceKind {
   }
 }
 impl ::core::fmt::Debug for ConfigResourceKind {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -495,6 +500,7 @@ impl ConfigType {
   }
 }
 impl ::core::fmt::Debug for ConfigType {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -579,6 +585,7 @@ impl GroupKind {
   }
 }
 impl ::core::fmt::Debug for GroupKind {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -683,6 +690,7 @@ impl GroupState {
   }
 }
 impl ::core::fmt::Debug for GroupState {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -767,6 +775,7 @@ impl TransactionOutcome {
   }
 }
 impl ::core::fmt::Debug for TransactionOutcome {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -867,6 +876,7 @@ impl TransactionState {
   }
 }
 impl ::core::fmt::Debug for TransactionState {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -955,6 +965,7 @@ impl ScramMechanism {
   }
 }
 impl ::core::fmt::Debug for ScramMechanism {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1051,6 +1062,7 @@ impl UserAction {
   }
 }
 impl ::core::fmt::Debug for UserAction {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1155,6 +1167,7 @@ impl ResourceType {
   }
 }
 impl ::core::fmt::Debug for ResourceType {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1243,6 +1256,7 @@ impl PatternType {
   }
 }
 impl ::core::fmt::Debug for PatternType {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1339,6 +1353,7 @@ impl PatternFilter {
   }
 }
 impl ::core::fmt::Debug for PatternFilter {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1475,6 +1490,7 @@ impl Operation {
   }
 }
 impl ::core::fmt::Debug for Operation {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1563,6 +1579,7 @@ impl Permission {
   }
 }
 impl ::core::fmt::Debug for Permission {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1655,6 +1672,7 @@ impl AclMode {
   }
 }
 impl ::core::fmt::Debug for AclMode {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1755,6 +1773,7 @@ impl QuotaKey {
   }
 }
 impl ::core::fmt::Debug for QuotaKey {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1843,6 +1862,7 @@ impl PinChange {
   }
 }
 impl ::core::fmt::Debug for PinChange {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     if let Some(name) = self.variant_name() {
       f.write_str(name)
@@ -1902,6 +1922,7 @@ impl Default for TopicId {
   }
 }
 impl ::core::fmt::Debug for TopicId {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     f.debug_struct("TopicId")
       .field("bytes", &self.bytes())
@@ -1983,6 +2004,7 @@ impl Default for ApiVersion {
   }
 }
 impl ::core::fmt::Debug for ApiVersion {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     f.debug_struct("ApiVersion")
       .field("api", &self.api())
@@ -2142,6 +2164,7 @@ impl Default for AbortedTransaction {
   }
 }
 impl ::core::fmt::Debug for AbortedTransaction {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter) -> ::core::fmt::Result {
     f.debug_struct("AbortedTransaction")
       .field("producer_id", &self.producer_id())
@@ -2365,6 +2388,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TopicSelectorBuilder<'a, 'b, 
 }
 
 impl ::core::fmt::Debug for TopicSelector<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TopicSelector");
       ds.field("name", &self.name());
@@ -2478,6 +2502,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RouteHintBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for RouteHint<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("RouteHint");
       ds.field("broker", &self.broker());
@@ -2592,6 +2617,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ErrorResponseBuilder<'a, 'b, 
 }
 
 impl ::core::fmt::Debug for ErrorResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ErrorResponse");
       ds.field("code", &self.code());
@@ -2851,6 +2877,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HelloRequestBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for HelloRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("HelloRequest");
       ds.field("min_version", &self.min_version());
@@ -3102,6 +3129,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HelloResponseBuilder<'a, 'b, 
 }
 
 impl ::core::fmt::Debug for HelloResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("HelloResponse");
       ds.field("version", &self.version());
@@ -3223,6 +3251,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AuthenticateRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for AuthenticateRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AuthenticateRequest");
       ds.field("mechanism", &self.mechanism());
@@ -3336,6 +3365,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AuthenticateResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for AuthenticateResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AuthenticateResponse");
       ds.field("auth_token", &self.auth_token());
@@ -3416,6 +3446,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ApiVersionsRequestBuilder<'a,
 }
 
 impl ::core::fmt::Debug for ApiVersionsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ApiVersionsRequest");
       ds.finish()
@@ -3529,6 +3560,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ApiVersionsResponseBuilder<'a
 }
 
 impl ::core::fmt::Debug for ApiVersionsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ApiVersionsResponse");
       ds.field("software", &self.software());
@@ -3627,6 +3659,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GoodbyePushBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for GoodbyePush<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("GoodbyePush");
       ds.field("reason", &self.reason());
@@ -3723,6 +3756,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MetadataRequestBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for MetadataRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("MetadataRequest");
       ds.field("topics", &self.topics());
@@ -3902,6 +3936,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MetadataResponseBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for MetadataResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("MetadataResponse");
       ds.field("cluster_id", &self.cluster_id());
@@ -4052,6 +4087,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BrokerInfoBuilder<'a, 'b, A> 
 }
 
 impl ::core::fmt::Debug for BrokerInfo<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("BrokerInfo");
       ds.field("id", &self.id());
@@ -4234,6 +4270,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TopicMetadataBuilder<'a, 'b, 
 }
 
 impl ::core::fmt::Debug for TopicMetadata<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TopicMetadata");
       ds.field("error", &self.error());
@@ -4433,6 +4470,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionMetadataBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for PartitionMetadata<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PartitionMetadata");
       ds.field("error", &self.error());
@@ -4585,6 +4623,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConfigEntryBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for ConfigEntry<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ConfigEntry");
       ds.field("name", &self.name());
@@ -4717,6 +4756,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CreateTopicsRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for CreateTopicsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("CreateTopicsRequest");
       ds.field("timeout_ms", &self.timeout_ms());
@@ -4865,6 +4905,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> NewTopicBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for NewTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("NewTopic");
       ds.field("name", &self.name());
@@ -4982,6 +5023,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConfigSettingBuilder<'a, 'b, 
 }
 
 impl ::core::fmt::Debug for ConfigSetting<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ConfigSetting");
       ds.field("name", &self.name());
@@ -5080,6 +5122,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CreateTopicsResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for CreateTopicsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("CreateTopicsResponse");
       ds.field("topics", &self.topics());
@@ -5275,6 +5318,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CreatedTopicBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for CreatedTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("CreatedTopic");
       ds.field("name", &self.name());
@@ -5394,6 +5438,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteTopicsRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for DeleteTopicsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeleteTopicsRequest");
       ds.field("timeout_ms", &self.timeout_ms());
@@ -5492,6 +5537,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteTopicsResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for DeleteTopicsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeleteTopicsResponse");
       ds.field("topics", &self.topics());
@@ -5636,6 +5682,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeletedTopicBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for DeletedTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeletedTopic");
       ds.field("name", &self.name());
@@ -5735,6 +5782,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeTopicsRequestBuilder<
 }
 
 impl ::core::fmt::Debug for DescribeTopicsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeTopicsRequest");
       ds.field("topics", &self.topics());
@@ -5832,6 +5880,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeTopicsResponseBuilder
 }
 
 impl ::core::fmt::Debug for DescribeTopicsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeTopicsResponse");
       ds.field("topics", &self.topics());
@@ -6028,6 +6077,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TopicDescriptionBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for TopicDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TopicDescription");
       ds.field("error", &self.error());
@@ -6292,6 +6342,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionDescriptionBuilder<'
 }
 
 impl ::core::fmt::Debug for PartitionDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PartitionDescription");
       ds.field("index", &self.index());
@@ -6415,6 +6466,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterTopicConfigsRequestBuild
 }
 
 impl ::core::fmt::Debug for AlterTopicConfigsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterTopicConfigsRequest");
       ds.field("validate_only", &self.validate_only());
@@ -6530,6 +6582,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterTopicBuilder<'a, 'b, A> 
 }
 
 impl ::core::fmt::Debug for AlterTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterTopic");
       ds.field("name", &self.name());
@@ -6644,6 +6697,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConfigChangeBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for ConfigChange<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ConfigChange");
       ds.field("name", &self.name());
@@ -6742,6 +6796,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterTopicConfigsResponseBuil
 }
 
 impl ::core::fmt::Debug for AlterTopicConfigsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterTopicConfigsResponse");
       ds.field("topics", &self.topics());
@@ -6871,6 +6926,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlteredTopicBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for AlteredTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlteredTopic");
       ds.field("name", &self.name());
@@ -7002,6 +7058,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CreatePartitionsRequestBuilde
 }
 
 impl ::core::fmt::Debug for CreatePartitionsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("CreatePartitionsRequest");
       ds.field("timeout_ms", &self.timeout_ms());
@@ -7117,6 +7174,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MorePartitionsBuilder<'a, 'b,
 }
 
 impl ::core::fmt::Debug for MorePartitions<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("MorePartitions");
       ds.field("name", &self.name());
@@ -7215,6 +7273,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CreatePartitionsResponseBuild
 }
 
 impl ::core::fmt::Debug for CreatePartitionsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("CreatePartitionsResponse");
       ds.field("topics", &self.topics());
@@ -7360,6 +7419,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ProduceRequestBuilder<'a, 'b,
 }
 
 impl ::core::fmt::Debug for ProduceRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ProduceRequest");
       ds.field("acks", &self.acks());
@@ -7508,6 +7568,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ProducePartitionBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for ProducePartition<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ProducePartition");
       ds.field("topic_id", &self.topic_id());
@@ -7608,6 +7669,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ProduceResponseBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for ProduceResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ProduceResponse");
       ds.field("partitions", &self.partitions());
@@ -7881,6 +7943,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ProducePartitionResponseBuild
 }
 
 impl ::core::fmt::Debug for ProducePartitionResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ProducePartitionResponse");
       ds.field("topic_id", &self.topic_id());
@@ -8053,6 +8116,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FetchRequestBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for FetchRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FetchRequest");
       ds.field("max_wait_ms", &self.max_wait_ms());
@@ -8234,6 +8298,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FetchPartitionBuilder<'a, 'b,
 }
 
 impl ::core::fmt::Debug for FetchPartition<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FetchPartition");
       ds.field("topic_id", &self.topic_id());
@@ -8336,6 +8401,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FetchResponseBuilder<'a, 'b, 
 }
 
 impl ::core::fmt::Debug for FetchResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FetchResponse");
       ds.field("partitions", &self.partitions());
@@ -8626,6 +8692,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FetchPartitionResponseBuilder
 }
 
 impl ::core::fmt::Debug for FetchPartitionResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FetchPartitionResponse");
       ds.field("topic_id", &self.topic_id());
@@ -8750,6 +8817,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> EpochEndBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for EpochEnd<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("EpochEnd");
       ds.field("epoch", &self.epoch());
@@ -8896,6 +8964,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SubscribeRequestBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for SubscribeRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("SubscribeRequest");
       ds.field("credit_bytes", &self.credit_bytes());
@@ -8978,6 +9047,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SubscribeResponseBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for SubscribeResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("SubscribeResponse");
       ds.finish()
@@ -9089,6 +9159,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SubscribeCreditRequestBuilder
 }
 
 impl ::core::fmt::Debug for SubscribeCreditRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("SubscribeCreditRequest");
       ds.field("subscription", &self.subscription());
@@ -9186,6 +9257,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> UnsubscribeRequestBuilder<'a,
 }
 
 impl ::core::fmt::Debug for UnsubscribeRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("UnsubscribeRequest");
       ds.field("subscription", &self.subscription());
@@ -9265,6 +9337,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> UnsubscribeResponseBuilder<'a
 }
 
 impl ::core::fmt::Debug for UnsubscribeResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("UnsubscribeResponse");
       ds.finish()
@@ -9377,6 +9450,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListOffsetsRequestBuilder<'a,
 }
 
 impl ::core::fmt::Debug for ListOffsetsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListOffsetsRequest");
       ds.field("isolation", &self.isolation());
@@ -9539,6 +9613,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListOffsetsPartitionBuilder<'
 }
 
 impl ::core::fmt::Debug for ListOffsetsPartition<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListOffsetsPartition");
       ds.field("topic_id", &self.topic_id());
@@ -9640,6 +9715,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListOffsetsResponseBuilder<'a
 }
 
 impl ::core::fmt::Debug for ListOffsetsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListOffsetsResponse");
       ds.field("partitions", &self.partitions());
@@ -9849,6 +9925,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListOffsetsPartitionResponseB
 }
 
 impl ::core::fmt::Debug for ListOffsetsPartitionResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListOffsetsPartitionResponse");
       ds.field("topic_id", &self.topic_id());
@@ -9969,6 +10046,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteRecordsRequestBuilder<'
 }
 
 impl ::core::fmt::Debug for DeleteRecordsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeleteRecordsRequest");
       ds.field("timeout_ms", &self.timeout_ms());
@@ -10115,6 +10193,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteRecordsPartitionBuilder
 }
 
 impl ::core::fmt::Debug for DeleteRecordsPartition<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeleteRecordsPartition");
       ds.field("topic_id", &self.topic_id());
@@ -10215,6 +10294,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteRecordsResponseBuilder<
 }
 
 impl ::core::fmt::Debug for DeleteRecordsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeleteRecordsResponse");
       ds.field("partitions", &self.partitions());
@@ -10408,6 +10488,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteRecordsPartitionRespons
 }
 
 impl ::core::fmt::Debug for DeleteRecordsPartitionResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeleteRecordsPartitionResponse");
       ds.field("topic_id", &self.topic_id());
@@ -10511,6 +10592,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeConfigsRequestBuilder
 }
 
 impl ::core::fmt::Debug for DescribeConfigsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeConfigsRequest");
       ds.field("resources", &self.resources());
@@ -10640,6 +10722,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConfigResourceBuilder<'a, 'b,
 }
 
 impl ::core::fmt::Debug for ConfigResource<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ConfigResource");
       ds.field("kind", &self.kind());
@@ -10739,6 +10822,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeConfigsResponseBuilde
 }
 
 impl ::core::fmt::Debug for DescribeConfigsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeConfigsResponse");
       ds.field("resources", &self.resources());
@@ -10901,6 +10985,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConfigResourceDescriptionBuil
 }
 
 impl ::core::fmt::Debug for ConfigResourceDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ConfigResourceDescription");
       ds.field("kind", &self.kind());
@@ -11101,6 +11186,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConfigDescriptionBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for ConfigDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ConfigDescription");
       ds.field("name", &self.name());
@@ -11219,6 +11305,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InitProducerIdRequestBuilder<
 }
 
 impl ::core::fmt::Debug for InitProducerIdRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("InitProducerIdRequest");
       ds.field("producer_id", &self.producer_id());
@@ -11364,6 +11451,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InitProducerIdResponseBuilder
 }
 
 impl ::core::fmt::Debug for InitProducerIdResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("InitProducerIdResponse");
       ds.field("error", &self.error());
@@ -11481,6 +11569,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TopicPartitionsBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for TopicPartitions<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TopicPartitions");
       ds.field("topic_id", &self.topic_id());
@@ -11579,6 +11668,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FindCoordinatorRequestBuilder
 }
 
 impl ::core::fmt::Debug for FindCoordinatorRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FindCoordinatorRequest");
       ds.field("groups", &self.groups());
@@ -11676,6 +11766,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FindCoordinatorResponseBuilde
 }
 
 impl ::core::fmt::Debug for FindCoordinatorResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FindCoordinatorResponse");
       ds.field("coordinators", &self.coordinators());
@@ -11837,6 +11928,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CoordinatorBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for Coordinator<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Coordinator");
       ds.field("group", &self.group());
@@ -12099,6 +12191,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConsumerGroupHeartbeatRequest
 }
 
 impl ::core::fmt::Debug for ConsumerGroupHeartbeatRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ConsumerGroupHeartbeatRequest");
       ds.field("group", &self.group());
@@ -12301,6 +12394,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ConsumerGroupHeartbeatRespons
 }
 
 impl ::core::fmt::Debug for ConsumerGroupHeartbeatResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ConsumerGroupHeartbeatResponse");
       ds.field("error", &self.error());
@@ -12453,6 +12547,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetCommitRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for OffsetCommitRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetCommitRequest");
       ds.field("group", &self.group());
@@ -12570,6 +12665,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetCommitTopicBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for OffsetCommitTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetCommitTopic");
       ds.field("topic_id", &self.topic_id());
@@ -12715,6 +12811,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetCommitPartitionBuilder<
 }
 
 impl ::core::fmt::Debug for OffsetCommitPartition<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetCommitPartition");
       ds.field("partition", &self.partition());
@@ -12863,6 +12960,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetCommitResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for OffsetCommitResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetCommitResponse");
       ds.field("error", &self.error());
@@ -12980,6 +13078,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetCommitTopicResponseBuil
 }
 
 impl ::core::fmt::Debug for OffsetCommitTopicResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetCommitTopicResponse");
       ds.field("topic_id", &self.topic_id());
@@ -13109,6 +13208,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetPartitionErrorBuilder<'
 }
 
 impl ::core::fmt::Debug for OffsetPartitionError<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetPartitionError");
       ds.field("partition", &self.partition());
@@ -13256,6 +13356,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetFetchRequestBuilder<'a,
 }
 
 impl ::core::fmt::Debug for OffsetFetchRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetFetchRequest");
       ds.field("group", &self.group());
@@ -13404,6 +13505,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetFetchResponseBuilder<'a
 }
 
 impl ::core::fmt::Debug for OffsetFetchResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetFetchResponse");
       ds.field("error", &self.error());
@@ -13538,6 +13640,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetFetchTopicResponseBuild
 }
 
 impl ::core::fmt::Debug for OffsetFetchTopicResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetFetchTopicResponse");
       ds.field("topic_id", &self.topic_id());
@@ -13716,6 +13819,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetFetchPartitionResponseB
 }
 
 impl ::core::fmt::Debug for OffsetFetchPartitionResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetFetchPartitionResponse");
       ds.field("partition", &self.partition());
@@ -13835,6 +13939,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetDeleteRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for OffsetDeleteRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetDeleteRequest");
       ds.field("group", &self.group());
@@ -13950,6 +14055,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetDeleteTopicBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for OffsetDeleteTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetDeleteTopic");
       ds.field("name", &self.name());
@@ -14096,6 +14202,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetDeleteResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for OffsetDeleteResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetDeleteResponse");
       ds.field("error", &self.error());
@@ -14213,6 +14320,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> OffsetDeleteTopicResponseBuil
 }
 
 impl ::core::fmt::Debug for OffsetDeleteTopicResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("OffsetDeleteTopicResponse");
       ds.field("name", &self.name());
@@ -14293,6 +14401,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListGroupsRequestBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for ListGroupsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListGroupsRequest");
       ds.finish()
@@ -14421,6 +14530,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListGroupsResponseBuilder<'a,
 }
 
 impl ::core::fmt::Debug for ListGroupsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListGroupsResponse");
       ds.field("error", &self.error());
@@ -14552,6 +14662,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListedGroupBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for ListedGroup<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListedGroup");
       ds.field("group", &self.group());
@@ -14651,6 +14762,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeGroupsRequestBuilder<
 }
 
 impl ::core::fmt::Debug for DescribeGroupsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeGroupsRequest");
       ds.field("groups", &self.groups());
@@ -14748,6 +14860,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeGroupsResponseBuilder
 }
 
 impl ::core::fmt::Debug for DescribeGroupsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeGroupsResponse");
       ds.field("groups", &self.groups());
@@ -14975,6 +15088,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GroupDescriptionBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for GroupDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("GroupDescription");
       ds.field("group", &self.group());
@@ -15229,6 +15343,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GroupMemberBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for GroupMember<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("GroupMember");
       ds.field("member_id", &self.member_id());
@@ -15335,6 +15450,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteGroupsRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for DeleteGroupsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeleteGroupsRequest");
       ds.field("groups", &self.groups());
@@ -15432,6 +15548,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeleteGroupsResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for DeleteGroupsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeleteGroupsResponse");
       ds.field("groups", &self.groups());
@@ -15561,6 +15678,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DeletedGroupBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for DeletedGroup<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DeletedGroup");
       ds.field("group", &self.group());
@@ -15660,6 +15778,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FindTransactionCoordinatorReq
 }
 
 impl ::core::fmt::Debug for FindTransactionCoordinatorRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FindTransactionCoordinatorRequest");
       ds.field("transactional_ids", &self.transactional_ids());
@@ -15757,6 +15876,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FindTransactionCoordinatorRes
 }
 
 impl ::core::fmt::Debug for FindTransactionCoordinatorResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FindTransactionCoordinatorResponse");
       ds.field("coordinators", &self.coordinators());
@@ -15918,6 +16038,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TransactionCoordinatorBuilder
 }
 
 impl ::core::fmt::Debug for TransactionCoordinator<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TransactionCoordinator");
       ds.field("transactional_id", &self.transactional_id());
@@ -16067,6 +16188,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InitTransactionsRequestBuilde
 }
 
 impl ::core::fmt::Debug for InitTransactionsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("InitTransactionsRequest");
       ds.field("transactional_id", &self.transactional_id());
@@ -16230,6 +16352,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> InitTransactionsResponseBuild
 }
 
 impl ::core::fmt::Debug for InitTransactionsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("InitTransactionsResponse");
       ds.field("error", &self.error());
@@ -16379,6 +16502,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> EndTransactionRequestBuilder<
 }
 
 impl ::core::fmt::Debug for EndTransactionRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("EndTransactionRequest");
       ds.field("transactional_id", &self.transactional_id());
@@ -16542,6 +16666,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> EndTransactionResponseBuilder
 }
 
 impl ::core::fmt::Debug for EndTransactionResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("EndTransactionResponse");
       ds.field("error", &self.error());
@@ -16741,6 +16866,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TransactionOffsetCommitReques
 }
 
 impl ::core::fmt::Debug for TransactionOffsetCommitRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TransactionOffsetCommitRequest");
       ds.field("transactional_id", &self.transactional_id());
@@ -16893,6 +17019,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListTransactionsRequestBuilde
 }
 
 impl ::core::fmt::Debug for ListTransactionsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListTransactionsRequest");
       ds.field("states", &self.states());
@@ -17025,6 +17152,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListTransactionsResponseBuild
 }
 
 impl ::core::fmt::Debug for ListTransactionsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListTransactionsResponse");
       ds.field("error", &self.error());
@@ -17156,6 +17284,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ListedTransactionBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for ListedTransaction<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ListedTransaction");
       ds.field("transactional_id", &self.transactional_id());
@@ -17255,6 +17384,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeTransactionsRequestBu
 }
 
 impl ::core::fmt::Debug for DescribeTransactionsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeTransactionsRequest");
       ds.field("transactional_ids", &self.transactional_ids());
@@ -17352,6 +17482,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeTransactionsResponseB
 }
 
 impl ::core::fmt::Debug for DescribeTransactionsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeTransactionsResponse");
       ds.field("transactions", &self.transactions());
@@ -17578,6 +17709,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TransactionDescriptionBuilder
 }
 
 impl ::core::fmt::Debug for TransactionDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TransactionDescription");
       ds.field("transactional_id", &self.transactional_id());
@@ -17700,6 +17832,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TransactionTopicBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for TransactionTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TransactionTopic");
       ds.field("name", &self.name());
@@ -17798,6 +17931,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeProducersRequestBuild
 }
 
 impl ::core::fmt::Debug for DescribeProducersRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeProducersRequest");
       ds.field("topics", &self.topics());
@@ -17895,6 +18029,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeProducersResponseBuil
 }
 
 impl ::core::fmt::Debug for DescribeProducersResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeProducersResponse");
       ds.field("partitions", &self.partitions());
@@ -18057,6 +18192,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionProducersBuilder<'a,
 }
 
 impl ::core::fmt::Debug for PartitionProducers<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PartitionProducers");
       ds.field("topic_id", &self.topic_id());
@@ -18237,6 +18373,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ProducerDescriptionBuilder<'a
 }
 
 impl ::core::fmt::Debug for ProducerDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ProducerDescription");
       ds.field("producer_id", &self.producer_id());
@@ -18403,6 +18540,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AbortTransactionRequestBuilde
 }
 
 impl ::core::fmt::Debug for AbortTransactionRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AbortTransactionRequest");
       ds.field("topic_id", &self.topic_id());
@@ -18519,6 +18657,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AbortTransactionResponseBuild
 }
 
 impl ::core::fmt::Debug for AbortTransactionResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AbortTransactionResponse");
       ds.field("error", &self.error());
@@ -18712,6 +18851,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PeerHelloBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for PeerHello<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PeerHello");
       ds.field("min_version", &self.min_version());
@@ -18830,6 +18970,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PeerChallengeBuilder<'a, 'b, 
 }
 
 impl ::core::fmt::Debug for PeerChallenge<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PeerChallenge");
       ds.field("version", &self.version());
@@ -18927,6 +19068,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PeerProofBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for PeerProof<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PeerProof");
       ds.field("proof", &self.proof());
@@ -19055,6 +19197,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PeerCallBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for PeerCall<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PeerCall");
       ds.field("kind", &self.kind());
@@ -19153,6 +19296,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PeerAnswerBuilder<'a, 'b, A> 
 }
 
 impl ::core::fmt::Debug for PeerAnswer<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PeerAnswer");
       ds.field("body_crc", &self.body_crc());
@@ -19232,6 +19376,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeClusterRequestBuilder
 }
 
 impl ::core::fmt::Debug for DescribeClusterRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeClusterRequest");
       ds.finish()
@@ -19426,6 +19571,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeClusterResponseBuilde
 }
 
 impl ::core::fmt::Debug for DescribeClusterResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeClusterResponse");
       ds.field("cluster_id", &self.cluster_id());
@@ -19609,6 +19755,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RegisteredBrokerBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for RegisteredBroker<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("RegisteredBroker");
       ds.field("id", &self.id());
@@ -19806,6 +19953,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QuorumMemberBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for QuorumMember<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("QuorumMember");
       ds.field("id", &self.id());
@@ -19924,6 +20072,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeVoterRequestBuilder<'a,
 }
 
 impl ::core::fmt::Debug for ChangeVoterRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ChangeVoterRequest");
       ds.field("id", &self.id());
@@ -20037,6 +20186,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ChangeVoterResponseBuilder<'a
 }
 
 impl ::core::fmt::Debug for ChangeVoterResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ChangeVoterResponse");
       ds.field("error", &self.error());
@@ -20150,6 +20300,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RemoveBrokerRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for RemoveBrokerRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("RemoveBrokerRequest");
       ds.field("id", &self.id());
@@ -20279,6 +20430,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RemoveBrokerResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for RemoveBrokerResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("RemoveBrokerResponse");
       ds.field("error", &self.error());
@@ -20393,6 +20545,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FinalizeUpgradeRequestBuilder
 }
 
 impl ::core::fmt::Debug for FinalizeUpgradeRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FinalizeUpgradeRequest");
       ds.field("level", &self.level());
@@ -20506,6 +20659,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> FinalizeUpgradeResponseBuilde
 }
 
 impl ::core::fmt::Debug for FinalizeUpgradeResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("FinalizeUpgradeResponse");
       ds.field("error", &self.error());
@@ -20620,6 +20774,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterBrokerConfigsRequestBuil
 }
 
 impl ::core::fmt::Debug for AlterBrokerConfigsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterBrokerConfigsRequest");
       ds.field("broker", &self.broker());
@@ -20733,6 +20888,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterBrokerConfigsResponseBui
 }
 
 impl ::core::fmt::Debug for AlterBrokerConfigsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterBrokerConfigsResponse");
       ds.field("error", &self.error());
@@ -20846,6 +21002,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeReplicasRequestBuilde
 }
 
 impl ::core::fmt::Debug for DescribeReplicasRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeReplicasRequest");
       ds.field("topics", &self.topics());
@@ -21025,6 +21182,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeReplicasResponseBuild
 }
 
 impl ::core::fmt::Debug for DescribeReplicasResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeReplicasResponse");
       ds.field("broker", &self.broker());
@@ -21256,6 +21414,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReplicasWithDamageBuilder<'a,
 }
 
 impl ::core::fmt::Debug for ReplicasWithDamage<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ReplicasWithDamage");
       ds.field("broker", &self.broker());
@@ -21394,6 +21553,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QuarantineBuilder<'a, 'b, A> 
 }
 
 impl ::core::fmt::Debug for Quarantine<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Quarantine");
       ds.field("path", &self.path());
@@ -21543,6 +21703,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionDamageBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for PartitionDamage<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PartitionDamage");
       ds.field("topic_id", &self.topic_id());
@@ -21706,6 +21867,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BrokerStandingBuilder<'a, 'b,
 }
 
 impl ::core::fmt::Debug for BrokerStanding<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("BrokerStanding");
       ds.field("id", &self.id());
@@ -21889,6 +22051,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TopicReplicasBuilder<'a, 'b, 
 }
 
 impl ::core::fmt::Debug for TopicReplicas<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TopicReplicas");
       ds.field("error", &self.error());
@@ -22188,6 +22351,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PartitionReplicasBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for PartitionReplicas<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PartitionReplicas");
       ds.field("index", &self.index());
@@ -22376,6 +22540,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReplicaLogBuilder<'a, 'b, A> 
 }
 
 impl ::core::fmt::Debug for ReplicaLog<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ReplicaLog");
       ds.field("broker", &self.broker());
@@ -22510,6 +22675,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ElectLeadersRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for ElectLeadersRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ElectLeadersRequest");
       ds.field("unclean", &self.unclean());
@@ -22641,6 +22807,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ElectionBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for Election<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Election");
       ds.field("topic", &self.topic());
@@ -22740,6 +22907,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ElectLeadersResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for ElectLeadersResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ElectLeadersResponse");
       ds.field("partitions", &self.partitions());
@@ -22852,6 +23020,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MoveOutcomeBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for MoveOutcome<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("MoveOutcome");
       ds.field("error", &self.error());
@@ -22966,6 +23135,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReassignRequestBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for ReassignRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ReassignRequest");
       ds.field("validate_only", &self.validate_only());
@@ -23096,6 +23266,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReassignmentBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for Reassignment<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Reassignment");
       ds.field("topic", &self.topic());
@@ -23195,6 +23366,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReassignResponseBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for ReassignResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ReassignResponse");
       ds.field("partitions", &self.partitions());
@@ -23339,6 +23511,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DrainBrokerRequestBuilder<'a,
 }
 
 impl ::core::fmt::Debug for DrainBrokerRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DrainBrokerRequest");
       ds.field("id", &self.id());
@@ -23454,6 +23627,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DrainBrokerResponseBuilder<'a
 }
 
 impl ::core::fmt::Debug for DrainBrokerResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DrainBrokerResponse");
       ds.field("error", &self.error());
@@ -23534,6 +23708,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeUsersRequestBuilder<'
 }
 
 impl ::core::fmt::Debug for DescribeUsersRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeUsersRequest");
       ds.finish()
@@ -23645,6 +23820,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> CredentialDescriptionBuilder<
 }
 
 impl ::core::fmt::Debug for CredentialDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("CredentialDescription");
       ds.field("mechanism", &self.mechanism());
@@ -23760,6 +23936,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> UserDescriptionBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for UserDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("UserDescription");
       ds.field("name", &self.name());
@@ -23858,6 +24035,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeUsersResponseBuilder<
 }
 
 impl ::core::fmt::Debug for DescribeUsersResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeUsersResponse");
       ds.field("users", &self.users());
@@ -24002,6 +24180,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> SaltedPasswordBuilder<'a, 'b,
 }
 
 impl ::core::fmt::Debug for SaltedPassword<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("SaltedPassword");
       ds.field("mechanism", &self.mechanism());
@@ -24135,6 +24314,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> UserAlterationBuilder<'a, 'b,
 }
 
 impl ::core::fmt::Debug for UserAlteration<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("UserAlteration");
       ds.field("name", &self.name());
@@ -24234,6 +24414,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterUsersRequestBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for AlterUsersRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterUsersRequest");
       ds.field("users", &self.users());
@@ -24313,6 +24494,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterUsersResponseBuilder<'a,
 }
 
 impl ::core::fmt::Debug for AlterUsersResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterUsersResponse");
       ds.finish()
@@ -24507,6 +24689,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AclBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for Acl<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Acl");
       ds.field("resource_type", &self.resource_type());
@@ -24705,6 +24888,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AclFilterBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for AclFilter<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AclFilter");
       ds.field("resource_type", &self.resource_type());
@@ -24808,6 +24992,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeAclsRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for DescribeAclsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeAclsRequest");
       ds.field("filter", &self.filter());
@@ -24970,6 +25155,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeAclsResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for DescribeAclsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeAclsResponse");
       ds.field("acls", &self.acls());
@@ -25104,6 +25290,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterAclsRequestBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for AlterAclsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterAclsRequest");
       ds.field("deletions", &self.deletions());
@@ -25203,6 +25390,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterAclsResponseBuilder<'a, 
 }
 
 impl ::core::fmt::Debug for AlterAclsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterAclsResponse");
       ds.field("deleted", &self.deleted());
@@ -25299,6 +25487,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QuotaNameBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for QuotaName<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("QuotaName");
       ds.field("name", &self.name());
@@ -25427,6 +25616,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QuotaEntityBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for QuotaEntity<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("QuotaEntity");
       ds.field("user", &self.user());
@@ -25508,6 +25698,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeQuotasRequestBuilder<
 }
 
 impl ::core::fmt::Debug for DescribeQuotasRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeQuotasRequest");
       ds.finish()
@@ -25636,6 +25827,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QuotaDescriptionBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for QuotaDescription<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("QuotaDescription");
       ds.field("entity", &self.entity());
@@ -25735,6 +25927,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeQuotasResponseBuilder
 }
 
 impl ::core::fmt::Debug for DescribeQuotasResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeQuotasResponse");
       ds.field("quotas", &self.quotas());
@@ -25864,6 +26057,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> QuotaAlterationBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for QuotaAlteration<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("QuotaAlteration");
       ds.field("entity", &self.entity());
@@ -25963,6 +26157,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterQuotasRequestBuilder<'a,
 }
 
 impl ::core::fmt::Debug for AlterQuotasRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterQuotasRequest");
       ds.field("quotas", &self.quotas());
@@ -26042,6 +26237,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AlterQuotasResponseBuilder<'a
 }
 
 impl ::core::fmt::Debug for AlterQuotasResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AlterQuotasResponse");
       ds.finish()
@@ -26120,6 +26316,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeShardRequestBuilder<'
 }
 
 impl ::core::fmt::Debug for DescribeShardRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeShardRequest");
       ds.finish()
@@ -26298,6 +26495,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeShardResponseBuilder<
 }
 
 impl ::core::fmt::Debug for DescribeShardResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeShardResponse");
       ds.field("cpu_time_us", &self.cpu_time_us());
@@ -26416,6 +26614,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MetricBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for Metric<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("Metric");
       ds.field("name", &self.name());
@@ -26547,6 +26746,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> MetricHistogramBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for MetricHistogram<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("MetricHistogram");
       ds.field("name", &self.name());
@@ -26661,6 +26861,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> HistogramBucketBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for HistogramBucket<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("HistogramBucket");
       ds.field("upper_bound_us", &self.upper_bound_us());
@@ -26774,6 +26975,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeNodeRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for DescribeNodeRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeNodeRequest");
       ds.field("node", &self.node());
@@ -26921,6 +27123,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeNodeResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for DescribeNodeResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeNodeResponse");
       ds.field("version", &self.version());
@@ -27070,6 +27273,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> NodeTroubleBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for NodeTrouble<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("NodeTrouble");
       ds.field("kind", &self.kind());
@@ -27203,6 +27407,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> NodeSettingBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for NodeSetting<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("NodeSetting");
       ds.field("name", &self.name());
@@ -27334,6 +27539,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ReassignWithPinsBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for ReassignWithPins<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ReassignWithPins");
       ds.field("validate_only", &self.validate_only());
@@ -27448,6 +27654,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeBalanceRequestBuilder
 }
 
 impl ::core::fmt::Debug for DescribeBalanceRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeBalanceRequest");
       ds.field("plan", &self.plan());
@@ -27661,6 +27868,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeBalanceResponseBuilde
 }
 
 impl ::core::fmt::Debug for DescribeBalanceResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeBalanceResponse");
       ds.field("enabled", &self.enabled());
@@ -27813,6 +28021,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AutomationStatusBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for AutomationStatus<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AutomationStatus");
       ds.field("time_ms", &self.time_ms());
@@ -27946,6 +28155,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> AutomationPlanBuilder<'a, 'b,
 }
 
 impl ::core::fmt::Debug for AutomationPlan<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("AutomationPlan");
       ds.field("actions", &self.actions());
@@ -28094,6 +28304,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ControllerActionBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for ControllerAction<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ControllerAction");
       ds.field("kind", &self.kind());
@@ -28294,6 +28505,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> BalanceMoveBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for BalanceMove<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("BalanceMove");
       ds.field("topic", &self.topic());
@@ -28431,6 +28643,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> UnmetRuleBuilder<'a, 'b, A> {
 }
 
 impl ::core::fmt::Debug for UnmetRule<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("UnmetRule");
       ds.field("rule", &self.rule());
@@ -28547,6 +28760,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> PinnedPartitionsBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for PinnedPartitions<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("PinnedPartitions");
       ds.field("topic", &self.topic());
@@ -28694,6 +28908,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> ClusterSpaceBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for ClusterSpace<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("ClusterSpace");
       ds.field("low_percent", &self.low_percent());
@@ -28922,6 +29137,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DiskForecastBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for DiskForecast<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DiskForecast");
       ds.field("broker", &self.broker());
@@ -29059,6 +29275,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TopicOnDiskBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for TopicOnDisk<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TopicOnDisk");
       ds.field("topic", &self.topic());
@@ -29175,6 +29392,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GrowingTopicBuilder<'a, 'b, A
 }
 
 impl ::core::fmt::Debug for GrowingTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("GrowingTopic");
       ds.field("topic", &self.topic());
@@ -29288,6 +29506,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> GrowingPartitionBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for GrowingPartition<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("GrowingPartition");
       ds.field("partition", &self.partition());
@@ -29386,6 +29605,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeRemoteLogsRequestBuil
 }
 
 impl ::core::fmt::Debug for DescribeRemoteLogsRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeRemoteLogsRequest");
       ds.field("topics", &self.topics());
@@ -29533,6 +29753,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DescribeRemoteLogsResponseBui
 }
 
 impl ::core::fmt::Debug for DescribeRemoteLogsResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DescribeRemoteLogsResponse");
       ds.field("cluster_id", &self.cluster_id());
@@ -29683,6 +29904,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> TieredTopicBuilder<'a, 'b, A>
 }
 
 impl ::core::fmt::Debug for TieredTopic<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("TieredTopic");
       ds.field("name", &self.name());
@@ -29830,6 +30052,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RemotePartitionBuilder<'a, 'b
 }
 
 impl ::core::fmt::Debug for RemotePartition<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("RemotePartition");
       ds.field("index", &self.index());
@@ -29978,6 +30201,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> DroppedRemoteLogBuilder<'a, '
 }
 
 impl ::core::fmt::Debug for DroppedRemoteLog<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("DroppedRemoteLog");
       ds.field("topic", &self.topic());
@@ -30143,6 +30367,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RestoreTopicRequestBuilder<'a
 }
 
 impl ::core::fmt::Debug for RestoreTopicRequest<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("RestoreTopicRequest");
       ds.field("validate_only", &self.validate_only());
@@ -30244,6 +30469,7 @@ impl<'a: 'b, 'b, A: ::flatbuffers::Allocator + 'a> RestoreTopicResponseBuilder<'
 }
 
 impl ::core::fmt::Debug for RestoreTopicResponse<'_> {
+  #[inline]
   fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
     let mut ds = f.debug_struct("RestoreTopicResponse");
       ds.field("id", &self.id());

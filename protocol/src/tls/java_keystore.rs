@@ -1,10 +1,10 @@
-//! JKS. The `jks` crate checks the digest and decrypts keys. The entries are sliced here, because
-//! its reader allocates whatever length a damaged file states.
+//! JKS. The `jks` crate does not serve here: it allocates whatever length a damaged file states, and
+//! panics on malformed keys.
 
-use jks::common::{PRIVATE_KEY_TAG, TRUSTED_CERT_TAG, VERSION_01, VERSION_02, WHITENER_MESSAGE};
-use jks::decoder::Decoder;
+use pkcs8::der::{Tag, Tagged};
 use pkcs8::{AlgorithmIdentifierRef, ObjectIdentifier};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use sha1::{Digest, Sha1};
 
 use super::certificate::fields;
 use super::stores::{
@@ -12,6 +12,10 @@ use super::stores::{
 };
 use super::{KeyFileError, Passwords};
 
+const PRIVATE_KEY_TAG: u32 = 1;
+const TRUSTED_CERT_TAG: u32 = 2;
+/// Java hashes this between the password and the file's contents.
+const DIGEST_SALT: &[u8] = b"Mighty Aphrodite";
 const DIGEST_BYTES: usize = 20;
 const KEY_PROTECTOR: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.1.42.2.17.1.1");
 
@@ -61,38 +65,47 @@ fn open<'a>(
             .then_some(entries)
             .ok_or(KeyFileError::DamagedStore);
     };
-    let matches = encodings(password).iter().any(|password| {
-        let mut digest = digest;
-        let mut decoder = Decoder::new(&mut digest);
-        for part in [password, WHITENER_MESSAGE, contents] {
-            decoder.update_digest(part);
-        }
-        decoder.verify_digest().is_ok()
-    });
+    let matches = encodings(password)
+        .iter()
+        .any(|password| sha1(&[password, DIGEST_SALT, contents]) == digest);
     matches
         .then_some(entries)
         .ok_or(KeyFileError::WrongPassword(setting))
 }
 
 fn decrypt(key: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, KeyFileError> {
-    // The crate panics on other shapes.
-    let algorithm =
-        fields(key).and_then(|[it, _]| it.decode_as::<AlgorithmIdentifierRef<'_>>().ok());
-    if algorithm.is_none_or(|it| it.oid != KEY_PROTECTOR) {
+    let [algorithm, key] = fields(key).ok_or(KeyFileError::DamagedStore)?;
+    let algorithm = algorithm.decode_as::<AlgorithmIdentifierRef<'_>>().ok();
+    if algorithm.is_none_or(|it| it.oid != KEY_PROTECTOR) || key.tag() != Tag::OctetString {
         return Err(KeyFileError::DamagedStore);
     }
     let decrypted = encodings(password.unwrap_or_default())
         .iter()
-        .find_map(|it| jks::keyprotector::decrypt(key, it, <[u8]>::to_vec).ok());
+        .find_map(|it| unprotect(key.value(), it));
     let decrypted = decrypted.ok_or(password_error(password, KEY_PASSWORD))?;
     Ok(PrivateKeyDer::Pkcs8(decrypted.into()))
+}
+
+/// A protected key is a salt, the key XORed with a chain of digests that starts from the salt, and
+/// a digest of the key. `None` if that digest does not match.
+fn unprotect(protected: &[u8], password: &[u8]) -> Option<Vec<u8>> {
+    let (salt, rest) = protected.split_first_chunk::<DIGEST_BYTES>()?;
+    let (encrypted, digest) = rest.split_last_chunk::<DIGEST_BYTES>()?;
+    let chain = std::iter::successors(Some(*salt), |previous| Some(sha1(&[password, previous])));
+    let pairs = encrypted.iter().zip(chain.skip(1).flatten());
+    let key: Vec<u8> = pairs.map(|(byte, mask)| byte ^ mask).collect();
+    (sha1(&[password, &key]) == *digest).then_some(key)
+}
+
+fn sha1(parts: &[&[u8]]) -> [u8; DIGEST_BYTES] {
+    Sha1::digest(parts.concat()).into()
 }
 
 /// Java's UTF-16, and the widened UTF-8 of other writers. They are equal for ASCII.
 fn encodings(password: &str) -> [Vec<u8>; 2] {
     [
         password.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        jks::common::password_bytes(password.as_bytes()),
+        password.bytes().flat_map(|byte| [0, byte]).collect(),
     ]
 }
 
@@ -101,9 +114,7 @@ struct Reader<'a>(&'a [u8]);
 impl<'a> Reader<'a> {
     fn entries(&mut self) -> Option<Vec<Entry<'a>>> {
         let _magic = self.number()?;
-        let version = self
-            .number()
-            .filter(|it| [VERSION_01, VERSION_02].contains(it))?;
+        let version = self.number().filter(|it| matches!(it, 1 | 2))?;
         (0..self.number()?).map(|_| self.entry(version)).collect()
     }
 
@@ -121,7 +132,7 @@ impl<'a> Reader<'a> {
     }
 
     fn certificate(&mut self, version: u32) -> Option<CertificateDer<'static>> {
-        if version == VERSION_02 {
+        if version == 2 {
             let _type = self.text()?;
         }
         Some(self.bytes()?.to_vec().into())

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use corelog_broker::log::inspect::IndexBuilder;
+use corelog_log::inspect::IndexBuilder;
 use corelog_protocol::record::{BatchBuilder, Header, patch_base_offset, split_batches};
 use corelog_protocol::{Compression, LeaderEpoch, Offset, Timestamp};
 use serde_json::Value;

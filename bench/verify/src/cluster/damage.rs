@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use corelog_collections::DynSort;
 use corelog_protocol::record::BatchView;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -235,7 +236,7 @@ fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
             false => files.push(entry.path()),
         }
     }
-    files.sort();
+    files.dyn_sort();
     Ok(files)
 }
 

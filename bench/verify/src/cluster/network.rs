@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::{Bytes, BytesMut};
+use corelog_collections::InsertAll;
 use corelog_protocol::native::peers::{PeerHello, PeerMessage};
 use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader, FrameLimits};
 use corelog_testbed::security::{ProxyTls, proxy_tls};
@@ -84,7 +85,7 @@ fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
 impl Network {
     /// Applies the fault to `links` and clears it from all others.
     pub(super) fn inject_fault(&self, links: &[Link], fault: LinkFault) {
-        let link_faults = links.iter().map(|link| (*link, fault)).collect();
+        let link_faults = links.iter().map(|link| (*link, fault)).insert_all();
         self.0.send_replace(link_faults);
     }
 

@@ -8,16 +8,15 @@ use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use corelog_embedded::broker_metrics;
 use corelog_telemetry::printable::Printable;
-use corelog_testbed::broker_metrics;
-use corelog_testbed::embedded;
-use libc::c_int;
 use tokio::net::TcpStream;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::disk::Disk;
 use super::network::{Network, Port, Proxy};
 use super::{CHECK_INTERVAL, TIMEOUT, kernel};
+use libc::c_int;
 
 /// The first argument of the child.
 const CALL: &str = "--serve-node";
@@ -233,5 +232,5 @@ fn serve(settings: &Path) -> Result<()> {
     let mut terminate = runtime.block_on(async { signal(SignalKind::terminate()) })?;
     let (stop, is_stopped) = std::sync::mpsc::channel();
     std::thread::spawn(move || stop.send(runtime.block_on(terminate.recv()).is_some()));
-    embedded::serve_node(settings, &is_stopped)
+    corelog_embedded::serve_node(settings, &is_stopped)
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use corelog_collections::DynSort;
 use corelog_protocol::record::BatchView;
 
 use crate::faults::{FaultKind, Faults};
@@ -134,7 +135,7 @@ fn read_directory(
         .map(|file| Ok(file?.path()))
         .collect::<Result<Vec<_>>>()?;
     segments.retain(|path| path.extension().is_some_and(|it| it == "log"));
-    segments.sort();
+    segments.dyn_sort();
     let mut end = 0;
     for segment in segments {
         let name = segment.display();

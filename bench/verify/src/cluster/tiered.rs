@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 use std::{env, fmt, fs};
 
 use anyhow::{Context, Result, ensure};
+use corelog_embedded::broker_metrics::Samples;
 use corelog_harness::S3Server;
-use corelog_testbed::broker_metrics::Samples;
 use corelog_testbed::quantity::Thousands;
-use libc::c_int;
 use rand::rngs::StdRng;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
@@ -18,6 +17,7 @@ use tokio::task::spawn_blocking;
 use super::{Cluster, kernel};
 use crate::VerifyPlan;
 use crate::faults::{FaultKind, Faults};
+use libc::c_int;
 
 /// How long the reader of old records reads before it goes to other offsets.
 pub(crate) const SEEK_INTERVAL: Duration = Duration::from_secs(2);

@@ -10,6 +10,7 @@ use corelog_client::{
     Admin, ClientConfig, CommittedOffset, Consumer, ConsumerRecord, GroupConsumer, Listening,
     Offset, Rebalance, RebalanceListener, SeekTo, TopicPartition,
 };
+use corelog_collections::InsertAll;
 use corelog_testbed::payload::Payloads;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -138,7 +139,7 @@ async fn read_as_member(run: Arc<Run>, mut member: GroupConsumer) -> Result<()> 
 }
 
 async fn commit(run: &Run, member: &mut GroupConsumer, records: &[ConsumerRecord]) {
-    let newest: BTreeMap<_, _> = records.iter().map(|it| (it.partition, it)).collect();
+    let newest: BTreeMap<_, _> = records.iter().map(|it| (it.partition, it)).insert_all();
     if newest.is_empty() {
         return;
     }

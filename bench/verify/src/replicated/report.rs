@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_testbed::quantity::{ByteSize, Thousands};
 use serde::Serialize;
 
@@ -67,7 +68,7 @@ impl ReplicatedReport {
             waits.max().flatten()
         });
         let mut failovers: Vec<_> = failovers.collect();
-        failovers.sort_unstable();
+        failovers.dyn_sort();
         for (happened, what) in [
             (verdict.acknowledged, "no record was acknowledged"),
             (count(&run.commits), "no commit was confirmed"),

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::InsertAll;
+
 use super::application::{COUNTS, LAST_NUMBER, LATE, NUMBERED, PAID, STRAGGLER_COUNTS, TICKS};
 use super::input::{Event, Input, JOIN_WINDOW_MS, WINDOW_MS};
 use crate::faults::{FaultKind, Faults};
@@ -29,15 +31,15 @@ impl<'a> Model<'a> {
             let in_time = it.time.abs_diff(it.payment_time) <= JOIN_WINDOW_MS;
             [it.id, it.page, if in_time { it.amount } else { 0 }]
         });
-        let exact = Results(BTreeMap::from([
+        let exact = [
             (COUNTS, count(all().map(|it| (it.page, it.time)))),
             (PAID, paid.collect()),
             (NUMBERED, number(all().chain(input.closing(events)))),
-        ]));
+        ];
         Self {
             input,
             events,
-            exact,
+            exact: Results(exact.into_iter().insert_all()),
         }
     }
 
@@ -57,7 +59,7 @@ impl<'a> Model<'a> {
         }
 
         // Which stragglers are late depends on timing, but each is either late or counted.
-        let late_ids: BTreeSet<u64> = read.of(LATE).iter().map(|[_, id, _]| *id).collect();
+        let late_ids: BTreeSet<u64> = read.of(LATE).iter().map(|[_, id, _]| *id).insert_all();
         let all = (0..self.events).map(|id| self.input.event(id));
         let late = all.clone().filter(|it| late_ids.contains(&it.id));
         compare(LATE, late.map(|it| [it.page, it.id, 0]), read, faults);
@@ -118,7 +120,7 @@ impl Results {
         self.0
             .iter()
             .map(|(topic, rows)| (*topic, rows.len()))
-            .collect()
+            .insert_all()
     }
 
     pub(super) fn has_ticks_of(&self, partitions: u64) -> bool {
@@ -162,7 +164,7 @@ fn compare(
     read: &Results,
     faults: &mut Faults,
 ) {
-    let mut seen: BTreeMap<Row, bool> = expected.into_iter().map(|row| (row, false)).collect();
+    let mut seen: BTreeMap<Row, bool> = expected.into_iter().map(|row| (row, false)).insert_all();
     for row in read.of(topic) {
         match seen.get_mut(row) {
             Some(seen @ false) => *seen = true,

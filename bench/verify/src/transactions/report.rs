@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_protocol::native::ApiKey;
 use corelog_testbed::machine::peak_memory_bytes;
 use corelog_testbed::quantity::{ByteSize, Thousands};
@@ -143,7 +144,7 @@ impl TransactionsReport {
         faults.add(lock(&run.faults).clone());
         let (mut events, late) = (run.events().clone(), run.proxy.as_ref().map(Proxy::late));
         events.evaluate(late.as_ref(), &mut faults);
-        events.recoveries.sort_unstable();
+        events.recoveries.dyn_sort();
         let recoveries = &events.recoveries;
         let millis = |duration: &Duration| duration.as_secs_f64() * 1e3;
         Self {
@@ -168,7 +169,7 @@ impl TransactionsReport {
                 .iter()
                 .flatten()
                 .map(|(api, it)| (api.to_string(), *it))
-                .collect(),
+                .insert_all(),
             cluster,
             peak_memory_bytes: peak_memory_bytes(),
             elapsed_s: elapsed.as_secs_f64(),

@@ -10,6 +10,7 @@ use corelog_protocol::sasl::{
     ScramCredential, ScramMechanism, ScramServer,
 };
 use corelog_security::{Principal, SecurityImage};
+use futures_util::future::LocalBoxFuture;
 
 use crate::listener_checks::{ListenerChecks, PlainUsers};
 use crate::passwords::PasswordChecker;
@@ -155,42 +156,46 @@ impl Verifier {
     }
 
     /// Evaluates the client's next SASL message.
-    pub async fn evaluate(
-        &self,
-        listener: Option<&str>,
+    pub fn evaluate<'a>(
+        &'a self,
+        listener: Option<&'a str>,
         exchange: Exchange,
-        message: &[u8],
-        image: &SecurityImage,
-    ) -> Result<Step, LoginError> {
-        match exchange.0 {
-            State::First(Mechanism::Plain) => self.verify_password(listener, message, image).await,
-            State::First(Mechanism::OAuthBearer) => self.verify_token(listener, message).await,
-            State::First(mechanism) => {
-                let mechanism = mechanism.scram().ok_or(NOT_ENABLED)?;
-                let first = ClientFirst::parse(message)?;
-                let credential = credential_or_decoy(image, first.user(), mechanism);
-                Ok(challenge(first, mechanism, credential, false))
-            }
-            State::FirstOfLocalUser => {
-                let mechanism = ScramMechanism::Sha512;
-                let password = self.local_password().ok_or(LoginError::UnknownUser)?;
-                let credential = self.local_credential.get_or_init(|| {
-                    ScramCredential::from_password(
+        message: &'a [u8],
+        image: &'a SecurityImage,
+    ) -> LocalBoxFuture<'a, Result<Step, LoginError>> {
+        Box::pin(async move {
+            match exchange.0 {
+                State::First(Mechanism::Plain) => {
+                    self.verify_password(listener, message, image).await
+                }
+                State::First(Mechanism::OAuthBearer) => self.verify_token(listener, message).await,
+                State::First(mechanism) => {
+                    let mechanism = mechanism.scram().ok_or(NOT_ENABLED)?;
+                    let first = ClientFirst::parse(message)?;
+                    let credential = credential_or_decoy(image, first.user(), mechanism);
+                    Ok(challenge(first, mechanism, credential, false))
+                }
+                State::FirstOfLocalUser => {
+                    let mechanism = ScramMechanism::Sha512;
+                    let password = self.local_password().ok_or(LoginError::UnknownUser)?;
+                    let credential = self.local_credential.get_or_init(|| {
+                        ScramCredential::from_password(
+                            mechanism,
+                            password.as_bytes(),
+                            &random_bytes(),
+                            MIN_ITERATIONS,
+                        )
+                    });
+                    Ok(challenge(
+                        ClientFirst::parse(message)?,
                         mechanism,
-                        password.as_bytes(),
-                        &random_bytes(),
-                        MIN_ITERATIONS,
-                    )
-                });
-                Ok(challenge(
-                    ClientFirst::parse(message)?,
-                    mechanism,
-                    credential.clone(),
-                    true,
-                ))
+                        credential.clone(),
+                        true,
+                    ))
+                }
+                State::Proof(awaited) => awaited.verify(message, image),
             }
-            State::Proof(awaited) => awaited.verify(message, image),
-        }
+        })
     }
 
     async fn verify_password(

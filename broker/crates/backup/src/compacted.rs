@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use corelog_collections::InsertAll;
 use corelog_objects::ErrorKind;
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Offset, PartitionIndex};
 use corelog_remote::{
     BackupKey, BackupManifest, BackupObject, BackupPrefix, Catalog, SnapshotTopic, Trailer,
 };
+use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::cluster_store::{ATTEMPTS, NAMES_MAX, REQUESTS_AT_ONCE, retried};
@@ -100,8 +102,10 @@ impl ClusterStore {
         let below = prefix.partition(partition);
         'listing: for _ in 0..ATTEMPTS {
             let entries = retried(|| self.store.list_all(&below, NAMES_MAX)).await?;
-            let keys =
-                BTreeSet::from_iter(entries.iter().filter_map(|it| prefix.parse_key(&it.key)));
+            let keys = entries
+                .iter()
+                .filter_map(|it| prefix.parse_key(&it.key))
+                .insert_all::<BTreeSet<_>>();
             let (mut manifest, mut unreadable) = (None, Vec::new());
             for key in keys.iter().rev().filter(|it| it.object.is_none()) {
                 let (key, damaged) = (prefix.key(key), unreadable.len());
@@ -139,42 +143,47 @@ impl ClusterStore {
     }
 
     /// The batches of an object that a `read_committed` consumer gets. `None` if it is gone.
-    pub async fn committed_batches(
-        &self,
-        manifest: &BackupManifest,
-        object: &BackupObject,
-    ) -> Result<Option<Vec<Bytes>>, BackupError> {
-        let key = manifest.prefix().key(&object.key(manifest.partition));
-        let read = match self.object(&key, &object.listed()).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            read => read?.and_then(|bytes| Ok((Trailer::parse(&bytes, &object.listed())?, bytes))),
-        };
-        let (trailer, bytes) = read.map_err(|cause| BackupError::BackupObject { key, cause })?;
-        let aborted = trailer.aborted_within(object.name.offsets());
-        let aborted = BTreeMap::from_iter(
-            aborted.map(|it| ((it.producer_id, it.first_offset), it.last_offset)),
-        );
-        let is_aborted = |batch: &BatchView<'_>| {
-            let producer = batch.producer_id().filter(|_| batch.is_transactional());
-            let begun = |id| {
-                aborted
-                    .range((id, Offset::ZERO)..=(id, batch.last_offset()))
-                    .next_back()
+    pub fn committed_batches<'a>(
+        &'a self,
+        manifest: &'a BackupManifest,
+        object: &'a BackupObject,
+    ) -> LocalBoxFuture<'a, Result<Option<Vec<Bytes>>, BackupError>> {
+        Box::pin(async move {
+            let key = manifest.prefix().key(&object.key(manifest.partition));
+            let read = match self.object(&key, &object.listed()).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+                read => {
+                    read?.and_then(|bytes| Ok((Trailer::parse(&bytes, &object.listed())?, bytes)))
+                }
             };
-            producer
-                .and_then(begun)
-                .is_some_and(|(_, marker)| batch.base_offset() < *marker)
-        };
-        let length = trailer
-            .pieces()
-            .last()
-            .map_or(0, |it| it.bytes.end as usize);
-        // Each batch was checked before its upload, and its piece just now.
-        let batches = split_batches(&bytes[..length]).map_while(Result::ok);
-        let committed = batches.filter(|it| !it.is_control() && !is_aborted(it));
-        Ok(Some(
-            committed.map(|it| bytes.slice_ref(it.bytes())).collect(),
-        ))
+            let (trailer, bytes) =
+                read.map_err(|cause| BackupError::BackupObject { key, cause })?;
+            let aborted = trailer.aborted_within(object.name.offsets());
+            let aborted = aborted
+                .map(|it| ((it.producer_id, it.first_offset), it.last_offset))
+                .insert_all::<BTreeMap<_, _>>();
+            let is_aborted = |batch: &BatchView<'_>| {
+                let producer = batch.producer_id().filter(|_| batch.is_transactional());
+                let begun = |id| {
+                    aborted
+                        .range((id, Offset::ZERO)..=(id, batch.last_offset()))
+                        .next_back()
+                };
+                producer
+                    .and_then(begun)
+                    .is_some_and(|(_, marker)| batch.base_offset() < *marker)
+            };
+            let length = trailer
+                .pieces()
+                .last()
+                .map_or(0, |it| it.bytes.end as usize);
+            // Each batch was checked before its upload, and its piece just now.
+            let batches = split_batches(&bytes[..length]).map_while(Result::ok);
+            let committed = batches.filter(|it| !it.is_control() && !is_aborted(it));
+            Ok(Some(
+                committed.map(|it| bytes.slice_ref(it.bytes())).collect(),
+            ))
+        })
     }
 
     /// Only with `downloads` are objects read.

@@ -7,6 +7,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_objects::{ErrorKind, ObjectStore};
 use corelog_protocol::native::{
     DescribeRemoteLogsResponse, NewTopic, RemotePartition, RestoreTopicRequest, TieredTopic,
@@ -190,7 +191,7 @@ impl<'a> LogCopy<'a> {
             .flat_map(|it| it.objects.iter().map(|object| (it.index, *object)));
         // The oldest come first, because the source's retention takes them first.
         let mut objects = Vec::from_iter(objects);
-        objects.sort_by_key(|(_, it)| it.name.newest_time());
+        objects.dyn_sort_by_key(|(_, it)| it.name.newest_time());
         let copies = stream::iter(objects).map(|it| async move {
             match present.contains(&it) {
                 true => Ok(Some(it)),
@@ -268,14 +269,16 @@ impl<'a> LogCopy<'a> {
             .plan
             .objects()
             .filter(|&(index, it)| present.contains(&(index, *it)));
-        let ends = BTreeMap::from_iter(shared.map(|(index, it)| (index, it.name.end_offset)));
+        let ends = shared
+            .map(|(index, it)| (index, it.name.end_offset))
+            .insert_all::<BTreeMap<_, _>>();
         let ranges = topic.partitions.iter().map(|it| {
             let end = ends
                 .get(&it.index)
                 .map_or(it.start_offset, |&end| end.min(it.end_offset));
             (it.index, it.start_offset..end.max(it.start_offset))
         });
-        offsets.ranges = ranges.collect();
+        offsets.ranges = ranges.insert_all();
         Ok(offsets)
     }
 
@@ -327,7 +330,7 @@ impl<'a> LogCopy<'a> {
         let leader_epoch = LeaderEpoch::new(epochs.fold(self.plan.leader_epoch.get(), i32::max));
         for partition in partitions {
             let mut objects = listed.remove(&partition.index).unwrap_or_default();
-            objects.sort_unstable();
+            objects.dyn_sort();
             let is_listed = partition
                 .objects
                 .iter()

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::InsertAll;
 use corelog_objects::ErrorKind;
 use corelog_protocol::{Offset, TopicId};
 use corelog_remote::{
@@ -37,7 +38,7 @@ impl ClusterStore {
         // A log that the snapshot has is in the catalog even if the store has lost all of it.
         let described = snapshot.iter().flat_map(|it| &it.topics);
         let current = described.filter_map(|it| Some(self.cluster.log(&it.name, it.log_id?)));
-        let mut prefixes = BTreeSet::from_iter(current);
+        let mut prefixes = current.insert_all::<BTreeSet<_>>();
         prefixes.extend(self.logs().await?);
         prefixes.retain(|log| {
             topics.is_empty()
@@ -52,7 +53,7 @@ impl ClusterStore {
 
         if let Some(snapshot) = &snapshot {
             self.describe(&mut logs, snapshot);
-            let dropped = BTreeSet::from_iter(&snapshot.dropped_logs);
+            let dropped = snapshot.dropped_logs.iter().insert_all::<BTreeSet<_>>();
             for log in &mut logs {
                 if log.described.is_some() {
                     log.state = LogState::Current;
@@ -118,14 +119,14 @@ impl ClusterStore {
         let marked = entries
             .iter()
             .filter_map(|it| self.cluster.parse_groups_marker(&it.key));
-        let marked = BTreeSet::from_iter(marked);
+        let marked = marked.insert_all::<BTreeSet<_>>();
         let prefix = self.cluster.groups();
         let entries = retried(|| self.store.list_all(&prefix, NAMES_MAX)).await?;
         let listed = entries
             .iter()
             .filter_map(|it| self.cluster.parse_group_offsets(&it.key));
         let (mut files, mut unreadable) = (Vec::new(), Vec::new());
-        for partition in &marked | &BTreeSet::from_iter(listed) {
+        for partition in &marked | &listed.insert_all::<BTreeSet<_>>() {
             let (key, damaged) = (self.cluster.group_offsets(partition), unreadable.len());
             let (limit, parse) = (GroupsFile::BYTES_MAX, GroupsFile::parse);
             let file = self
@@ -226,7 +227,7 @@ impl ClusterStore {
     fn describe(&self, logs: &mut [StoredLog], snapshot: &ClusterSnapshot) {
         let topics = snapshot.topics.iter();
         let topics = topics.filter_map(|it| Some((self.cluster.log(&it.name, it.log_id?), it)));
-        let topics = BTreeMap::from_iter(topics);
+        let topics = topics.insert_all::<BTreeMap<_, _>>();
         for log in logs.iter_mut().filter(|it| it.described.is_none()) {
             if let Some(&topic) = topics.get(&log.prefix) {
                 (log.topic, log.topic_id) = (topic.name.clone(), Some(topic.id));

@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use corelog_collections::DynSort;
 use corelog_protocol::{Offset, PartitionIndex};
 use corelog_remote::{LogPrefix, ObjectList, RemoteObject};
 
@@ -49,7 +50,7 @@ impl ClusterStore {
     ) -> Result<(), BackupError> {
         let (objects, starts) = self.list_below(log, &log.partition(partition)).await?;
         listed.objects.extend(objects.into_values().flatten());
-        listed.objects.sort_unstable();
+        listed.objects.dyn_sort();
         listed.objects.dedup();
         listed.marked_start = starts.into_values().fold(listed.marked_start, Offset::max);
         Ok(())

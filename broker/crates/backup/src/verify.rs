@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_objects::ErrorKind;
 use corelog_protocol::{Offset, PartitionIndex};
 use corelog_remote::{LogPrefix, RemoteObject, StoredLog};
@@ -65,7 +66,11 @@ impl ClusterStore {
         downloads: bool,
         is_running: bool,
     ) -> Result<Verified, BackupError> {
-        let partitions = BTreeSet::from_iter(log.objects.keys().chain(recorded.keys()));
+        let partitions = log
+            .objects
+            .keys()
+            .chain(recorded.keys())
+            .insert_all::<BTreeSet<_>>();
         let at_once = partitions.len().clamp(1, DOWNLOADS_AT_ONCE);
         let downloads = downloads.then_some(DOWNLOADS_AT_ONCE / at_once);
         let checks = stream::iter(partitions)
@@ -77,7 +82,7 @@ impl ClusterStore {
             all.findings.extend(verified.findings);
         }
         all.findings
-            .sort_by_key(|it| (it.partition, it.offsets.start));
+            .dyn_sort_by_key(|it| (it.partition, it.offsets.start));
         Ok(all)
     }
 

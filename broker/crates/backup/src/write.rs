@@ -1,6 +1,7 @@
 //! Writes the small files, and takes their content from the metadata.
 
 use bytes::Bytes;
+use corelog_collections::InsertAll;
 use corelog_config::{BrokerConfig, PAUSED_UNTIL};
 use corelog_metadata::{MetadataImage, SettingsOwner, TopicImage};
 use corelog_remote::{
@@ -65,7 +66,7 @@ pub fn settings_of(image: &MetadataImage, config: &BrokerConfig) -> SettingsFile
         .filter(|_| config.remote_backup_users_enable);
     file.users = users
         .map(|(name, it)| (name.to_owned(), it.credentials.clone()))
-        .collect();
+        .insert_all();
     file
 }
 
@@ -96,9 +97,11 @@ fn topic_of(image: &MetadataImage, topic: &TopicImage, has_records: bool) -> Sna
         partitions: topic.partitions.len().try_into().unwrap_or(i32::MAX),
         replication_factor: topic.replication_factor().try_into().unwrap_or(i16::MAX),
         settings: topic.configs.clone(),
-        inherited: inherited.map(|it| (it.name.to_owned(), it.value)).collect(),
+        inherited: inherited
+            .map(|it| (it.name.to_owned(), it.value))
+            .insert_all(),
         log_id: image.remote.log_id(topic.id).map(|it| LogId(it.get())),
-        ranges: ranges.collect(),
+        ranges: ranges.insert_all(),
     }
 }
 

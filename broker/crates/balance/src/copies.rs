@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::{BrokerId, Offset};
 use corelog_types::TopicPartition;
@@ -24,7 +25,7 @@ impl Copies {
             let unchanged = known.filter(|(last, _)| end.is_none() || end == *last);
             ((id, target), unchanged.unwrap_or((end, now)))
         });
-        self.0 = copies.collect();
+        self.0 = copies.insert_all();
     }
 
     /// For how long the copy has made no progress.

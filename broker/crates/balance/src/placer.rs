@@ -9,6 +9,7 @@ mod evacuation;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_config::TopicConfig;
 use corelog_metadata::{MetadataImage, PartitionImage, Replicas, TopicImage, is_internal};
 use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
@@ -147,7 +148,7 @@ impl<'a> Placer<'a> {
             };
             (cluster.partitions[partition].id, taker)
         });
-        replacements.collect()
+        replacements.insert_all()
     }
 
     /// The target replicas of each partition of an internal topic: `factor` of them, as far as
@@ -194,9 +195,9 @@ impl<'a> Placer<'a> {
         // A move that is refused frees nothing, so others may not fit any more.
         loop {
             let brokers = self.brokers.iter();
-            let overfilled = BTreeMap::from_iter(
-                brokers.filter_map(|it| Some((it.id, planner.overfilled(it.id)?))),
-            );
+            let overfilled: BTreeMap<_, _> = brokers
+                .filter_map(|it| Some((it.id, planner.overfilled(it.id)?)))
+                .insert_all();
             let before = refusals.len();
             for (at, (partition, (state, target))) in
                 cluster.partitions.iter().zip(&moves).enumerate()

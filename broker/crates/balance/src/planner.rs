@@ -20,6 +20,7 @@ mod unmet;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::{BalanceRule, Replicas};
 use corelog_protocol::BrokerId;
 use smallvec::SmallVec;
@@ -29,7 +30,7 @@ pub use self::choice::Unplaced;
 use self::crowding::Crowding;
 pub use self::goal::{GoalError, PlacementGoal, place};
 use self::loads::Loads;
-use crate::cluster::{BrokerState, Cluster};
+use crate::cluster::{BrokerState, Cluster, Partition};
 
 /// A partition's brokers, the preferred leader first.
 type Assignment = SmallVec<[usize; 4]>;
@@ -59,7 +60,7 @@ impl<'a> Planner<'a> {
     pub(crate) fn new(cluster: &'a Cluster) -> Self {
         let brokers = cluster.brokers.iter().enumerate();
         let positions: BTreeMap<BrokerId, usize> =
-            brokers.clone().map(|(at, it)| (it.id, at)).collect();
+            brokers.clone().map(|(at, it)| (it.id, at)).insert_all();
         let mut first_of_rack = BTreeMap::new();
         let racks = brokers.clone().map(|(at, it)| match &it.rack {
             Some(rack) => *first_of_rack.entry(rack).or_insert(at),
@@ -136,19 +137,26 @@ impl<'a> Planner<'a> {
     }
 
     fn smallest_first(&self, is_chosen: impl Fn(usize) -> bool) -> Vec<usize> {
-        let mut chosen = Vec::from_iter((0..self.assignments.len()).filter(|it| is_chosen(*it)));
-        chosen.sort_by_key(|it| self.cluster.partitions[*it].size_bytes);
-        chosen
+        self.sorted_by(&is_chosen, |it| it.size_bytes)
     }
 
     /// The order in which replicas that must move find room best.
     pub(crate) fn largest_first(&self, is_chosen: impl Fn(usize) -> bool) -> Vec<usize> {
-        let mut chosen = Vec::from_iter((0..self.assignments.len()).filter(|it| is_chosen(*it)));
-        chosen.sort_by_key(|it| {
-            let it = &self.cluster.partitions[*it];
-            Reverse(it.size_bytes.saturating_add(it.growth_bytes))
-        });
-        chosen
+        self.sorted_by(&is_chosen, |it| {
+            u64::MAX - it.size_bytes.saturating_add(it.growth_bytes)
+        })
+    }
+
+    /// Sorts copies of the keys, because a large cluster's partitions do not fit a CPU's cache.
+    fn sorted_by(
+        &self,
+        is_chosen: &dyn Fn(usize) -> bool,
+        key: fn(&Partition) -> u64,
+    ) -> Vec<usize> {
+        let chosen = (0..self.assignments.len()).filter(|it| is_chosen(*it));
+        let mut keyed = Vec::from_iter(chosen.map(|it| (key(&self.cluster.partitions[it]), it)));
+        keyed.sort_unstable();
+        keyed.iter().map(|(_, partition)| *partition).collect()
     }
 
     /// Repeats `step` on each partition until it changes none. Returns whether anything changed.

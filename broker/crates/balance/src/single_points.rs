@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::MetadataImage;
 use corelog_protocol::BrokerId;
 
@@ -50,7 +51,7 @@ fn of_quorum(image: &MetadataImage, voters: &[QuorumNode]) -> Option<SinglePoint
     let of_brokers = image.brokers.values().map(|it| &it.rack);
     let racks = Racks::of(of_brokers.chain(dedicated.map(|it| &it.rack)));
     let crowded = voters.iter().filter(|it| it.count_in_rack(voters) > spare);
-    let critical = BTreeSet::from_iter(crowded.filter_map(|it| it.rack.as_deref()));
+    let critical: BTreeSet<_> = crowded.filter_map(|it| it.rack.as_deref()).insert_all();
     let is_avoidable = racks.can_spread(voters.len(), spare);
     let remedy = match is_avoidable {
         true => {

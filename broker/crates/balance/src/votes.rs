@@ -1,5 +1,6 @@
 //! Spreads the votes of the metadata quorum over racks. A voter without a rack counts as its own.
 
+use corelog_collections::DynSort;
 use corelog_protocol::BrokerId;
 
 /// A voter or a learner.
@@ -20,10 +21,10 @@ impl QuorumNode {
 /// The `count` voters of a new cluster: the lowest id of each rack, then the second lowest, and so
 /// on. Leaving a node out of `nodes` costs no other its vote.
 pub fn first_voters(mut nodes: Vec<QuorumNode>, count: usize) -> Vec<BrokerId> {
-    nodes.sort_by_key(|it| it.id);
+    nodes.dyn_sort_by_key(|it| it.id);
     let ranked = nodes.iter().enumerate();
     let mut ranked = Vec::from_iter(ranked.map(|(at, it)| (it.count_in_rack(&nodes[..at]), it.id)));
-    ranked.sort_unstable();
+    ranked.dyn_sort();
     ranked.into_iter().take(count).map(|(_, id)| id).collect()
 }
 

@@ -42,7 +42,7 @@ macro_rules! broker_table {
             ///
             /// `topic_defaults` holds the broker-level defaults of topic settings, such as
             /// `log.segment.bytes` for `segment.bytes`.
-            #[derive(Clone, PartialEq, Debug)]
+            #[derive(PartialEq, Debug)]
             pub struct BrokerConfig {
                 $($rows)*
 

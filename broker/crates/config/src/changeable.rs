@@ -151,7 +151,7 @@ const LONGEST_MILLIS: u64 = i32::MAX as u64;
 
 config_table! {
     /// Per-group settings, under Kafka's names.
-    #[derive(Clone, PartialEq, Debug)]
+    #[derive(PartialEq, Debug)]
     pub struct GroupConfig {
         /// The session timeout in the consumer group protocol.
         "consumer.session.timeout.ms" as "group.consumer.session.timeout.ms" =>
@@ -173,7 +173,7 @@ config_table! {
 config_table! {
     /// A client metrics subscription (KIP-714). It is stored and described but, as in a Kafka
     /// without a telemetry plugin, no client is asked for metrics.
-    #[derive(Clone, PartialEq, Debug)]
+    #[derive(PartialEq, Debug)]
     pub struct ClientMetricsConfig {
         /// The push interval.
         "interval.ms" =>

@@ -1,6 +1,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use corelog_collections::DynSort;
 use corelog_protocol::BrokerId;
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +33,7 @@ impl ClusterNodes {
         nodes: impl IntoIterator<Item = (BrokerId, ListenAddress)>,
     ) -> Result<Self, ClusterNodesError> {
         let mut nodes: Vec<_> = nodes.into_iter().collect();
-        nodes.sort();
+        nodes.dyn_sort();
         for (place, (id, address)) in nodes.iter().enumerate() {
             if !address.is_destination() {
                 return Err(ClusterNodesError::NoDestination(address.clone()));

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use corelog_collections::InsertAll;
+
 use super::kafka::{synonyms, unsupported};
 use super::{
     Allowed, BrokerConfig, ByteSize, Endpoints, GroupConfig, Key, MIN_IN_SYNC, Settings,
@@ -211,7 +213,7 @@ fn ignored() -> Vec<String> {
     all.extend(TopicConfig::default().describe(&none));
     all.extend(GroupConfig::default().describe(&none));
     all.retain(|it| it.documentation().contains(NO_EFFECT));
-    let names: BTreeSet<&str> = all.iter().map(|it| it.name).collect();
+    let names: BTreeSet<&str> = all.iter().map(|it| it.name).insert_all();
     names.iter().map(|name| format!("`{name}`")).collect()
 }
 

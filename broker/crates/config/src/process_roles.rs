@@ -1,3 +1,5 @@
+use corelog_collections::DynSort;
+
 use super::Allowed;
 use super::value::ConfigValue;
 
@@ -16,7 +18,7 @@ pub enum ProcessRoles {
 impl ConfigValue for ProcessRoles {
     fn parse(text: &str, _: &Allowed) -> Option<Self> {
         let mut roles: Vec<&str> = text.split(',').map(str::trim).collect();
-        roles.sort_unstable();
+        roles.dyn_sort();
         roles.dedup();
         match roles[..] {
             ["broker", "controller"] => Some(Self::Both),

@@ -1,6 +1,8 @@
 //! Kafka's two ways to name a cluster, `controller.quorum.voters` and
 //! `controller.quorum.bootstrap.servers`. Unlike `cluster.nodes`, they list only the controllers.
 
+use corelog_collections::DynSort;
+
 use super::value::ConfigValue;
 use super::{Allowed, BrokerConfig, ClusterNodes, ListenAddress};
 
@@ -104,7 +106,7 @@ impl ConfigValue for Vec<ListenAddress> {
         let items = text.split(',').filter(|item| !item.trim().is_empty());
         let address = |item| ListenAddress::from_text(item).filter(ListenAddress::is_destination);
         let mut addresses = items.map(address).collect::<Option<Self>>()?;
-        addresses.sort();
+        addresses.dyn_sort();
         addresses.dedup();
         Some(addresses)
     }

@@ -115,6 +115,16 @@ macro_rules! config_table {
             $($($(#[$extra_meta])* pub $extra: $extra_type,)+)?
         }
 
+        // A derived `clone` would be compiled again in each crate that calls it.
+        impl Clone for $config {
+            fn clone(&self) -> Self {
+                Self {
+                    $($field: Clone::clone(&self.$field),)+
+                    $($($extra: Clone::clone(&self.$extra),)+)?
+                }
+            }
+        }
+
         impl Default for $config {
             fn default() -> Self {
                 Self {

@@ -30,7 +30,7 @@ config_table! {
     /// The settings of one topic, resolved: what the topic sets, else what the broker sets, else
     /// the default. Names, defaults and meanings are Kafka's, except `durability` and
     /// `flush.bytes`, which are ours.
-    #[derive(Clone, PartialEq, Debug)]
+    #[derive(PartialEq, Debug)]
     pub struct TopicConfig {
         /// When a replica has a record. `sync`: after fsync, surviving a power cut. `written`:
         /// after the write, surviving a process crash. `memory`: at once.

@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_metadata::{
     ActionKind, ActionView, Automation, AutomationQuery, AutomationView, MetadataImage, PlanView,
 };
@@ -40,12 +41,15 @@ impl Controller {
 
     /// Asks the active controller and, for the last actions, the voters that may have preceded it.
     /// For a node that does not respond, the actions end with an entry of the kind `unreported`.
+    #[inline(never)]
     pub fn automation_view(&self, query: AutomationQuery) -> LocalBoxFuture<'_, AutomationView> {
         Box::pin(async move {
             let (members, active) = (self.quorum.members(), self.active_controller());
             let voters = members.voters.iter().flatten().filter(|_| query.actions);
             let voters = voters.filter_map(|it| Some(members.nodes.get(it)?.broker));
-            let asked = BTreeSet::from_iter(voters.chain(active))
+            let asked = voters
+                .chain(active)
+                .insert_all::<BTreeSet<_>>()
                 .into_iter()
                 .map(|node| {
                     let plan = query.plan && active == Some(node);
@@ -56,7 +60,7 @@ impl Controller {
                 all.plan = all.plan.or(view.plan);
                 all.actions.extend(view.actions);
             }
-            all.actions.sort_by_key(|it| Reverse(it.time_ms));
+            all.actions.dyn_sort_by_key(|it| Reverse(it.time_ms));
             all
         })
     }

@@ -22,7 +22,7 @@ fn assert_matches_fixture<T: Serialize + DeserializeOwned>(kind: u16, direction:
     for line in expected.lines() {
         let sent: T = serde_json::from_str(line).expect(line);
         let bytes = rmp_serde::to_vec_named(&sent).expect(line);
-        let received: T = rmp_serde::from_slice(&bytes).expect(line);
+        let received: T = corelog_peer::decode(&bytes).expect(line);
         actual.push_str(&serde_json::to_string(&received).expect(line));
         actual.push('\n');
     }

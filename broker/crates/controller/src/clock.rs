@@ -11,6 +11,7 @@ mod tests;
 
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_peer::Endpoint;
 use corelog_protocol::BrokerId;
 use corelog_runtime::timeout;
@@ -64,7 +65,7 @@ impl Controller {
             let votes = members.voters.iter().any(|voters| voters.contains(node));
             (!votes, !image.is_live(it.broker), it.broker)
         }));
-        nodes.sort_unstable();
+        nodes.dyn_sort();
         let (me, mut chosen) = (self.local_node.config.broker_id, Vec::new());
         for (_, _, broker) in nodes {
             // A broker that rejoins is two members for a while.

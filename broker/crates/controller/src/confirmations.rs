@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use corelog_collections::DynSort;
 use corelog_runtime::Instant;
 use corelog_types::QuorumConfirmations;
 
@@ -34,7 +35,7 @@ impl Confirmations {
         let of_each_set = members.voters.iter().map(|voters| {
             let times = voters.iter().map(|voter| self.0.get(voter)?.confirmed_at());
             let mut times: Vec<_> = times.collect();
-            times.sort_unstable_by(|one, other| other.cmp(one));
+            times.dyn_sort_by(|one, other| other.cmp(one));
             match is_planted(Canary::OneVoterConfirms) {
                 true => *times.first()?,
                 false => *times.get(voters.len() / 2)?,

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_protocol::BrokerId;
 use corelog_runtime::{Instant, now};
 use serde::{Deserialize, Serialize};
@@ -78,7 +79,7 @@ impl DiskWaits {
     fn lower_median(&self, nodes: impl Iterator<Item = BrokerId>) -> u32 {
         let waits = nodes.map(|it| self.reported.get(&it).copied().unwrap_or(0));
         let mut waits: Vec<u32> = waits.collect();
-        waits.sort_unstable();
+        waits.dyn_sort();
         let middle = waits.len().saturating_sub(1) / 2;
         waits.get(middle).copied().unwrap_or(0)
     }

@@ -176,6 +176,11 @@ impl Controller {
 
     /// Calls `publish` with the current image and then with newer ones. It must not block.
     pub fn publish(&self, publish: impl Fn(Arc<MetadataImage>) + 'static) {
+        self.publish_boxed(Box::new(publish));
+    }
+
+    #[inline(never)]
+    fn publish_boxed(&self, publish: Box<dyn Fn(Arc<MetadataImage>)>) {
         let (this, mut watch) = (self.clone(), self.quorum.watch());
         let mut last = self.image();
         publish(Arc::clone(&last));
@@ -212,8 +217,9 @@ impl Controller {
     }
 
     /// Waits until every shard has applied `offset`. Returns false if the broker shuts down first.
-    pub async fn applied_by_all(&self, offset: i64) -> bool {
-        self.applied.by_all(offset).await
+    #[inline(never)]
+    pub fn applied_by_all(&self, offset: i64) -> LocalBoxFuture<'_, bool> {
+        Box::pin(self.applied.by_all(offset))
     }
 
     /// No other node is a member, or is listed to become one.
@@ -259,6 +265,7 @@ impl Controller {
     }
 
     /// Executes a command, and waits until every shard of this broker has applied its effect.
+    #[inline(never)]
     pub fn execute(
         &self,
         command: Command,
@@ -302,6 +309,7 @@ impl Controller {
 
     /// Executes a command if this node is the active controller, without waiting for the shards, as
     /// during the startup of a [standalone](Controller::is_alone) broker.
+    #[inline(never)]
     pub fn execute_standalone(
         &self,
         command: Command,
@@ -314,6 +322,7 @@ impl Controller {
 
     /// Registers a [standalone](Controller::is_alone) broker. It leads all its partitions in new
     /// epochs.
+    #[inline(never)]
     pub fn register_standalone(
         &self,
         broker: BrokerRegistration,
@@ -329,6 +338,7 @@ impl Controller {
 
     /// Registers this incarnation and returns once it is unfenced, which requires heartbeats to be
     /// running. Waits indefinitely for a controller.
+    #[inline(never)]
     pub fn register<'a>(
         &'a self,
         broker: BrokerRegistration,
@@ -387,6 +397,7 @@ impl Controller {
         }
     }
 
+    #[inline(never)]
     pub fn change_voters(
         &self,
         change: VoterChange,
@@ -398,6 +409,7 @@ impl Controller {
     }
 
     /// The controller's view if it responds, otherwise this node's.
+    #[inline(never)]
     pub fn view(&self) -> LocalBoxFuture<'_, ClusterView> {
         Box::pin(async move {
             if let Role::Follower(Some(leader)) = self.quorum.role() {
@@ -497,18 +509,31 @@ impl Controller {
     }
 
     pub async fn until(&self, holds: impl Fn(&MetadataImage) -> bool) {
-        let mut watch = self.quorum.watch();
-        while !holds(&self.image()) {
-            watch.changed().await;
-        }
+        self.until_boxed(&holds).await;
+    }
+
+    #[inline(never)]
+    fn until_boxed<'a>(
+        &'a self,
+        holds: &'a dyn Fn(&MetadataImage) -> bool,
+    ) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut watch = self.quorum.watch();
+            while !holds(&self.image()) {
+                watch.changed().await;
+            }
+        })
     }
 
     /// Resolves when the metadata log fails. Returns the error if its files have disappeared and a
     /// restart would copy them from other nodes.
-    pub async fn lost_files(&self) -> Option<String> {
-        let error = self.quorum.failed().await;
-        let can_rejoin = self.local_node.config.lists_other_nodes();
-        (self.quorum.has_lost_files() && can_rejoin).then(|| error.to_string())
+    #[inline(never)]
+    pub fn lost_files(&self) -> LocalBoxFuture<'_, Option<String>> {
+        Box::pin(async move {
+            let error = self.quorum.failed().await;
+            let can_rejoin = self.local_node.config.lists_other_nodes();
+            (self.quorum.has_lost_files() && can_rejoin).then(|| error.to_string())
+        })
     }
 
     /// From now on, commands fail instead of waiting for an election.
@@ -518,6 +543,7 @@ impl Controller {
 
     /// Finishes the queued events, accepts no more, and closes the log. Commands that still wait
     /// for a shard fail with [`ControllerError::Stopping`].
+    #[inline(never)]
     pub fn close(&self) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
         Box::pin(async move {
             self.begin_shutdown();

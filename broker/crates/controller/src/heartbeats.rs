@@ -13,6 +13,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::{ActionKind, DirectoryId, FeatureLevels, TopicFilter};
 use corelog_peer::{Endpoint, LinkError};
 use corelog_protocol::BrokerId;
@@ -47,6 +48,8 @@ struct LatestHeartbeat {
     number: WaitFor<u64>,
 }
 
+type ProbeShards = Box<dyn FnMut() -> BrokerHealth>;
+
 impl Controller {
     /// Starts the heartbeat task. `probe_shards` is called once per interval for the shards'
     /// health.
@@ -55,6 +58,11 @@ impl Controller {
         deletions_finished: Option<i64>,
         probe_shards: impl FnMut() -> BrokerHealth + 'static,
     ) {
+        self.send_heartbeats_boxed(deletions_finished, Box::new(probe_shards));
+    }
+
+    #[inline(never)]
+    fn send_heartbeats_boxed(&self, deletions_finished: Option<i64>, probe_shards: ProbeShards) {
         self.spawn_background(
             self.clone()
                 .heartbeat_loop(self.first_heartbeat(deletions_finished), probe_shards),
@@ -65,7 +73,7 @@ impl Controller {
     pub(super) fn start_early_heartbeats(&self) -> Task<()> {
         spawn(
             self.clone()
-                .heartbeat_loop(self.first_heartbeat(None), BrokerHealth::default),
+                .heartbeat_loop(self.first_heartbeat(None), Box::new(BrokerHealth::default)),
         )
     }
 
@@ -92,6 +100,11 @@ impl Controller {
     /// Calls `callback(time, offset)` whenever the voters confirm that nothing beyond `offset` was
     /// committed at `time`. It must not block.
     pub fn on_confirmation(&self, callback: impl Fn(Instant, i64) + 'static) {
+        self.on_confirmation_boxed(Box::new(callback));
+    }
+
+    #[inline(never)]
+    fn on_confirmation_boxed(&self, callback: Box<dyn Fn(Instant, i64)>) {
         let this = self.clone();
         self.spawn_background(async move {
             let (mut watch, mut last_sent) = (this.quorum.watch(), None);
@@ -117,6 +130,11 @@ impl Controller {
     /// Calls `callback(until, has_fault)` for each heartbeat that reports a fault or finds the metadata
     /// outdated. The state lasts until `until` unless renewed. It must not block.
     pub fn on_fault(&self, callback: impl Fn(Instant, bool) + 'static) {
+        self.on_fault_boxed(Box::new(callback));
+    }
+
+    #[inline(never)]
+    fn on_fault_boxed(&self, callback: Box<dyn Fn(Instant, bool)>) {
         let this = self.clone();
         self.spawn_background(async move {
             loop {
@@ -132,11 +150,7 @@ impl Controller {
 
     /// Sends a heartbeat every interval, and at once when the applied offset advances, the
     /// controller changes or shutdown begins.
-    async fn heartbeat_loop(
-        self,
-        first: Heartbeat,
-        mut probe_shards: impl FnMut() -> BrokerHealth,
-    ) {
+    async fn heartbeat_loop(self, first: Heartbeat, mut probe_shards: ProbeShards) {
         let newest = Rc::new(LatestHeartbeat {
             heartbeat: RefCell::new(first),
             number: WaitFor::new(0),
@@ -237,7 +251,7 @@ impl Controller {
             .chain(active)
             .chain(listed.filter(|_| active.is_none()));
         all.filter(|it| *it != self.local_node.config.broker_id)
-            .collect()
+            .insert_all()
     }
 
     async fn send_loop(self, to: BrokerId, newest: Rc<LatestHeartbeat>) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_balance::{BalanceSettings, Measurements, PlacerInputs};
+use corelog_collections::InsertAll;
 use corelog_metadata::command::{Command, Drain, Reassignment};
 use corelog_metadata::{BALANCE_LEVEL, LoadReport, MetadataImage};
 use corelog_peer::Endpoint;
@@ -177,7 +178,7 @@ impl Controller {
                 Either::Right(_) => None,
             }
         });
-        join_all(asking).await.into_iter().flatten().collect()
+        join_all(asking).await.into_iter().flatten().insert_all()
     }
 
     async fn ask_for_report(&self, broker: BrokerId, call: ReportLoad) -> Option<LoadReport> {

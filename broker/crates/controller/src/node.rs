@@ -114,6 +114,7 @@ impl Node {
     /// Opens the metadata and joins the quorum. A node with an empty data directory bootstraps or
     /// joins a cluster, waiting indefinitely. A node with corrupt metadata rejoins, if other nodes
     /// are listed. `cluster_id` comes from the data directory or the configuration.
+    #[inline(never)]
     pub fn enter(
         self: &Rc<Self>,
         storage: Storage,

@@ -15,6 +15,7 @@ use super::handle::Controller;
 impl Controller {
     /// Returns when all possible leader transfers and ISR changes are done, the quorum is lost, or
     /// `controlled.shutdown.timeout.ms` expires.
+    #[inline(never)]
     pub fn controlled_shutdown(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
             let time_limit = self.local_node.config.controlled_shutdown_timeout;

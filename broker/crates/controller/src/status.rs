@@ -5,6 +5,7 @@ mod replicas;
 
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_metadata::MetadataImage;
 use corelog_metadata::cluster::{ClusterView, MemberView};
 use corelog_peer::LinkError;
@@ -50,7 +51,7 @@ impl Controller {
             }
         };
         let mut members: Vec<MemberView> = quorum.members.iter().map(member).collect();
-        members.sort_by_key(|it| it.broker);
+        members.dyn_sort_by_key(|it| it.broker);
         ClusterView {
             seen_by: self.local_node.config.broker_id,
             term: quorum.term,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_config::{ListenAddress, host};
 use corelog_metadata::{
     BrokerRegistration, MetadataImage, MetadataRecord, PartitionChange, SettingsOwner, TopicImage,
@@ -66,7 +67,7 @@ fn of_unenforced_quota(record: &MetadataRecord) -> Option<String> {
 
 /// Fenced brokers count, because brokers that start together all register as fenced.
 fn of_shared_address(image: &MetadataImage, broker: &BrokerRegistration) -> Option<String> {
-    let own = BTreeSet::from_iter(advertised(broker));
+    let own: BTreeSet<_> = advertised(broker).insert_all();
     let mut others = image.brokers.values().filter(|it| it.id != broker.id);
     others.find_map(|other| {
         let (host, port) = advertised(other).find(|it| own.contains(it))?;

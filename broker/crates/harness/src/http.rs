@@ -7,9 +7,7 @@ use crate::BrokerProcess;
 
 impl BrokerProcess {
     pub fn metrics(&self) -> Metrics {
-        let (status, text) = get(self.http(), "/metrics");
-        assert_eq!(status, 200, "{text}");
-        Metrics(text)
+        Metrics::read(self.http())
     }
 
     pub fn health(&self) -> Health {
@@ -54,6 +52,12 @@ fn get(http: SocketAddr, path: &str) -> (u16, String) {
 pub struct Metrics(String);
 
 impl Metrics {
+    pub fn read(address: SocketAddr) -> Self {
+        let (status, text) = get(address, "/metrics");
+        assert_eq!(status, 200, "{text}");
+        Self(text)
+    }
+
     /// The sum of a metric over all label sets that contain `label`, such as `shard="1"`.
     pub fn sum(&self, name: &str, label: &str) -> f64 {
         let mut found = false;

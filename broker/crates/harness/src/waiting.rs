@@ -3,18 +3,21 @@
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
+const LONGEST_PAUSE: Duration = Duration::from_millis(5);
 
-/// Asks without a pause until `condition` holds.
+/// Asks until `condition` holds. The pauses grow from nothing, so that a short wait ends at once and a
+/// long one leaves the cores to the brokers.
 #[track_caller]
 pub fn until(mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let began = Instant::now();
     while !condition() {
-        assert!(Instant::now() < deadline, "the condition never held");
-        std::thread::yield_now();
+        let waited = began.elapsed();
+        assert!(waited < Duration::from_secs(60), "the condition never held");
+        std::thread::sleep(LONGEST_PAUSE.min(waited / 16));
     }
 }
 
-/// Asks with pauses, for a condition that is expensive to check. The caller reports a timeout.
+/// Asks with longer pauses, for a condition that is expensive to check. The caller reports a timeout.
 #[must_use]
 pub fn holds_in_time(mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + TIMEOUT;

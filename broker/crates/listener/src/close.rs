@@ -15,7 +15,7 @@ use super::wrong_port::KafkaRequestPrefix;
 
 /// Why a connection closes. The first reason reported wins.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CloseReason {
+pub enum CloseReason {
     #[error("the peer closed the connection")]
     PeerClosed,
     #[error("the connection failed: {0}")]

@@ -11,8 +11,8 @@ const MAX_DUPLICATES: usize = 100;
 /// The total size of the duplicates that [`limit_bytes`] keeps.
 const MAX_DUPLICATE_BYTES: usize = 16 << 20;
 
-/// Removes the duplicates beyond [`MAX_DUPLICATES`], and keeps the order of the other entries.
-pub(super) fn limit<T, K: Eq + Hash>(entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
+/// Removes the duplicates beyond `MAX_DUPLICATES`, and keeps the order of the other entries.
+pub fn limit<T, K: Eq + Hash>(entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
     let mut seen = HashSet::new();
     let mut duplicates = 0;
     entries.retain(|entry| seen.insert(key(entry)) || admit(&mut duplicates));
@@ -31,10 +31,7 @@ pub(super) fn limit_partitions<'a, K: Eq + Hash>(
 }
 
 /// Like [`limit`], for large entries of a response. `measure` returns an entry's key and size.
-pub(super) fn limit_bytes<T, K: Eq + Hash>(
-    entries: &mut Vec<T>,
-    measure: impl Fn(&T) -> (K, usize),
-) {
+pub fn limit_bytes<T, K: Eq + Hash>(entries: &mut Vec<T>, measure: impl Fn(&T) -> (K, usize)) {
     let mut seen = HashSet::new();
     let mut total = 0;
     entries.retain(|entry| {

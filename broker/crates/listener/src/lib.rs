@@ -3,20 +3,20 @@
 //!
 //! A connection lives on one shard. The broker starts and stops the listeners, and they pass
 //! requests to the shard's router. A listener translates and enforces limits; it makes no decisions
-//! about partitions, topics or offsets.
+//! about partitions, topics or offsets. It passes admin requests to an [`Admin`].
 
 mod access;
+mod admin;
 mod audit;
 mod authentication;
 mod close;
-mod configs;
 mod connection_quotas;
-mod duplicates;
+pub mod duplicates;
 mod fetch_limits;
 mod flow;
 mod frame_buffer;
 mod future_slot;
-mod groups;
+pub mod groups;
 mod half_close;
 pub mod kafka;
 mod local_address;
@@ -28,12 +28,10 @@ mod receive_budget;
 mod receiver;
 #[cfg(test)]
 mod request_costs;
-mod security_admin;
 mod send_buffer;
 mod sender;
 mod server;
 mod spares;
-mod topics;
 mod transactions;
 mod wake;
 mod watch;
@@ -41,15 +39,18 @@ mod wrong_port;
 
 use std::time::Duration;
 
-pub use access::QuotaBuckets;
+pub use access::{Access, PendingChange, QuotaBuckets};
+pub use admin::Admin;
 pub use audit::AuditFile;
-pub use local_address::ListenerNames;
+pub use close::CloseReason;
+pub use local_address::{ListenerNames, LocalAddress};
 pub use native::Acceptor;
 pub use options::{FileBudget, ListenerOptions, max_pending_rejections};
 pub use receive_budget::ReceiveBudget;
+pub use server::record_error;
 
 /// The cap on request timeouts.
-const MAX_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+pub const MAX_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Allocation dominates the run time of the simulated tests. `request_costs` counts it.
 #[cfg(test)]

@@ -30,7 +30,7 @@ impl ListenerNames {
 
 /// The local end of a client's connection, set when serving starts.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LocalAddress(OnceCell<Reached>);
+pub struct LocalAddress(OnceCell<Reached>);
 
 #[derive(Clone, Debug)]
 struct Reached {
@@ -70,7 +70,7 @@ impl LocalAddress {
     }
 
     /// The host and port at which this native client reaches `broker`.
-    pub(super) fn native_address(&self, broker: &BrokerRegistration) -> (String, u16) {
+    pub fn native_address(&self, broker: &BrokerRegistration) -> (String, u16) {
         let (host, port) = broker.native_listener(self.listener());
         (self.host(broker, host).to_owned(), port)
     }
@@ -78,11 +78,7 @@ impl LocalAddress {
     /// The host to tell the client for one that `broker` advertises. A wildcard is replaced by the
     /// address that the client reached if the broker is on this machine, else by its native or
     /// inter-broker host.
-    pub(super) fn host<'a>(
-        &'a self,
-        broker: &'a BrokerRegistration,
-        advertised: &'a str,
-    ) -> &'a str {
+    pub fn host<'a>(&'a self, broker: &'a BrokerRegistration, advertised: &'a str) -> &'a str {
         let Some(Reached { ip, config, .. }) = self.0.get().filter(|_| is_wildcard(advertised))
         else {
             return advertised;

@@ -25,7 +25,7 @@ const UNAUTHENTICATED_SHARE: usize = 10;
 const MIN_UNAUTHENTICATED: usize = 128;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NegotiationError {
+pub enum NegotiationError {
     #[error("this port accepts {0}, and the client does not use TLS: change its security.protocol")]
     TlsExpected(SecurityProtocols),
     #[error(transparent)]

@@ -350,7 +350,7 @@ impl<C: ProtocolConnection> Server<C> {
                 .run(new.socket, new.bytes_read, new.permit, new.origin)
                 .await;
         };
-        corelog_runtime::spawn(serve).detach();
+        corelog_runtime::spawn_unboxed(serve).detach();
     }
 
     fn register(self: &Rc<Self>, connection: &Rc<C>) -> Registered<C> {
@@ -394,11 +394,8 @@ impl<C: ProtocolConnection> Server<C> {
         }
     }
 
-    /// Counts a request or partition error in the metrics.
     pub(super) fn record_error(&self, code: ErrorCode) {
-        if code != ErrorCode::None {
-            self.router.metrics().request_errors.increment(code.name());
-        }
+        record_error(&self.router, code);
     }
 
     fn log(&self, write: impl FnOnce(u64)) {
@@ -409,6 +406,14 @@ impl<C: ProtocolConnection> Server<C> {
         {
             write(suppressed);
         }
+    }
+}
+
+/// Counts a request or partition error in the metrics.
+#[inline]
+pub fn record_error(router: &Router, code: ErrorCode) {
+    if code != ErrorCode::None {
+        router.metrics().request_errors.increment(code.name());
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) fn is_native(bytes: &[u8]) -> bool {
 
 /// The first fields of a Kafka request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct KafkaRequestPrefix {
+pub struct KafkaRequestPrefix {
     api: KafkaApi,
     version: i16,
     correlation_id: i32,

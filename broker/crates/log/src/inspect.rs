@@ -7,24 +7,25 @@ mod manifests;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use corelog_collections::InsertAll;
+use corelog_log_core::paths;
+use corelog_log_core::producers::{Producers, RebuiltProducers};
+use corelog_log_core::segments::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
+use corelog_log_core::transactions::ENTRY_BYTES;
+use corelog_log_journal::{format, partial_blocks, ring_scan};
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use corelog_types::TopicPartition;
 
 use super::checkpoint::format as checkpoint;
-use super::journal::{format, partial_blocks, ring_scan};
-use super::paths;
-use super::producers::{Producers, RebuiltProducers};
-use super::segments::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
-use super::transactions::ENTRY_BYTES;
 use super::{PartitionStart, Suspect};
 
-pub use super::journal::format::{ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES};
-pub use super::segments::base_offset_of;
-pub use super::segments::checksums::{Checksums, EXTENSION as CHECKSUMS_EXTENSION};
-pub use super::transactions::{
+pub use corelog_log_core::segments::base_offset_of;
+pub use corelog_log_core::segments::checksums::{Checksums, EXTENSION as CHECKSUMS_EXTENSION};
+pub use corelog_log_core::transactions::{
     Aborted, Checkpointed, EXTENSION as ABORTED_EXTENSION, Scan, Summary,
 };
+pub use corelog_log_journal::format::{ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES};
 /// Journal groups start at multiples of this many bytes.
 pub use corelog_runtime::BLOCK;
 
@@ -128,7 +129,7 @@ impl RememberedProducers {
             };
             (producer.id(), transactions)
         });
-        each.collect()
+        each.insert_all()
     }
 
     /// Decodes all producers.
@@ -216,7 +217,7 @@ impl Checkpoint {
             salt: read.generation.salt,
             covered_sequence: read.covered_sequence,
             flushed_sequence: read.flushed_sequence,
-            partitions: places.collect(),
+            partitions: places.insert_all(),
             suspects: suspects
                 .map(|(topic_partition, reason)| Suspect {
                     topic_partition,
@@ -277,7 +278,10 @@ impl ReplicaMarks {
             high_watermark: start.high_watermark,
             dropped_tombstones_end: start.dropped_tombstones_end,
         };
-        Ok(partitions.iter().map(|(id, it)| (*id, marks(it))).collect())
+        Ok(partitions
+            .iter()
+            .map(|(id, it)| (*id, marks(it)))
+            .insert_all())
     }
 }
 

@@ -8,12 +8,20 @@
 //! they are acknowledged from a ring in the page cache meanwhile. A checkpoint fsyncs the segments and recycles the journal (`checkpoint`). Startup
 //! replays what no checkpoint covers (`recovery`).
 //!
+//! This crate starts, checkpoints, scrubs and recovers the logs, and re-exports what the broker needs
+//! of four crates that hold the data path:
+//!
+//! | crate | contents |
+//! |---|---|
+//! | `corelog-log-journal` | the journal's format, group commit and scan |
+//! | `corelog-log-reading` | reads of segment files, with read-ahead |
+//! | `corelog-log-core` | `PartitionLog`: tail, segments, truncation and compaction |
+//! | `corelog-log-scheduler` | the disk scheduler |
+//!
 //! The modules are layers. Each uses only those to its right:
 //!
 //! ```text
-//! replica_quarantine, quarantine, shard_log, opening → recovery → scrub → compaction
-//!     → checkpoint → journal → truncation → reading → partition → producers → segments
-//!     → transactions → resources
+//! replica_quarantine, quarantine, shard_log, opening → recovery → scrub → checkpoint
 //! ```
 //!
 //! All state belongs to one shard and uses `Rc`, `Cell` and `RefCell`; no borrow is held across an
@@ -23,51 +31,49 @@
 //!
 //! Formats: `broker/docs/on_disk_format.md`.
 
-pub mod canary;
 mod checkpoint;
-mod compaction;
-mod error;
 pub mod inspect;
-mod journal;
-pub mod observer;
 mod opening;
-mod options;
-mod partition;
 #[doc(hidden)]
 pub mod parts;
-mod paths;
-mod producers;
 mod quarantine;
-mod reading;
 mod recovery;
 mod replica_quarantine;
-mod reread;
-mod resources;
 mod scrub;
-mod segments;
 mod shard_log;
 #[doc(hidden)]
 pub mod testing;
 #[cfg(test)]
 mod tests;
-mod transactions;
-mod truncation;
 
-pub use error::{AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError};
-pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
-pub use options::{CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions};
-pub use partition::AppendReservation;
-pub use partition::directory::{PARTITION_METADATA, owner_named_in, remove_deleted_topics};
-pub use partition::{
+pub use corelog_log_core::partition::AppendReservation;
+pub use corelog_log_core::partition::directory::{
+    PARTITION_METADATA, owner_named_in, remove_deleted_topics,
+};
+pub use corelog_log_core::partition::{
     AppendInfo, LogExtent, PartitionLog, PartitionStart, Retained, RetentionRules,
     RevocableBatches, SegmentOverview,
 };
-pub use paths::{DATA_FOLDER, ShardFile, quarantine_stem};
-pub use producers::{Producer, Producers, SequenceRange};
-pub use quarantine::quarantine_in;
-pub use reading::{
+pub use corelog_log_core::paths::{DATA_FOLDER, ShardFile, quarantine_stem};
+pub use corelog_log_core::producers::{Producer, Producers, SequenceRange};
+pub use corelog_log_core::reading::{
     LogSlice, MIN_MEMORY_WAIT, MemoryWait, ReadBatches, ReadCursor, ReadLimits, wait_for_memory,
 };
+#[doc(hidden)]
+pub use corelog_log_core::reread::{REREAD_PAUSES, read_evidence};
+pub use corelog_log_core::resources::{FetchMemory, FetchPermit, LogStats, failure_marker};
+#[doc(hidden)]
+pub use corelog_log_core::truncation::{LogHistory, ProducerReplay};
+pub use corelog_log_core::{
+    AppendError, LogError, LogFailure, ReadError, RearrangeError, RecoveryError,
+};
+pub use corelog_log_core::{
+    CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions,
+};
+pub use corelog_log_core::{Generation, canary, observer};
+pub use corelog_log_scheduler::{DiskOptions, DiskScheduler, RateLimit};
+pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
+pub use quarantine::quarantine_in;
 pub use recovery::{
     AbsenceReason, CheckpointDigest, KnownTopics, LOG_START_CHECKPOINT, LogStarts, Recovered,
     RecoveryRules, Suspect, encode_log_start, read_log_starts, recover, recover_telling,
@@ -77,46 +83,8 @@ pub use recovery::{
 pub use recovery::{is_journal_copied, sync_data_directory, sync_data_directory_blocking};
 pub use replica_quarantine::{CorruptCopyAction, QuarantineReason};
 #[doc(hidden)]
-pub use reread::{REREAD_PAUSES, read_evidence};
-pub use resources::{
-    DiskOptions, DiskScheduler, FetchMemory, FetchPermit, LogStats, RateLimit, failure_marker,
-};
-#[doc(hidden)]
-pub use scrub::{RepairBatches, RepairError};
+pub use scrub::{RepairBatches, RepairError, Scrub};
 pub use shard_log::ShardLog;
-#[doc(hidden)]
-pub use truncation::{LogHistory, ProducerReplay};
-
-use corelog_runtime::random_u64;
-
-use canary::{Canary, is_planted};
-
-/// One start of a data directory. Journals of earlier generations were replayed by the start that
-/// made this one, so their groups mean nothing any more.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Generation {
-    /// Counts startups, from 1.
-    pub(crate) number: u64,
-    /// Prevents client data from being mistaken for journal groups. The upper half is random; the
-    /// lower half identifies the machine's boot.
-    pub(crate) salt: u64,
-}
-
-impl Generation {
-    /// The next generation. `boot` identifies the machine's current boot.
-    fn next(self, boot: Option<u32>) -> Generation {
-        let random = random_u64();
-        Generation {
-            number: self.number + 1,
-            salt: boot.map_or(random, |boot| (random >> 32 << 32) | u64::from(boot)),
-        }
-    }
-
-    /// Whether the machine has not rebooted since this generation began.
-    fn is_since(self, boot: Option<u32>) -> bool {
-        is_planted(Canary::RebootIgnored) || boot.is_some_and(|boot| self.salt as u32 == boot)
-    }
-}
 
 /// Allocation dominates the run time of the simulations.
 #[cfg(test)]

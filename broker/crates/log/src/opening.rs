@@ -11,6 +11,23 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use corelog_collections::InsertAll;
+use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::compaction::finish_interrupted;
+use corelog_log_core::partition::directory::{
+    self, EPOCH_CHECKPOINT, PARTITION_METADATA, partition_metadata,
+};
+use corelog_log_core::partition::{
+    Chunk, LoadedLog, PartitionLog, PartitionStart, Tail, active_since, first_dirty,
+    space_priority_of,
+};
+use corelog_log_core::paths::{DATA_FOLDER, MAX_SMALL_FILE_BYTES};
+use corelog_log_core::producers::Producers;
+use corelog_log_core::segments::{
+    DELETED_SUFFIX, MAX_SEGMENT_BYTES, Segment, base_offset_of, checksums, log_file_name,
+    was_never_used,
+};
+use corelog_log_core::transactions::{self, Checkpointed, Transactions};
 use corelog_protocol::{Offset, TopicId};
 use corelog_runtime::{
     AppendBuffer, BLOCK, DirEntry, OpenMode, Part, PartRead, SpacePriority, Storage,
@@ -18,21 +35,7 @@ use corelog_runtime::{
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
-use super::canary::{Canary, is_planted};
-use super::compaction::finish_interrupted;
-use super::partition::directory::{self, EPOCH_CHECKPOINT, PARTITION_METADATA, partition_metadata};
-use super::partition::{
-    Chunk, LoadedLog, PartitionLog, PartitionStart, Tail, active_since, first_dirty,
-    space_priority_of,
-};
-use super::paths::{DATA_FOLDER, MAX_SMALL_FILE_BYTES};
-use super::producers::Producers;
 use super::recovery::adoption::{self, Origin};
-use super::segments::{
-    DELETED_SUFFIX, MAX_SEGMENT_BYTES, Segment, base_offset_of, checksums, log_file_name,
-    was_never_used,
-};
-use super::transactions::{self, Checkpointed, Transactions};
 use super::{LogConfig, LogError, ShardLog};
 use corrupt_batches::CorruptBatches;
 use unknown_transactions::{TransactionRecovery, may_hold_foreign_transactions};
@@ -278,7 +281,7 @@ impl ShardLog {
         let opened = LoadedLog {
             config: partition.config,
             start: PartitionStart::empty(),
-            segments: BTreeMap::from([(Offset::ZERO, Rc::new(active))]),
+            segments: std::iter::once((Offset::ZERO, Rc::new(active))).insert_all(),
             tail: Tail::default(),
             producers: Producers::default(),
             transactions: Transactions::default(),
@@ -297,8 +300,8 @@ impl ShardLog {
             self.resources(),
             self.segments(),
             self.logs(),
-            id,
-            dir,
+            self.readers().for_log(),
+            (id, dir),
             opened,
             first_dirty,
         )

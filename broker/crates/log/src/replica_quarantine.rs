@@ -7,13 +7,13 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use corelog_log_core::partition::directory;
+use corelog_log_core::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 use corelog_protocol::Offset;
 use corelog_runtime::{DirEntry, unix_millis};
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
-use super::partition::directory;
-use super::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 use super::scrub::{RepairBatches, read_damaged};
 use super::{LogError, LogFailure, ShardLog};
 
@@ -119,61 +119,72 @@ impl ShardLog {
         &self,
         mut decide: impl FnMut(&str) -> CorruptCopyAction,
     ) -> Result<(), LogError> {
-        let Some(_under_way) = self.begin_deletion()? else {
-            return Ok(());
-        };
-        let (storage, quarantine_dir) = (&self.resources().storage, Path::new(QUARANTINE_DIR));
-        let entries = match storage.list(quarantine_dir).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            entries => entries.map_err(LogError::io("list", quarantine_dir))?,
-        };
-        for entry in entries {
-            let Some((dir, time)) = as_corrupt_copy(&entry) else {
-                continue;
-            };
-            let path = quarantine_dir.join(&entry.name);
-            match decide(dir) {
-                CorruptCopyAction::Wait => {}
-                CorruptCopyAction::Remove => {
-                    directory::remove_partition_dir(storage, &path, None).await?
-                }
-                CorruptCopyAction::Keep => {
-                    let kept = quarantine_dir.join(format!(
-                        "{}.{time}{}",
-                        quarantine_stem(dir),
-                        QuarantineReason::Diverged.ending()
-                    ));
-                    self.move_dir(&path, &kept).await?;
-                    tracing::error!(
-                        partition = dir,
-                        path = %kept.display(),
-                        "an unclean election or a reassignment came before a damaged replica was replaced, so it may \
-                         hold acknowledged records that its leader lacks: its files stay in quarantine"
-                    );
-                }
-            }
-        }
-        Ok(())
+        self.dispose_of_corrupt_dyn(&mut decide).await
     }
 
-    /// Like [`read_for_repair`](crate::PartitionLog::read_for_repair), from the partition's corrupt
+    fn dispose_of_corrupt_dyn<'a>(
+        &'a self,
+        decide: &'a mut dyn FnMut(&str) -> CorruptCopyAction,
+    ) -> LocalBoxFuture<'a, Result<(), LogError>> {
+        Box::pin(async move {
+            let Some(_under_way) = self.begin_deletion()? else {
+                return Ok(());
+            };
+            let (storage, quarantine_dir) = (&self.resources().storage, Path::new(QUARANTINE_DIR));
+            let entries = match storage.list(quarantine_dir).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+                entries => entries.map_err(LogError::io("list", quarantine_dir))?,
+            };
+            for entry in entries {
+                let Some((dir, time)) = as_corrupt_copy(&entry) else {
+                    continue;
+                };
+                let path = quarantine_dir.join(&entry.name);
+                match decide(dir) {
+                    CorruptCopyAction::Wait => {}
+                    CorruptCopyAction::Remove => {
+                        directory::remove_partition_dir(storage, &path, None).await?
+                    }
+                    CorruptCopyAction::Keep => {
+                        let kept = quarantine_dir.join(format!(
+                            "{}.{time}{}",
+                            quarantine_stem(dir),
+                            QuarantineReason::Diverged.ending()
+                        ));
+                        self.move_dir(&path, &kept).await?;
+                        tracing::error!(
+                            partition = dir,
+                            path = %kept.display(),
+                            "an unclean election or a reassignment came before a damaged replica was replaced, so it may \
+                             hold acknowledged records that its leader lacks: its files stay in quarantine"
+                        );
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Like [`read_for_repair`](crate::Scrub::read_for_repair), from the partition's corrupt
     /// replicas. `dir` is the name of its directory. Returns `None` if none has `offsets.start`.
     #[doc(hidden)]
-    pub async fn read_damaged_for_repair(
-        &self,
+    pub fn read_damaged_for_repair<'a>(
+        &'a self,
         id: TopicPartition,
-        dir: &str,
+        dir: &'a str,
         offsets: Range<Offset>,
-    ) -> Option<RepairBatches> {
-        let unopened = (!self.is_open(id)).then(|| Path::new(DATA_FOLDER).join(dir));
-        for path in unopened.into_iter().chain(self.corrupt_copies(dir).await) {
-            match read_damaged(self.resources(), id, &path, &offsets).await {
-                Ok(Some(found)) => return Some(found),
-                Ok(None) => {}
-                Err(error) => tracing::debug!(%error, "cannot read a corrupt replica"),
+    ) -> LocalBoxFuture<'a, Option<RepairBatches>> {
+        Box::pin(async move {
+            let unopened = (!self.is_open(id)).then(|| Path::new(DATA_FOLDER).join(dir));
+            for path in unopened.into_iter().chain(self.corrupt_copies(dir).await) {
+                match read_damaged(self.resources(), id, &path, &offsets).await {
+                    Ok(Some(found)) => return Some(found),
+                    Ok(None) => {}
+                    Err(error) => tracing::debug!(%error, "cannot read a corrupt replica"),
+                }
             }
-        }
-        None
+            None
+        })
     }
 
     /// The corrupt replicas in quarantine whose directory was `dir`, the newest first.

@@ -6,6 +6,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::compaction::Compaction;
+use corelog_log_core::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
+use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
+use corelog_log_core::resources::{FetchMemory, LogStats, Resources, TaskTracker, failure_marker};
+use corelog_log_core::segments::Segments;
+use corelog_log_journal::{CacheRing, GroupCommitter, JournalFiles, ProgressFile};
+use corelog_log_reading::SegmentReaders;
+use corelog_log_scheduler::{IoClass, RateLimit};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::record::scan::{ScanError, ScanRules, ScannedRecord};
 use corelog_protocol::{Offset, ShardId};
@@ -16,17 +25,8 @@ use corelog_telemetry::metrics::HistogramSnapshot;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, select};
 
-use super::canary::{Canary, is_planted};
 use super::checkpoint::Checkpointer;
-use super::compaction::Compaction;
-use super::journal::{CacheRing, GroupCommitter, JournalFiles, ProgressFile};
-use super::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
-use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use super::resources::{
-    FetchMemory, IoClass, LogStats, RateLimit, Resources, TaskTracker, failure_marker,
-};
 use super::scrub::CheckpointScrub;
-use super::segments::Segments;
 use super::{Generation, LogError, LogFailure, LogOptions};
 
 /// How often a replica's removal checks whether its checkpoint is blocked on a full disk.
@@ -48,6 +48,7 @@ struct Parts {
     commit: Rc<GroupCommitter>,
     journal: Rc<JournalFiles>,
     progress: Rc<ProgressFile>,
+    readers: SegmentReaders,
     logs: Rc<OpenLogs>,
     segments: Rc<Segments>,
     resources: Rc<Resources>,
@@ -88,6 +89,7 @@ impl ShardLog {
         );
         let journal = Rc::new(journal.await?);
         let segments = Segments::new(&resources);
+        let readers = SegmentReaders::new(&resources);
         let logs = Rc::new(OpenLogs::default());
         resources.disk_space.hold_reserve().await?;
         let progress = Rc::new(ProgressFile::open(&resources.storage, shard, generation).await);
@@ -102,6 +104,7 @@ impl ShardLog {
             commit,
             journal,
             progress,
+            readers,
             logs,
             segments,
             resources,
@@ -126,10 +129,9 @@ impl ShardLog {
         let tasks = &resources.tasks;
         tasks.spawn(prepare_journal(Rc::clone(resources), Rc::clone(journal)));
         ring.start();
-        tasks.spawn(Rc::clone(&resources.commit_queue).release_when_due());
-        tasks.spawn(Rc::clone(commit).form_groups());
-        tasks.spawn(Rc::clone(commit).flush_groups());
-        tasks.spawn(write_out_large_tails(Rc::clone(resources), Rc::clone(logs)));
+        tasks.spawn_boxed(Rc::clone(&resources.commit_queue).release_when_due());
+        commit.start();
+        tasks.spawn_boxed(write_out_large_tails(Rc::clone(resources), Rc::clone(logs)));
         tasks.spawn(Rc::clone(checkpointer).write_when_due());
         tasks.spawn(Rc::clone(&segments.removal).run());
         tasks.spawn(wake_all_at_the_end(Rc::clone(&self.parts)));
@@ -278,7 +280,7 @@ impl ShardLog {
         &self,
         readable: impl Fn(TopicPartition) -> Option<Offset>,
     ) -> Result<bool, LogError> {
-        self.parts.compaction.compact_next(readable).await
+        self.parts.compaction.compact_next(&readable).await
     }
 
     #[doc(hidden)]
@@ -454,9 +456,14 @@ impl ShardLog {
     /// more this shard may take now or, if negative, must give back. May be called once.
     #[doc(hidden)]
     pub fn extend_cache(&self, max_bytes: usize, spare: impl Fn() -> i64 + 'static) {
-        let resources = Rc::clone(self.resources());
-        let limit = &resources.memory.cache.extension_limit;
+        let limit = &self.resources().memory.cache.extension_limit;
         limit.set(max_bytes, Box::new(spare));
+        self.start_shrinking_cache();
+    }
+
+    /// Not generic, so that the task is compiled in this crate.
+    fn start_shrinking_cache(&self) {
+        let resources = Rc::clone(self.resources());
         self.resources().tasks.spawn(async move {
             let shrinking = pin!(resources.memory.cache.shrink_when_due());
             select(shrinking, pin!(resources.lifecycle.wait_stopped())).await;
@@ -493,12 +500,17 @@ impl ShardLog {
         })
     }
 
+    #[inline]
     pub(super) fn resources(&self) -> &Rc<Resources> {
         &self.parts.resources
     }
 
     pub(super) fn segments(&self) -> &Rc<Segments> {
         &self.parts.segments
+    }
+
+    pub(super) fn readers(&self) -> &SegmentReaders {
+        &self.parts.readers
     }
 
     pub(super) fn logs(&self) -> &Rc<OpenLogs> {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_config::{
     BrokerConfig, ByteSize, CompressionType, ConfigDescription, MIN_IN_SYNC, Settings, TopicConfig,
 };
@@ -192,7 +193,7 @@ impl MetadataImage {
 /// The topic defaults in `config` that differ from the built-in ones, by broker config name.
 pub fn topic_defaults_of(config: &BrokerConfig) -> Settings {
     let mut settings: Settings =
-        differences(&config.topic_defaults, &TopicConfig::default()).collect();
+        differences(&config.topic_defaults, &TopicConfig::default()).insert_all();
     // An explicit value disables the implicit min ISR, even if it equals the built-in one.
     if config.is_chosen(MIN_IN_SYNC) {
         let minimum = config.topic_defaults.min_insync_replicas;

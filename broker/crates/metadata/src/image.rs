@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_collections::DynSort;
 use corelog_config::{Settings, TopicConfig};
 use corelog_protocol::{BrokerId, ProducerId, TopicId};
 use corelog_security::SecurityImage;
@@ -176,7 +177,7 @@ impl MetadataImage {
             let theirs = other.topic_by_id(topic.id);
             theirs.is_none_or(|theirs| !Arc::ptr_eq(theirs, topic))
         });
-        topics.sort_unstable_by(|left, right| left.name.cmp(&right.name));
+        topics.dyn_sort_by(|left, right| left.name.cmp(&right.name));
         topics
     }
 
@@ -285,20 +286,23 @@ impl MetadataImage {
         });
         let defaults = self.cluster_defaults.clone();
         let defaults = defaults.map(|settings| MetadataRecord::ClusterDefaultsChanged { settings });
-        std::iter::once(formed)
-            .chain(level)
-            .chain(allocated)
-            .chain(groups)
-            .chain((self.balances_by_default).then_some(MetadataRecord::BalancedByDefault))
-            .chain(defaults)
-            .chain(settings)
-            .chain(brokers)
-            .chain(demotions)
-            .chain(topics)
-            .chain(tombstones)
-            .chain(self.remote.to_records().map(MetadataRecord::Remote))
-            .chain(self.security.to_records().map(MetadataRecord::Security))
-            .collect()
+        let balanced = self
+            .balances_by_default
+            .then_some(MetadataRecord::BalancedByDefault);
+        let mut records = vec![formed];
+        records.extend(
+            [level, allocated, groups, balanced, defaults]
+                .into_iter()
+                .flatten(),
+        );
+        records.extend(settings);
+        records.extend(brokers);
+        records.extend(demotions);
+        records.extend(topics);
+        records.extend(tombstones);
+        records.extend(self.remote.to_records().map(MetadataRecord::Remote));
+        records.extend(self.security.to_records().map(MetadataRecord::Security));
+        records
     }
 
     /// Rebuilds an image from [`MetadataImage::to_records`].

@@ -7,6 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use corelog_collections::DynSort;
 use corelog_config::BrokerConfig;
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
@@ -153,7 +154,7 @@ fn differing<K: Ord + Copy, V: PartialEq + Clone>(
     let unshared = one.unshared_values(other).into_iter();
     let unshared = unshared.chain(other.unshared_values(one)).map(|it| it.0);
     let mut keys = Vec::from_iter(unshared.filter(|key| one.get(key) != other.get(key)));
-    keys.sort_unstable();
+    keys.dyn_sort();
     keys.dedup();
     keys
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::{BrokerId, PartitionIndex, TopicId};
 
 use super::{BrokerLoad, PartitionImage, TopicImage, shard_of};
@@ -44,7 +45,7 @@ impl ShardLoads {
             return;
         }
         let loads = vec![BrokerLoad::default(); shards.into()];
-        let mut recounted = Self(BTreeMap::from([(broker, loads.into())]));
+        let mut recounted = Self([(broker, loads.into())].into_iter().insert_all());
         for topic in topics {
             recounted.add(topic.id, PartitionIndex::ZERO, &topic.partitions);
         }

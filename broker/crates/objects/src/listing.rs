@@ -2,6 +2,8 @@
 
 use std::{fmt, mem};
 
+use futures_util::future::LocalBoxFuture;
+
 use crate::real::EntryStream;
 use crate::store::{Backend, PAGE_KEYS, check_prefix};
 use crate::{ObjectStore, StoreError};
@@ -47,10 +49,12 @@ impl Listing {
 
     /// Up to 1,000 objects, or `None` at the end. After an error or a cancellation, all further
     /// calls fail: start another listing.
-    pub async fn next_page(&mut self) -> Result<Option<Vec<Entry>>, StoreError> {
-        let result = self.advance().await;
-        let page = result.map_err(|error| error.during("list", &self.prefix))?;
-        Ok(Some(page).filter(|page| !page.is_empty()))
+    pub fn next_page(&mut self) -> LocalBoxFuture<'_, Result<Option<Vec<Entry>>, StoreError>> {
+        Box::pin(async move {
+            let result = self.advance().await;
+            let page = result.map_err(|error| error.during("list", &self.prefix))?;
+            Ok(Some(page).filter(|page| !page.is_empty()))
+        })
     }
 
     async fn advance(&mut self) -> Result<Vec<Entry>, StoreError> {

@@ -7,6 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 
 use crate::{ErrorKind, Fetched, ObjectStore, StoreError};
 
@@ -28,19 +29,24 @@ pub struct Capabilities {
 impl ObjectStore {
     /// Writes, reads, lists and deletes three small objects below `prefix`, which no other probe
     /// may use meanwhile. After an error, the next probe of the same prefix removes what is left.
-    pub async fn probe(&self, prefix: &str) -> Result<Capabilities, StoreError> {
-        // No two positions begin the same bytes, so a shifted range shows.
-        let contents = (0..OBJECT_BYTES as u16 / 2).flat_map(u16::to_be_bytes);
-        let probe = Probe {
-            store: self,
-            prefix,
-            object: format!("{prefix}/object"),
-            copy: format!("{prefix}/copy"),
-            conditional: format!("{prefix}/conditional"),
-            contents: contents.collect(),
-        };
-        // The future is large, and would be a part of every caller's.
-        Box::pin(probe.run()).await
+    pub fn probe<'a>(
+        &'a self,
+        prefix: &'a str,
+    ) -> LocalBoxFuture<'a, Result<Capabilities, StoreError>> {
+        Box::pin(async move {
+            // No two positions begin the same bytes, so a shifted range shows.
+            let contents = (0..OBJECT_BYTES as u16 / 2).flat_map(u16::to_be_bytes);
+            let probe = Probe {
+                store: self,
+                prefix,
+                object: format!("{prefix}/object"),
+                copy: format!("{prefix}/copy"),
+                conditional: format!("{prefix}/conditional"),
+                contents: contents.collect(),
+            };
+            // The future is large, and would be a part of every caller's.
+            Box::pin(probe.run()).await
+        })
     }
 }
 

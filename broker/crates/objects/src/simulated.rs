@@ -14,6 +14,7 @@ use std::time::Duration;
 use std::{fmt, mem};
 
 use bytes::Bytes;
+use corelog_collections::InsertAll;
 use corelog_runtime::sleep;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -261,7 +262,7 @@ impl SimulatedStore {
             let names: BTreeSet<_> = state
                 .below(prefix, prefix)
                 .filter_map(|(key, _)| Some(below(prefix, key)?.split_once('/')?.0))
-                .collect();
+                .insert_all();
             if names.len() > limit {
                 return Err(StoreError::too_many(limit));
             }

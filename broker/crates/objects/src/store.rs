@@ -4,6 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use corelog_collections::DynSort;
+use futures_util::future::LocalBoxFuture;
 
 use crate::real::RealStore;
 use crate::{DeleteError, Entry, ErrorKind, Listing, SimulatedStore, StoreConfig, StoreError};
@@ -73,13 +75,19 @@ impl ObjectStore {
 
     /// Stores `chunks`, joined, as one object, which appears whole and durable or not at all. It
     /// replaces one of the same key.
-    pub async fn put(&self, key: &str, chunks: Vec<Bytes>) -> Result<(), StoreError> {
-        check_key(key)?;
-        let result = match &self.0 {
-            Backend::Real(store) => store.put(key, chunks).await,
-            Backend::Simulated(store) => store.put(key, chunks).await,
-        };
-        result.map_err(|error| error.during("put", key))
+    pub fn put<'a>(
+        &'a self,
+        key: &'a str,
+        chunks: Vec<Bytes>,
+    ) -> LocalBoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            check_key(key)?;
+            let result = match &self.0 {
+                Backend::Real(store) => store.put(key, chunks).await,
+                Backend::Simulated(store) => store.put(key, chunks).await,
+            };
+            result.map_err(|error| error.during("put", key))
+        })
     }
 
     /// Puts a small object if its version is `expected`, or with `None` if it does not exist.
@@ -88,34 +96,38 @@ impl ObjectStore {
     ///
     /// Only a [probe](Self::probe) tells whether a store honours the condition. In a folder it
     /// excludes only other conditional writes. GCS takes one write a second to a key.
-    pub async fn put_if(
-        &self,
-        key: &str,
+    pub fn put_if<'a>(
+        &'a self,
+        key: &'a str,
         bytes: Bytes,
-        expected: Option<&Version>,
-    ) -> Result<(), StoreError> {
-        check_key(key)?;
-        let expected = expected.map(|it| it.0.clone());
-        let result = match &self.0 {
-            Backend::Real(store) => store.put_if(key, bytes, expected).await,
-            Backend::Simulated(store) => store.put_if(key, bytes, expected).await,
-        };
-        result.map_err(|error| error.during("put", key))
+        expected: Option<&'a Version>,
+    ) -> LocalBoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            check_key(key)?;
+            let expected = expected.map(|it| it.0.clone());
+            let result = match &self.0 {
+                Backend::Real(store) => store.put_if(key, bytes, expected).await,
+                Backend::Simulated(store) => store.put_if(key, bytes, expected).await,
+            };
+            result.map_err(|error| error.during("put", key))
+        })
     }
 
     /// As [`get`](Self::get), with the version of these bytes.
-    pub async fn get_versioned(
-        &self,
-        key: &str,
+    pub fn get_versioned<'a>(
+        &'a self,
+        key: &'a str,
         limit: u64,
-    ) -> Result<(Bytes, Version), StoreError> {
-        check_key(key)?;
-        let result = match &self.0 {
-            Backend::Real(store) => store.get_versioned(key, limit).await,
-            Backend::Simulated(store) => store.get_versioned(key, limit).await,
-        };
-        let (bytes, validator) = result.map_err(|error| error.during("get", key))?;
-        Ok((bytes, Version(validator)))
+    ) -> LocalBoxFuture<'a, Result<(Bytes, Version), StoreError>> {
+        Box::pin(async move {
+            check_key(key)?;
+            let result = match &self.0 {
+                Backend::Real(store) => store.get_versioned(key, limit).await,
+                Backend::Simulated(store) => store.get_versioned(key, limit).await,
+            };
+            let (bytes, validator) = result.map_err(|error| error.during("get", key))?;
+            Ok((bytes, Version(validator)))
+        })
     }
 
     /// A whole object. It is an error if it has more than `limit` bytes.
@@ -135,13 +147,19 @@ impl ObjectStore {
         self.get_part(key, Part::Suffix(length)).await
     }
 
-    async fn get_part(&self, key: &str, part: Part) -> Result<Fetched, StoreError> {
-        check_key(key)?;
-        let result = match &self.0 {
-            Backend::Real(store) => store.get(key, part).await,
-            Backend::Simulated(store) => store.get(key, part).await,
-        };
-        result.map_err(|error| error.during("get", key))
+    fn get_part<'a>(
+        &'a self,
+        key: &'a str,
+        part: Part,
+    ) -> LocalBoxFuture<'a, Result<Fetched, StoreError>> {
+        Box::pin(async move {
+            check_key(key)?;
+            let result = match &self.0 {
+                Backend::Real(store) => store.get(key, part).await,
+                Backend::Simulated(store) => store.get(key, part).await,
+            };
+            result.map_err(|error| error.during("get", key))
+        })
     }
 
     /// All objects below `prefix`, at any depth, a page at a time and in no order.
@@ -150,84 +168,102 @@ impl ObjectStore {
     }
 
     /// All pages of [`list`](Self::list), sorted by key. More than `limit` objects are an error.
-    pub async fn list_all(&self, prefix: &str, limit: usize) -> Result<Vec<Entry>, StoreError> {
-        let (mut listing, mut entries) = (self.list(prefix), Vec::new());
-        while let Some(page) = listing.next_page().await? {
-            entries.extend(page);
-            if entries.len() > limit {
-                return Err(StoreError::too_many(limit).during("list", prefix));
+    pub fn list_all<'a>(
+        &'a self,
+        prefix: &'a str,
+        limit: usize,
+    ) -> LocalBoxFuture<'a, Result<Vec<Entry>, StoreError>> {
+        Box::pin(async move {
+            let (mut listing, mut entries) = (self.list(prefix), Vec::new());
+            while let Some(page) = listing.next_page().await? {
+                entries.extend(page);
+                if entries.len() > limit {
+                    return Err(StoreError::too_many(limit).during("list", prefix));
+                }
             }
-        }
-        entries.sort_unstable();
-        Ok(entries)
+            entries.dyn_sort();
+            Ok(entries)
+        })
     }
 
     /// The sorted names directly below `prefix` that are prefixes themselves. More than `limit`
     /// are an error. In a folder, one may be empty until [`clean`](Self::clean) removes it.
-    pub async fn list_prefixes(
-        &self,
-        prefix: &str,
+    pub fn list_prefixes<'a>(
+        &'a self,
+        prefix: &'a str,
         limit: usize,
-    ) -> Result<Vec<String>, StoreError> {
-        check_prefix(prefix)?;
-        let result = match &self.0 {
-            Backend::Real(store) => store.list_prefixes(prefix, limit).await,
-            Backend::Simulated(store) => store.list_prefixes(prefix, limit).await,
-        };
-        let mut names = result.map_err(|error| error.during("list", prefix))?;
-        names.sort_unstable();
-        Ok(names)
+    ) -> LocalBoxFuture<'a, Result<Vec<String>, StoreError>> {
+        Box::pin(async move {
+            check_prefix(prefix)?;
+            let result = match &self.0 {
+                Backend::Real(store) => store.list_prefixes(prefix, limit).await,
+                Backend::Simulated(store) => store.list_prefixes(prefix, limit).await,
+            };
+            let mut names = result.map_err(|error| error.during("list", prefix))?;
+            names.dyn_sort();
+            Ok(names)
+        })
     }
 
     /// Has the store copy an object, which replaces one at `to`.
-    pub async fn copy(&self, from: &str, to: &str) -> Result<(), StoreError> {
-        check_key(from)?;
-        check_key(to)?;
-        let result = match &self.0 {
-            Backend::Real(store) => store.copy(from, to).await,
-            Backend::Simulated(store) => store.copy(from, to).await,
-        };
-        result.map_err(|error| error.during("copy", from))
+    pub fn copy<'a>(
+        &'a self,
+        from: &'a str,
+        to: &'a str,
+    ) -> LocalBoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            check_key(from)?;
+            check_key(to)?;
+            let result = match &self.0 {
+                Backend::Real(store) => store.copy(from, to).await,
+                Backend::Simulated(store) => store.copy(from, to).await,
+            };
+            result.map_err(|error| error.during("copy", from))
+        })
     }
 
     /// Deletes objects, a thousand in a request, each request with its own timeout. One that does
     /// not exist counts as deleted. A key that is refused does not keep the others.
-    pub async fn delete(&self, keys: &[String]) -> Result<(), DeleteError> {
-        if let Err(cause) = keys.iter().try_for_each(|key| check_key(key)) {
-            let remaining = keys.to_vec();
-            return Err(DeleteError { remaining, cause });
-        }
-        let (mut remaining, mut first_failure) = (Vec::new(), None);
-        let mut pages = keys.chunks(PAGE_KEYS);
-        while let Some(page) = pages.next() {
-            let result = match &self.0 {
-                Backend::Real(store) => store.delete(page).await,
-                Backend::Simulated(store) => store.delete(page).await,
-            };
-            let outcomes = result.unwrap_or_else(|error| vec![Err(error); page.len()]);
-            let mut is_unavailable = false;
-            for (key, outcome) in page.iter().zip(outcomes) {
-                let Err(error) = outcome else { continue };
-                is_unavailable |= error.kind() == ErrorKind::Unavailable;
-                first_failure.get_or_insert_with(|| error.during("delete", key));
-                remaining.push(key.clone());
+    pub fn delete<'a>(&'a self, keys: &'a [String]) -> LocalBoxFuture<'a, Result<(), DeleteError>> {
+        Box::pin(async move {
+            if let Err(cause) = keys.iter().try_for_each(|key| check_key(key)) {
+                let remaining = keys.to_vec();
+                return Err(DeleteError { remaining, cause });
             }
-            if is_unavailable {
-                remaining.extend(pages.by_ref().flatten().cloned());
+            let (mut remaining, mut first_failure) = (Vec::new(), None);
+            let mut pages = keys.chunks(PAGE_KEYS);
+            while let Some(page) = pages.next() {
+                let result = match &self.0 {
+                    Backend::Real(store) => store.delete(page).await,
+                    Backend::Simulated(store) => store.delete(page).await,
+                };
+                let outcomes = result.unwrap_or_else(|error| vec![Err(error); page.len()]);
+                let mut is_unavailable = false;
+                for (key, outcome) in page.iter().zip(outcomes) {
+                    let Err(error) = outcome else { continue };
+                    is_unavailable |= error.kind() == ErrorKind::Unavailable;
+                    first_failure.get_or_insert_with(|| error.during("delete", key));
+                    remaining.push(key.clone());
+                }
+                if is_unavailable {
+                    remaining.extend(pages.by_ref().flatten().cloned());
+                }
             }
-        }
-        first_failure.map_or(Ok(()), |cause| Err(DeleteError { remaining, cause }))
+            first_failure.map_or(Ok(()), |cause| Err(DeleteError { remaining, cause }))
+        })
     }
 
     /// Removes what no listing shows below `prefix` of a folder: the temporary files of puts that a
     /// crash ended over an hour ago, and empty directories. Other stores have neither.
-    pub async fn clean(&self, prefix: &str) -> Result<(), StoreError> {
-        check_key(prefix)?;
-        let result = match &self.0 {
-            Backend::Real(store) => store.clean(prefix).await,
-            Backend::Simulated(_) => Ok(()),
-        };
-        result.map_err(|error| error.during("clean", prefix))
+    pub fn clean<'a>(&'a self, prefix: &'a str) -> LocalBoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            check_key(prefix)?;
+            let result = match &self.0 {
+                Backend::Real(store) => store.clean(prefix).await,
+                Backend::Simulated(_) => Ok(()),
+            };
+            result.map_err(|error| error.during("clean", prefix))
+        })
     }
 }
 

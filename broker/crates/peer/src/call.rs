@@ -7,6 +7,7 @@ use corelog_protocol::{ErrorCode, ShardId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::decoder::{DecodeError, decode};
 use super::wire::MAX_BODY_BYTES;
 
 /// An RPC request. Requests and responses are MessagePack with field names, so a later version can
@@ -89,14 +90,8 @@ impl Request {
         let call = decode(&body);
         drop(body);
         match call {
-            Ok(call) => match encode(&handler(call).await) {
-                Ok(response) => Reply(Ok(response)),
-                Err(why) => Reply::error(RESPONSE_LOST, why),
-            },
-            Err(why) => Reply::error(
-                ErrorCode::InvalidRequest,
-                format!("a call of kind {kind} cannot be read ({why}): {SAME_VERSION}"),
-            ),
+            Ok(call) => Reply::encoded(encode(&handler(call).await)),
+            Err(why) => Reply::unreadable(kind, why),
         }
     }
 
@@ -120,21 +115,31 @@ impl Reply {
     pub(super) fn error(code: ErrorCode, message: String) -> Self {
         Self(Err(ErrorResponse { code, message }))
     }
+
+    #[inline]
+    fn encoded(response: Result<Vec<u8>, String>) -> Self {
+        match response {
+            Ok(response) => Self(Ok(response)),
+            Err(why) => Self::error(RESPONSE_LOST, why),
+        }
+    }
+
+    fn unreadable(kind: u16, why: DecodeError) -> Self {
+        let reason = format!("a call of kind {kind} cannot be read ({why}): {SAME_VERSION}");
+        Self::error(ErrorCode::InvalidRequest, reason)
+    }
 }
 
 pub(super) fn encode(body: &impl Serialize) -> Result<Vec<u8>, String> {
-    let bytes = rmp_serde::to_vec_named(body).map_err(|error| error.to_string())?;
+    within_limit(rmp_serde::to_vec_named(body))
+}
+
+fn within_limit(encoded: Result<Vec<u8>, rmp_serde::encode::Error>) -> Result<Vec<u8>, String> {
+    let bytes = encoded.map_err(|error| error.to_string())?;
     match bytes.len() {
         length if length > MAX_BODY_BYTES => Err(format!(
             "it takes {length} bytes, and nodes send each other at most {MAX_BODY_BYTES} at once"
         )),
         _ => Ok(bytes),
     }
-}
-
-pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, rmp_serde::decode::Error> {
-    let mut reader = rmp_serde::Deserializer::from_read_ref(body);
-    // Skipping unknown fields recurses, so limit their depth to protect the stack.
-    reader.set_max_depth(64);
-    T::deserialize(&mut reader)
 }

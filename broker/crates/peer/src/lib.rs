@@ -14,6 +14,7 @@
 
 mod addresses;
 mod call;
+mod decoder;
 mod dial;
 mod handshake;
 mod link;
@@ -29,6 +30,7 @@ mod tests;
 mod wire;
 
 pub use call::{Call, Endpoint, IDENTIFY, LinkError, Reply, Request};
+pub use decoder::{DecodeError, decode};
 pub use peer_acceptor::{IncomingConnections, PeerAcceptor, accept, peer_acceptor};
 pub use peers::Peers;
 pub use pending_connections::PendingConnections;

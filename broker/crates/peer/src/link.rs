@@ -104,7 +104,7 @@ impl Link {
             let bytes = self.bytes.acquire(body.len()).await;
             let id = self.next_id.replace(self.next_id.get().wrapping_add(1));
             let (response, responded) = oneshot::channel();
-            self.waiting.borrow_mut().push_back(QueuedCall {
+            self.enqueue(QueuedCall {
                 id,
                 frame: self.frame(id, kind, body),
                 deadline,
@@ -113,11 +113,6 @@ impl Link {
                 slot,
                 bytes,
             });
-            self.changed.notify_waiters();
-            if self.state.get() == State::Unconnected {
-                self.state.set(State::Dialling);
-                corelog_runtime::spawn(Rc::clone(&self).run()).detach();
-            }
             responded.await
         };
         match corelog_runtime::timeout(timeout, responded).await {
@@ -127,6 +122,17 @@ impl Link {
                 State::Connected => format!("queued behind earlier requests for {timeout:?}"),
                 State::Dialling | State::Unconnected => format!("no connection within {timeout:?}"),
             })),
+        }
+    }
+
+    /// Not inlined, so that only this crate compiles the connection's task.
+    #[inline(never)]
+    fn enqueue(self: &Rc<Self>, call: QueuedCall) {
+        self.waiting.borrow_mut().push_back(call);
+        self.changed.notify_waiters();
+        if self.state.get() == State::Unconnected {
+            self.state.set(State::Dialling);
+            corelog_runtime::spawn(Rc::clone(self).run()).detach();
         }
     }
 

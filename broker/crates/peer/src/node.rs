@@ -1,7 +1,6 @@
 //! The local node's identity and credentials, and rate-limited warnings about peers.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use corelog_config::{BrokerConfig, NodeLogin, NodeLogins, Secret, SecurityProtocols};
@@ -37,7 +36,7 @@ pub(super) struct Node {
     /// The warning about trusting remote nodes without a secret was logged.
     pub(super) has_warned: Cell<bool>,
     /// The warnings logged within [`REPEAT_AFTER`]. The rate limiter bounds their number.
-    pub(super) logged: RefCell<BTreeMap<String, Instant>>,
+    pub(super) logged: RefCell<Vec<(String, Instant)>>,
     log_rate_limiter: RefCell<LogRateLimiter>,
 }
 
@@ -92,12 +91,12 @@ impl Node {
     pub(super) fn warn(&self, reason: String) {
         let now = corelog_runtime::now();
         let mut logged = self.logged.borrow_mut();
-        logged.retain(|_, at| now - *at < REPEAT_AFTER);
-        if !logged.contains_key(&reason)
+        logged.retain(|(_, at)| now - *at < REPEAT_AFTER);
+        if logged.iter().all(|(it, _)| *it != reason)
             && let Some(suppressed) = self.log_rate_limiter.borrow_mut().allow(now)
         {
             tracing::warn!(suppressed, "{reason}");
-            logged.insert(reason, now);
+            logged.push((reason, now));
         }
     }
 }

@@ -14,6 +14,7 @@ use corelog_protocol::native::{FRAME_HEADER_BYTES, FrameHeader};
 use corelog_runtime::tls::{TlsPorts, is_client_hello};
 use corelog_runtime::{AcceptedSocket, Connection, Listener};
 use corelog_telemetry::log_rate_limiter::LogRateLimiter;
+use futures_util::FutureExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use tokio::sync::mpsc;
 
@@ -146,6 +147,23 @@ impl PeerAcceptor {
         socket: AcceptedSocket,
         give_up: impl Future,
     ) -> Option<(AcceptedSocket, BytesMut)> {
+        self.sort_boxed(socket, Box::pin(give_up.map(drop))).await
+    }
+
+    #[inline(never)]
+    fn sort_boxed<'a>(
+        &'a self,
+        socket: AcceptedSocket,
+        give_up: LocalBoxFuture<'a, ()>,
+    ) -> LocalBoxFuture<'a, Option<(AcceptedSocket, BytesMut)>> {
+        Box::pin(self.sort_unboxed(socket, give_up))
+    }
+
+    async fn sort_unboxed(
+        &self,
+        socket: AcceptedSocket,
+        give_up: LocalBoxFuture<'_, ()>,
+    ) -> Option<(AcceptedSocket, BytesMut)> {
         let mut socket = socket.into_connection().ok()?;
         let mut bytes_read = BytesMut::new();
         let is_node = {
@@ -153,7 +171,7 @@ impl PeerAcceptor {
                 self.negotiate(&mut socket, &mut bytes_read).await?;
                 read_first_frame(&mut socket, &mut bytes_read).await
             });
-            match select(reading, pin!(give_up)).await {
+            match select(reading, give_up).await {
                 Either::Left((is_node, _)) => is_node.ok()?,
                 Either::Right(_) => false,
             }
@@ -233,6 +251,7 @@ async fn read_first_frame(socket: &mut Connection, bytes: &mut BytesMut) -> io::
 }
 
 /// The accept loop of the dedicated inter-broker port.
+#[inline(never)]
 pub fn accept(listener: Listener, peer_acceptor: PeerAcceptor) -> LocalBoxFuture<'static, ()> {
     Box::pin(accept_unboxed(listener, peer_acceptor))
 }

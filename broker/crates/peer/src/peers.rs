@@ -11,6 +11,7 @@ use corelog_runtime::tls::TlsContext;
 use futures_util::future::LocalBoxFuture;
 
 use super::call::{self, Call, Endpoint, LinkError};
+use super::decoder::{DecodeError, decode};
 use super::dial::Dialer;
 use super::link::Link;
 use super::node::Node;
@@ -69,6 +70,7 @@ impl Peers {
 
     /// Looks up the names in `cluster.nodes`, for a few seconds at most, so that the first calls do
     /// not spend their timeouts on it.
+    #[inline(never)]
     pub fn resolve_listed(&self) -> LocalBoxFuture<'_, ()> {
         Box::pin(self.node.addresses.resolve_listed())
     }
@@ -110,6 +112,7 @@ impl Peers {
     }
 
     /// Opens a stream to a broker's shard. The caller must send the first frame.
+    #[inline(never)]
     pub fn open_stream(
         &self,
         broker: BrokerId,
@@ -170,6 +173,9 @@ impl Drop for Peers {
 async fn ask<C: Call>(link: Rc<Link>, call: &C, timeout: Duration) -> Result<C::Answer, LinkError> {
     let body = call::encode(call).map_err(LinkError::NotSent)?;
     let response = link.call(C::KIND, body, timeout).await?;
-    call::decode(&response)
-        .map_err(|error| LinkError::Closed(format!("it cannot be read: {error}")))
+    decode(&response).map_err(unreadable)
+}
+
+fn unreadable(error: DecodeError) -> LinkError {
+    LinkError::Closed(format!("it cannot be read: {error}"))
 }

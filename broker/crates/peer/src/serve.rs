@@ -10,7 +10,7 @@ use corelog_protocol::native::peers::{PeerAnswer, PeerCall, PeerMessage};
 use corelog_protocol::native::{Frame, FrameError, FrameKind, FrameLimits};
 use corelog_protocol::{BrokerId, ErrorCode};
 use corelog_runtime::{Permit, Semaphore, WriteHalf, queue};
-use futures_util::future::select;
+use futures_util::future::{LocalBoxFuture, select};
 
 use super::call::{IDENTIFY, Reply, Request};
 use super::handshake::{Caller, HANDSHAKE_TIMEOUT, Handshake, HandshakeError, Transport};
@@ -97,11 +97,15 @@ pub async fn serve_with_streams<F: Future<Output = Reply> + 'static>(
     Some(caller.id)
 }
 
-/// Returns the caller, the connection, and what counts it while it is open.
-async fn accept_handshake(
-    peers: &Peers,
-    incoming: Incoming,
-) -> Option<(Caller, (Reader, WriteHalf), (Permit, Option<Arc<()>>))> {
+/// The caller, the connection, and what counts it while it is open.
+type Accepted = (Caller, (Reader, WriteHalf), (Permit, Option<Arc<()>>));
+
+#[inline(never)]
+fn accept_handshake(peers: &Peers, incoming: Incoming) -> LocalBoxFuture<'_, Option<Accepted>> {
+    Box::pin(accept_handshake_unboxed(peers, incoming))
+}
+
+async fn accept_handshake_unboxed(peers: &Peers, incoming: Incoming) -> Option<Accepted> {
     let source = incoming.socket.peer_addr().ip().to_canonical();
     let socket = incoming.socket.into_connection().ok()?;
     let transport = Transport {
@@ -221,7 +225,7 @@ impl InboundCalls<'_> {
             // closed.
             let _ = responses.try_send((frame_of(id, reply), slot));
         };
-        corelog_runtime::spawn(response).detach();
+        corelog_runtime::spawn_unboxed(response).detach();
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_protocol::{LeaderEpoch, Offset};
 
 use crate::canary::{Canary, is_planted};
@@ -49,7 +50,7 @@ impl ObjectList {
         if recorded.is_empty() || goes_by_epochs_alone() {
             return (Self::new(listed), Vec::new());
         }
-        listed.sort_by_key(|it| (it.name.end_offset, it.name));
+        listed.dyn_sort_by_key(|it| (it.name.end_offset, it.name));
         listed.dedup_by_key(|it| it.name);
         let (not_void, void) = split_off_void(listed.clone());
         let by_epochs = Self::without_contained(not_void);
@@ -178,14 +179,14 @@ impl ObjectList {
 /// DeleteRecords overtook cause that: merged objects contain their sources whole.
 fn partly_overlapping(listed: &[RemoteObject]) -> BTreeSet<ObjectName> {
     let mut names = Vec::from_iter(listed.iter().map(|it| it.name));
-    names.sort_unstable_by_key(|it| (it.base_offset, Reverse(it.end_offset)));
+    names.dyn_sort_by_key(|it| (it.base_offset, Reverse(it.end_offset)));
     let mut earlier_ends = BTreeSet::new();
     names.retain(|it| {
         let [base, end] = [it.base_offset, it.end_offset].map(|at| (it.leader_epoch, at));
         earlier_ends.insert(end);
         earlier_ends.range(base..end).any(|other| *other != base)
     });
-    names.into_iter().collect()
+    names.into_iter().insert_all()
 }
 
 fn goes_by_epochs_alone() -> bool {

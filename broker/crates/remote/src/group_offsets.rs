@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use corelog_collections::InsertAll;
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -50,10 +51,10 @@ impl GroupsFile {
     /// Adds the offsets that `earlier` has of deleted `topics`, for a restore that undoes the deletion.
     pub fn carry_over(&mut self, earlier: Self, topics: &BTreeSet<TopicId>) {
         let groups = self.groups.drain(..).map(|it| (it.name, it.offsets));
-        let mut groups = BTreeMap::from_iter(groups);
+        let mut groups = groups.insert_all::<BTreeMap<_, _>>();
         for StoredGroup { name, mut offsets } in earlier.groups {
             let present = groups.get(&name).into_iter().flatten();
-            let present = BTreeSet::from_iter(present.map(|it| it.topic_id));
+            let present = present.map(|it| it.topic_id).insert_all::<BTreeSet<_>>();
             offsets.retain(|it| topics.contains(&it.topic_id) && !present.contains(&it.topic_id));
             if !offsets.is_empty() {
                 groups.entry(name).or_default().extend(offsets);

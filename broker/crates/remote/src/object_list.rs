@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::mem;
 use std::ops::Range;
 
+use corelog_collections::DynSort;
 use corelog_protocol::{LeaderEpoch, Offset, Timestamp};
 
 use crate::RemoteObject;
@@ -36,7 +37,7 @@ impl ObjectList {
     }
 
     pub(crate) fn without_contained(mut objects: Vec<RemoteObject>) -> Self {
-        objects.sort_by_key(|it| (it.name.base_offset, Reverse(it.name)));
+        objects.dyn_sort_by_key(|it| (it.name.base_offset, Reverse(it.name)));
         objects.dedup_by(|next, kept| next.name.end_offset <= kept.name.end_offset);
         objects.shrink_to_fit();
         Self { objects }
@@ -196,7 +197,7 @@ impl ObjectList {
 pub(crate) fn split_off_void(
     mut objects: Vec<RemoteObject>,
 ) -> (Vec<RemoteObject>, Vec<RemoteObject>) {
-    objects.sort_by_key(|it| (Reverse(it.name.leader_epoch), it.name));
+    objects.dyn_sort_by_key(|it| (Reverse(it.name.leader_epoch), it.name));
     objects.dedup_by_key(|it| it.name);
     if is_planted(Canary::LowerEpochWins) {
         return split_by_lower_epoch(objects);
@@ -215,14 +216,14 @@ pub(crate) fn split_off_void(
         }
         counts
     });
-    objects.sort();
-    void.sort();
+    objects.dyn_sort();
+    void.dyn_sort();
     (objects, void)
 }
 
 /// The bug of [`Canary::LowerEpochWins`].
 fn split_by_lower_epoch(mut objects: Vec<RemoteObject>) -> (Vec<RemoteObject>, Vec<RemoteObject>) {
-    objects.sort_unstable();
+    objects.dyn_sort();
     objects.iter().partition(|RemoteObject { name, .. }| {
         !objects.iter().any(|other| {
             other.name.leader_epoch < name.leader_epoch

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_collections::DynSort;
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -91,7 +92,7 @@ impl ClusterSnapshot {
 /// Of the metadata offsets of a cluster's snapshots, those to delete. `spared` more than usual
 /// are kept.
 pub fn expired_snapshots(mut offsets: Vec<u64>, spared: usize) -> Vec<u64> {
-    offsets.sort_unstable();
+    offsets.dyn_sort();
     offsets.truncate(
         offsets
             .len()

@@ -1,10 +1,15 @@
 //! Shard threads: one executor each, pinned to a core.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::io;
+use std::rc::Rc;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use corelog_collections::DynSort;
+use futures_util::future::LocalBoxFuture;
 
 use super::backend::{self, Backend};
 use super::{IoEngine, engine};
@@ -93,15 +98,11 @@ where
     let thread = std::thread::Builder::new()
         .name(options.name.clone())
         .spawn(move || {
-            let _entered = backend::enter(Backend::Real);
-            // The launcher waits for exactly one message.
-            let runs = ready.clone();
-            let root = async move {
-                let _ = runs.send(Ok(()));
-                init().await
-            };
-            let output = pin(options.cpu).and_then(|()| engine::run(io_engine, &options, root));
-            output.map_err(|error| ready.send(Err(error))).ok()
+            let output = Rc::new(Cell::new(None));
+            let slot = Rc::clone(&output);
+            let root = Box::pin(async move { slot.set(Some(init().await)) });
+            run(io_engine, &options, ready, root);
+            output.take()
         })?;
     #[cfg(feature = "glommio")]
     let started = engine::interrupt_until(&started, &thread);
@@ -109,6 +110,25 @@ where
     let started = started.recv().ok();
     started.ok_or_else(|| io::Error::other("the executor thread died while it started"))??;
     Ok(ShardThread { thread })
+}
+
+/// Runs an executor on this thread, and sends `ready` exactly one message. It is not generic, so
+/// that the event loop is optimised with this crate, whichever crate launches it.
+fn run(
+    io_engine: Option<IoEngine>,
+    options: &ExecutorOptions,
+    ready: mpsc::SyncSender<io::Result<()>>,
+    root: LocalBoxFuture<'static, ()>,
+) {
+    let _entered = backend::enter(Backend::Real);
+    let runs = ready.clone();
+    let root = Box::pin(async move {
+        let _ = runs.send(Ok(()));
+        root.await;
+    });
+    if let Err(error) = pin(options.cpu).and_then(|()| engine::run(io_engine, options, root)) {
+        let _ = ready.send(Err(error));
+    }
 }
 
 fn pin(cpu: Option<usize>) -> io::Result<()> {
@@ -129,7 +149,7 @@ pub fn available_cpus() -> Vec<usize> {
         .into_iter()
         .map(|core| core.id)
         .collect();
-    cpus.sort_unstable();
+    cpus.dyn_sort();
     cpus
 }
 

@@ -11,6 +11,9 @@
 //! - All types are confined to one thread, except those in `mesh` and sockets not yet bound to an
 //!   executor.
 //! - Higher layers get time, randomness and I/O only from here.
+//!
+//! An `async fn` is compiled in each crate that awaits it. So the back ends return boxed futures,
+//! except for the real reads, writes and fsyncs.
 
 mod backend;
 mod buffer;
@@ -79,7 +82,7 @@ pub use spare_memory::SpareMemory;
 pub use sync::{
     Closed, Event, Notified, Notify, Permit, Semaphore, ShutdownSignal, WaitFor, oneshot, queue,
 };
-pub use task::{Task, beside, spawn, yield_now, yield_to_ready_tasks};
+pub use task::{Task, beside, spawn, spawn_boxed, spawn_unboxed, yield_now, yield_to_ready_tasks};
 pub use time::{
     Alarm, Elapsed, Instant, now, random_u64, sleep, sleep_until, thread_cpu_time, timeout,
     turn_time,

@@ -5,6 +5,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::{io, thread};
 
+use futures_util::future::LocalBoxFuture;
+
 use super::backend::{self, Backend};
 use super::mesh::remote;
 use super::sync::Closed;
@@ -22,9 +24,21 @@ enum Inner<T> {
 /// Starts a task on this thread's executor. It runs after the caller has yielded, never inside this
 /// call.
 pub fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
+    // All futures with one output type share the code that runs, wakes and drops their tasks.
+    spawn_unboxed(Box::pin(future) as LocalBoxFuture<'static, T>)
+}
+
+/// Like [`spawn`], but compiles nothing in the caller's crate, which may be unoptimised.
+pub fn spawn_boxed(future: LocalBoxFuture<'static, ()>) -> Task<()> {
+    spawn_unboxed(future)
+}
+
+/// Like [`spawn`], for the data path. It saves an allocation, and an indirect call for each poll,
+/// at the price of some kilobytes of code for each type of future.
+pub fn spawn_unboxed<T: 'static>(future: impl Future<Output = T> + 'static) -> Task<T> {
     match backend::expect_current() {
         Backend::Real => Task(Inner::Real(engine::spawn(future))),
-        Backend::Simulated(core) => Task(Inner::Simulated(core.spawn(future))),
+        Backend::Simulated(core) => Task(Inner::Simulated(core.spawn(Box::pin(future)))),
     }
 }
 
@@ -79,12 +93,16 @@ pub async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static
         return Ok(work());
     }
     let (sender, result) = remote::channel();
-    let thread = thread::Builder::new().name("corelog-beside".to_owned());
     // The caller may have dropped the future.
-    thread.spawn(move || drop(sender.send(work())))?;
+    start_thread(Box::new(move || drop(sender.send(work()))))?;
     result
         .await
         .map_err(|Closed| io::Error::other("the work has panicked"))
+}
+
+fn start_thread(work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+    let thread = thread::Builder::new().name("corelog-beside".to_owned());
+    thread.spawn(work).map(drop)
 }
 
 /// Yields to the ready tasks. Unlike [`yield_now`], it does not wait for the next I/O poll.

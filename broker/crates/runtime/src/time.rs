@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::backend::{self, Backend};
-use super::engine;
+use super::{engine, sim};
 
 /// A point on the monotonic clock of this process, or of a simulated machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -139,9 +139,32 @@ pub fn thread_cpu_time() -> Duration {
 }
 
 pub async fn sleep(duration: Duration) {
-    match backend::expect_current() {
-        Backend::Real => engine::sleep(duration).await,
-        Backend::Simulated(core) => core.sleep(duration).await,
+    Sleep::new(duration).await;
+}
+
+/// A named future, so that callers share its code without an allocation.
+enum Sleep {
+    Real(engine::Timer),
+    Simulated(sim::Timer),
+}
+
+impl Sleep {
+    fn new(duration: Duration) -> Self {
+        match backend::expect_current() {
+            Backend::Real => Self::Real(engine::Timer::new(duration)),
+            Backend::Simulated(core) => Self::Simulated(core.sleep(duration)),
+        }
+    }
+}
+
+impl Future for Sleep {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        match self.get_mut() {
+            Self::Real(timer) => Pin::new(timer).poll(context).map(drop),
+            Self::Simulated(timer) => Pin::new(timer).poll(context),
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use corelog_metadata::{AutomationQuery, AutomationView, MetadataImage};
 use corelog_protocol::BrokerId;
 use corelog_replica::replication::FAILOVER_WAIT;
 use corelog_runtime::{now, timeout};
+use futures_util::future::LocalBoxFuture;
 
 use super::Router;
 use super::message::ShardMessage;
@@ -35,24 +36,26 @@ impl Router {
     /// Waits until this shard has applied all metadata that its broker knows to be committed,
     /// without contacting other nodes. Call it before reporting an unknown topic. Returns false on
     /// timeout or if the broker is outdated, in which case the topic may exist.
-    pub async fn catch_up_with_metadata(&self) -> bool {
-        /// Short, because later requests on a Kafka connection wait too.
-        const TIMEOUT: Duration = Duration::from_secs(1);
-        if self.image().brokers.len() <= 1 {
-            return true;
-        }
-        if self.is_outdated() {
-            return false;
-        }
-        let caught_up = async {
-            let request = |reply| ShardMessage::HighestMetadataOffset { reply };
-            let Ok(offset) = self.shard.mesh.call_metadata_thread(request).await else {
+    pub fn catch_up_with_metadata(&self) -> LocalBoxFuture<'_, bool> {
+        Box::pin(async move {
+            /// Short, because later requests on a Kafka connection wait too.
+            const TIMEOUT: Duration = Duration::from_secs(1);
+            if self.image().brokers.len() <= 1 {
+                return true;
+            }
+            if self.is_outdated() {
                 return false;
+            }
+            let caught_up = async {
+                let request = |reply| ShardMessage::HighestMetadataOffset { reply };
+                let Ok(offset) = self.shard.mesh.call_metadata_thread(request).await else {
+                    return false;
+                };
+                self.wait_for_image(|image| image.offset >= offset).await;
+                true
             };
-            self.wait_for_image(|image| image.offset >= offset).await;
-            true
-        };
-        timeout(TIMEOUT, caught_up).await.unwrap_or(false)
+            timeout(TIMEOUT, caught_up).await.unwrap_or(false)
+        })
     }
 
     /// Whether `matters` holds for a leader that seems to have just died.
@@ -77,37 +80,40 @@ impl Router {
     }
 
     /// The quorum's members and their progress. Works without an active controller.
-    pub async fn quorum(&self) -> Result<ClusterView, ControllerError> {
+    pub fn quorum(&self) -> LocalBoxFuture<'_, Result<ClusterView, ControllerError>> {
         let request = |reply| ShardMessage::ViewCluster { reply };
-        self.shard.mesh.call_metadata_thread(request).await
+        Box::pin(self.shard.mesh.call_metadata_thread(request))
     }
 
     /// What this node or another reports of itself. Works without an active controller.
-    pub async fn node_report(
+    pub fn node_report(
         &self,
         node: BrokerId,
         with_details: bool,
-    ) -> Result<NodeReport, ControllerError> {
-        let request = |reply| ShardMessage::ReportNode {
+    ) -> LocalBoxFuture<'_, Result<NodeReport, ControllerError>> {
+        let request = move |reply| ShardMessage::ReportNode {
             node,
             with_details,
             reply,
         };
-        self.shard.mesh.call_metadata_thread(request).await
+        Box::pin(self.shard.mesh.call_metadata_thread(request))
     }
 
     /// The controller's plan and last actions.
-    pub async fn automation(
+    pub fn automation(
         &self,
         query: AutomationQuery,
-    ) -> Result<AutomationView, ControllerError> {
-        let request = |reply| ShardMessage::ViewAutomation { query, reply };
-        self.shard.mesh.call_metadata_thread(request).await
+    ) -> LocalBoxFuture<'_, Result<AutomationView, ControllerError>> {
+        let request = move |reply| ShardMessage::ViewAutomation { query, reply };
+        Box::pin(self.shard.mesh.call_metadata_thread(request))
     }
 
     /// Returns when the change is committed.
-    pub async fn change_voters(&self, change: VoterChange) -> Result<(), ControllerError> {
-        let request = |reply| ShardMessage::ChangeVoters { change, reply };
-        self.shard.mesh.call_metadata_thread(request).await
+    pub fn change_voters(
+        &self,
+        change: VoterChange,
+    ) -> LocalBoxFuture<'_, Result<(), ControllerError>> {
+        let request = move |reply| ShardMessage::ChangeVoters { change, reply };
+        Box::pin(self.shard.mesh.call_metadata_thread(request))
     }
 }

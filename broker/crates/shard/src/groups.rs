@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_config::BrokerConfig;
 use corelog_coordinator::group::consumer::Topics;
 use corelog_coordinator::group::coordinator::{
@@ -14,7 +15,7 @@ use corelog_coordinator::group::coordinator::{
 use corelog_metadata::OFFSETS_TOPIC;
 use corelog_metadata::command::NewTopic;
 use corelog_protocol::{ErrorCode, RouteHint, ShardId, TopicId};
-use corelog_runtime::{Permit, spawn};
+use corelog_runtime::{Permit, spawn_unboxed};
 use corelog_types::{ApiError, GroupId, TopicPartition};
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -269,7 +270,7 @@ impl Router {
         });
         drop(order);
         // A task, so that a client that does not read its responses holds no forwarder slots.
-        let response = spawn(response);
+        let response = spawn_unboxed(response);
         GroupOutcome {
             result: response.await.unwrap_or_else(|| Err(stopping())),
             hint: Some(self.hint(location.shard)),
@@ -316,7 +317,7 @@ impl Router {
             }
             let mut seen = HashSet::new();
             groups.retain(|group: &ListedGroup| seen.insert(group.group_id.clone()));
-            groups.sort_unstable_by(|a, b| a.group_id.cmp(&b.group_id));
+            groups.dyn_sort_by(|a, b| a.group_id.cmp(&b.group_id));
             Ok(groups)
         })
     }

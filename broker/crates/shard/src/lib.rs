@@ -196,13 +196,13 @@ impl Shard {
     /// Resolves when the log has stopped. Yields the error if files have disappeared and there are
     /// other brokers to recopy them from. A single broker is better off serving the files it still
     /// has open.
-    pub fn lost_files(&self) -> impl Future<Output = Option<String>> + use<> {
+    pub fn lost_files(&self) -> LocalBoxFuture<'static, Option<String>> {
         let shard = Rc::clone(&self.0);
-        async move {
+        Box::pin(async move {
             let failure = shard.storage.log().failed().await;
             let can_rejoin = shard.image().brokers.len() > 1;
             (failure.is_missing_file() && can_rejoin).then(|| failure.to_string())
-        }
+        })
     }
 
     /// Stops the shard from spawning tasks, because its executor is about to exit.

@@ -5,14 +5,16 @@
 //! partitions whose followers still renew its lease, so that those serve on without a quorum. Nor
 //! does it deny that a topic exists. Lookups in both protocols ask here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_metadata::{PartitionImage, TopicImage};
 use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 use corelog_replica::partition::quorum_gives_lease;
 use corelog_runtime::{now, timeout};
 use corelog_types::{ApiError, TopicPartition};
+use futures_util::future::LocalBoxFuture;
 
 use super::coordinator_log::{CoordinatorLocation, unavailable};
 use super::router::Router;
@@ -62,16 +64,7 @@ impl Router {
         if !self.is_outdated() {
             return UnprovenLeaderships::default();
         }
-        let topics: BTreeMap<_, _> = topics.map(|it| (it.id, it)).collect();
-        let mut led = Vec::new();
-        for (topic_id, topic) in topics {
-            let partitions = topic.indexed_partitions();
-            let replaceable = partitions.filter(|(_, state)| self.is_replaceable_leader(state));
-            led.extend(replaceable.map(|(partition, _)| TopicPartition {
-                topic_id,
-                partition,
-            }));
-        }
+        let led = self.replaceable_leaderships(topics.collect());
         UnprovenLeaderships(self.without_lease(led).await)
     }
 
@@ -95,27 +88,47 @@ impl Router {
         }
     }
 
+    fn replaceable_leaderships(&self, mut topics: Vec<&TopicImage>) -> Vec<TopicPartition> {
+        topics.dyn_sort_by_key(|it| it.id);
+        topics.dedup_by_key(|it| it.id);
+        let mut led = Vec::new();
+        for topic in topics {
+            let partitions = topic.indexed_partitions();
+            let replaceable = partitions.filter(|(_, state)| self.is_replaceable_leader(state));
+            led.extend(replaceable.map(|(partition, _)| TopicPartition {
+                topic_id: topic.id,
+                partition,
+            }));
+        }
+        led
+    }
+
     fn is_replaceable_leader(&self, partition: &PartitionImage) -> bool {
         partition.leader == Some(self.broker_id()) && partition.isr_and_elr().nth(1).is_some()
     }
 
-    async fn without_lease(&self, led: Vec<TopicPartition>) -> BTreeSet<TopicPartition> {
-        let mut unproven: BTreeSet<_> = led.iter().copied().collect();
-        // A fault ends all leases, and may be a shard that does not respond.
-        let confirmations = self.shard.replicas.quorum_confirmations();
-        let may_have_leases = confirmations.borrow().gives_lease(now());
-        if may_have_leases
-            && let Ok(outcomes) = timeout(SHARD_TIMEOUT, self.describe(led.clone())).await
-        {
-            for (id, _) in led.iter().zip(outcomes).filter(|(_, it)| it.result.is_ok()) {
-                unproven.remove(id);
+    fn without_lease(
+        &self,
+        led: Vec<TopicPartition>,
+    ) -> LocalBoxFuture<'_, BTreeSet<TopicPartition>> {
+        Box::pin(async move {
+            let mut unproven: BTreeSet<_> = led.iter().copied().insert_all();
+            // A fault ends all leases, and may be a shard that does not respond.
+            let confirmations = self.shard.replicas.quorum_confirmations();
+            let may_have_leases = confirmations.borrow().gives_lease(now());
+            if may_have_leases
+                && let Ok(outcomes) = timeout(SHARD_TIMEOUT, self.describe(led.clone())).await
+            {
+                for (id, _) in led.iter().zip(outcomes).filter(|(_, it)| it.result.is_ok()) {
+                    unproven.remove(id);
+                }
             }
-        }
-        tracing::debug!(
-            led = led.len(),
-            unproven = unproven.len(),
-            "a lookup while outdated"
-        );
-        unproven
+            tracing::debug!(
+                led = led.len(),
+                unproven = unproven.len(),
+                "a lookup while outdated"
+            );
+            unproven
+        })
     }
 }

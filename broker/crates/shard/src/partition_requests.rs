@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use corelog_collections::DynSort;
 use corelog_protocol::ShardId;
 use corelog_replica::partition::{
     DeleteRecordsCommand, DeleteRecordsOutcome, DescribeOutcome, DescribeProducersOutcome,
@@ -38,7 +39,16 @@ impl Router {
             received_at,
         };
         let lookups = commands.into_iter().map(|it| it.map(Into::into));
-        Box::pin(self.route(request, lookups.collect()))
+        self.route_lookups(request, lookups.collect())
+    }
+
+    /// Not generic, so that the routing is compiled once, in this crate.
+    fn route_lookups(
+        &self,
+        request: ListOffsets,
+        lookups: Vec<Result<OffsetLookup, ApiError>>,
+    ) -> LocalBoxFuture<'_, Vec<ListOffsetsOutcome>> {
+        Box::pin(self.route(request, lookups))
     }
 
     /// Deletes the partitions' oldest records, and responds once that is durable.
@@ -101,7 +111,7 @@ impl Router {
         let (forwarded, local) = join(join_all(forwarded), local).await;
         outcomes.extend(local_indexes.into_iter().zip(local));
         outcomes.extend(forwarded.into_iter().flatten());
-        outcomes.sort_unstable_by_key(|(index, _)| *index);
+        outcomes.dyn_sort_by_key(|(index, _)| *index);
         outcomes.into_iter().map(|(_, outcome)| outcome).collect()
     }
 }

@@ -12,7 +12,7 @@ use corelog_replica::partition::{
     Produced, SubmittedProduce,
 };
 use corelog_runtime::remote::ReplySender;
-use corelog_runtime::{TurnHook, spawn, timeout};
+use corelog_runtime::{TurnHook, spawn_unboxed, timeout};
 use corelog_types::{ApiError, TransactionalProducer};
 use futures_util::future::{join, join_all};
 
@@ -154,7 +154,7 @@ impl ProduceRouting<'_> {
             }
         }
         // A task, so that a client that does not read its responses holds no forwarder slots.
-        spawn(async move {
+        spawn_unboxed(async move {
             let complete = async |part: SentPart<ProduceTicket, Produced>| {
                 for (ticket, outcome) in part.outcomes().await {
                     ticket.complete(outcome);

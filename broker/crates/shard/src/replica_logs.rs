@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::native::messages::ReplicaLog;
 use corelog_protocol::{ShardId, TopicId};
 use corelog_runtime::yield_now;
@@ -90,7 +91,7 @@ impl Router {
                 let response = forwarder.send(|reply| ShardMessage::ReplicaLogs { topics, reply });
                 response.await.unwrap_or_default()
             });
-            join_all(asking).await.into_iter().flatten().collect()
+            join_all(asking).await.into_iter().flatten().insert_all()
         })
     }
 }

@@ -13,6 +13,7 @@ use corelog_replica::partition::{Leader, Outcome, Partition, ReadFrom, not_leade
 use corelog_runtime::FreeSpace;
 use corelog_telemetry::metrics::{ShardMetrics, ShardSnapshot};
 use corelog_types::{ApiError, TopicPartition};
+use futures_util::future::LocalBoxFuture;
 
 use super::forwarder::{Forwarded, Forwarder};
 use super::message::{ListenerKind, MigratedConnection, ShardMessage};
@@ -118,11 +119,11 @@ impl Router {
     }
 
     /// Executes a controller command. When this returns, every shard has applied the result.
-    pub async fn send_to_controller(
+    pub fn send_to_controller(
         &self,
         command: command::Command,
-    ) -> Result<command::Outcome, ControllerError> {
-        self.shard.send_to_controller(command).await
+    ) -> LocalBoxFuture<'_, Result<command::Outcome, ControllerError>> {
+        Box::pin(self.shard.send_to_controller(command))
     }
 
     /// The file system's used space, if it is reported.
@@ -137,8 +138,12 @@ impl Router {
     }
 
     /// Migrates a connection to shard `to`. On failure the connection is closed.
-    pub async fn migrate_connection(&self, to: ShardId, connection: MigratedConnection) {
-        self.shard.mesh.migrate_connection(to, connection).await;
+    pub fn migrate_connection(
+        &self,
+        to: ShardId,
+        connection: MigratedConnection,
+    ) -> LocalBoxFuture<'_, ()> {
+        Box::pin(self.shard.mesh.migrate_connection(to, connection))
     }
 
     /// Waits for the next connection migrated to this shard for the given listener.

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log::{PartitionLog, RepairError};
+use corelog_log::{PartitionLog, RepairError, Scrub};
 use corelog_protocol::Offset;
 use corelog_runtime::{Instant, now, sleep, unix_millis, yield_now};
 use foldhash::quality::FixedState;

@@ -1,7 +1,6 @@
 //! Splits a request over many partitions by owning shard. Each shard's part crosses the mesh in one
 //! message, and its outcomes return in one reply.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelog_protocol::{RouteHint, ShardId};
@@ -13,8 +12,8 @@ use super::forwarder::{Forwarded, Forwarder};
 use super::message::ShardMessage;
 
 /// A request's commands `C` for other shards. Each has a key `K`, which stays on this shard and
-/// says where its outcome belongs.
-pub(super) struct SplitRequest<C, K>(BTreeMap<ShardId, Part<C, K>>);
+/// says where its outcome belongs. The parts are sorted by shard.
+pub(super) struct SplitRequest<C, K>(Vec<(ShardId, Part<C, K>)>);
 
 pub(super) struct Part<C, K> {
     commands: Vec<C>,
@@ -30,7 +29,7 @@ pub struct ForwardedPart<C, T> {
 
 impl<C, K> SplitRequest<C, K> {
     pub(super) fn new() -> Self {
-        Self(BTreeMap::new())
+        Self(Vec::new())
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -38,10 +37,13 @@ impl<C, K> SplitRequest<C, K> {
     }
 
     pub(super) fn push(&mut self, owner: ShardId, command: C, key: K) {
-        let part = self.0.entry(owner).or_insert_with(|| Part {
-            commands: Vec::new(),
-            keys: Vec::new(),
+        let found = self.0.binary_search_by_key(&owner, |(shard, _)| *shard);
+        let index = found.unwrap_or_else(|index| {
+            let (commands, keys) = (Vec::new(), Vec::new());
+            self.0.insert(index, (owner, Part { commands, keys }));
+            index
         });
+        let (_, part) = &mut self.0[index];
         part.commands.push(command);
         part.keys.push(key);
     }

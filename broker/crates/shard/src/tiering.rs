@@ -40,7 +40,7 @@ impl Shard {
         let weak = Rc::downgrade(shard);
         let state = Weak::clone(&weak);
         let open = move |id| state.upgrade()?.replicas.get_open(id);
-        spawn(Rc::clone(&shared).back_up_compacted(open)).detach();
+        spawn(Rc::clone(&shared).back_up_compacted(Box::new(open))).detach();
         shard.tiering.get_or_init(|| Tiering {
             shared,
             shard: weak,

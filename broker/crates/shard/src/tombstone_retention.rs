@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::{MetadataImage, PartitionImage};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
@@ -48,7 +49,7 @@ pub(super) fn excluded_brokers(image: &MetadataImage) -> BTreeSet<BrokerId> {
         .values()
         .filter(|it| it.fenced)
         .map(|it| it.id);
-    fenced.chain(image.demotions.keys().copied()).collect()
+    fenced.chain(image.demotions.keys().copied()).insert_all()
 }
 
 #[cfg(test)]

@@ -5,20 +5,26 @@
 
 use std::fmt;
 
+use corelog_collections::DynSort;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::{Format, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-/// Each logger whose code lies outside `corelog-broker`, and its target.
+/// Each logger and its targets. A target within another comes first.
 const TARGETS: &[(&str, &str)] = &[
+    ("corelog_broker", "corelog_datadir"),
+    ("corelog_broker", "corelog_server"),
     ("corelog_broker::authentication", "corelog_authentication"),
+    ("corelog_broker::broker", "corelog_node"),
     ("corelog_broker::config", "corelog_config"),
     ("corelog_broker::controller", "corelog_controller"),
     ("corelog_broker::group", "corelog_coordinator::group"),
     ("corelog_broker::listener", "corelog_listener"),
     ("corelog_broker::log", "corelog_log"),
+    ("corelog_broker::log", "corelog_log_core"),
+    ("corelog_broker::log::journal", "corelog_log_journal"),
     ("corelog_broker::metadata", "corelog_metadata"),
     ("corelog_broker::metrics", "corelog_telemetry::metrics"),
     ("corelog_broker::partition", "corelog_replica::partition"),
@@ -94,7 +100,7 @@ pub fn with_targets(directives: &str) -> String {
         .filter(|(name, _)| !name.is_empty())
         .collect();
     // Of two directives for one target the later wins, and that must be the more specific one.
-    named.sort_by_key(|(name, _)| name.len());
+    named.dyn_sort_by_key(|(name, _)| name.len());
     let mut all = Vec::new();
     for (name, rest) in named {
         for (logger, target) in TARGETS {
@@ -168,8 +174,8 @@ pub(crate) fn is_below(logger: &str, above: &str) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-    use std::io;
     use std::sync::Arc;
+    use std::{fs, io};
 
     use super::*;
 
@@ -190,8 +196,8 @@ mod tests {
 
     fn logged(directives: &str) -> Vec<String> {
         logged_by(directives, || {
-            tracing::info!(target: "corelog_broker::broker", "started");
-            tracing::info!(target: "corelog_log::journal", "in corelog_log");
+            tracing::info!(target: "corelog_server::broker", "started");
+            tracing::info!(target: "corelog_log_journal", "in corelog_log");
             tracing::info!(target: "corelog_replica::partition", "leads");
         })
     }
@@ -217,9 +223,54 @@ mod tests {
     }
 
     #[test]
+    fn a_logger_does_not_tell_which_crate_has_its_module() {
+        let events = || {
+            tracing::info!(target: "corelog_server::broker::threads", "a");
+            tracing::info!(target: "corelog_node::import", "a");
+            tracing::info!(target: "corelog_datadir::data_dir", "a");
+            tracing::info!(target: "corelog_log::recovery", "a");
+            tracing::info!(target: "corelog_log_core::partition", "a");
+            tracing::info!(target: "corelog_log_journal::commit", "a");
+        };
+        let modules = [
+            "broker::threads",
+            "broker::import",
+            "data_dir",
+            "log::recovery",
+            "log::partition",
+            "log::journal::commit",
+        ];
+        let lines = modules.map(|it| format!("corelog_broker::{it}: a"));
+        for module in modules.into_iter().chain(["broker", "log", "log::journal"]) {
+            let logger = format!("corelog_broker::{module}");
+            let (own, others): (Vec<_>, Vec<_>) = lines
+                .iter()
+                .cloned()
+                .partition(|it| it.starts_with(&logger));
+            assert_eq!(logged_by(&logger, events), own);
+            let without = format!("{logger}=off,corelog_broker=info");
+            assert_eq!(logged_by(&without, events), others);
+        }
+    }
+
+    #[test]
+    fn every_crate_that_logs_has_a_logger() {
+        // The first two were released under their own names. The scheduler states its target.
+        let unmapped = ["objects", "tiering", "log_scheduler", "simulation"];
+        for dir in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).unwrap() {
+            let manifest = fs::read_to_string(dir.unwrap().path().join("Cargo.toml")).unwrap();
+            let package = manifest.split('"').nth(1).unwrap().replace('-', "_");
+            if manifest.contains("\ntracing.") && !unmapped.iter().any(|it| package.ends_with(it)) {
+                let is_mapped = TARGETS.iter().any(|(_, it)| is_below(it, &package));
+                assert!(is_mapped, "add {package} to TARGETS");
+            }
+        }
+    }
+
+    #[test]
     fn a_renamed_logger_is_set_by_its_former_name() {
         let events = || {
-            tracing::info!(target: "corelog_broker::http", "a");
+            tracing::info!(target: "corelog_server::http", "a");
             tracing::info!(target: "corelog_shard::coordinator_log::event_queue", "b");
             tracing::info!(target: "corelog_shard::coordinator_log::read", "c");
         };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
+use corelog_collections::InsertAll;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
@@ -103,7 +104,8 @@ pub fn levels() -> Vec<(String, &'static str)> {
     });
     set.extend(changed);
     let root = set.get(ROOT).copied().unwrap_or(LevelFilter::ERROR);
-    let mut levels = BTreeMap::from([(ROOT.to_owned(), root)]);
+    let mut levels = BTreeMap::new();
+    levels.insert(ROOT.to_owned(), root);
     for logger in LOGGERS {
         // Inherit from the nearest ancestor that has a level.
         let above = set.iter().rev().find(|(name, _)| is_below(logger, name));
@@ -159,7 +161,7 @@ fn directives(initial_directives: &str) -> BTreeMap<String, LevelFilter> {
         let (logger, level) = directive.split_once('=').unwrap_or((ROOT, directive));
         Some((logger.trim().to_owned(), parse(level)?))
     });
-    directives.collect()
+    directives.insert_all()
 }
 
 /// Validates the arguments of [`set_levels`] without applying them.

@@ -3,15 +3,18 @@
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_backup::{BackupError, ClusterStore, settings_of, snapshot_of};
+use corelog_collections::InsertAll;
 use corelog_metadata::{DroppedLog, MetadataImage, SettingsOwner};
 use corelog_objects::ErrorKind;
 use corelog_protocol::PartitionIndex;
 use corelog_remote::{ClusterPrefix, GroupsFile, StoredGroup};
 use corelog_runtime::{Instant, Notify, beside, now, sleep, timeout, unix_millis};
+use futures_util::future::LocalBoxFuture;
 
 use crate::deleted_backups::DeletedBackups;
 use crate::failure::Failure;
@@ -80,25 +83,30 @@ impl<'a> SnapshotWriter<'a> {
     ///
     /// # Errors
     /// The pause before the next attempt. `/health` has the cause.
-    pub async fn write(&mut self, image: &Arc<MetadataImage>) -> Result<(), Duration> {
-        let snapshot = self.write_if_changed(image).await;
-        // A snapshot that is put has proven that the store has no later metadata.
-        if matches!(
-            snapshot,
-            Ok(()) | Err(Failure::Backup(BackupError::Delete(_)))
-        ) {
-            let written = self.write_settings(image).await;
-            let message =
-                |failure| format!("ACLs, quotas and settings are not in the store: {failure}");
-            written.map_err(|failure| self.trouble.report(message(failure)))?;
-        }
-        let message = |failure| format!("the topics' settings are not in the store: {failure}");
-        snapshot.map_err(|failure| self.trouble.report(message(failure)))?;
-        let swept = self.deleted.sweep(self.store, image).await;
-        let message = |failure| format!("the backup of a deleted topic stays: {failure}");
-        swept.map_err(|failure| self.trouble.report(message(failure)))?;
-        self.trouble.clear();
-        Ok(())
+    pub fn write<'b>(
+        &'b mut self,
+        image: &'b Arc<MetadataImage>,
+    ) -> LocalBoxFuture<'b, Result<(), Duration>> {
+        Box::pin(async move {
+            let snapshot = self.write_if_changed(image).await;
+            // A snapshot that is put has proven that the store has no later metadata.
+            if matches!(
+                snapshot,
+                Ok(()) | Err(Failure::Backup(BackupError::Delete(_)))
+            ) {
+                let written = self.write_settings(image).await;
+                let message =
+                    |failure| format!("ACLs, quotas and settings are not in the store: {failure}");
+                written.map_err(|failure| self.trouble.report(message(failure)))?;
+            }
+            let message = |failure| format!("the topics' settings are not in the store: {failure}");
+            snapshot.map_err(|failure| self.trouble.report(message(failure)))?;
+            let swept = self.deleted.sweep(self.store, image).await;
+            let message = |failure| format!("the backup of a deleted topic stays: {failure}");
+            swept.map_err(|failure| self.trouble.report(message(failure)))?;
+            self.trouble.clear();
+            Ok(())
+        })
     }
 
     /// For a node that is not the active controller, or has nothing to write.
@@ -166,41 +174,44 @@ impl<'a> SnapshotWriter<'a> {
 impl ShardTiering {
     /// Writes the file of one partition of `__consumer_offsets`, until it is dropped. `read` gives
     /// the groups that have offsets, or `None` while their coordinator does not serve.
-    pub async fn write_group_offsets(
-        &self,
+    pub fn write_group_offsets(
+        self: Rc<Self>,
         partition: PartitionIndex,
-        read: impl AsyncFn() -> Option<Vec<StoredGroup>>,
-    ) {
-        let (mut written, mut marked, mut has_seen_groups) = (None, None, false);
-        let mut trouble = Trouble::new(&self.store);
-        loop {
-            while self.image().remote.logs().len() == 0 {
-                trouble.clear();
-                self.has_logs.notified().await;
-            }
-            let Some(groups) = read().await else {
-                sleep(self.interval()).await;
-                continue;
-            };
-            // Most partitions never have a group, and need no file.
-            has_seen_groups |= !groups.is_empty();
-            let result = match has_seen_groups {
-                true => {
-                    Box::pin(self.put_groups(partition, groups, &mut written, &mut marked)).await
-                }
-                false => Ok(()),
-            };
-            match result {
-                Ok(()) => {
+        read: Box<dyn Fn() -> LocalBoxFuture<'static, Option<Vec<StoredGroup>>>>,
+    ) -> LocalBoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (mut written, mut marked, mut has_seen_groups) = (None, None, false);
+            let mut trouble = Trouble::new(&self.store);
+            loop {
+                while self.image().remote.logs().len() == 0 {
                     trouble.clear();
-                    sleep_for_setting(|| self.backup_interval(), &self.has_logs).await;
+                    self.has_logs.notified().await;
                 }
-                Err(failure) => {
-                    let message = format!("groups' offsets are not in the store: {failure}");
-                    sleep(trouble.report(message)).await;
+                let Some(groups) = read().await else {
+                    sleep(self.interval()).await;
+                    continue;
+                };
+                // Most partitions never have a group, and need no file.
+                has_seen_groups |= !groups.is_empty();
+                let result = match has_seen_groups {
+                    true => {
+                        Box::pin(self.put_groups(partition, groups, &mut written, &mut marked))
+                            .await
+                    }
+                    false => Ok(()),
+                };
+                match result {
+                    Ok(()) => {
+                        trouble.clear();
+                        sleep_for_setting(|| self.backup_interval(), &self.has_logs).await;
+                    }
+                    Err(failure) => {
+                        let message = format!("groups' offsets are not in the store: {failure}");
+                        sleep(trouble.report(message)).await;
+                    }
                 }
             }
-        }
+        })
     }
 
     /// Offsets and compacted topics are as recent as the records that a restore brings back.
@@ -226,7 +237,9 @@ impl ShardTiering {
         };
         let key = file.key();
         let deleted = restorable(&image).map(|it| it.topic_id);
-        let deleted = BTreeSet::from_iter(deleted.filter(|id| image.topic_by_id(*id).is_none()));
+        let deleted = deleted
+            .filter(|id| image.topic_by_id(*id).is_none())
+            .insert_all::<BTreeSet<_>>();
         // A takeover deletes the file.
         let takeover = image.remote.lease().taken_over_epoch;
         let (digest, mut file, deleted) = beside(move || {

@@ -11,6 +11,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use corelog_backup::{BackupError, ClusterStore, PartitionBackup, compacted_topic_of};
+use corelog_collections::InsertAll;
 use corelog_log::{PartitionLog, ReadError};
 use corelog_metadata::TopicFilter;
 use corelog_protocol::record::split_batches;
@@ -22,6 +23,7 @@ use corelog_remote::{
 use corelog_replica::partition::Partition;
 use corelog_runtime::{Instant, now, sleep, spawn, unix_millis, yield_now};
 use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use crate::ShardTiering;
 use crate::backups::{backup_topics, check_store, sleep_for_setting};
@@ -34,68 +36,70 @@ const PUT_ATTEMPTS: u32 = 4;
 impl ShardTiering {
     /// Keeps a task for each partition of `remote.backup.topics` that this shard leads, until it is
     /// dropped. `open` gives the shard's replicas.
-    pub async fn back_up_compacted(
+    pub fn back_up_compacted(
         self: Rc<Self>,
-        open: impl Fn(TopicPartition) -> Option<Rc<Partition>>,
-    ) {
-        let is_wanted = || !backup_topics(&self.store, &self.image()).is_empty();
-        loop {
-            while !is_wanted() {
-                self.has_new_image.notified().await;
-            }
-            let mut compacted =
-                TopicFilter::new(|it| it.config.cleanup_policy.compact && !it.internal);
-            let mut tasks = BTreeMap::new();
-            while is_wanted() {
-                let (image, mut before) = (self.image(), std::mem::take(&mut tasks));
-                let (patterns, cluster) = (
-                    backup_topics(&self.store, &image),
-                    ClusterPrefix::new(&image.cluster_id),
-                );
-                let topics = compacted.matching(&image).values();
-                for topic in topics.filter(|it| is_backup_topic(patterns, &it.name)) {
-                    for (index, _) in topic.indexed_partitions() {
-                        let id = TopicPartition {
-                            topic_id: topic.id,
-                            partition: index,
-                        };
-                        let Some((epoch, partition)) =
-                            open(id).and_then(|it| Some((it.epoch_if_leader()?, it)))
-                        else {
-                            continue;
-                        };
-                        let partition = Rc::downgrade(&partition);
-                        let known = before
-                            .remove(&(id, epoch))
-                            .filter(|(it, _)| partition.ptr_eq(it));
-                        let start = || {
-                            let writer = BackupWriter {
-                                shard: Rc::clone(&self),
-                                id,
-                                partition: Weak::clone(&partition),
-                                prefix: BackupPrefix::new(&cluster, &topic.name, topic.id),
-                                generation: Generation {
-                                    leader_epoch: epoch,
-                                    number: 0,
-                                },
-                                unused: Vec::new(),
-                                checked: None,
-                                takeover: (None, false),
-                                replaced: BTreeMap::new(),
-                                written: None,
-                            };
-                            (
-                                partition,
-                                spawn(writer.run(topic.partition_dir_name(index))),
-                            )
-                        };
-                        tasks.insert((id, epoch), known.unwrap_or_else(start));
-                    }
+        open: Box<dyn Fn(TopicPartition) -> Option<Rc<Partition>>>,
+    ) -> LocalBoxFuture<'static, ()> {
+        Box::pin(async move {
+            let is_wanted = || !backup_topics(&self.store, &self.image()).is_empty();
+            loop {
+                while !is_wanted() {
+                    self.has_new_image.notified().await;
                 }
-                drop((image, before));
-                sleep(self.interval()).await;
+                let mut compacted =
+                    TopicFilter::new(|it| it.config.cleanup_policy.compact && !it.internal);
+                let mut tasks = BTreeMap::new();
+                while is_wanted() {
+                    let (image, mut before) = (self.image(), std::mem::take(&mut tasks));
+                    let (patterns, cluster) = (
+                        backup_topics(&self.store, &image),
+                        ClusterPrefix::new(&image.cluster_id),
+                    );
+                    let topics = compacted.matching(&image).values();
+                    for topic in topics.filter(|it| is_backup_topic(patterns, &it.name)) {
+                        for (index, _) in topic.indexed_partitions() {
+                            let id = TopicPartition {
+                                topic_id: topic.id,
+                                partition: index,
+                            };
+                            let Some((epoch, partition)) =
+                                open(id).and_then(|it| Some((it.epoch_if_leader()?, it)))
+                            else {
+                                continue;
+                            };
+                            let partition = Rc::downgrade(&partition);
+                            let known = before
+                                .remove(&(id, epoch))
+                                .filter(|(it, _)| partition.ptr_eq(it));
+                            let start = || {
+                                let writer = BackupWriter {
+                                    shard: Rc::clone(&self),
+                                    id,
+                                    partition: Weak::clone(&partition),
+                                    prefix: BackupPrefix::new(&cluster, &topic.name, topic.id),
+                                    generation: Generation {
+                                        leader_epoch: epoch,
+                                        number: 0,
+                                    },
+                                    unused: Vec::new(),
+                                    checked: None,
+                                    takeover: (None, false),
+                                    replaced: BTreeMap::new(),
+                                    written: None,
+                                };
+                                (
+                                    partition,
+                                    spawn(writer.run(topic.partition_dir_name(index))),
+                                )
+                            };
+                            tasks.insert((id, epoch), known.unwrap_or_else(start));
+                        }
+                    }
+                    drop((image, before));
+                    sleep(self.interval()).await;
+                }
             }
-        }
+        })
     }
 }
 
@@ -219,7 +223,7 @@ impl BackupWriter {
         mut keys: BTreeSet<BackupKey>,
         previous: &BackupManifest,
     ) -> Vec<BackupKey> {
-        let needed = BTreeSet::from_iter(previous.keys());
+        let needed = previous.keys().insert_all::<BTreeSet<_>>();
         keys.retain(|it| it.generation < previous.generation && !needed.contains(it));
         self.replaced.retain(|it, _| keys.contains(it));
         let delay = self.shard.settings().remote_log_delete_delay;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_log::{LogExtent, RetentionRules, SegmentOverview};
 use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 use corelog_remote::{ObjectList, ObjectName, RemoteObject, RemoteRetention};
@@ -197,7 +198,7 @@ impl Leader {
                 let marked = Some(last.marked_start).filter(|it| *it > Offset::ZERO);
                 (
                     self.with_list(expired).await?,
-                    BTreeSet::from_iter(marked),
+                    marked.into_iter().insert_all(),
                     last.listed_at,
                 )
             }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_backup::BackupError;
+use corelog_collections::InsertAll;
 use corelog_metadata::command::RemoteLogStep;
 use corelog_metadata::{DroppedLog, LogId, MetadataImage, TopicFilter, TopicImage};
 use corelog_protocol::TopicId;
 use corelog_remote::TopicFile;
 use corelog_runtime::{Instant, expiry_millis, now, random_u64};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 
 use crate::RemoteStore;
 use crate::backups::check_store;
@@ -60,69 +61,81 @@ impl<'a> RemoteLogKeeper<'a> {
         awaiting.take(CREATIONS_MAX).cloned().collect()
     }
 
-    pub async fn create(&mut self, image: &Arc<MetadataImage>) -> (Vec<RemoteLogStep>, Duration) {
-        let (store, mut steps) = (self.store, Vec::new());
-        let topics = self.awaiting_log_id(image);
-        let puts = topics.iter().map(|topic| {
-            // The controller ignores an id that it has recorded and dropped meanwhile.
-            self.drawn
-                .retain(|_, id| image.remote.dropped_log(*id).is_none());
-            let drawn = self.drawn.entry(topic.id);
-            let log_id = *drawn.or_insert_with(|| LogId::new(random_u64()));
-            async move {
-                (
-                    topic,
-                    log_id,
-                    write_topic_file(store, image, topic, log_id).await,
-                )
+    pub fn create<'b>(
+        &'b mut self,
+        image: &'b Arc<MetadataImage>,
+    ) -> LocalBoxFuture<'b, (Vec<RemoteLogStep>, Duration)> {
+        Box::pin(async move {
+            let (store, mut steps) = (self.store, Vec::new());
+            let topics = self.awaiting_log_id(image);
+            let puts = topics.iter().map(|topic| {
+                // The controller ignores an id that it has recorded and dropped meanwhile.
+                self.drawn
+                    .retain(|_, id| image.remote.dropped_log(*id).is_none());
+                let drawn = self.drawn.entry(topic.id);
+                let log_id = *drawn.or_insert_with(|| LogId::new(random_u64()));
+                async move {
+                    (
+                        topic,
+                        log_id,
+                        write_topic_file(store, image, topic, log_id).await,
+                    )
+                }
+            });
+            let mut failed = None;
+            for (topic, log_id, written) in join_all(puts).await {
+                match written {
+                    Ok(()) => steps.push(RemoteLogStep::Created {
+                        topic_id: topic.id,
+                        topic: topic.name.to_string(),
+                        log_id,
+                    }),
+                    Err(failure) => {
+                        failed = Some(format!("{} is not uploaded: {failure}", topic.name))
+                    }
+                }
             }
-        });
-        let mut failed = None;
-        for (topic, log_id, written) in join_all(puts).await {
-            match written {
-                Ok(()) => steps.push(RemoteLogStep::Created {
-                    topic_id: topic.id,
-                    topic: topic.name.to_string(),
-                    log_id,
-                }),
-                Err(failure) => failed = Some(format!("{} is not uploaded: {failure}", topic.name)),
-            }
-        }
-        (steps, self.pause_after(failed))
+            (steps, self.pause_after(failed))
+        })
     }
 
     /// Empties one dropped log that is due.
-    pub async fn empty(&mut self, image: &MetadataImage) -> (Vec<RemoteLogStep>, Duration) {
-        let delay = self.store.settings(image).remote_log_delete_delay;
-        let (again, now_ms) = (self.store.limits.sweep_interval, expiry_millis());
-        let stage = |log: &DroppedLog| (log.log_id, log.emptied_at_ms);
-        let stages = image.remote.dropped().map(stage);
-        self.seen =
-            (stages.map(|it| (it, self.seen.get(&it).copied().unwrap_or_else(now)))).collect();
-        let seen = &self.seen;
-        // A clock that is behind would prolong each of the two waits by its error.
-        let has_waited = |log: &DroppedLog| {
-            seen[&stage(log)].elapsed() >= log.emptied_at_ms.map_or(delay, |_| again)
-        };
-        let due = || {
-            let dropped = image.remote.dropped();
-            dropped.filter(|log| is_due(log, delay, again, now_ms) || has_waited(log))
-        };
-        let next = due().find(|log| Some(log.log_id) > self.last_dropped);
-        let Some(log) = next.or_else(|| due().next()) else {
-            return (Vec::new(), self.pause_after(None));
-        };
-        self.last_dropped = Some(log.log_id);
-        if let Err(failure) = delete_objects(self.store, image, log).await {
-            let failed = format!("the objects of the former {} stay: {failure}", log.topic);
-            let is_held = matches!(failure, Failure::DeletionsHeld);
-            return (Vec::new(), self.pause_after((!is_held).then_some(failed)));
-        }
-        let step = match log.emptied_at_ms {
-            None => RemoteLogStep::Emptied(log.log_id),
-            Some(_) => RemoteLogStep::Forget(log.log_id),
-        };
-        (vec![step], self.pause_after(None))
+    pub fn empty<'b>(
+        &'b mut self,
+        image: &'b MetadataImage,
+    ) -> LocalBoxFuture<'b, (Vec<RemoteLogStep>, Duration)> {
+        Box::pin(async move {
+            let delay = self.store.settings(image).remote_log_delete_delay;
+            let (again, now_ms) = (self.store.limits.sweep_interval, expiry_millis());
+            let stage = |log: &DroppedLog| (log.log_id, log.emptied_at_ms);
+            let stages = image.remote.dropped().map(stage);
+            self.seen = (stages.map(|it| (it, self.seen.get(&it).copied().unwrap_or_else(now))))
+                .insert_all();
+            let seen = &self.seen;
+            // A clock that is behind would prolong each of the two waits by its error.
+            let has_waited = |log: &DroppedLog| {
+                seen[&stage(log)].elapsed() >= log.emptied_at_ms.map_or(delay, |_| again)
+            };
+            let due = || {
+                let dropped = image.remote.dropped();
+                dropped.filter(|log| is_due(log, delay, again, now_ms) || has_waited(log))
+            };
+            let next = due().find(|log| Some(log.log_id) > self.last_dropped);
+            let Some(log) = next.or_else(|| due().next()) else {
+                return (Vec::new(), self.pause_after(None));
+            };
+            self.last_dropped = Some(log.log_id);
+            if let Err(failure) = delete_objects(self.store, image, log).await {
+                let failed = format!("the objects of the former {} stay: {failure}", log.topic);
+                let is_held = matches!(failure, Failure::DeletionsHeld);
+                return (Vec::new(), self.pause_after((!is_held).then_some(failed)));
+            }
+            let step = match log.emptied_at_ms {
+                None => RemoteLogStep::Emptied(log.log_id),
+                Some(_) => RemoteLogStep::Forget(log.log_id),
+            };
+            (vec![step], self.pause_after(None))
+        })
     }
 
     /// Withdraws the last failure from `/health`, when there is no work for this node. Returns the

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::rc::Weak;
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_remote::{ObjectList, ObjectName, RemoteObject};
 use corelog_runtime::{Instant, Semaphore, now};
@@ -239,7 +240,7 @@ fn to_evict<T>(
     limit: usize,
 ) -> Vec<T> {
     lists.retain(|it| !state(it).is_being_read());
-    lists.sort_by_key(|it| state(it).used_at.get());
+    lists.dyn_sort_by_key(|it| state(it).used_at.get());
     lists.retain(|it| {
         let is_over = bytes > limit - limit / EVICTED_DIVISOR;
         bytes -= state(it).counted_bytes.get();

@@ -210,7 +210,11 @@ impl<T: Field + Ord> Field for BTreeSet<T> {
     }
 
     fn get(reader: &mut FieldReader<'_>) -> Result<Self, FieldError> {
-        (0..u32::get(reader)?).map(|_| T::get(reader)).collect()
+        let mut set = Self::new();
+        for _ in 0..u32::get(reader)? {
+            set.insert(T::get(reader)?);
+        }
+        Ok(set)
     }
 }
 
@@ -224,8 +228,10 @@ impl<K: Field + Ord, V: Field> Field for BTreeMap<K, V> {
     }
 
     fn get(reader: &mut FieldReader<'_>) -> Result<Self, FieldError> {
-        (0..u32::get(reader)?)
-            .map(|_| Ok((K::get(reader)?, V::get(reader)?)))
-            .collect()
+        let mut map = Self::new();
+        for _ in 0..u32::get(reader)? {
+            map.insert(K::get(reader)?, V::get(reader)?);
+        }
+        Ok(map)
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use corelog_protocol::TransactionOutcome;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 
 use super::requests;
 use super::state::{Transactions, TxnState, drop_unsent};
@@ -12,70 +12,76 @@ use crate::error::{Remedy, TransactionError};
 use crate::producer::delivery::{BatchOutcome, Settled};
 use crate::producer::shared::Shared;
 
-pub(super) async fn commit(
-    shared: &Arc<Shared>,
-    transactions: &Transactions,
-) -> Result<(), TransactionError> {
-    let _one_at_a_time = transactions.ending.lock().await;
-    let was_asked = {
-        let mut state = transactions.state();
-        match &state.phase {
-            TxnState::Open => state.begin_commit(shared),
-            TxnState::Writing | TxnState::Committing => {}
-            other => return Err(other.to_error()),
+pub(super) fn commit<'a>(
+    shared: &'a Arc<Shared>,
+    transactions: &'a Transactions,
+) -> BoxFuture<'a, Result<(), TransactionError>> {
+    Box::pin(async move {
+        let _one_at_a_time = transactions.ending.lock().await;
+        let was_asked = {
+            let mut state = transactions.state();
+            match &state.phase {
+                TxnState::Open => state.begin_commit(shared),
+                TxnState::Writing | TxnState::Committing => {}
+                other => return Err(other.to_error()),
+            }
+            matches!(state.phase, TxnState::Committing)
+        };
+        if !was_asked {
+            write_all(shared, transactions).await;
+            let mut state = transactions.state();
+            if !matches!(state.phase, TxnState::Writing) {
+                return Err(state.phase.to_error());
+            }
+            if state.batches.is_empty() && state.offsets.is_empty() {
+                // The transaction is empty, so the coordinator does not know it.
+                state.ended(TransactionOutcome::Commit);
+                return Ok(());
+            }
+            state.phase = TxnState::Committing;
         }
-        matches!(state.phase, TxnState::Committing)
-    };
-    if !was_asked {
-        write_all(shared, transactions).await;
-        let mut state = transactions.state();
-        if !matches!(state.phase, TxnState::Writing) {
-            return Err(state.phase.to_error());
-        }
-        if state.batches.is_empty() && state.offsets.is_empty() {
-            // The transaction is empty, so the coordinator does not know it.
-            state.ended(TransactionOutcome::Commit);
-            return Ok(());
-        }
-        state.phase = TxnState::Committing;
-    }
-    end(shared, transactions, TransactionOutcome::Commit, was_asked).await
+        end(shared, transactions, TransactionOutcome::Commit, was_asked).await
+    })
 }
 
-pub(super) async fn abort(
-    shared: &Arc<Shared>,
-    transactions: &Transactions,
-) -> Result<(), TransactionError> {
-    let _one_at_a_time = transactions.ending.lock().await;
-    if matches!(transactions.state().phase, TxnState::Committing) {
-        match end(shared, transactions, TransactionOutcome::Commit, true).await {
-            Ok(()) => return Err(TransactionError::AlreadyCommitted),
-            Err(error) if error.remedy() == Remedy::Abort => {}
-            Err(error) => return Err(error),
-        }
-    }
-    {
-        let mut state = transactions.state();
-        match &state.phase {
-            TxnState::Idle => return Ok(()),
-            TxnState::Dead(error) => return Err(error.clone()),
-            // The offsets have not been sent.
-            TxnState::Open => state.offsets.clear(),
-            TxnState::Writing | TxnState::Failed(_) | TxnState::Committing | TxnState::Aborting => {
+pub(super) fn abort<'a>(
+    shared: &'a Arc<Shared>,
+    transactions: &'a Transactions,
+) -> BoxFuture<'a, Result<(), TransactionError>> {
+    Box::pin(async move {
+        let _one_at_a_time = transactions.ending.lock().await;
+        if matches!(transactions.state().phase, TxnState::Committing) {
+            match end(shared, transactions, TransactionOutcome::Commit, true).await {
+                Ok(()) => return Err(TransactionError::AlreadyCommitted),
+                Err(error) if error.remedy() == Remedy::Abort => {}
+                Err(error) => return Err(error),
             }
         }
-        state.phase = TxnState::Aborting;
-        drop_unsent(state, shared);
-    }
-    // In-flight batches complete within `request.timeout.ms`, leaving the accumulators empty for
-    // the next transaction.
-    let batches = transactions.state().batches.clone();
-    settled(&batches).await;
-    if batches.is_empty() && transactions.state().offsets.is_empty() {
-        transactions.state().ended(TransactionOutcome::Abort);
-        return Ok(());
-    }
-    end(shared, transactions, TransactionOutcome::Abort, false).await
+        {
+            let mut state = transactions.state();
+            match &state.phase {
+                TxnState::Idle => return Ok(()),
+                TxnState::Dead(error) => return Err(error.clone()),
+                // The offsets have not been sent.
+                TxnState::Open => state.offsets.clear(),
+                TxnState::Writing
+                | TxnState::Failed(_)
+                | TxnState::Committing
+                | TxnState::Aborting => {}
+            }
+            state.phase = TxnState::Aborting;
+            drop_unsent(state, shared);
+        }
+        // In-flight batches complete within `request.timeout.ms`, leaving the accumulators empty for
+        // the next transaction.
+        let batches = transactions.state().batches.clone();
+        settled(&batches).await;
+        if batches.is_empty() && transactions.state().offsets.is_empty() {
+            transactions.state().ended(TransactionOutcome::Abort);
+            return Ok(());
+        }
+        end(shared, transactions, TransactionOutcome::Abort, false).await
+    })
 }
 
 /// Returns when all records and offsets are written, or the transaction has failed.

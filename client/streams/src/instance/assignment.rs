@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_client::{GroupMember, TopicPartition};
+use corelog_collections::InsertAll;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -159,9 +160,9 @@ impl Member {
         Self {
             id: member.member_id.clone(),
             is_away: member.epoch < 0,
-            assigned: member.assigned.iter().filter_map(task_of).collect(),
-            target: member.target.iter().filter_map(task_of).collect(),
-            standbys: standbys.map(|it| it.iter().filter_map(task_of).collect()),
+            assigned: member.assigned.iter().filter_map(task_of).insert_all(),
+            target: member.target.iter().filter_map(task_of).insert_all(),
+            standbys: standbys.map(|it| it.iter().filter_map(task_of).insert_all()),
         }
     }
 

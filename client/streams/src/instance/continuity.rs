@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use corelog_client::{Admin, Consumer, Offset, PartitionIndex, TopicPartition};
+use corelog_collections::InsertAll;
 use siphasher::sip::SipHasher24;
 use tracing::warn;
 
@@ -59,7 +60,7 @@ impl Continuity<'_> {
     /// What tasks have committed for topics that are no sources any more.
     fn abandoned(&self) -> impl Iterator<Item = (&TopicPartition, Offset, TaskMetadata)> {
         let all = self.plan.topology.subtopologies().iter();
-        let sources = BTreeSet::from_iter(all.flat_map(|it| self.source_names(it)));
+        let sources: BTreeSet<_> = all.flat_map(|it| self.source_names(it)).insert_all();
         let offsets = self.committed.iter();
         offsets
             .filter(move |(it, _)| !sources.contains(&*it.topic))
@@ -340,7 +341,7 @@ impl Instance {
         let of_stores = known
             .iter()
             .map(|it| (specs[**it].name_hash(), specs[**it].formats));
-        metadata.set_formats(of_stores.chain(of_topics).collect());
+        metadata.set_formats(of_stores.chain(of_topics).insert_all());
         metadata
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -32,8 +33,9 @@ async fn check_topics(instance: &Instance) -> Result<(), StreamsError> {
         .iter()
         .chain(&topics.of_stores)
         .map(|it| &*it.name);
-    let names =
-        BTreeSet::from_iter(names.chain(instance.settings.task.dead_letter_topic.as_deref()));
+    let names = names
+        .chain(instance.settings.task.dead_letter_topic.as_deref())
+        .insert_all::<BTreeSet<_>>();
     let mut failed_checks = 0;
     loop {
         sleep(instance.settings.topic_check_interval).await;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use corelog_client::TopicPartition;
+use corelog_collections::InsertAll;
 
 use super::listed_ends::Ends;
 use super::{CommittedOffsets, Instance};
@@ -64,7 +65,7 @@ impl Rounds {
             (topic, followed)
         };
         Self {
-            topics: topics.map(followed).collect(),
+            topics: topics.map(followed).insert_all(),
             ends: Arc::default(),
         }
     }
@@ -87,7 +88,7 @@ impl Rounds {
             });
             Some((topic, followed.arrived.clone()?))
         });
-        topics.collect()
+        topics.insert_all()
     }
 }
 
@@ -134,7 +135,7 @@ fn upstream_of(topology: &Topology, topic: usize) -> (BTreeSet<usize>, usize) {
             .iter()
             .flat_map(|&it| &of_topics[it])
             .copied()
-            .collect();
+            .insert_all();
     }
     (all, steps)
 }

@@ -8,6 +8,7 @@ use corelog_client::{
     Admin, AdminError, CommittedOffset, ConfigChange, ErrorCode, NewTopic, PartitionIndex,
     TopicDescription, TopicId, TopicPartition,
 };
+use corelog_collections::InsertAll;
 use tracing::warn;
 
 use super::CommittedOffsets;
@@ -178,7 +179,7 @@ impl<'a> Plan<'a> {
             .iter()
             .chain(&self.of_stores)
             .chain(&self.settings.task.dead_letter_topic);
-        let names = Vec::from_iter(BTreeSet::from_iter(names.map(String::as_str)));
+        let names = Vec::from_iter(names.map(String::as_str).insert_all::<BTreeSet<_>>());
         let mut existing = Existing::new();
         for described in admin.describe_topics(&names).await? {
             match described {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_client::{Offset, Timestamp};
+use corelog_collections::InsertAll;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -110,7 +111,7 @@ pub(super) async fn observe(instance: &Instance) -> Result<(), StreamsError> {
         let holds = (0..subtopologies.len()).map(|it| observer.hold_on(it, &times));
         instance.upstream.send_replace(Observation {
             holds: holds.collect(),
-            cycle_holds: cycle_holds.collect(),
+            cycle_holds: cycle_holds.insert_all(),
             written: writers.observe(instance, &times, &committed, &ends),
             arrived: rounds.observe(&times, &committed, &ends),
             idle_times: times.idle_times().into(),

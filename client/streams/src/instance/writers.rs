@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use corelog_client::{Offset, PartitionIndex, TopicPartition};
+use corelog_collections::InsertAll;
 
 use super::listed_ends::Ends;
 use super::{CommittedOffsets, Instance};
@@ -47,7 +48,7 @@ impl Writers {
             let topics = feeds.readers.keys();
             let written =
                 topics.filter_map(|&it| Some((it, self.written(instance, times, committed, it)?)));
-            self.written = written.collect();
+            self.written = written.insert_all();
             self.ends = Arc::new(ends.clone());
             self.observations += 1;
         }

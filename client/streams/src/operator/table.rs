@@ -166,10 +166,12 @@ impl<K: Key, V: 'static> Emitter<K, V> {
             let (emitter, set) = (Rc::clone(&emitter), wiring.store::<S>(store));
             wiring.defer_updates_of(store);
             wiring.on_flush(move |cx| {
-                let mut updates = list(&mut set.borrow_mut(), emitter.with_old)?;
+                let updates = list(&mut set.borrow_mut(), emitter.with_old)?;
                 // One commit can span hours of old input, and a window may follow.
-                updates.sort_by_key(|(_, update)| update.time);
-                updates.iter().try_for_each(|(key, update)| {
+                let mut order = Vec::from_iter(updates.iter().map(|(_, it)| it.time).zip(0usize..));
+                order.sort(); // indices, so that all tables share one copy of the sort
+                order.into_iter().try_for_each(|(_, index)| {
+                    let (key, update) = &updates[index];
                     let change = update.change().unless_empty();
                     emitter.next.send_or_recheck(cx, key, change, update.time)
                 })

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use corelog_client::{Consumer, ConsumerBatch, TopicPartition};
+use corelog_collections::InsertAll;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -67,7 +68,11 @@ impl Follower<'_> {
     fn adjust_to(&mut self, assignment: &Assignment) {
         let instance = self.instance;
         let (process, replicas) = (instance.process(), instance.settings.standby_replicas);
-        let running = BTreeSet::from_iter(instance.workers.iter().flat_map(|it| it.task_ids()));
+        let running: BTreeSet<_> = instance
+            .workers
+            .iter()
+            .flat_map(|it| it.task_ids())
+            .insert_all();
         let mut ended = Vec::new();
         let mut standbys = instance.standbys.lock();
         for id in instance.tasks_with_stores() {

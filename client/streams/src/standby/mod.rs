@@ -17,6 +17,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -109,7 +110,7 @@ impl Standbys {
         let tasks = self.lock();
         let caught_up = tasks.iter().filter(|(_, it)| it.has_caught_up);
         self.caught_up
-            .send_replace(caught_up.map(|(id, _)| *id).collect());
+            .send_replace(caught_up.map(|(id, _)| *id).insert_all());
     }
 
     pub(crate) fn metrics(&self) -> Vec<StandbyMetrics> {

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use corelog_collections::InsertAll;
 use tracing::debug;
 
 use super::checked_file::PageChecksums;
@@ -54,7 +55,7 @@ impl ClosedFiles {
         });
         Ok(Self {
             list,
-            files: Mutex::new(files.collect()),
+            files: Mutex::new(files.insert_all()),
             is_kept: AtomicBool::new(false),
         })
     }

@@ -9,6 +9,7 @@ use corelog_client::{
     ConsumeError, Consumer, ConsumerBatch, Offset, OffsetQuery, PartitionIndex, Record, Timestamp,
     TopicPartition,
 };
+use corelog_collections::InsertAll;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -234,7 +235,7 @@ impl<'a> Restorer<'a> {
         Ok(partitions
             .iter()
             .map(|it| (it.partition, target(it)))
-            .collect())
+            .insert_all())
     }
 
     fn discard(&self, partitions: &[TopicPartition], reason: &str) {

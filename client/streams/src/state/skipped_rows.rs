@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use corelog_collections::InsertAll;
 use tracing::warn;
 
 use crate::Topology;
@@ -15,7 +16,7 @@ impl SkippedRows {
     pub(crate) fn new(topology: &Topology) -> Self {
         let stores = topology.stores().iter();
         let tables = stores.filter(|it| it.origin != Origin::Changelog);
-        Self(tables.map(|it| (it.name.clone(), 0.into())).collect())
+        Self(tables.map(|it| (it.name.clone(), 0.into())).insert_all())
     }
 
     /// Counts a record, and logs ever fewer of them.
@@ -31,6 +32,6 @@ impl SkippedRows {
 
     pub(crate) fn counts(&self) -> BTreeMap<String, u64> {
         let counts = self.0.values().map(|it| it.load(Ordering::Relaxed));
-        self.0.keys().cloned().zip(counts).collect()
+        self.0.keys().cloned().zip(counts).insert_all()
     }
 }

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use corelog_client::Offset;
+use corelog_collections::InsertAll;
 
 use super::source_progress::SourceProgress;
 use crate::Topology;
@@ -65,7 +66,7 @@ impl TaskMetadata {
         let stores =
             stores.map(|(spec, progress)| (spec.fingerprint, spec.grace.map(|_| progress)));
         Self {
-            stores: stores.collect(),
+            stores: stores.insert_all(),
             ..Self::default()
         }
     }
@@ -201,7 +202,9 @@ impl TaskMetadata {
                     Some((id, time)) => Some((hash(id)?, Some(parse_progress(time)?))),
                     None => Some((hash(field)?, None)),
                 })
-                .collect::<Option<_>>()?,
+                .collect::<Option<Vec<_>>>()?
+                .into_iter()
+                .insert_all(),
             first_task_count,
             ..Self::default()
         };

@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_client::ProducerRecord;
+use corelog_collections::InsertAll;
 use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 
 pub(crate) use committed_times::{CommittedTask, CommittedTimes, Slowest};
@@ -307,7 +308,7 @@ impl Task {
             of_sources: SourceProgress {
                 input_time: (is_in_cycle || time_ahead > 0).then_some(self.environment.input_time),
                 time_ahead,
-                frontiers: frontiers.collect(),
+                frontiers: frontiers.insert_all(),
                 lookup_times: self.lookup_times(),
             },
             sources: topology.subtopologies()[self.subtopology].fingerprint,
@@ -335,7 +336,7 @@ impl Task {
             })
             .filter(|(_, times)| *times != LookupTimes::default())
             .take(spare.unwrap_or(0) / TaskMetadata::FIELD_PAIR_WEIGHT)
-            .collect()
+            .insert_all()
     }
 
     fn working_set(&self, store: usize) -> RefMut<'_, dyn WorkingSet> {

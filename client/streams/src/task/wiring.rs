@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_protocol::record::Record;
 
 use super::context::Environment;
@@ -176,7 +177,7 @@ impl<'a> Wiring<'a> {
                 output,
             })
             .unwrap_or_default();
-        consumers.sort_by_key(|&(operator, _)| operator);
+        consumers.dyn_sort_by_key(|&(operator, _)| operator);
         consumers
     }
 

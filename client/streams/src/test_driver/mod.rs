@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use corelog_client::{ClientConfig, Headers, Record};
+use corelog_collections::InsertAll;
 use corelog_protocol::{Offset, PartitionIndex, Timestamp};
 
 pub use error::TestDriverError;
@@ -437,7 +438,7 @@ impl TestDriver {
     fn committed_cycle_holds(&self) -> Vec<(usize, i64)> {
         let (times, feeds) = (self.committed_times(), self.topology.feeds());
         let holds = feeds.cycles.iter().map(|&it| (it, times.cycle_hold(it)));
-        holds.collect()
+        holds.insert_all()
     }
 
     fn committed_holds(&self) -> Vec<Option<Timestamp>> {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use corelog_collections::InsertAll;
+
 use super::{Graph, TopologyError};
 use crate::StreamPartitioner;
 
@@ -38,7 +40,7 @@ pub(super) fn resolve(graph: &mut Graph) -> Result<Vec<Copartitioned>, TopologyE
 /// A misspelled name would leave the topic that was meant with the default.
 fn check_declarations(graph: &Graph) -> Result<(), TopologyError> {
     let sinks = graph.nodes.iter().flat_map(|node| &node.writes).copied();
-    let used = BTreeSet::from_iter(graph.source_topics().chain(sinks));
+    let used: BTreeSet<_> = graph.source_topics().chain(sinks).insert_all();
     let mut topics = graph.topics.iter().enumerate();
     match topics.find(|(id, topic)| topic.partitioner.is_some() && !used.contains(id)) {
         None => Ok(()),
@@ -60,14 +62,14 @@ fn groups(graph: &Graph) -> Vec<Copartitioned> {
         let passed = inputs
             .filter(|&input| !graph.nodes[input].changes_key)
             .flat_map(|input| &arriving[input]);
-        let topics = passed.copied().chain(read).collect();
+        let topics = passed.copied().chain(read).insert_all();
         arriving.push(topics);
     }
     let mut groups: Vec<Copartitioned> = Vec::new();
     for (store, spec) in graph.stores.iter().enumerate() {
         let users = graph.nodes.iter().zip(&arriving);
         let users = users.filter(|(node, _)| node.stores.contains(&store));
-        let topics = BTreeSet::from_iter(users.flat_map(|(_, topics)| topics).copied());
+        let topics: BTreeSet<_> = users.flat_map(|(_, topics)| topics).copied().insert_all();
         if spec.global_topic().is_some() || topics.is_empty() {
             continue;
         }

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::InsertAll;
+
 use super::subtopology::with_upstream;
 use super::{Graph, Subtopology};
 
@@ -24,11 +26,11 @@ impl Feeds {
         let mut of_nodes: Vec<BTreeSet<usize>> = Vec::new();
         for node in &graph.nodes {
             let inherited = node.inputs.iter().flat_map(|it| &of_nodes[it.node]);
-            of_nodes.push(inherited.copied().chain(node.reads).collect());
+            of_nodes.push(inherited.copied().chain(node.reads).insert_all());
         }
         let of_topics = (0..graph.topics.len()).map(|topic| {
             let writers = graph.internal_writers(topic);
-            writers.flat_map(|it| &of_nodes[it]).copied().collect()
+            writers.flat_map(|it| &of_nodes[it]).copied().insert_all()
         });
         let (mut readers, mut cycles) = (BTreeMap::new(), Vec::new());
         for (reader, subtopology) in subtopologies.iter().enumerate() {

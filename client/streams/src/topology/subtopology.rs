@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use corelog_collections::{DynSort, InsertAll};
 use siphasher::sip::SipHasher24;
 
 use super::Graph;
@@ -96,19 +97,22 @@ impl Subtopology {
     fn new(graph: &Graph, nodes: &[usize], parts: &[Vec<usize>]) -> Self {
         let members = || nodes.iter().map(|&node| &graph.nodes[node]);
         let mut topics: Vec<_> = members().filter_map(|node| node.reads).collect();
-        topics.sort_by_key(|&topic| {
+        topics.dyn_sort_by_key(|&topic| {
             (
                 graph.topics[topic].internal,
                 &graph.topics[topic].short_name,
             )
         });
 
-        let used: BTreeSet<_> = members().flat_map(|node| &node.stores).copied().collect();
+        let used: BTreeSet<_> = members()
+            .flat_map(|node| &node.stores)
+            .copied()
+            .insert_all();
         let mut stores: Vec<_> = used
             .into_iter()
             .filter(|&store| graph.stores[store].global_topic().is_none())
             .collect();
-        stores.sort_by_key(|&store| &graph.stores[store].name);
+        stores.dyn_sort_by_key(|&store| &graph.stores[store].name);
 
         let source = |&topic: &usize| {
             let writes = |&part: &usize| {
@@ -122,7 +126,10 @@ impl Subtopology {
                 holds_time: false,
             }
         };
-        let sinks: BTreeSet<_> = members().flat_map(|node| &node.writes).copied().collect();
+        let sinks: BTreeSet<_> = members()
+            .flat_map(|node| &node.writes)
+            .copied()
+            .insert_all();
         Self {
             nodes: nodes.to_vec(),
             sources: topics.iter().map(source).collect(),

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+use corelog_collections::InsertAll;
+
 use super::feeds::Feeds;
 use super::join_waits::JoinWaits;
 use super::time_dependencies::windowed_stores;
@@ -148,7 +150,7 @@ impl Delays {
     fn before(graph: &Graph, feeds: &Feeds, input: Port) -> Self {
         let topics = feeds.of_nodes[input.node].iter().copied();
         let mut delays = Self {
-            cycles: topics.filter(|&it| feeds.is_in_cycle(it)).collect(),
+            cycles: topics.filter(|&it| feeds.is_in_cycle(it)).insert_all(),
             ..Self::default()
         };
         let (mut pending, mut visited) = (vec![(input, None)], HashSet::new());

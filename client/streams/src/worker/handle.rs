@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use corelog_collections::InsertAll;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
 use super::ActiveTask;
@@ -70,7 +71,7 @@ impl WorkerHandle {
     }
 
     pub(super) fn publish(&self, worker: WorkerMetrics, tasks: impl Iterator<Item = TaskMetrics>) {
-        let tasks = tasks.map(|it| (it.id, it)).collect();
+        let tasks = tasks.map(|it| (it.id, it)).insert_all();
         *self.published() = Published { worker, tasks };
     }
 

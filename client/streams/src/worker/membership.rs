@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::InsertAll;
 use tracing::info;
 
 use super::restoring_task::{RestoringTask, Stores};
@@ -40,7 +41,7 @@ impl Worker {
         mut aborted: BTreeMap<TaskId, Stores>,
     ) -> Result<(), StreamsError> {
         let assigned = self.assigned_tasks()?;
-        let running = BTreeSet::from_iter(self.task_ids());
+        let running: BTreeSet<_> = self.task_ids().insert_all();
         for id in running.difference(&assigned) {
             self.close_task(*id);
         }
@@ -53,7 +54,7 @@ impl Worker {
             let committed = committed
                 .into_iter()
                 .filter_map(|(it, at)| Some((it, at?)))
-                .collect();
+                .insert_all();
             let stores = aborted.remove(id).unwrap_or_default();
             self.restoring.insert(
                 *id,

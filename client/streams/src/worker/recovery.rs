@@ -3,6 +3,7 @@
 //! whether the transaction turns out to be committed.
 
 use corelog_client::{ErrorCode, Remedy, TransactionError};
+use corelog_collections::InsertAll;
 use tracing::warn;
 
 use super::{Worker, producer};
@@ -19,7 +20,7 @@ impl Worker {
         let earlier = self.consecutive_aborts;
         if earlier == 0 {
             let tasks = self.active.iter();
-            self.first_aborted = tasks.map(|(id, it)| (*id, it.task.metadata())).collect();
+            self.first_aborted = tasks.map(|(id, it)| (*id, it.task.metadata())).insert_all();
         }
         self.consecutive_aborts += 1;
         self.metrics.aborts += 1;
@@ -32,7 +33,7 @@ impl Worker {
         }
         warn!(worker = self.index, %error, "a transaction is aborted: its records are processed again");
         let aborted = std::mem::take(&mut self.active).into_iter();
-        let stores = aborted.map(|(id, it)| (id, it.stores)).collect();
+        let stores = aborted.map(|(id, it)| (id, it.stores)).insert_all();
         match self.abort().await {
             Err(StreamsError::Transaction(error)) if is_expired(&error) => {
                 let id = self.instance.member_id(self.index);

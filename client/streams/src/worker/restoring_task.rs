@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use corelog_client::{ConsumeError, Offset, OffsetQuery, TopicPartition};
+use corelog_collections::InsertAll;
 use futures_util::future::try_join_all;
 use tokio::task::JoinHandle;
 use tracing::warn;
@@ -160,7 +161,7 @@ impl Job {
             tables_to_copy.extend(unlogged.map(|_| *store));
             restores.push(self.restore(*store, unlogged, metadata.as_ref(), left));
         }
-        let stores = Stores::from_iter(try_join_all(restores).await?);
+        let stores: Stores = try_join_all(restores).await?.into_iter().insert_all();
         let mut logged = stores.clone();
         logged.retain(|id, _| !tables_to_copy.contains(id) || deleted_keys.contains_key(id));
         for source in &sources {

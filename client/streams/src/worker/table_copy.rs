@@ -13,6 +13,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use corelog_client::{CommittedOffset, ProducerRecord};
+use corelog_collections::InsertAll;
 use tokio::time::Instant;
 use tracing::info;
 
@@ -213,7 +214,7 @@ impl Worker {
         producer.commit_offsets(self.member.offsets_tied_to(&offsets[0].0, &offsets))?;
         retrying(|| producer.commit()).await?;
         producer.begin()?;
-        Ok(offsets.into_iter().collect())
+        Ok(offsets.into_iter().insert_all())
     }
 }
 

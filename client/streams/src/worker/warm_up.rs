@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use corelog_collections::InsertAll;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -17,7 +18,7 @@ impl Worker {
         if instance.has_tasks_with_stores() && self.reported_standbys.as_ref() != Some(&caught_up) {
             let partitions = (caught_up.iter())
                 .map(|it| (instance.leading_topic(it.subtopology)).partition(it.partition));
-            self.member.set_standbys(&partitions.collect());
+            self.member.set_standbys(&partitions.insert_all());
             self.reported_standbys = Some(caught_up.clone());
         }
     }
@@ -46,7 +47,10 @@ impl Worker {
         };
         // After an abort the tasks are closed for a moment, so the member is asked.
         let owned = self.member.assignment();
-        let owned = BTreeSet::from_iter(owned.iter().filter_map(|it| instance.task_of(it)));
+        let owned: BTreeSet<_> = owned
+            .iter()
+            .filter_map(|it| instance.task_of(it))
+            .insert_all();
         let caught_up = instance.standbys.caught_up.borrow();
         let can_start = |task: &TaskId| {
             !owned.contains(task) && (!instance.has_stores(*task) || caught_up.contains(task))

@@ -150,7 +150,7 @@ impl<K: Key, T: Content> Cache<K, T> {
         let mut uses: Vec<_> = unchanged
             .map(|slot| (slot.last_use, Self::slot_bytes(slot)))
             .collect();
-        uses.sort_unstable_by_key(|&(last_use, _)| last_use);
+        uses.sort_unstable();
         let last = uses.into_iter().find(|&(_, bytes)| {
             excess = excess.saturating_sub(bytes);
             excess == 0

@@ -196,7 +196,7 @@ impl<K: Key, V: 'static> KeyValueSet<K, V> {
                     .map(|value| (key.clone(), value)),
             );
         }
-        entries.sort_by(|a, b| a.0.cmp(&b.0));
+        entries.sort(); // by key, since no key occurs twice
         entries.truncate(limit);
         Ok(entries)
     }

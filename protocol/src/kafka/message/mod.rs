@@ -6,6 +6,9 @@
 //! encoded.
 //!
 //! Strings and bytes borrow from the input. Array allocations are bounded by the message length.
+//!
+//! The generated functions are `#[inline]`, so that they are compiled only where they are used: a
+//! broker needs one direction of each message, and few messages are on its data path.
 
 mod field;
 #[cfg(test)]
@@ -74,6 +77,7 @@ macro_rules! fields {
         }
 
         impl $(<$life>)? std::fmt::Debug for $name $(<$life>)? {
+            #[inline]
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.debug_struct(stringify!($name))
                     $(.field(stringify!($field), fields!(@debug $field, &self.$field)))*
@@ -82,6 +86,7 @@ macro_rules! fields {
         }
 
         impl $(<$life>)? Default for $name $(<$life>)? {
+            #[inline]
             fn default() -> Self {
                 Self {
                     $($field: fields!(@default $($default)?),)*
@@ -130,6 +135,7 @@ macro_rules! fields {
                 usize::from(flexible) $(+ fields!(@least $type, version, flexible, [$($versions)*] $($tag)?))*
             }
 
+            #[inline]
             fn read(
                 reader: &mut $crate::kafka::Reader<$life>,
                 _name: &'static str,
@@ -144,6 +150,7 @@ macro_rules! fields {
                 Ok(found)
             }
 
+            #[inline]
             fn write(
                 &self,
                 writer: &mut $crate::kafka::Writer,
@@ -288,10 +295,12 @@ macro_rules! message {
             const VERSIONS: std::ops::RangeInclusive<i16> = $versions;
             const FLEXIBLE_FROM: i16 = $flexible;
 
+            #[inline]
             fn decode(bytes: &$life [u8], version: i16) -> Result<Self, $crate::kafka::ReadError> {
                 $crate::kafka::message::decode(bytes, version)
             }
 
+            #[inline]
             fn encode(
                 &self,
                 writer: &mut $crate::kafka::Writer,
@@ -313,8 +322,7 @@ const MEMORY_FLOOR: usize = 64 * 1024;
 /// The maximum budget, for any message.
 const MEMORY_MAX: usize = 64 * 1024 * 1024;
 
-/// Writes tagged fields in the order of their tags. Outside the macro, so that the sort is compiled
-/// once and not for every struct.
+/// Writes tagged fields in the order of their tags. Most structs have none.
 #[inline]
 pub(super) fn write_tagged(
     writer: &mut Writer,
@@ -324,6 +332,10 @@ pub(super) fn write_tagged(
         writer.unsigned_varint(0);
         return Ok(());
     }
+    write_sorted(writer, fields)
+}
+
+fn write_sorted(writer: &mut Writer, fields: &mut [(u32, Bytes)]) -> Result<(), WriteError> {
     fields.sort_unstable_by_key(|(tag, _)| *tag);
     writer.tagged_fields(fields)
 }

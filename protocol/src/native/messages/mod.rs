@@ -102,7 +102,7 @@ pub use users::*;
 
 pub use crate::{DeleteUntil, FetchPartition, OffsetQuery, RouteHint};
 
-use super::table::{messages, plain_messages};
+use super::table::{admin_messages, messages, plain_messages};
 
 // Produce's request is read in place: see its file.
 plain_messages! {
@@ -116,11 +116,28 @@ messages! {
     Authenticate: AuthenticateRequest, AuthenticateResponse;
     ApiVersions: ApiVersionsRequest, ApiVersionsResponse;
     Metadata: MetadataRequest, MetadataResponse;
+    Goodbye: GoodbyePush;
+    Subscribe: SubscribeRequest, SubscribeResponse;
+    SubscribeCredit: SubscribeCreditRequest;
+    Unsubscribe: UnsubscribeRequest, UnsubscribeResponse;
+    ListOffsets: ListOffsetsRequest, ListOffsetsResponse;
+    InitProducerId: InitProducerIdRequest, InitProducerIdResponse;
+    FindCoordinator: FindCoordinatorRequest, FindCoordinatorResponse;
+    ConsumerGroupHeartbeat: ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
+    OffsetCommit: OffsetCommitRequest, OffsetCommitResponse;
+    OffsetFetch: OffsetFetchRequest, OffsetFetchResponse;
+    FindTransactionCoordinator: FindTransactionCoordinatorRequest, FindTransactionCoordinatorResponse;
+    InitTransactions: InitTransactionsRequest, InitTransactionsResponse;
+    EndTransaction: EndTransactionRequest, EndTransactionResponse;
+    TransactionOffsetCommit: TransactionOffsetCommitRequest, TransactionOffsetCommitResponse;
+    StableOffsetFetch: StableOffsetFetchRequest, StableOffsetFetchResponse;
+}
+
+admin_messages! {
     CreateTopics: CreateTopicsRequest, CreateTopicsResponse;
     DeleteTopics: DeleteTopicsRequest, DeleteTopicsResponse;
     DescribeTopics: DescribeTopicsRequest, DescribeTopicsResponse;
     AlterTopicConfigs: AlterTopicConfigsRequest, AlterTopicConfigsResponse;
-    Goodbye: GoodbyePush;
     CreatePartitions: CreatePartitionsRequest, CreatePartitionsResponse;
     DescribeConfigs: DescribeConfigsRequest, DescribeConfigsResponse;
     DescribeCluster: DescribeClusterRequest, DescribeClusterResponse;
@@ -135,25 +152,11 @@ messages! {
     DescribeBalance: DescribeBalanceRequest, DescribeBalanceResponse;
     DescribeRemoteLogs: DescribeRemoteLogsRequest, DescribeRemoteLogsResponse;
     RestoreTopic: RestoreTopicRequest, RestoreTopicResponse;
-    Subscribe: SubscribeRequest, SubscribeResponse;
-    SubscribeCredit: SubscribeCreditRequest;
-    Unsubscribe: UnsubscribeRequest, UnsubscribeResponse;
-    ListOffsets: ListOffsetsRequest, ListOffsetsResponse;
     DeleteRecords: DeleteRecordsRequest, DeleteRecordsResponse;
-    InitProducerId: InitProducerIdRequest, InitProducerIdResponse;
-    FindCoordinator: FindCoordinatorRequest, FindCoordinatorResponse;
-    ConsumerGroupHeartbeat: ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
-    OffsetCommit: OffsetCommitRequest, OffsetCommitResponse;
-    OffsetFetch: OffsetFetchRequest, OffsetFetchResponse;
     OffsetDelete: OffsetDeleteRequest, OffsetDeleteResponse;
     ListGroups: ListGroupsRequest, ListGroupsResponse;
     DescribeGroups: DescribeGroupsRequest, DescribeGroupsResponse;
     DeleteGroups: DeleteGroupsRequest, DeleteGroupsResponse;
-    FindTransactionCoordinator: FindTransactionCoordinatorRequest, FindTransactionCoordinatorResponse;
-    InitTransactions: InitTransactionsRequest, InitTransactionsResponse;
-    EndTransaction: EndTransactionRequest, EndTransactionResponse;
-    TransactionOffsetCommit: TransactionOffsetCommitRequest, TransactionOffsetCommitResponse;
-    StableOffsetFetch: StableOffsetFetchRequest, StableOffsetFetchResponse;
     ListTransactions: ListTransactionsRequest, ListTransactionsResponse;
     DescribeTransactions: DescribeTransactionsRequest, DescribeTransactionsResponse;
     DescribeProducers: DescribeProducersRequest, DescribeProducersResponse;

@@ -121,6 +121,7 @@ macro_rules! same_tables {
         impl $crate::native::table::Table for $name {
             type Stored<'a> = $crate::native::tables::$inner<'a>;
 
+            #[inline]
             fn write<'a>(
                 &self,
                 builder: &mut flatbuffers::FlatBufferBuilder<'a>,
@@ -128,6 +129,7 @@ macro_rules! same_tables {
                 $crate::native::table::Table::write(&self.0, builder)
             }
 
+            #[inline]
             fn read(table: Self::Stored<'_>) -> Result<Self, $crate::native::DecodeError> {
                 $crate::native::table::Table::read(table).map(Self)
             }
@@ -176,21 +178,30 @@ macro_rules! choices {
 
 /// Declares the messages of APIs: `Api: Request, Response;`.
 macro_rules! messages {
-    ($($api:ident: $($name:ident),+;)*) => {$($(
+    ($($api:ident: $($name:ident),+;)*) => { $($(messages!(@impl $api $name);)+)* };
+    (@impl $api:ident $name:ident $(#[$inline:meta])?) => {
         impl $crate::native::EncodeMessage for $name {
             const API: $crate::native::ApiKey = $crate::native::ApiKey::$api;
 
+            $(#[$inline])?
             fn encode(&self, builder: &mut flatbuffers::FlatBufferBuilder<'_>) {
                 $crate::native::table::encode(self, builder);
             }
         }
 
         impl $crate::native::Message for $name {
+            $(#[$inline])?
             fn decode(metadata: &[u8]) -> Result<Self, $crate::native::DecodeError> {
                 $crate::native::table::decode(metadata)
             }
         }
-    )+)*};
+    };
+}
+
+/// Like [`messages!`], for administration. These are inline, so that only the crates that use them
+/// compile them, and with less optimisation than this crate has.
+macro_rules! admin_messages {
+    ($($api:ident: $($name:ident),+;)*) => { $($(messages!(@impl $api $name #[inline]);)+)* };
 }
 
 /// Like [`messages!`], for messages that are mostly [plain](super::plain).
@@ -220,4 +231,4 @@ macro_rules! plain_messages {
     )*};
 }
 
-pub(super) use {choices, fields, messages, plain_messages, same_tables};
+pub(super) use {admin_messages, choices, fields, messages, plain_messages, same_tables};

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::{BalanceRule, BrokerRegistration, UnmetRule};
 use corelog_protocol::BrokerId;
 
@@ -58,7 +59,7 @@ impl Balancer {
                 && image.load_of(it.id).replicas > 0
                 && image.live_brokers().all(|live| live.rack != it.rack)
         });
-        let racks = BTreeSet::from_iter(kept.filter_map(|it| it.rack.as_ref()));
+        let racks: BTreeSet<_> = kept.filter_map(|it| it.rack.as_ref()).insert_all();
         racks.into_iter().map(|rack| UnmetRule {
             rule: BalanceRule::Dead,
             what: format!("the brokers of rack {rack} keep their replicas, because the whole rack is down"),
@@ -86,7 +87,7 @@ pub(super) fn outage(inputs: &Inputs, cluster: &Cluster) -> Option<UnmetRule> {
             .get(id)
             .is_some_and(|it| it.fenced && !it.draining)
     };
-    let down = BTreeSet::from_iter(holders.filter(is_down));
+    let down: BTreeSet<_> = holders.filter(is_down).insert_all();
     let all = down.len() + image.live_brokers().count();
     (down.len() * 3 > all).then(|| UnmetRule {
         rule: BalanceRule::Dead,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::{BrokerRegistration, PartitionImage};
 use corelog_protocol::BrokerId;
 use corelog_types::TopicPartition;
@@ -16,7 +17,7 @@ impl Balancer {
         let disks = self.measurements.disks_in(&inputs.image);
         let brokers = inputs.image.brokers.values();
         let brokers = brokers.map(|it| self.broker(inputs, it, disks.get(&it.id).copied()));
-        let cancelled = BTreeSet::from_iter(cancelled.iter().map(|it| it.id));
+        let cancelled: BTreeSet<_> = cancelled.iter().map(|it| it.id).insert_all();
         let partitions = inputs.partitions().map(|(id, topic, state)| {
             let has_reported = |it: &BrokerId| self.measurements.replica(*it, id).is_some();
             let has_size = state.in_sync_replicas.iter().any(has_reported);

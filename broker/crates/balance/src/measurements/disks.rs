@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::{DiskUsage, MetadataImage, TopicImage};
 use corelog_protocol::BrokerId;
 
@@ -27,15 +28,19 @@ impl Measurements {
     }
 
     pub(super) fn count_disks(&self, image: &MetadataImage) -> BTreeMap<BrokerId, Disk> {
-        let mut disks = BTreeMap::from_iter(self.brokers.iter().map(|(id, it)| {
-            let usage = DiskUsage {
-                used_bytes: it.disk.used_bytes,
-                free_bytes: it.disk.free_bytes,
-                ..DiskUsage::default()
-            };
-            let is_full = it.is_full;
-            (*id, Disk { usage, is_full })
-        }));
+        let mut disks: BTreeMap<_, _> = self
+            .brokers
+            .iter()
+            .map(|(id, it)| {
+                let usage = DiskUsage {
+                    used_bytes: it.disk.used_bytes,
+                    free_bytes: it.disk.free_bytes,
+                    ..DiskUsage::default()
+                };
+                let is_full = it.is_full;
+                (*id, Disk { usage, is_full })
+            })
+            .insert_all();
         for topic in image.topics_by_id() {
             self.count_topic(&mut disks, topic, u64::saturating_add);
         }

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_metadata::{DiskView, MetadataImage, SpaceView, TopicUsage};
 use corelog_protocol::BrokerId;
 
@@ -71,15 +72,19 @@ fn view(broker: BrokerId, disk: &Disk, replicas: &[Replica<'_>]) -> DiskView {
     let rate = |all: &[Replica<'_>]| all.iter().map(|it| it.rate).sum::<f64>().round() as u64;
     let mut topics = Vec::from_iter(replicas.chunk_by(|one, other| one.topic == other.topic));
     topics.retain(|it| size(it) > 0);
-    topics.sort_by_cached_key(|all| {
+    let mut ranked = Vec::from_iter(topics.into_iter().map(|all| {
         let added: f64 = all.iter().map(|it| it.rate * it.seconds.min(until)).sum();
-        Reverse((added as u64, size(all)))
-    });
-    let topics = topics.into_iter().take(TOPICS_MAX).map(|all| TopicUsage {
-        topic: all[0].topic.to_owned(),
-        size_bytes: size(all),
-        bytes_per_second: rate(all),
-    });
+        ((added as u64, size(all)), all)
+    }));
+    ranked.dyn_sort_by_key(|(rank, _)| Reverse(*rank));
+    let topics = ranked
+        .into_iter()
+        .take(TOPICS_MAX)
+        .map(|(_, all)| TopicUsage {
+            topic: all[0].topic.to_owned(),
+            size_bytes: size(all),
+            bytes_per_second: rate(all),
+        });
     DiskView {
         broker,
         usage: disk.usage,
@@ -97,7 +102,7 @@ fn seconds_until_full(disk: &Disk, replicas: &[Replica<'_>]) -> Option<f64> {
         return Some(0.0);
     }
     let mut growing = Vec::from_iter(replicas.iter().filter(|it| it.rate > 0.0));
-    growing.sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
+    growing.dyn_sort_by(|one, other| one.seconds.total_cmp(&other.seconds));
     let mut rate: f64 = growing.iter().map(|it| it.rate).sum();
     // Either the disk fills before the next log reaches its retention, or that log drops out.
     for next in growing {

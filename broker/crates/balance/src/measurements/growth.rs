@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_config::{ByteSize, TopicConfig};
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::BrokerId;
@@ -123,7 +124,7 @@ impl Measurements {
         growing
             .into_iter()
             .map(|(id, _, bytes)| (id, bytes))
-            .collect()
+            .insert_all()
     }
 
     /// The bytes that a plan keeps free for each replica of the partition.

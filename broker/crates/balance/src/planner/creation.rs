@@ -12,6 +12,7 @@
 
 use std::ops::Range;
 
+use corelog_collections::DynSort;
 use corelog_metadata::Replicas;
 use corelog_protocol::BrokerId;
 
@@ -37,7 +38,7 @@ impl Planner<'_> {
             self.add_followers(partition, factor);
         }
         let mut placed = Vec::from_iter(new.map(|it| self.replicas(it)));
-        placed.sort_by_key(|replicas| leaders.iter().position(|it| *it == replicas[0]));
+        placed.dyn_sort_by_key(|replicas| leaders.iter().position(|it| *it == replicas[0]));
         placed
     }
 
@@ -83,7 +84,7 @@ impl Planner<'_> {
             let follower = self.best_taker(&among, partition, &replicas, Room::Any);
             replicas.push(follower.expect("the cluster has enough brokers"));
         }
-        replicas[1..].sort_by_key(|it| {
+        replicas[1..].dyn_sort_by_key(|it| {
             (
                 self.cluster.brokers[*it].state,
                 self.times_second(leader, *it),

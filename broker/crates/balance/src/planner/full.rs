@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 
+use corelog_collections::DynSort;
 use corelog_metadata::BalanceRule;
 
 use super::{Assignment, Planner, Room, without};
@@ -16,7 +17,7 @@ impl Planner<'_> {
         let brokers = 0..self.cluster.brokers.len();
         let mut full =
             Vec::from_iter(brokers.filter(|it| self.disk(*it).is_some_and(|it| it.is_full)));
-        full.sort_by_key(|it| {
+        full.dyn_sort_by_key(|it| {
             Reverse(
                 self.disk(*it)
                     .map(|it| i128::from(it.usage.used_bytes) * 1_000 / it.bytes_at(100)),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::Replicas;
 use corelog_protocol::{BrokerId, PartitionIndex};
 
@@ -50,11 +51,11 @@ pub enum GoalError {
 pub fn place(cluster: &Cluster, goal: &PlacementGoal) -> Result<Vec<Replicas>, GoalError> {
     let held = cluster.partitions.iter().flat_map(|it| &it.replicas);
     let mut named = goal.onto.iter().chain(&goal.away_from).chain(held);
-    let known = BTreeSet::from_iter(cluster.brokers.iter().map(|it| it.id));
+    let known: BTreeSet<_> = cluster.brokers.iter().map(|it| it.id).insert_all();
     if let Some(unknown) = named.find(|it| !known.contains(it)) {
         return Err(GoalError::UnknownBroker(*unknown));
     }
-    if BTreeSet::from_iter(&goal.onto).len() != goal.onto.len() {
+    if goal.onto.iter().copied().insert_all::<BTreeSet<_>>().len() != goal.onto.len() {
         return Err(GoalError::NamedTwice);
     }
     let mut planner = Planner::new(cluster);

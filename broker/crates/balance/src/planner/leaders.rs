@@ -9,6 +9,7 @@
 
 use std::cmp::Reverse;
 
+use corelog_collections::DynSort;
 use corelog_metadata::BalanceRule;
 
 use super::{Assignment, Planner};
@@ -66,7 +67,7 @@ impl Planner<'_> {
         let mean = self.mean(Self::load_of);
         let mut movable = self.smallest_first(|it| self.may_move(BalanceRule::Leaders, it));
         // The heaviest first, so that few partitions change.
-        movable.sort_by_key(|it| Reverse(self.loads.weight(*it)));
+        movable.dyn_sort_by_key(|it| Reverse(self.loads.weight(*it)));
         // These are reassigned anyway, so any gain is worth a new order.
         let moving = Vec::from_iter(
             movable

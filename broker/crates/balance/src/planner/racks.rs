@@ -3,6 +3,7 @@
 //! A rack is *critical* for a partition if it has several of its replicas, and the others are fewer
 //! than min ISR. No placement helps a partition that cannot spare even one replica.
 
+use corelog_collections::DynSort;
 use corelog_metadata::BalanceRule;
 
 use super::{Assignment, Planner, Room, without};
@@ -44,7 +45,7 @@ impl Planner<'_> {
         let mut after = self
             .spread_among(partition, &givers, &returned, room)
             .or_else(|| self.spread_among(partition, &givers, &self.takers, room))?;
-        after.sort_by_key(|it| place(*it).unwrap_or(usize::MAX));
+        after.dyn_sort_by_key(|it| place(*it).unwrap_or(usize::MAX));
         Some(after)
     }
 

@@ -3,6 +3,7 @@
 //!
 //! One rule at most moves a partition's replicas in one plan, so that every move has one reason.
 
+use corelog_collections::DynSort;
 use corelog_metadata::BalanceRule;
 
 use super::counts::{PASSES, Pass};
@@ -25,7 +26,7 @@ impl Planner<'_> {
         if rules.contains(&BalanceRule::Leaders) {
             self.even_out_leaders();
         }
-        self.changed.sort_by_key(|it| self.rules[*it]);
+        self.changed.dyn_sort_by_key(|it| self.rules[*it]);
     }
 
     /// Whether nothing but a pin could keep `rule`, one of the last four, from changing the
@@ -64,7 +65,7 @@ impl Planner<'_> {
                 Mobility::Any | Mobility::Moving | Mobility::OnlyOffDeadBrokers
             ) && self.assignments[it].iter().any(|it| self.is_dead(*it))
         });
-        affected.sort_by_key(|it| partitions[*it].in_sync.len());
+        affected.dyn_sort_by_key(|it| partitions[*it].in_sync.len());
         self.sweep(&affected, |planner, partition| {
             let step = planner.off_dead_broker(partition, Room::BelowHighLimit);
             step.map(|it| planner.assign_by(BalanceRule::Dead, partition, it))

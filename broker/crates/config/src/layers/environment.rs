@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use corelog_collections::InsertAll;
+
 use super::images::{self, BITNAMI_PREFIX};
 use super::{ConfigError, ConfigLayers, Dialect, Entry, Origin};
 use crate::kafka::{is_for_security, without_prefix};
@@ -156,7 +158,7 @@ fn without_service_links(
     let variables = variables.into_iter();
     variables
         .filter(|(variable, value)| !is_service_link(variable, value))
-        .collect()
+        .insert_all()
 }
 
 /// Whether Kubernetes or Docker made the variable for a neighbouring service of any name, such as

@@ -1,5 +1,7 @@
 //! Warns of settings that belong to a role that this node lacks.
 
+use corelog_collections::DynSort;
+
 use super::{ConfigLayers, topic_default};
 use crate::{BrokerConfig, MIN_IN_SYNC, is_balance_setting};
 
@@ -42,7 +44,7 @@ impl ConfigLayers {
         let theirs = significant(&self.config).filter(|key| is_theirs(key));
         let written = theirs.filter_map(|key| self.in_force.get(key));
         let mut names = Vec::from_iter(written.map(|(entry, _)| entry.name.as_str()));
-        names.sort_unstable();
+        names.dyn_sort();
         names.dedup();
         (!names.is_empty()).then(|| {
             format!(

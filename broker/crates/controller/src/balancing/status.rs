@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use corelog_balance::Move;
+use corelog_collections::DynSort;
 use corelog_metadata::command::NamedPartition;
 use corelog_metadata::{
     ActionKind, BalanceRule, BalanceView, DiskView, MetadataImage, MoveView, UnmetRule,
@@ -96,7 +97,7 @@ impl Controller {
         let is_enabled = self.balancing.settings(&image).is_enabled;
         let mut avoided = self.sessions.borrow().demotions.avoided(now());
         avoided.extend(image.demotions.keys());
-        avoided.sort_unstable();
+        avoided.dyn_sort();
         avoided.dedup();
         let waiting = match self.check_active() {
             Ok(()) if self.automation().paused_until.is_some() => {

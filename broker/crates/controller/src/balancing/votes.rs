@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use corelog_balance::{QuorumNode, SinglePoint, next_vote_move, single_points_of_failure};
+use corelog_collections::{DynSort, InsertAll};
 use corelog_metadata::{BalanceRule, UnmetRule};
 use corelog_protocol::BrokerId;
 use corelog_runtime::now;
@@ -121,7 +122,7 @@ impl Controller {
             }
         });
         // The last voter of a rack gives up its vote. If that were this node, it would cost an election.
-        voters.sort_by_key(|it| (it.id != config.broker_id, !self.is_fit_to_vote(it.id)));
+        voters.dyn_sort_by_key(|it| (it.id != config.broker_id, !self.is_fit_to_vote(it.id)));
         // The learners are asked for their roles only if that could lead to a move.
         next_vote_move(&voters, &learners)?;
         let (from, to) = next_vote_move(&voters, &self.allowed_to_vote(learners).await)?;
@@ -132,7 +133,9 @@ impl Controller {
     fn voters_with_racks(&self) -> Vec<QuorumNode> {
         let members = self.quorum.members();
         let voters = members.voters.last().into_iter().flatten();
-        let ids = BTreeSet::from_iter(voters.filter_map(|it| Some(members.nodes.get(it)?.broker)));
+        let ids: BTreeSet<_> = voters
+            .filter_map(|it| Some(members.nodes.get(it)?.broker))
+            .insert_all();
         ids.into_iter().map(|it| self.with_rack(it)).collect()
     }
 

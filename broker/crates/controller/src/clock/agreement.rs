@@ -7,6 +7,7 @@
 //! 2. what a majority showed earlier, to this node or to those that respond;
 //! 3. anything between the system clocks, if there are at least two.
 
+use corelog_collections::DynSort;
 use corelog_protocol::BrokerId;
 use corelog_runtime::wall_clock::{TOLERANCE_MS, TimeSource};
 use serde::{Deserialize, Serialize};
@@ -108,7 +109,7 @@ impl Round {
             return Some(TimeRange::at(self.own));
         }
         let mut clocks = Vec::from_iter(self.system_clocks());
-        clocks.sort_unstable();
+        clocks.dyn_sort();
         let ranges = clocks.windows(self.majority_size()).map(|it| TimeRange {
             earliest: it[0],
             latest: it[it.len() - 1],

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::InsertAll;
 use corelog_config::{ListenAddress, Settings};
 use corelog_metadata::{
     BrokerRegistration, DemotionCause, DirectoryId, FeatureLevels, Incarnation, MetadataImage,
@@ -364,12 +365,15 @@ fn cluster_defaults(image: &MetadataImage, broker: &BrokerRegistration) -> Optio
             false => &other.topic_defaults,
         });
     let before = image.cluster_defaults().or(first)?;
-    let names: BTreeSet<_> = before.keys().chain(broker.topic_defaults.keys()).collect();
+    let names: BTreeSet<_> = before
+        .keys()
+        .chain(broker.topic_defaults.keys())
+        .insert_all();
     let settings = names.into_iter().filter_map(|name| {
         let own = broker.topic_defaults.get(name);
         let all_agree = others.clone().all(|it| it.topic_defaults.get(name) == own);
         let value = if all_agree { own } else { before.get(name) };
         Some((name.clone(), value?.clone()))
     });
-    Some(settings.collect())
+    Some(settings.insert_all())
 }

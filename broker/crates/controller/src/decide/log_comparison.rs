@@ -15,6 +15,7 @@
 //! wait](elect_by_majority) cleanly; otherwise only an operator or
 //! `unclean.leader.election.enable` does.
 
+use corelog_collections::DynSort;
 use corelog_metadata::command::{Outcome, ReplicaLogInfo};
 use corelog_metadata::{
     Incarnation, LogReport, LogSummary, MetadataImage, MetadataRecord, PartitionImage,
@@ -142,7 +143,7 @@ impl PartitionBuilder<'_> {
             .filter_map(|it| Some((it, self.report_of(it)?.log.as_ref()?)))
             .collect();
         // Ties go to the first in this order.
-        logs.sort_by_key(|(it, _)| (!self.eligible.contains(it), brokers.get(*it)));
+        logs.dyn_sort_by_key(|(it, _)| (!self.eligible.contains(it), brokers.get(*it)));
         let has_eligible = self.eligible.contains(&logs.first()?.0);
         let best = logs.into_iter().reduce(|best, next| {
             let wins = match has_eligible && !self.eligible.contains(&next.0) {

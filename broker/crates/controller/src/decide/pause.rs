@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use corelog_balance::Move;
+use corelog_collections::InsertAll;
 use corelog_config::PAUSED_UNTIL;
 use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage, SettingsOwner};
 use corelog_types::TopicPartition;
@@ -49,7 +50,7 @@ fn cancel_all(image: &MetadataImage) -> Vec<MetadataRecord> {
         return records;
     };
     let brokers = BrokerAvailability::of(&image);
-    let cancelled = BTreeSet::from_iter(moves.iter().map(|it| it.id));
+    let cancelled: BTreeSet<_> = moves.iter().map(|it| it.id).insert_all();
     let concerns = |it: &PartitionImage| it.successor.is_some() || it.placement.moved_by.is_some();
     records.extend(update_partitions(&image, concerns, |it| {
         // The partition has not moved, so `balance.backoff.ms` must not hold it after the pause.

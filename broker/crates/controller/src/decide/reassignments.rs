@@ -3,6 +3,7 @@
 //! reassignment survives any crash.
 
 use corelog_balance::{Placer, PlacerInputs};
+use corelog_collections::InsertAll;
 use corelog_metadata::command::{Outcome, PinChange, Reassigned, Reassignment, TopicError};
 use corelog_metadata::{
     BalanceRule, MetadataImage, MetadataRecord, OFFSETS_TOPIC, Replicas, TRANSACTIONS_TOPIC,
@@ -29,7 +30,7 @@ pub(super) fn reassign(
         .iter()
         .rev()
         .filter_map(|it| valid_target(image, it, may_change_factor));
-    let refusals = Placer::new(image, loads).refusals(&valid.collect());
+    let refusals = Placer::new(image, loads).refusals(&valid.insert_all());
     let outcomes = partitions.iter().map(|asked| {
         let mut builder = builders.begin_named(&asked.partition)?;
         let target = match &asked.replicas {

@@ -4,6 +4,7 @@
 //! because that is flagged only until all remaining replicas are in sync. The controller sees every
 //! change, and records the answer. A broker that is not released quarantines its files.
 
+use corelog_collections::DynSort;
 use corelog_metadata::{PartitionImage, Replicas};
 use corelog_protocol::BrokerId;
 
@@ -45,7 +46,7 @@ pub(super) fn released_after(
         .chain(&before.replicas)
         .chain(&after.replicas);
     let mut released: Replicas = brokers.copied().filter(is_released).collect();
-    released.sort_unstable();
+    released.dyn_sort();
     released.dedup();
     released
 }

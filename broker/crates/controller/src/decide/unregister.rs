@@ -1,6 +1,7 @@
 //! UnregisterBroker: removes a broker permanently, and replaces or abandons its replicas.
 
 use corelog_balance::{Evacuation, Placer, PlacerInputs};
+use corelog_collections::DynSort;
 use corelog_metadata::command::{Outcome, TopicError};
 use corelog_metadata::{MetadataImage, MetadataRecord, PartitionImage, Replicas};
 use corelog_protocol::{BrokerId, ErrorCode};
@@ -77,7 +78,7 @@ fn decide(
         if builder.leader.is_none() && !is_lost {
             // Put new replicas last: they stay empty for now, and an unclean election follows this
             // order.
-            target.sort_by_key(|it| !builder.replicas.contains(it));
+            target.dyn_sort_by_key(|it| !builder.replicas.contains(it));
         }
         replace(builder, id, target);
         builder.reconcile(&brokers);

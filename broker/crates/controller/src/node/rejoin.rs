@@ -23,6 +23,7 @@ use crate::store::{EmptyStore, MetadataStore};
 impl Node {
     /// Call after [`Node::enter`]. Catches up with the controller's metadata, waiting indefinitely
     /// for a controller, and takes the time from the cluster.
+    #[inline(never)]
     pub fn catch_up<'a>(
         self: &'a Rc<Self>,
         storage: &'a Storage,

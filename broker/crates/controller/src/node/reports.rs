@@ -53,6 +53,7 @@ impl Node {
 
     /// # Errors
     /// The node is too old, or too many reports are pending. A silent node is no error.
+    #[inline(never)]
     pub fn report_of(
         &self,
         node: BrokerId,

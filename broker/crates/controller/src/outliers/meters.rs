@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use corelog_collections::DynSort;
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
 use corelog_types::{DiskActivity, NetworkTraffic};
@@ -172,6 +173,6 @@ fn is_near_peak(rate: u64, peak: u64) -> bool {
 
 pub(super) fn median<T: Copy + Ord>(values: impl Iterator<Item = T>) -> Option<T> {
     let mut values = Vec::from_iter(values);
-    values.sort_unstable();
+    values.dyn_sort();
     values.get(values.len() / 2).copied()
 }

@@ -37,8 +37,6 @@ impl rt::AsyncRuntime for RaftRuntime {
     type Mutex<T: 'static> = Lock<T>;
 
     fn spawn<F: Future<Output: 'static> + 'static>(future: F) -> DetachOnDrop<F::Output> {
-        // Boxed, so that the executors are compiled once for each output, not for each future.
-        let future: LocalBoxFuture<'static, F::Output> = Box::pin(future);
         DetachOnDrop(Some(corelog_runtime::spawn(future)))
     }
 

@@ -9,6 +9,7 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::MetadataImage;
 use corelog_runtime::Notify;
 use futures_util::{Stream, StreamExt};
@@ -73,7 +74,7 @@ impl Machine {
         assert!(index(&state) > index(&before), "indexes only grow");
         if let ([voters], Some(id)) = (&state.members.voters[..], state.id) {
             let brokers = voters.iter().map(|it| state.members.nodes[it].broker);
-            observer::emit(|| ObservedEvent::Voters(id.index, brokers.collect()));
+            observer::emit(|| ObservedEvent::Voters(id.index, brokers.insert_all()));
         }
         self.0.state_changed.notify_waiters();
     }

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::InsertAll;
 use corelog_protocol::BrokerId;
 
 use super::MembersError;
@@ -39,7 +40,10 @@ pub(crate) enum RequiredVoters {
 /// How many brokers vote, or will once they have caught up.
 pub(super) fn votes_wanted(members: &Members) -> usize {
     let wanting = members.nodes.values().filter(|it| it.wants_vote);
-    BTreeSet::from_iter(wanting.map(|it| it.broker)).len()
+    wanting
+        .map(|it| it.broker)
+        .insert_all::<BTreeSet<_>>()
+        .len()
 }
 
 pub(super) fn is_voter(members: &Members, node: RaftNodeId) -> bool {
@@ -121,7 +125,7 @@ pub(super) fn next_step(members: &Members, progress: &MemberProgress) -> Option<
     let present: BTreeMap<BrokerId, RaftNodeId> = (members.nodes.iter())
         .filter(|(node, _)| progress.caught_up.contains(node) || voters.contains(node))
         .map(|(node, member)| (member.broker, *node))
-        .collect();
+        .insert_all();
     let is_replaced = |node: &RaftNodeId| {
         let newest = present.get(&members.nodes[node].broker);
         newest.is_some_and(|newest| newest > node) && *node != progress.leader
@@ -136,7 +140,7 @@ pub(super) fn next_step(members: &Members, progress: &MemberProgress) -> Option<
     let wanted: Nodes = (voters.iter().chain(present.values()))
         .filter(wants_vote)
         .copied()
-        .collect();
+        .insert_all();
     // Two voters lose their majority when either is down, so they are less available than one.
     let is_worse = voters.len() == 1 && wanted.len() == 2;
     if wanted == *voters || is_worse || !has_majority(&wanted, progress) {
@@ -248,7 +252,7 @@ pub(super) fn remove_member(
 /// A broker has more than one node while its disk is being replaced.
 fn nodes_of(members: &Members, broker: BrokerId) -> Nodes {
     let nodes = members.nodes.iter().filter(|(_, it)| it.broker == broker);
-    nodes.map(|(node, _)| *node).collect()
+    nodes.map(|(node, _)| *node).insert_all()
 }
 
 fn has_majority(voters: &Nodes, progress: &MemberProgress) -> bool {

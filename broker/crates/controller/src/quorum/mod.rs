@@ -41,6 +41,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_config::ByteSize;
 use corelog_metadata::{DirectoryId, MetadataImage, MetadataRecord};
 use corelog_peer::{Call, Peers, Reply, Request};
@@ -255,7 +256,7 @@ impl Quorum {
             .caught_up
             .iter()
             .filter_map(|it| members.nodes.get(it));
-        caught_up.map(|it| it.broker).collect()
+        caught_up.map(|it| it.broker).insert_all()
     }
 
     /// Moves a vote, and returns whether it did when the change is complete.

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_peer::Peers;
 use corelog_protocol::BrokerId;
 use corelog_runtime::{Instant, Notify, Semaphore, now};
@@ -227,8 +228,8 @@ impl Node {
                 .iter()
                 .filter(has_caught_up)
                 .map(|it| it.number)
-                .collect(),
-            begun: begun.map(|it| it.number).collect(),
+                .insert_all(),
+            begun: begun.map(|it| it.number).insert_all(),
         }
     }
 

@@ -16,6 +16,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_peer::{Endpoint, Peers};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
@@ -126,7 +127,7 @@ impl Node {
                 self.state_changed.notify_waiters();
             }
             let ahead = responses.iter().filter(|(_, it)| it.last == Some(end));
-            let ahead: Nodes = ahead.map(|(voter, _)| *voter).collect();
+            let ahead: Nodes = ahead.map(|(voter, _)| *voter).insert_all();
             let asked = async {
                 corelog_runtime::sleep(HEARTBEAT).await;
                 self.ask_each(peers, &self.newest_members(), ahead).await
@@ -153,7 +154,7 @@ impl Node {
             let absent = |responses: &BTreeMap<_, _>| -> Nodes {
                 let voters = members.voters.iter().flatten().copied();
                 let others = voters.filter(|it| is_voter && *it != self.number);
-                others.filter(|it| !responses.contains_key(it)).collect()
+                others.filter(|it| !responses.contains_key(it)).insert_all()
             };
             responses.extend(self.ask_each(peers, &members, absent(&responses)).await);
             let absent = absent(&responses);
@@ -181,7 +182,7 @@ impl Node {
             let broker = members.nodes.get(&voter)?.broker;
             Some((voter, self.ask_voter(peers, broker, voter).await?))
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(asked).await.into_iter().flatten().insert_all()
     }
 
     /// If the broker has since rejoined as another node, or has no metadata, returns that state
@@ -259,7 +260,10 @@ fn have_majority(members: &Members, absent: &Nodes) -> bool {
 }
 
 fn warn_of(members: &Members, absent: &Nodes) {
-    let brokers: BTreeSet<_> = absent.iter().map(|it| members.nodes[it].broker).collect();
+    let brokers: BTreeSet<_> = absent
+        .iter()
+        .map(|it| members.nodes[it].broker)
+        .insert_all();
     for broker in brokers {
         tracing::warn!(
             "voter {broker} has not responded within `controller.quorum.restart.timeout.ms`, so this node votes \

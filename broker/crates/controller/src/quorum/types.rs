@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::BrokerId;
 use openraft::entry::RaftPayload;
 use openraft::vote::RaftLeaderId;
@@ -150,7 +151,7 @@ pub(super) fn membership(members: &Members) -> Membership<RaftNodeId, BrokerId> 
         return Membership::default();
     }
     let nodes = members.nodes.iter().map(|(node, it)| (*node, it.broker));
-    Membership::new(members.voters.clone(), BTreeMap::from_iter(nodes))
+    Membership::new(members.voters.clone(), nodes.insert_all::<BTreeMap<_, _>>())
         .expect("members are checked where they are read or received")
 }
 

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::InsertAll;
 use corelog_metadata::{BrokerRegistration, Incarnation, MetadataImage};
 use corelog_protocol::BrokerId;
 use corelog_runtime::Instant;
@@ -86,7 +87,7 @@ impl Sessions {
         let dead = image
             .live_brokers()
             .filter_map(|it| Some((it.id, reason(it)?)));
-        let dead: BTreeMap<_, _> = dead.collect();
+        let dead: BTreeMap<_, _> = dead.insert_all();
         if dead.is_empty() {
             self.failure_check = None;
             return dead;
@@ -100,7 +101,7 @@ impl Sessions {
                     .is_none_or(|it| it.received_at < sent_later)
         };
         let unknown = image.live_brokers().filter(is_unknown).map(|it| it.id);
-        let awaited = needed_for_min_isr(image, &dead, &unknown.collect());
+        let awaited = needed_for_min_isr(image, &dead, &unknown.insert_all());
         self.failure_check(now).awaited = awaited;
         dead
     }

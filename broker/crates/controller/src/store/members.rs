@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use corelog_collections::InsertAll;
 use corelog_metadata::DirectoryId;
 use corelog_protocol::BrokerId;
 use corelog_types::impl_field;
@@ -67,8 +68,8 @@ impl Members {
             ..member
         };
         Self {
-            voters: vec![BTreeSet::from([node])],
-            nodes: BTreeMap::from([(node, member)]),
+            voters: vec![[node].into_iter().insert_all()],
+            nodes: [(node, member)].into_iter().insert_all(),
             next_number: node.next(),
         }
     }

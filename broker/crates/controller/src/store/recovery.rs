@@ -41,6 +41,7 @@ pub struct OfflineStore {
 
 impl OfflineStore {
     /// Read-only. Accepts metadata copied from another data directory.
+    #[inline(never)]
     pub fn read(
         storage: &Storage,
         this: Member,
@@ -104,6 +105,7 @@ impl OfflineStore {
 
     /// Makes this node the only member. Keeps all its entries, since the lost voters may have
     /// committed any of them.
+    #[inline(never)]
     pub fn force_single_voter(
         self,
         storage: &Storage,
@@ -126,6 +128,7 @@ impl OfflineStore {
 
     /// Ends the membership, so that the next startup joins as a new node. Keeps the committed image
     /// until then, because journal replay needs the topics.
+    #[inline(never)]
     pub fn leave(self, storage: &Storage) -> LocalBoxFuture<'_, Result<(), MetadataError>> {
         Box::pin(self.leave_unboxed(storage))
     }

@@ -8,27 +8,23 @@ use super::Access;
 use crate::audit::{Action, bounded};
 
 impl Access {
-    pub(crate) fn check_cluster(&self, operation: Operation) -> Result<(), ApiError> {
+    pub fn check_cluster(&self, operation: Operation) -> Result<(), ApiError> {
         self.check(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    pub(crate) fn check_topic(&self, operation: Operation, name: &str) -> Result<(), ApiError> {
+    pub fn check_topic(&self, operation: Operation, name: &str) -> Result<(), ApiError> {
         self.check(operation, ResourceType::Topic, name)
     }
 
-    pub(crate) fn check_group(&self, operation: Operation, group: &str) -> Result<(), ApiError> {
+    pub fn check_group(&self, operation: Operation, group: &str) -> Result<(), ApiError> {
         self.check(operation, ResourceType::Group, group)
     }
 
-    pub(crate) fn check_transactional_id(
-        &self,
-        operation: Operation,
-        id: &str,
-    ) -> Result<(), ApiError> {
+    pub fn check_transactional_id(&self, operation: Operation, id: &str) -> Result<(), ApiError> {
         self.check(operation, ResourceType::TransactionalId, id)
     }
 
-    pub(crate) fn check_topic_creation(&self, name: &str) -> Result<(), ApiError> {
+    pub fn check_topic_creation(&self, name: &str) -> Result<(), ApiError> {
         match self
             .granted(ResourceType::Cluster, CLUSTER_NAME)
             .contains(Operation::Create)
@@ -40,7 +36,7 @@ impl Access {
 
     /// Whether the client has the right of Kafka's brokers, which some requests take in place of
     /// their own.
-    pub(crate) fn has_cluster_action(&self) -> bool {
+    pub fn has_cluster_action(&self) -> bool {
         self.granted(ResourceType::Cluster, CLUSTER_NAME)
             .contains(Operation::ClusterAction)
     }
@@ -64,25 +60,20 @@ impl Access {
             })
     }
 
-    pub(crate) fn may(
-        &self,
-        operation: Operation,
-        resource_type: ResourceType,
-        name: &str,
-    ) -> bool {
+    pub fn may(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         self.operations(resource_type, name).contains(operation)
     }
 
-    pub(crate) fn may_describe_topic(&self, name: &str) -> bool {
+    pub fn may_describe_topic(&self, name: &str) -> bool {
         self.may(Operation::Describe, ResourceType::Topic, name)
     }
 
-    pub(crate) fn may_describe_cluster(&self) -> bool {
+    pub fn may_describe_cluster(&self) -> bool {
         self.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)
     }
 
     /// The operations that would succeed in the current mode.
-    pub(crate) fn operations(&self, resource_type: ResourceType, name: &str) -> Operations {
+    pub fn operations(&self, resource_type: ResourceType, name: &str) -> Operations {
         match self.is_enforced() {
             true => self.granted(resource_type, name),
             false => Operations::ALL,

@@ -9,7 +9,6 @@
 mod buckets;
 mod changes;
 mod checks;
-mod commands;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -29,6 +28,7 @@ use corelog_security::{AclMode, Grants, Principal, Requester};
 use corelog_shard::Router;
 
 pub use buckets::QuotaBuckets;
+pub use changes::PendingChange;
 pub(crate) use throttle::{Throttle, Traffic};
 
 use crate::ListenerOptions;
@@ -70,8 +70,8 @@ impl Authorizer {
     }
 }
 
-/// One connection's rights and quotas. It has no rights before [`Access::log_in`].
-pub(crate) struct Access {
+/// One connection's rights and quotas. It has no rights before its login.
+pub struct Access {
     authorizer: Rc<Authorizer>,
     protocol: &'static str,
     address: IpAddr,
@@ -102,8 +102,12 @@ impl Access {
     }
 
     #[inline]
-    pub(crate) fn router(&self) -> &Router {
+    pub fn router(&self) -> &Router {
         &self.authorizer.router
+    }
+
+    pub fn config(&self) -> &BrokerConfig {
+        &self.authorizer.config
     }
 
     /// Audits a log-in. The first call fixes the connection's principal.
@@ -157,7 +161,7 @@ impl Access {
     }
 
     /// `what` must hold no secret.
-    pub(crate) fn audit_change(&self, what: impl Display, outcome: ErrorCode) {
+    pub fn audit_change(&self, what: impl Display, outcome: ErrorCode) {
         if self.is_audited() {
             let action = Action::Change {
                 what: bounded(what),
@@ -190,11 +194,11 @@ impl Access {
         self.requester.get().cloned()
     }
 
-    pub(crate) fn is_super_user(&self) -> bool {
+    pub fn is_super_user(&self) -> bool {
         self.requester.get().is_some_and(|it| it.is_super_user)
     }
 
-    pub(crate) fn is_listed_super_user(&self, principal: &Principal) -> bool {
+    pub fn is_listed_super_user(&self, principal: &Principal) -> bool {
         self.authorizer
             .config
             .super_users()
@@ -203,7 +207,7 @@ impl Access {
 
     /// The mode in force on this broker.
     #[inline]
-    pub(crate) fn acl_mode(&self) -> AclMode {
+    pub fn acl_mode(&self) -> AclMode {
         let recorded = self.router().with_image(|image| image.security.acl_mode());
         recorded.unwrap_or(self.authorizer.default_mode)
     }
@@ -213,7 +217,7 @@ impl Access {
         !matches!(self.acl_mode(), AclMode::Off | AclMode::Report)
     }
 
-    fn is_audited(&self) -> bool {
+    pub fn is_audited(&self) -> bool {
         self.authorizer.is_always_audited || self.acl_mode() != AclMode::Off
     }
 

@@ -12,7 +12,7 @@ use super::Access;
 impl Access {
     /// Finds a topic for an operation. A denial does not tell whether the topic exists.
     #[inline]
-    pub(crate) fn topic_by_name<'a>(
+    pub fn topic_by_name<'a>(
         &self,
         image: &'a MetadataImage,
         operation: Operation,
@@ -40,7 +40,7 @@ impl Access {
     }
 
     #[inline]
-    pub(crate) fn check_topic_id(&self, operation: Operation, id: TopicId) -> Result<(), ApiError> {
+    pub fn check_topic_id(&self, operation: Operation, id: TopicId) -> Result<(), ApiError> {
         match self.passes(operation, id) {
             true => Ok(()),
             false => self.deny_topic_id(operation, id),
@@ -57,7 +57,7 @@ impl Access {
     }
 
     #[inline]
-    pub(crate) fn may_use_topic(&self, operation: Operation, id: TopicId) -> bool {
+    pub fn may_use_topic(&self, operation: Operation, id: TopicId) -> bool {
         !self.is_enforced() || self.is_granted(operation, id)
     }
 

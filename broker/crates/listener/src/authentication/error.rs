@@ -6,7 +6,7 @@ use corelog_protocol::ErrorCode;
 use corelog_types::ApiError;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AuthenticationError {
+pub enum AuthenticationError {
     #[error("this port takes {accepted}, not {used}: change the client's security.protocol")]
     Protocol {
         used: SecurityProtocol,

@@ -3,11 +3,13 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use corelog_config::BrokerConfig;
 use corelog_metadata::MetadataImage;
-use corelog_protocol::ErrorCode;
 use corelog_protocol::kafka::{
     KafkaApi, KafkaMessage, ReadError, RequestHeader, WriteError, Writer, encode_response_header,
 };
+use corelog_protocol::{ErrorCode, ShardId};
+use corelog_shard::Router;
 
 use super::connection::Connection;
 use super::fetch_reply::FetchReply;
@@ -18,15 +20,16 @@ use crate::access::Access;
 use crate::close::CloseReason;
 use crate::flow::ReadInFlight;
 use crate::receive_budget::ReceiveCharge;
+use crate::{ListenerOptions, LocalAddress};
 
 /// A request that waits with a copy of its body may hold this much outside the receive budget.
 const UNCOUNTED_COPY: usize = 64 << 10;
 
 /// A request and its connection, as passed to a handler.
-pub(super) struct RequestContext {
+pub struct RequestContext {
     pub(super) connection: Rc<Connection>,
-    pub(super) api: KafkaApi,
-    pub(super) version: i16,
+    pub api: KafkaApi,
+    pub version: i16,
     /// Empty if the client sent none, and in a fetch, which has no use for a copy.
     pub(super) client_id: String,
     correlation_id: i32,
@@ -37,7 +40,7 @@ pub(super) struct RequestContext {
 }
 
 /// The result of handling a request.
-pub(super) enum Response {
+pub enum Response {
     /// An encoded frame.
     Reply(Bytes),
     /// Its outcomes may be incomplete.
@@ -177,12 +180,33 @@ impl RequestContext {
         &self.connection.server
     }
 
-    pub(super) fn access(&self) -> &Access {
+    pub fn access(&self) -> &Access {
         &self.connection.access
     }
 
+    pub fn router(&self) -> &Router {
+        &self.server().router
+    }
+
+    pub fn config(&self) -> &BrokerConfig {
+        &self.server().config
+    }
+
+    pub fn options(&self) -> &ListenerOptions {
+        &self.server().options
+    }
+
+    pub fn local_address(&self) -> &LocalAddress {
+        &self.connection.local_address
+    }
+
+    /// The id of the node that a shard of this broker belongs to.
+    pub fn node_of(&self, shard: ShardId) -> i32 {
+        self.server().shared.nodes.of(shard)
+    }
+
     /// Maps the image's brokers to the nodes advertised to this client.
-    pub(super) fn nodes<'a>(&'a self, image: &'a MetadataImage) -> NodeMap<'a> {
+    pub fn nodes<'a>(&'a self, image: &'a MetadataImage) -> NodeMap<'a> {
         self.connection.nodes(image)
     }
 
@@ -195,7 +219,7 @@ impl RequestContext {
     ///
     /// # Errors
     /// The body is malformed.
-    pub(super) fn decode<'a, M: KafkaMessage<'a>>(&'a self) -> Result<M, CloseReason> {
+    pub fn decode<'a, M: KafkaMessage<'a>>(&'a self) -> Result<M, CloseReason> {
         M::decode(&self.body, self.version).map_err(|error| self.bad_request(error))
     }
 
@@ -208,19 +232,23 @@ impl RequestContext {
     }
 
     /// Encodes the response.
-    pub(super) fn reply<'a>(&self, response: &impl KafkaMessage<'a>) -> Response {
+    pub fn reply<'a>(&self, response: &impl KafkaMessage<'a>) -> Response {
         self.reply_in(self.version, response)
     }
 
     /// Encodes the response to a lookup, which on an outdated broker may end the connection.
-    pub(super) fn reply_to_lookup<'a>(
+    pub fn reply_to_lookup<'a>(
         &self,
         response: &impl KafkaMessage<'a>,
         is_withheld: bool,
     ) -> Response {
+        self.finish_lookup(self.reply(response), is_withheld)
+    }
+
+    fn finish_lookup(&self, response: Response, is_withheld: bool) -> Response {
         let is_outdated = self.server().router.is_outdated();
         let lookups = &self.connection.outdated_lookups;
-        match self.reply(response) {
+        match response {
             Response::Reply(reply) if lookups.is_last(is_outdated, is_withheld) => {
                 Response::Last(reply, Box::new(CloseReason::OutdatedMetadata))
             }
@@ -229,7 +257,7 @@ impl RequestContext {
     }
 
     /// Replaces an `error` that denies a topic without proof by `redirect`.
-    pub(super) fn unless_unproven(&self, error: ErrorCode, redirect: ErrorCode) -> ErrorCode {
+    pub fn unless_unproven(&self, error: ErrorCode, redirect: ErrorCode) -> ErrorCode {
         match self.server().router.is_unproven_absence(error) {
             true => redirect,
             false => error,
@@ -244,14 +272,14 @@ impl RequestContext {
     }
 
     /// A frame with the response's header, for a handler that encodes the body itself.
-    pub(super) fn begin_reply(&self, version: i16) -> Writer {
+    pub fn begin_reply(&self, version: i16) -> Writer {
         let mut writer = Writer::frame();
         encode_response_header(&mut writer, self.api, version, self.correlation_id);
         writer
     }
 
     /// Completes a frame of [`RequestContext::begin_reply`].
-    pub(super) fn finish_reply(&self, written: Result<Writer, WriteError>) -> Response {
+    pub fn finish_reply(&self, written: Result<Writer, WriteError>) -> Response {
         match written.and_then(Writer::finish_frame) {
             Ok(pieces) => {
                 let [frame] = <[Bytes; 1]>::try_from(pieces).expect("only a fetch has gaps");
@@ -265,7 +293,7 @@ impl RequestContext {
     }
 
     /// Counts the error in the metrics and returns its wire code.
-    pub(super) fn record_error(&self, error: ErrorCode) -> i16 {
+    pub fn record_error(&self, error: ErrorCode) -> i16 {
         self.server().record_error(error);
         error.code()
     }

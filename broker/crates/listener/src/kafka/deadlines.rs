@@ -19,14 +19,15 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// When a request's partitions fail with REQUEST_TIMED_OUT.
 #[derive(Clone, Copy)]
-pub(super) struct Deadlines {
+pub struct Deadlines {
     leader_only: Instant,
     with_followers: Instant,
 }
 
 impl Deadlines {
     /// A timeout of zero or less means the default.
-    pub(super) fn new(now: Instant, timeout_ms: i32) -> Self {
+    #[inline]
+    pub fn new(now: Instant, timeout_ms: i32) -> Self {
         let asked = u64::try_from(timeout_ms).ok().filter(|&ms| ms > 0);
         let asked = asked.map_or(DEFAULT_TIMEOUT, Duration::from_millis);
         Self {
@@ -41,7 +42,8 @@ impl Deadlines {
     }
 
     /// The deadline for a response that waits for the ISR.
-    pub(super) fn for_in_sync_replicas(self, partition: Option<&PartitionImage>) -> Instant {
+    #[inline]
+    pub fn for_in_sync_replicas(self, partition: Option<&PartitionImage>) -> Instant {
         match partition.is_some_and(|it| it.in_sync_replicas.len() > 1) {
             true => self.with_followers,
             false => self.leader_only,

@@ -17,7 +17,7 @@ use crate::send_buffer::SendBuffer;
 use crate::spares::{Reusable, clear};
 
 #[derive(Default)]
-pub(super) struct FetchReply {
+pub struct FetchReply {
     pub(super) reply_to: ReplyTo,
     pub(super) session_id: i32,
     pub(super) throttle_time_ms: i32,

@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use corelog_collections::InsertAll;
 use corelog_metadata::cluster::ControllerError;
-use corelog_metadata::command::{Command, NewTopic, Outcome};
+use corelog_metadata::command::NewTopic;
 use corelog_metadata::topic_name::check_name;
 use corelog_metadata::{MetadataImage, OFFSETS_TOPIC, PartitionImage, TopicImage, is_internal};
 use corelog_protocol::kafka::messages::metadata::{
@@ -15,9 +16,9 @@ use corelog_protocol::{ErrorCode, PartitionIndex, TopicId};
 use corelog_security::Operation;
 use corelog_shard::UnprovenLeaderships;
 
+use super::authorized_operations;
 use super::context::{RequestContext, Response};
 use super::nodes::NodeMap;
-use super::operations;
 use crate::close::CloseReason;
 
 /// Before this version an empty list asks for all topics, as there was no null.
@@ -102,14 +103,14 @@ pub(super) async fn handle(context: &RequestContext) -> Result<Response, CloseRe
         cluster_id: Some(&image.cluster_id),
         controller_id: nodes.controller(server.router.is_outdated()),
         topics,
-        cluster_authorized_operations: operations::of_cluster(
+        cluster_authorized_operations: authorized_operations::of_cluster(
             access,
             request.include_cluster_authorized_operations,
         ),
         ..Default::default()
     };
     for topic in &mut response.topics {
-        topic.topic_authorized_operations = operations::of_topic(
+        topic.topic_authorized_operations = authorized_operations::of_topic(
             access,
             topic.name.unwrap_or_default(),
             request.include_topic_authorized_operations,
@@ -196,19 +197,15 @@ async fn create_missing(
         return BTreeMap::new();
     }
     let named: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
-    let command = Command::CreateTopics {
-        topics,
-        validate_only: false,
-    };
-    match context.access().send_to_controller(command).await {
-        Ok(Outcome::CreateTopics(results)) => named
+    let admin = &context.server().shared.admin;
+    match admin.create_topics(context.access(), topics).await {
+        Ok(results) => named
             .into_iter()
             .zip(results)
             .filter_map(|(name, result)| Some((name, result.err()?.code)))
             // The topic was created concurrently.
             .filter(|(_, code)| *code != ErrorCode::TopicAlreadyExists)
-            .collect(),
-        Ok(outcome) => unreachable!("unexpected response: {outcome:?}"),
+            .insert_all(),
         Err(error) => {
             let code = match error {
                 // Clients take this to mean that the topic is being created, and retry.
@@ -220,7 +217,7 @@ async fn create_missing(
                 } => ErrorCode::LeaderNotAvailable,
                 error => error.code(),
             };
-            named.into_iter().map(|name| (name, code)).collect()
+            named.into_iter().map(|name| (name, code)).insert_all()
         }
     }
 }

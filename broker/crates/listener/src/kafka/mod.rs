@@ -8,12 +8,12 @@
 //! Messages are declared in `protocol/src/kafka/messages`. Behaviour follows Kafka's protocol guide
 //! and the KIPs cited.
 
-mod admin;
 mod api_versions;
+pub mod authorized_operations;
 mod connection;
 mod context;
 mod deadlines;
-mod features;
+pub mod features;
 mod fetch;
 mod fetch_partitions;
 mod fetch_reply;
@@ -27,11 +27,9 @@ mod migration;
 mod new_leaders;
 mod nodes;
 mod offset_for_leader_epoch;
-mod operations;
 mod produce;
 mod produce_scanner;
 mod request;
-mod response_budget;
 mod responses;
 mod sasl;
 mod server;
@@ -40,5 +38,9 @@ mod stalled_offsets;
 mod topic_list;
 mod transactions;
 
-pub use nodes::Nodes;
+pub use context::{RequestContext, Response};
+pub use deadlines::Deadlines;
+pub use groups::by_topic;
+pub use nodes::{NodeMap, Nodes};
 pub use server::KafkaListener;
+pub use transactions::{partition, producer_id_and_epoch};

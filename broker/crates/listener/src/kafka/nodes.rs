@@ -20,7 +20,7 @@ pub struct Nodes {
 
 /// All brokers' nodes in one metadata image, as advertised to one client.
 #[derive(Clone, Copy)]
-pub(super) struct NodeMap<'a> {
+pub struct NodeMap<'a> {
     own: &'a Nodes,
     image: &'a MetadataImage,
     local_address: &'a LocalAddress,
@@ -28,21 +28,21 @@ pub(super) struct NodeMap<'a> {
 
 /// A broker entry in a Metadata response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Node<'a> {
-    pub(super) id: i32,
-    pub(super) host: &'a str,
-    pub(super) port: u16,
-    pub(super) rack: Option<&'a str>,
-    pub(super) is_fenced: bool,
+pub struct Node<'a> {
+    pub id: i32,
+    pub host: &'a str,
+    pub port: u16,
+    pub rack: Option<&'a str>,
+    pub is_fenced: bool,
 }
 
 /// The nodes of one partition.
-pub(super) struct PartitionNodes {
+pub struct PartitionNodes {
     /// `None` if there is no leader that Kafka clients can reach.
-    pub(super) leader: Option<i32>,
-    pub(super) replicas: Vec<i32>,
-    pub(super) in_sync: Vec<i32>,
-    pub(super) offline: Vec<i32>,
+    pub leader: Option<i32>,
+    pub replicas: Vec<i32>,
+    pub in_sync: Vec<i32>,
+    pub offline: Vec<i32>,
     /// The leader is live, but does not have the client's listener.
     leader_lacks_listener: bool,
 }
@@ -87,7 +87,7 @@ impl Nodes {
 
 impl<'a> NodeMap<'a> {
     /// The nodes of all registered brokers with the client's listener, by broker id.
-    pub(super) fn all(self) -> impl Iterator<Item = Node<'a>> {
+    pub fn all(self) -> impl Iterator<Item = Node<'a>> {
         let brokers = self.image.brokers.keys();
         brokers.flat_map(move |broker| self.of_broker(*broker))
     }
@@ -98,7 +98,7 @@ impl<'a> NodeMap<'a> {
     }
 
     /// Empty if the broker is unregistered or lacks the client's listener.
-    pub(super) fn of_broker(self, broker: BrokerId) -> impl Iterator<Item = Node<'a>> {
+    pub fn of_broker(self, broker: BrokerId) -> impl Iterator<Item = Node<'a>> {
         let nodes = self.ports(broker).map_or(0, |it| it.ports.len());
         let shards = (0..=u16::MAX).take(nodes).map(ShardId::new);
         shards.filter_map(move |shard| self.of_shard(broker, shard))
@@ -116,12 +116,7 @@ impl<'a> NodeMap<'a> {
     }
 
     /// The id of the node whose shard owns the partition on `broker`.
-    pub(super) fn of_replica(
-        self,
-        topic: TopicId,
-        partition: PartitionIndex,
-        broker: BrokerId,
-    ) -> i32 {
+    pub fn of_replica(self, topic: TopicId, partition: PartitionIndex, broker: BrokerId) -> i32 {
         node_id(
             broker,
             self.ports(broker),
@@ -129,7 +124,7 @@ impl<'a> NodeMap<'a> {
         )
     }
 
-    pub(super) fn of_replicas(
+    pub fn of_replicas(
         self,
         topic: TopicId,
         partition: PartitionIndex,
@@ -142,18 +137,18 @@ impl<'a> NodeMap<'a> {
     }
 
     /// Converts a topic config for storage: node ids in replica lists become broker ids.
-    pub(super) fn stored_value(self, setting: &str, value: &str) -> String {
+    pub fn stored_value(self, setting: &str, value: &str) -> String {
         renumbered(setting, value, |_, node| Some(self.member(node)?.get()))
     }
 
     /// The inverse of `stored_value`.
-    pub(super) fn shown_value(self, topic: TopicId, setting: &str, value: &str) -> String {
+    pub fn shown_value(self, topic: TopicId, setting: &str, value: &str) -> String {
         renumbered(setting, value, |partition, broker| {
             Some(self.of_replica(topic, partition, BrokerId::from_sentinel(broker)?))
         })
     }
 
-    pub(super) fn of_partition(
+    pub fn of_partition(
         self,
         topic: TopicId,
         index: PartitionIndex,
@@ -176,12 +171,12 @@ impl<'a> NodeMap<'a> {
 
     /// The id that represents a whole broker: its first node's, or the broker id if it has no
     /// nodes.
-    pub(super) fn id_of(self, broker: BrokerId) -> i32 {
+    pub fn id_of(self, broker: BrokerId) -> i32 {
         node_id(broker, self.ports(broker), ShardId::new(0))
     }
 
     /// The registered broker that a node belongs to.
-    pub(super) fn broker(self, node: i32) -> Option<BrokerId> {
+    pub fn broker(self, node: i32) -> Option<BrokerId> {
         self.image
             .brokers
             .keys()
@@ -193,13 +188,13 @@ impl<'a> NodeMap<'a> {
     }
 
     /// Resolves an id from an operator: as a node id if possible, else as a broker id.
-    pub(super) fn member(self, id: i32) -> Option<BrokerId> {
+    pub fn member(self, id: i32) -> Option<BrokerId> {
         self.broker(id).or(BrokerId::from_sentinel(id))
     }
 
     /// The controller id to advertise; -1 if no node is live. Any broker forwards admin requests to
     /// the real controller, so prefer this one, which is known to be up, unless it `is_outdated`.
-    pub(super) fn controller(self, is_outdated: bool) -> i32 {
+    pub fn controller(self, is_outdated: bool) -> i32 {
         let preferred = match is_outdated {
             true => self
                 .live()
@@ -253,7 +248,7 @@ impl PartitionNodes {
         }
     }
 
-    pub(super) fn error(&self) -> ErrorCode {
+    pub fn error(&self) -> ErrorCode {
         match self.leader {
             Some(_) => ErrorCode::None,
             None => ErrorCode::LeaderNotAvailable,

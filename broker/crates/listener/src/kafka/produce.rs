@@ -40,7 +40,7 @@ pub(super) const FIRST_WITH_IDS: i16 = 13;
 
 /// A produce that waits for its partitions, or for its turn to be sent.
 #[derive(Default)]
-pub(super) struct PendingProduce {
+pub struct PendingProduce {
     topics: TopicList<Partition>,
     /// In the order of `topics`.
     outcomes: Rc<ProduceOutcomes>,

@@ -11,11 +11,10 @@ use futures_util::future::LocalBoxFuture;
 
 use super::connection::Connection;
 use super::context::{RequestContext, RequestHead, Response};
-use super::fetch::BegunFetch;
+use super::fetch::{self, BegunFetch};
 use super::responses::{Answered, Running};
 use super::{
-    admin, api_versions, features, fetch, groups, list_offsets, metadata, offset_for_leader_epoch,
-    produce, transactions,
+    api_versions, groups, list_offsets, metadata, offset_for_leader_epoch, produce, transactions,
 };
 use crate::close::CloseReason;
 use crate::flow::InFlight;
@@ -107,9 +106,6 @@ async fn execute(context: RequestContext) -> Result<Response, CloseReason> {
         KafkaApi::AddOffsetsToTxn => transactions::add_offsets(&context).await,
         KafkaApi::TxnOffsetCommit => transactions::commit_offsets(&context).await,
         KafkaApi::EndTxn => transactions::end(&context).await,
-        KafkaApi::WriteTxnMarkers => transactions::write_markers(&context).await,
-        KafkaApi::ListTransactions => transactions::list(&context).await,
-        KafkaApi::DescribeTransactions => transactions::describe(&context).await,
         KafkaApi::FindCoordinator => groups::find_coordinator(&context).await,
         KafkaApi::JoinGroup => groups::join(context).await,
         KafkaApi::SyncGroup => groups::sync(context).await,
@@ -117,50 +113,11 @@ async fn execute(context: RequestContext) -> Result<Response, CloseReason> {
         KafkaApi::LeaveGroup => groups::leave(&context).await,
         KafkaApi::OffsetCommit => groups::commit(&context).await,
         KafkaApi::OffsetFetch => groups::fetch(&context).await,
-        KafkaApi::OffsetDelete => groups::delete_offsets(&context).await,
-        KafkaApi::ListGroups => groups::list(&context).await,
-        KafkaApi::DescribeGroups => groups::describe(&context).await,
-        KafkaApi::DeleteGroups => groups::delete(&context).await,
         KafkaApi::ConsumerGroupHeartbeat => groups::consumer_heartbeat(&context).await,
-        KafkaApi::ConsumerGroupDescribe => groups::describe_consumer(&context).await,
-        KafkaApi::CreateTopics => admin::create_topics(&context).await,
-        KafkaApi::DeleteTopics => admin::delete_topics(&context).await,
-        KafkaApi::CreatePartitions => admin::create_partitions(&context).await,
-        KafkaApi::DeleteRecords => admin::delete_records(&context).await,
-        KafkaApi::DescribeConfigs => admin::describe_configs(&context).await,
-        KafkaApi::AlterConfigs => admin::alter_configs(&context).await,
-        KafkaApi::IncrementalAlterConfigs => admin::alter_configs_incrementally(&context).await,
-        KafkaApi::DescribeCluster => admin::describe_cluster(&context),
-        KafkaApi::DescribeLogDirs => admin::describe_log_dirs(&context).await,
-        KafkaApi::DescribeTopicPartitions => admin::describe_topic_partitions(&context).await,
-        KafkaApi::DescribeProducers => admin::describe_producers(&context).await,
-        KafkaApi::DescribeAcls => admin::acls::describe(&context),
-        KafkaApi::CreateAcls => admin::acls::create(&context).await,
-        KafkaApi::DeleteAcls => admin::acls::delete(&context).await,
-        KafkaApi::DescribeUserScramCredentials => admin::users::describe(&context),
-        KafkaApi::AlterUserScramCredentials => admin::users::alter(&context).await,
-        KafkaApi::DescribeClientQuotas => admin::quotas::describe(&context),
-        KafkaApi::AlterClientQuotas => admin::quotas::alter(&context).await,
-        KafkaApi::DescribeQuorum => admin::describe_quorum(&context).await,
-        KafkaApi::AddRaftVoter => admin::voters::add(&context).await,
-        KafkaApi::RemoveRaftVoter => admin::voters::remove(&context).await,
-        KafkaApi::ListConfigResources => admin::list_config_resources(&context),
-        KafkaApi::ElectLeaders => admin::elect_leaders(&context).await,
-        KafkaApi::AlterReplicaLogDirs => admin::alter_replica_log_dirs(&context),
-        KafkaApi::UnregisterBroker => admin::unregister_broker(&context).await,
-        KafkaApi::UpdateFeatures => features::update(&context).await,
-        KafkaApi::AlterPartitionReassignments => {
-            admin::alter_partition_reassignments(&context).await
-        }
-        KafkaApi::ListPartitionReassignments => admin::list_partition_reassignments(&context),
         KafkaApi::SaslHandshake | KafkaApi::SaslAuthenticate => {
             unreachable!("handled by the connection")
         }
         KafkaApi::Produce | KafkaApi::Fetch => unreachable!("dispatched by `start`"),
-        // The test `every_api_has_a_handler` fails if an API ends here.
-        _ => Err(CloseReason::UnknownApi {
-            key: context.api.key(),
-            version: context.version,
-        }),
+        _ => context.server().shared.admin.handle_kafka(&context).await,
     }
 }

@@ -16,12 +16,11 @@ use super::connection::Connection;
 use super::fetch_reply::FetchReply;
 use super::nodes::Nodes;
 use super::produce::PendingProduce;
-use super::response_budget::ResponseBudget;
 use super::topic_list::TopicList;
-use crate::ReceiveBudget;
 use crate::options::ListenerOptions;
 use crate::server::{self, Origin, adopt, enforce_timeouts};
 use crate::spares::Spares;
+use crate::{Admin, ReceiveBudget};
 
 /// State shared by a shard's Kafka connections.
 pub(super) type Server = server::Server<Connection>;
@@ -30,8 +29,7 @@ pub(super) struct Shared {
     pub(super) nodes: Arc<Nodes>,
     /// The last fetch session's id.
     pub(super) last_session: Cell<i32>,
-    /// For the responses to DescribeConfigs.
-    pub(super) response_budget: ResponseBudget,
+    pub(super) admin: Rc<dyn Admin>,
     pub(super) produces: Spares<PendingProduce>,
     pub(super) fetch_requests: Spares<TopicList<FetchPartition>>,
     pub(super) fetch_replies: Spares<FetchReply>,
@@ -53,6 +51,7 @@ impl KafkaListener {
         config: Arc<BrokerConfig>,
         receive_budget: Rc<ReceiveBudget>,
         nodes: Arc<Nodes>,
+        admin: Rc<dyn Admin>,
     ) -> Self {
         let shared = Shared {
             nodes,
@@ -60,7 +59,7 @@ impl KafkaListener {
             fetch_requests: Spares::default(),
             fetch_replies: Spares::default(),
             last_session: Cell::new(0),
-            response_budget: ResponseBudget::default(),
+            admin,
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [

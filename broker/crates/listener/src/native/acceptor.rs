@@ -70,7 +70,7 @@ impl Acceptor {
             start,
             serving: Event::new(),
         });
-        let accept = |listener| corelog_runtime::spawn(Rc::clone(&state).accept(listener));
+        let accept = |listener| state.spawn_accept(listener);
         Self {
             _accepting: listeners.into_iter().map(accept).collect(),
             state,
@@ -89,6 +89,11 @@ impl Acceptor {
 }
 
 impl AcceptorState {
+    /// Not generic, so that the loop is compiled in this crate.
+    fn spawn_accept(self: &Rc<Self>, listener: Listener) -> Task<()> {
+        corelog_runtime::spawn(Rc::clone(self).accept(listener))
+    }
+
     async fn accept(self: Rc<Self>, listener: Listener) {
         let mut log_rate_limiter = LogRateLimiter::default();
         loop {

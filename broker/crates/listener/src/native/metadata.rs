@@ -92,7 +92,7 @@ pub(super) async fn respond_after_catching_up(
 }
 
 /// Whether a topic is missing from this shard's image but may be known to another broker.
-pub(super) fn names_unknown_topic(access: &Access, topics: Option<&[TopicSelector]>) -> bool {
+pub fn names_unknown_topic(access: &Access, topics: Option<&[TopicSelector]>) -> bool {
     let image = access.router().image();
     let mut selectors = topics.unwrap_or_default().iter();
     image.brokers.len() > 1
@@ -105,7 +105,7 @@ pub(super) fn names_unknown_topic(access: &Access, topics: Option<&[TopicSelecto
 }
 
 /// The topic that a selector names.
-pub(super) fn find<'a>(
+pub fn find<'a>(
     access: &Access,
     image: &'a MetadataImage,
     selector: &TopicSelector,
@@ -116,7 +116,7 @@ pub(super) fn find<'a>(
     }
 }
 
-pub(super) fn visible_topics<'a>(
+pub fn visible_topics<'a>(
     access: &Access,
     image: &'a MetadataImage,
 ) -> impl Iterator<Item = &'a TopicImage> {
@@ -125,7 +125,7 @@ pub(super) fn visible_topics<'a>(
 }
 
 /// The name and id for the response about a topic that is unknown or denied.
-pub(super) fn name_and_id(selector: TopicSelector) -> (String, TopicId) {
+pub fn name_and_id(selector: TopicSelector) -> (String, TopicId) {
     match selector {
         TopicSelector::Name(name) => (name, TopicId::ZERO),
         TopicSelector::Id(id) => (String::new(), id),
@@ -133,7 +133,7 @@ pub(super) fn name_and_id(selector: TopicSelector) -> (String, TopicId) {
 }
 
 /// The shard that owns a partition on its leader; shard 0 where there is no leader to ask.
-pub(super) fn leader_shard(
+pub fn leader_shard(
     image: &MetadataImage,
     topic_id: TopicId,
     index: PartitionIndex,

@@ -7,21 +7,10 @@
 //! The wire format is in `protocol/docs/native_wire_format.md`.
 
 mod acceptor;
-mod alter_topic_configs;
+mod admin;
 mod api_versions;
 mod authenticate;
-mod cluster;
 mod connection;
-mod create_partitions;
-mod create_topics;
-mod delete_records;
-mod delete_topics;
-mod describe_balance;
-mod describe_configs;
-mod describe_node;
-mod describe_replicas;
-mod describe_shard;
-mod describe_topics;
 mod fetch;
 mod framing;
 mod groups;
@@ -29,16 +18,13 @@ mod hello;
 mod init_producer_id;
 mod large_produce;
 mod list_offsets;
-mod metadata;
+pub mod metadata;
 mod outbox;
 mod produce;
-mod reassignments;
 mod receiver;
-mod remote;
 mod reply_order;
 mod request;
 mod responses;
-mod security;
 mod server;
 mod subscribe;
 #[cfg(test)]
@@ -47,4 +33,6 @@ mod throttling;
 mod transactions;
 
 pub use acceptor::Acceptor;
+pub use admin::{AdminConnection, AdminRequest, AdminResponse, Handling};
+pub use groups::by_topic;
 pub use server::NativeListener;

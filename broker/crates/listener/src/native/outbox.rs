@@ -5,21 +5,11 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use corelog_protocol::native::messages::{
-    AbortTransactionResponse, AlterAclsResponse, AlterBrokerConfigsResponse, AlterQuotasResponse,
-    AlterTopicConfigsResponse, AlterUsersResponse, ApiVersionsResponse, AuthenticateResponse,
-    ChangeVoterResponse, ConsumerGroupHeartbeatResponse, CreatePartitionsResponse,
-    CreateTopicsResponse, DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsResponse,
-    DescribeAclsResponse, DescribeBalanceResponse, DescribeClusterResponse,
-    DescribeConfigsResponse, DescribeGroupsResponse, DescribeNodeResponse,
-    DescribeProducersResponse, DescribeQuotasResponse, DescribeRemoteLogsResponse,
-    DescribeShardResponse, DescribeTopicsResponse, DescribeTransactionsResponse,
-    DescribeUsersResponse, DrainBrokerResponse, ElectLeadersResponse, EndTransactionResponse,
-    ErrorResponse, FinalizeUpgradeResponse, FindCoordinatorResponse,
+    ApiVersionsResponse, AuthenticateResponse, ConsumerGroupHeartbeatResponse,
+    EndTransactionResponse, ErrorResponse, FindCoordinatorResponse,
     FindTransactionCoordinatorResponse, GoodbyePush, HelloWithToken, InitProducerIdResponse,
-    InitTransactionsResponse, ListGroupsResponse, ListOffsetsResponse, ListTransactionsResponse,
-    MetadataResponse, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchResponse,
-    ProduceResponse, ReassignResponse, RemoveBrokerResponse, ReplicasWithDamage,
-    RestoreTopicResponse, StableOffsetFetchResponse, SubscribeResponse,
+    InitTransactionsResponse, ListOffsetsResponse, MetadataResponse, OffsetCommitResponse,
+    OffsetFetchResponse, ProduceResponse, StableOffsetFetchResponse, SubscribeResponse,
     TransactionOffsetCommitResponse, UnsubscribeResponse,
 };
 use corelog_protocol::native::{Encoder, FrameError, FrameKind};
@@ -27,6 +17,7 @@ use corelog_replica::partition::FetchedData;
 use corelog_runtime::Notify;
 use corelog_types::ApiError;
 
+use super::admin::AdminResponse;
 use super::fetch::FetchReply;
 use super::produce::PendingProduce;
 use crate::flow::InFlight;
@@ -45,54 +36,20 @@ pub(super) enum Reply {
     Authenticate(AuthenticateResponse),
     ApiVersions(ApiVersionsResponse),
     Metadata(Box<MetadataResponse>),
-    CreateTopics(CreateTopicsResponse),
-    DeleteTopics(DeleteTopicsResponse),
-    DescribeTopics(DescribeTopicsResponse),
-    AlterTopicConfigs(AlterTopicConfigsResponse),
-    CreatePartitions(CreatePartitionsResponse),
-    DescribeConfigs(DescribeConfigsResponse),
     Produce(Box<PendingProduce>),
     Fetch(Box<FetchReply>),
     ListOffsets(ListOffsetsResponse),
-    DeleteRecords(DeleteRecordsResponse),
     InitProducerId(InitProducerIdResponse),
     FindCoordinator(FindCoordinatorResponse),
     ConsumerGroupHeartbeat(Box<ConsumerGroupHeartbeatResponse>),
     OffsetCommit(OffsetCommitResponse),
     OffsetFetch(OffsetFetchResponse),
-    OffsetDelete(OffsetDeleteResponse),
-    ListGroups(ListGroupsResponse),
-    DescribeGroups(DescribeGroupsResponse),
-    DeleteGroups(DeleteGroupsResponse),
     FindTransactionCoordinator(FindTransactionCoordinatorResponse),
     InitTransactions(InitTransactionsResponse),
     EndTransaction(EndTransactionResponse),
     TransactionOffsetCommit(TransactionOffsetCommitResponse),
     StableOffsetFetch(StableOffsetFetchResponse),
-    ListTransactions(ListTransactionsResponse),
-    DescribeTransactions(DescribeTransactionsResponse),
-    DescribeProducers(DescribeProducersResponse),
-    AbortTransaction(AbortTransactionResponse),
-    DescribeCluster(Box<DescribeClusterResponse>),
-    DescribeBalance(Box<DescribeBalanceResponse>),
-    DescribeRemoteLogs(Box<DescribeRemoteLogsResponse>),
-    RestoreTopic(RestoreTopicResponse),
-    ChangeVoter(ChangeVoterResponse),
-    RemoveBroker(RemoveBrokerResponse),
-    DescribeReplicas(Box<ReplicasWithDamage>),
-    ElectLeaders(ElectLeadersResponse),
-    Reassign(ReassignResponse),
-    DrainBroker(DrainBrokerResponse),
-    FinalizeUpgrade(FinalizeUpgradeResponse),
-    AlterBrokerConfigs(AlterBrokerConfigsResponse),
-    DescribeNode(Box<DescribeNodeResponse>),
-    DescribeShard(Box<DescribeShardResponse>),
-    DescribeUsers(DescribeUsersResponse),
-    AlterUsers(AlterUsersResponse),
-    DescribeAcls(DescribeAclsResponse),
-    AlterAcls(AlterAclsResponse),
-    DescribeQuotas(DescribeQuotasResponse),
-    AlterQuotas(AlterQuotasResponse),
+    Admin(Box<dyn AdminResponse>),
     Subscribe(SubscribeResponse),
     Unsubscribe(UnsubscribeResponse),
     /// Records for a subscription.
@@ -136,16 +93,9 @@ impl Reply {
             Self::Authenticate(message) => encoder.frame(Response, id, message, payload, out),
             Self::ApiVersions(message) => encoder.frame(Response, id, message, payload, out),
             Self::Metadata(message) => encoder.frame(Response, id, &**message, payload, out),
-            Self::CreateTopics(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DeleteTopics(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeTopics(message) => encoder.frame(Response, id, message, payload, out),
-            Self::AlterTopicConfigs(message) => encoder.frame(Response, id, message, payload, out),
-            Self::CreatePartitions(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeConfigs(message) => encoder.frame(Response, id, message, payload, out),
             Self::Produce(it) => encoder.frame(Response, id, &it.response, payload, out),
             Self::Fetch(it) => encoder.frame(Response, id, &it.response, payload, out),
             Self::ListOffsets(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DeleteRecords(message) => encoder.frame(Response, id, message, payload, out),
             Self::InitProducerId(message) => encoder.frame(Response, id, message, payload, out),
             Self::FindCoordinator(message) => encoder.frame(Response, id, message, payload, out),
             Self::ConsumerGroupHeartbeat(message) => {
@@ -153,10 +103,6 @@ impl Reply {
             }
             Self::OffsetCommit(message) => encoder.frame(Response, id, message, payload, out),
             Self::OffsetFetch(message) => encoder.frame(Response, id, message, payload, out),
-            Self::OffsetDelete(message) => encoder.frame(Response, id, message, payload, out),
-            Self::ListGroups(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeGroups(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DeleteGroups(message) => encoder.frame(Response, id, message, payload, out),
             Self::FindTransactionCoordinator(message) => {
                 encoder.frame(Response, id, message, payload, out)
             }
@@ -166,36 +112,7 @@ impl Reply {
                 encoder.frame(Response, id, message, payload, out)
             }
             Self::StableOffsetFetch(message) => encoder.frame(Response, id, message, payload, out),
-            Self::ListTransactions(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeTransactions(message) => {
-                encoder.frame(Response, id, message, payload, out)
-            }
-            Self::DescribeProducers(message) => encoder.frame(Response, id, message, payload, out),
-            Self::AbortTransaction(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeCluster(message) => encoder.frame(Response, id, &**message, payload, out),
-            Self::DescribeRemoteLogs(message) => {
-                encoder.frame(Response, id, &**message, payload, out)
-            }
-            Self::RestoreTopic(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeBalance(message) => encoder.frame(Response, id, &**message, payload, out),
-            Self::ChangeVoter(message) => encoder.frame(Response, id, message, payload, out),
-            Self::RemoveBroker(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeReplicas(message) => {
-                encoder.frame(Response, id, &**message, payload, out)
-            }
-            Self::ElectLeaders(message) => encoder.frame(Response, id, message, payload, out),
-            Self::Reassign(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DrainBroker(message) => encoder.frame(Response, id, message, payload, out),
-            Self::FinalizeUpgrade(message) => encoder.frame(Response, id, message, payload, out),
-            Self::AlterBrokerConfigs(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeNode(message) => encoder.frame(Response, id, &**message, payload, out),
-            Self::DescribeShard(message) => encoder.frame(Response, id, &**message, payload, out),
-            Self::DescribeUsers(message) => encoder.frame(Response, id, message, payload, out),
-            Self::AlterUsers(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeAcls(message) => encoder.frame(Response, id, message, payload, out),
-            Self::AlterAcls(message) => encoder.frame(Response, id, message, payload, out),
-            Self::DescribeQuotas(message) => encoder.frame(Response, id, message, payload, out),
-            Self::AlterQuotas(message) => encoder.frame(Response, id, message, payload, out),
+            Self::Admin(message) => message.append_frame(id, encoder, out),
             Self::Subscribe(message) => encoder.frame(Response, id, message, payload, out),
             Self::Unsubscribe(message) => encoder.frame(Response, id, message, payload, out),
             Self::Push(it) => encoder.frame(Push, id, &it.response, payload, out),

@@ -5,8 +5,7 @@ use std::rc::Rc;
 
 use corelog_protocol::ErrorCode;
 use corelog_protocol::native::messages::{
-    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, DescribeBalanceRequest,
-    DescribeClusterRequest, ListGroupsRequest, MetadataRequest,
+    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, MetadataRequest,
 };
 use corelog_protocol::native::{ApiKey, DecodeError, Message};
 use corelog_shard::UnprovenLeaderships;
@@ -14,16 +13,14 @@ use corelog_types::ApiError;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 
+use super::admin::{AdminRequest, Handling};
 use super::connection::Connection;
-use super::fetch::BegunFetch;
+use super::fetch::{self, BegunFetch};
 use super::outbox::{Outgoing, Reply};
 use super::receiver::Request;
 use super::reply_order::ResponseSequence;
-use super::server::Server;
 use super::{
-    alter_topic_configs, api_versions, cluster, create_partitions, create_topics, delete_records,
-    delete_topics, describe_configs, describe_replicas, describe_shard, describe_topics, fetch,
-    groups, init_producer_id, list_offsets, metadata, produce, reassignments, security, subscribe,
+    api_versions, groups, init_producer_id, list_offsets, metadata, produce, subscribe,
     transactions,
 };
 use crate::close::CloseReason;
@@ -230,34 +227,9 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
             let response = list_offsets::handle(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::ListOffsets)
         }
-        ApiKey::DeleteRecords => {
-            let response = delete_records::handle(
-                Rc::clone(server),
-                access,
-                decode(request)?,
-                request.arrived_at,
-            );
-            reply(response, Reply::DeleteRecords)
-        }
         ApiKey::InitProducerId => {
             let response = init_producer_id::handle(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::InitProducerId)
-        }
-        ApiKey::DescribeTopics => {
-            let response = describe_topics::handle(access, decode(request)?);
-            reply(response, Reply::DescribeTopics)
-        }
-        ApiKey::CreateTopics => {
-            let response = create_topics::handle(access, decode(request)?);
-            change(server, response, Reply::CreateTopics)
-        }
-        ApiKey::DeleteTopics => {
-            let response = delete_topics::handle(access, decode(request)?);
-            change(server, response, Reply::DeleteTopics)
-        }
-        ApiKey::AlterTopicConfigs => {
-            let response = alter_topic_configs::handle(access, decode(request)?);
-            change(server, response, Reply::AlterTopicConfigs)
         }
         ApiKey::ConsumerGroupHeartbeat => {
             let sender = connection.group_member();
@@ -276,36 +248,10 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
             let response = groups::fetch(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::OffsetFetch)
         }
-        ApiKey::OffsetDelete => {
-            let response = groups::delete_offsets(Rc::clone(server), access, decode(request)?);
-            reply(response, Reply::OffsetDelete)
-        }
         ApiKey::FindCoordinator => {
             let response = groups::find_coordinators(Rc::clone(server), access, decode(request)?);
             let reply = response.map(Reply::FindCoordinator);
             reply.map(Response::Lookup).boxed_local()
-        }
-        ApiKey::ListGroups => {
-            decode::<ListGroupsRequest>(request)?;
-            reply(groups::list(Rc::clone(server), access), Reply::ListGroups)
-        }
-        ApiKey::DescribeGroups => {
-            let response = groups::describe(Rc::clone(server), access, decode(request)?);
-            reply(response, Reply::DescribeGroups)
-        }
-        ApiKey::DeleteGroups => {
-            let response = groups::delete(Rc::clone(server), access, decode(request)?);
-            reply(response, Reply::DeleteGroups)
-        }
-        ApiKey::CreatePartitions => {
-            let response = create_partitions::handle(access, decode(request)?);
-            change(server, response, Reply::CreatePartitions)
-        }
-        ApiKey::DescribeConfigs => {
-            let described = describe_configs::handle(&access, &server.config, decode(request)?)?;
-            return Ok(Dispatched::Done(Response::Reply(Reply::DescribeConfigs(
-                described,
-            ))));
         }
         ApiKey::FindTransactionCoordinator => {
             let response =
@@ -344,109 +290,6 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
             let response = groups::fetch_stable(Rc::clone(server), access, decode(request)?);
             reply(response, Reply::StableOffsetFetch)
         }
-        ApiKey::ListTransactions => {
-            let response = transactions::list(Rc::clone(server), access, decode(request)?);
-            reply(response, Reply::ListTransactions)
-        }
-        ApiKey::DescribeTransactions => {
-            let response = transactions::describe(Rc::clone(server), access, decode(request)?);
-            reply(response, Reply::DescribeTransactions)
-        }
-        ApiKey::DescribeProducers => {
-            let response =
-                transactions::describe_producers(Rc::clone(server), access, decode(request)?);
-            reply(response, Reply::DescribeProducers)
-        }
-        ApiKey::AbortTransaction => {
-            let response = transactions::abort(Rc::clone(server), access, decode(request)?);
-            reply(response, Reply::AbortTransaction)
-        }
-        ApiKey::DescribeCluster => {
-            decode::<DescribeClusterRequest>(request)?;
-            let response = cluster::describe(access, connection.local_address.clone());
-            change(server, response, |it| Reply::DescribeCluster(Box::new(it)))
-        }
-        ApiKey::DescribeBalance => {
-            let asked = decode::<DescribeBalanceRequest>(request)?;
-            let response = super::describe_balance::handle(access, asked);
-            change(server, response, |it| Reply::DescribeBalance(Box::new(it)))
-        }
-        ApiKey::DescribeRemoteLogs => {
-            let logs = super::remote::describe(&access, &server.config, decode(request)?)?;
-            let reply = Reply::DescribeRemoteLogs(Box::new(logs));
-            return Ok(Dispatched::Done(Response::Reply(reply)));
-        }
-        ApiKey::RestoreTopic => {
-            let response = super::remote::restore(access, decode(request)?);
-            change(server, response, Reply::RestoreTopic)
-        }
-        ApiKey::ChangeVoter => {
-            let response = cluster::change_voter(access, decode(request)?);
-            change(server, response, Reply::ChangeVoter)
-        }
-        ApiKey::RemoveBroker => {
-            let response = cluster::remove_broker(access, decode(request)?);
-            change(server, response, Reply::RemoveBroker)
-        }
-        ApiKey::DescribeReplicas => {
-            let response = describe_replicas::handle(access, decode(request)?);
-            reply(response, |it| Reply::DescribeReplicas(Box::new(it)))
-        }
-        ApiKey::ElectLeaders => {
-            let response = reassignments::elect_leaders(access, decode(request)?);
-            change(server, response, Reply::ElectLeaders)
-        }
-        ApiKey::Reassign => {
-            let response = reassignments::reassign(access, decode(request)?);
-            change(server, response, Reply::Reassign)
-        }
-        ApiKey::DrainBroker => {
-            let response = reassignments::drain(access, decode(request)?);
-            change(server, response, Reply::DrainBroker)
-        }
-        ApiKey::FinalizeUpgrade => {
-            let response = cluster::finalize_upgrade(access, decode(request)?);
-            change(server, response, Reply::FinalizeUpgrade)
-        }
-        ApiKey::AlterBrokerConfigs => {
-            let response = cluster::alter_broker_configs(access, decode(request)?);
-            change(server, response, Reply::AlterBrokerConfigs)
-        }
-        ApiKey::DescribeNode => {
-            let response = super::describe_node::handle(access, decode(request)?);
-            change(server, response, |it| Reply::DescribeNode(Box::new(it)))
-        }
-        ApiKey::DescribeShard => {
-            let response = describe_shard::handle(&connection.access, decode(request)?)?;
-            let reply = Reply::DescribeShard(Box::new(response));
-            return Ok(Dispatched::Done(Response::Reply(reply)));
-        }
-        ApiKey::DescribeUsers => {
-            let reply =
-                Reply::DescribeUsers(security::describe_users(connection, decode(request)?)?);
-            return Ok(Dispatched::Done(Response::Reply(reply)));
-        }
-        ApiKey::AlterUsers => {
-            let response = security::alter_users(security::admin(connection), decode(request)?);
-            change(server, response, Reply::AlterUsers)
-        }
-        ApiKey::DescribeAcls => {
-            let reply = Reply::DescribeAcls(security::describe_acls(connection, decode(request)?)?);
-            return Ok(Dispatched::Done(Response::Reply(reply)));
-        }
-        ApiKey::AlterAcls => {
-            let response = security::alter_acls(security::admin(connection), decode(request)?);
-            change(server, response, Reply::AlterAcls)
-        }
-        ApiKey::DescribeQuotas => {
-            let reply =
-                Reply::DescribeQuotas(security::describe_quotas(connection, decode(request)?)?);
-            return Ok(Dispatched::Done(Response::Reply(reply)));
-        }
-        ApiKey::AlterQuotas => {
-            let response = security::alter_quotas(security::admin(connection), decode(request)?);
-            change(server, response, Reply::AlterQuotas)
-        }
         ApiKey::Hello => {
             return Err(ApiError::new(
                 ErrorCode::InvalidRequest,
@@ -459,13 +302,7 @@ fn begin(connection: &Rc<Connection>, request: &mut Request) -> Result<Dispatche
                 "only the broker sends Goodbye; a client closes its connection",
             ));
         }
-        // The test `every_api_has_a_handler` fails if an API ends here.
-        _ => {
-            return Err(ApiError::new(
-                ErrorCode::UnsupportedVersion,
-                format!("this broker does not serve {api}"),
-            ));
-        }
+        _ => return pass_to_admin(connection, api, request),
     };
     Ok(Dispatched::InProgress(boxed))
 }
@@ -480,23 +317,27 @@ fn reply<T: 'static>(
         .boxed_local()
 }
 
-/// Wraps a controller request, which may fail as a whole with an error frame.
-fn change<T: 'static>(
-    server: &Rc<Server>,
-    response: impl Future<Output = Result<T, ApiError>> + 'static,
-    reply: fn(T) -> Reply,
-) -> LocalBoxFuture<'static, Response> {
-    let server = Rc::clone(server);
-    let response = async move {
-        Response::Reply(match response.await {
-            Ok(response) => reply(response),
-            Err(rejection) => {
-                server.record_error(rejection.code);
-                Reply::error(rejection)
-            }
-        })
-    };
-    response.boxed_local()
+fn pass_to_admin(
+    connection: &Rc<Connection>,
+    api: ApiKey,
+    request: &Request,
+) -> Result<Dispatched, ApiError> {
+    let server = Rc::clone(&connection.server);
+    let handling = server.shared.admin.handle_native(AdminRequest {
+        api,
+        connection: Rc::<Connection>::clone(connection),
+        arrived_at: request.arrived_at,
+        metadata: &request.metadata,
+    })?;
+    Ok(match handling {
+        Handling::Done(response) => Dispatched::Done(Response::Reply(Reply::Admin(response))),
+        Handling::InProgress(response) => Dispatched::InProgress(Box::pin(async move {
+            let response = response
+                .await
+                .inspect_err(|it| server.record_error(it.code));
+            Response::Reply(response.map_or_else(Reply::error, Reply::Admin))
+        })),
+    })
 }
 
 /// Reads a request's table.

@@ -15,10 +15,10 @@ use super::acceptor::Acceptor;
 use super::connection::Connection;
 use super::fetch::FetchReply;
 use super::produce::PendingProduce;
-use crate::ReceiveBudget;
 use crate::options::ListenerOptions;
 use crate::server::{self, adopt, enforce_timeouts};
 use crate::spares::Spares;
+use crate::{Admin, ReceiveBudget};
 
 /// State shared by a shard's native connections.
 pub(super) type Server = server::Server<Connection>;
@@ -30,6 +30,7 @@ pub(super) struct Shared {
     pub(super) fetch_replies: Spares<FetchReply>,
     /// Takes inter-broker connections.
     pub(super) peer_acceptor: OnceCell<PeerAcceptor>,
+    pub(super) admin: Rc<dyn Admin>,
 }
 
 /// A handle to one shard's native listener. Cheap to clone.
@@ -47,12 +48,14 @@ impl NativeListener {
         options: ListenerOptions,
         config: Arc<BrokerConfig>,
         receive_budget: Rc<ReceiveBudget>,
+        admin: Rc<dyn Admin>,
     ) -> Self {
         let shared = Shared {
             encoder: RefCell::new(Encoder::new(options.frame_limits.for_replies())),
             produces: Spares::default(),
             fetch_replies: Spares::default(),
             peer_acceptor: OnceCell::new(),
+            admin,
         };
         let server = Rc::new(Server::new(router, options, config, receive_budget, shared));
         let tasks = [

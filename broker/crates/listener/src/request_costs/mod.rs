@@ -15,6 +15,7 @@ use corelog_runtime::testing::{allocations, launch_for_test, task_polls};
 use corelog_runtime::{BufferPool, Listener, Progress, Storage, beside, spawn};
 use corelog_shard::testing::one_topic::{BROKER, OneTopic};
 
+use crate::admin::NoAdmin;
 use crate::kafka::{KafkaListener, Nodes};
 use crate::native::NativeListener;
 use crate::native::tests::fixture::only_shard;
@@ -119,10 +120,18 @@ fn with_broker<T: Send + 'static>(
             options.clone(),
             config.clone(),
             budget.clone(),
+            Rc::new(NoAdmin),
         );
         native.admit(&acceptor, Rc::default());
         let nodes = Arc::new(Nodes::new(BROKER, None));
-        let kafka = KafkaListener::start(shard.router(), options, config, budget, nodes);
+        let kafka = KafkaListener::start(
+            shard.router(),
+            options,
+            config,
+            budget,
+            nodes,
+            Rc::new(NoAdmin),
+        );
         let _accepting = spawn(async move { kafka.accept(0, kafka_socket, Rc::default()).await });
         test(ports).await
     });

@@ -4,8 +4,10 @@
 use std::cmp::Reverse;
 use std::rc::Rc;
 
+use corelog_collections::DynSort;
+use corelog_log_core::partition::PartitionLog;
+
 use super::{Checkpointer, caches};
-use crate::partition::PartitionLog;
 
 /// An index of up to this size stays in memory.
 const SMALL_INDEX_BYTES: usize = 32 << 10;
@@ -31,7 +33,7 @@ impl Checkpointer {
             return;
         }
         logs.retain(|log| is_large(&log) && is_worth_rewriting(log));
-        logs.sort_by_cached_key(|log| Reverse(index_bytes(log)));
+        logs.dyn_sort_by_key(|log| Reverse(index_bytes(log)));
         for log in logs.iter().take(MAX_EVICTIONS) {
             excess = excess.saturating_sub(index_bytes(log));
             self.evict_index(log).await;

@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use corelog_log_core::partition::{Manifest, PartitionStart};
+use corelog_log_core::paths::JOURNAL_FOLDER;
+use corelog_log_core::producers::is_coherent;
+use corelog_log_core::transactions::Checkpointed;
 use corelog_protocol::{LeaderEpoch, Offset};
 use corelog_types::{FieldReader, TopicPartition};
 use crc32c::crc32c;
 
 use crate::Generation;
-use crate::partition::{Manifest, PartitionStart};
-use crate::paths::JOURNAL_FOLDER;
-use crate::producers::is_coherent;
-use crate::transactions::Checkpointed;
 
 pub(crate) const MAGIC: [u8; 4] = *b"CLCP";
 pub(crate) const FORMAT_VERSION: u16 = 6;
@@ -256,8 +256,8 @@ mod tests {
     use corelog_protocol::{PartitionIndex, TopicId};
 
     use super::*;
-    use crate::producers::example_producers;
-    use crate::transactions::example_transactions;
+    use corelog_log_core::producers::example_producers;
+    use corelog_log_core::transactions::example_transactions;
 
     fn checkpoint() -> Checkpoint {
         let id = |partition| TopicPartition {

@@ -16,17 +16,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use corelog_collections::InsertAll;
+use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::partition::{
+    LogSnapshot, OpenLogs, PartitionLog, WriteOutMode, write_txn_indexes,
+};
+use corelog_log_core::paths::{DATA_FOLDER, ShardFile};
+use corelog_log_core::resources::{Need, Resources};
+use corelog_log_core::segments::{Segment, Segments};
+use corelog_log_journal::partial_blocks::{self, PartialBlocks};
+use corelog_log_journal::{JournalFiles, ProgressFile};
 use futures_util::StreamExt;
 use futures_util::stream::{self, TryStreamExt};
 
 use super::LogFailure;
-use super::canary::{Canary, is_planted};
-use super::journal::partial_blocks::{self, PartialBlocks};
-use super::journal::{JournalFiles, ProgressFile};
-use super::partition::{LogSnapshot, OpenLogs, PartitionLog, WriteOutMode, write_txn_indexes};
-use super::paths::{DATA_FOLDER, ShardFile};
-use super::resources::{Need, Resources};
-use super::segments::{Segment, Segments};
 use format::Checkpoint;
 use invariants::{assert_consistent, assert_covers};
 
@@ -238,7 +241,7 @@ impl Checkpointer {
         let known = logs
             .iter()
             .map(|log| (log.id(), log.state().checkpointed().clone()));
-        let mut partitions: BTreeMap<_, _> = known.collect();
+        let mut partitions: BTreeMap<_, _> = known.insert_all();
         for (log, log_snapshot) in finalized {
             // Skip partitions that were deleted in the meantime.
             if let Some(known) = partitions.get_mut(&log.id()) {
@@ -274,7 +277,7 @@ impl Checkpointer {
                 let block = log.state().partial_block_to_save()?;
                 Some((log.id(), block.to_vec()))
             })
-            .collect();
+            .insert_all();
         if blocks.is_empty() {
             return Ok(());
         }

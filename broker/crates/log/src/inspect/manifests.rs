@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::Offset;
 use corelog_types::TopicPartition;
 
@@ -42,11 +43,11 @@ impl SegmentManifest {
                 segment_gaps_end: manifest.gaps.between_segments_end,
                 first_crcs: crcs
                     .filter_map(|(base, crc)| Some((base, [crc?.written, crc?.cleaned])))
-                    .collect(),
+                    .insert_all(),
             };
             Some((id, manifest))
         });
-        Ok(manifests.collect())
+        Ok(manifests.insert_all())
     }
 
     /// Rewrites a checkpoint file of any version so that the next startup accepts a partition's

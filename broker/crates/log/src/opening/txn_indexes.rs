@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
+use corelog_collections::InsertAll;
+use corelog_log_core::partition::{PartitionLog, PartitionStart, directory};
+use corelog_log_core::segments::Segment;
+use corelog_log_core::transactions::{EXTENSION, Summary, TransactionIndex, Transactions};
 use corelog_protocol::Offset;
 use corelog_runtime::DirEntry;
-
-use crate::partition::{PartitionLog, PartitionStart, directory};
-use crate::segments::Segment;
-use crate::transactions::{EXTENSION, Summary, TransactionIndex, Transactions};
 
 /// Indexes to verify before the log is served, in offset order, each with whether its file may be
 /// valid.
@@ -20,7 +20,7 @@ pub(super) fn lengths(entries: &[DirEntry]) -> BTreeMap<Offset, u64> {
     let lists = entries.iter().filter(|it| it.name.ends_with(EXTENSION));
     lists
         .filter_map(|it| Some((directory::sidecar_base(Path::new(&it.name))?, it.len)))
-        .collect()
+        .insert_all()
 }
 
 /// Builds the log's transaction indexes. A file of the expected length is verified lazily, except

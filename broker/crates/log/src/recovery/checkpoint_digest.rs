@@ -7,13 +7,14 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 
+use corelog_collections::DynSort;
+use corelog_log_core::paths::JOURNAL_FOLDER;
 use corelog_runtime::Storage;
 use futures_util::future::LocalBoxFuture;
 
 use crc32c::crc32c_append;
 
 use crate::checkpoint::format::{HEADER_BYTES, header, start_checkpoint_path};
-use crate::paths::JOURNAL_FOLDER;
 use crate::{RecoveryError, ShardFile};
 
 /// A digest of all checkpoint headers, each of which contains its file's CRC.
@@ -35,7 +36,7 @@ impl CheckpointDigest {
             };
             let mut paths: Vec<_> = entries.iter().map(|it| dir.join(&it.name)).collect();
             paths.retain(|it| matches!(ShardFile::of(it), Some((_, ShardFile::Checkpoint))));
-            paths.sort();
+            paths.dyn_sort();
             let (mut generation, mut crc) = (0, 0);
             for paths in [vec![start_checkpoint_path()], paths] {
                 let parts = paths.iter().map(|path| (path.clone(), 0, HEADER_BYTES));

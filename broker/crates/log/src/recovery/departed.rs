@@ -7,14 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use corelog_collections::InsertAll;
+use corelog_log_core::partition::directory;
+use corelog_log_core::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 use corelog_protocol::TopicId;
 use corelog_runtime::{DirEntry, Storage, unix_millis};
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 
 use super::{KnownTopics, Recovered};
-use crate::partition::directory;
-use crate::paths::{DATA_FOLDER, QUARANTINE_DIR, quarantine_stem};
 use crate::{LogError, RecoveryError};
 
 /// Why the metadata does not assign a partition to this broker.
@@ -104,7 +105,7 @@ impl Recovered {
     ) -> Result<(), LogError> {
         let data = Path::new(DATA_FOLDER);
         let placed = topics.partitions.iter().map(|(id, name)| (name, *id));
-        let placed: BTreeMap<_, _> = placed.collect();
+        let placed: BTreeMap<_, _> = placed.insert_all();
         let entries = storage.list(data).await;
         for entry in entries.map_err(LogError::io("list", data))? {
             let placed = placed.get(&entry.name);

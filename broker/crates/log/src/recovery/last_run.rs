@@ -7,20 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use corelog_collections::InsertAll;
+use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
+use corelog_log_journal::format::GroupHeader;
+use corelog_log_journal::{ProgressFile, partial_blocks};
 use corelog_protocol::ShardId;
 use corelog_runtime::Storage;
 use corelog_types::TopicPartition;
 
 use super::RecoveryRules;
 use super::lost_checkpoints::{is_outdated, later_generation, unused_generation};
-use crate::canary::{Canary, is_planted};
 use crate::checkpoint::format::{
     Checkpoint, MAX_CHECKPOINT_BYTES, has_high_watermarks, has_wrong_format_number, other_format,
     start_checkpoint_path,
 };
-use crate::journal::format::GroupHeader;
-use crate::journal::{ProgressFile, partial_blocks};
-use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use crate::{Generation, PartitionStart, RecoveryError, ShardFile};
 
 /// A file of saved blocks, or a checkpoint, is copied up to this size.
@@ -183,7 +184,12 @@ impl LastRun {
             let start = self.partitions.get(id);
             start.is_some_and(|start| start.applied_sequence > 0)
         };
-        shard.overlay.iter().copied().filter(has_entries).collect()
+        shard
+            .overlay
+            .iter()
+            .copied()
+            .filter(has_entries)
+            .insert_all()
     }
 
     fn empty(generation: Generation) -> LastRun {
@@ -288,7 +294,7 @@ impl LastRun {
             };
             if overlay.generation == self.generation {
                 shard.checkpoint = Some(path);
-                shard.overlay = overlay.partitions.keys().copied().collect();
+                shard.overlay = overlay.partitions.keys().copied().insert_all();
                 shard.covered_sequence = overlay.covered_sequence;
                 shard.flushed_sequence = overlay.flushed_sequence;
                 // A shard's checkpoint lists a suspect partition only after its old log was

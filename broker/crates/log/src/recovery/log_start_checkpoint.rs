@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::Offset;
 use corelog_runtime::Storage;
 
@@ -52,7 +53,7 @@ fn decode(text: &str) -> Option<LogStarts> {
         is_all.then(|| (format!("{topic}-{partition}"), offset))
     });
     let starts: Vec<_> = starts.collect::<Option<_>>()?;
-    (starts.len() == count).then(|| starts.into_iter().collect())
+    (starts.len() == count).then(|| starts.into_iter().insert_all())
 }
 
 #[cfg(test)]

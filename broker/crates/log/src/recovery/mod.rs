@@ -27,19 +27,20 @@ mod unreadable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use corelog_collections::InsertAll;
+use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::partition::Redundancy;
+use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
+use corelog_log_core::resources::failure_marker;
+use corelog_log_journal::ring_scan::ScannedRing;
+use corelog_log_journal::{ScannedJournal, partial_blocks, scan_shard_journals};
 use corelog_protocol::TopicId;
 use corelog_runtime::{Progress, Storage};
 use corelog_types::TopicPartition;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::canary::{Canary, is_planted};
 use super::checkpoint::format::{Checkpoint, start_checkpoint_path};
-use super::journal::ring_scan::ScannedRing;
-use super::journal::{ScannedJournal, partial_blocks, scan_shard_journals};
-use super::partition::Redundancy;
-use super::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use super::resources::failure_marker;
 use super::{Generation, PartitionStart, RecoveryError};
 pub use checkpoint_digest::CheckpointDigest;
 use copied_directory::{has_restored_extents, record_copy, record_identity};
@@ -181,7 +182,7 @@ async fn replay_journals(
     let is_dropped = |id: &TopicPartition| {
         departed.contains(id) && matches!(absence(*id), Some(AbsenceReason::TopicGone))
     };
-    let dropped: BTreeSet<_> = touched.copied().filter(is_dropped).collect();
+    let dropped: BTreeSet<_> = touched.copied().filter(is_dropped).insert_all();
     let evidence: Vec<ShardCoverage> = journals.iter().map(ShardCoverage::of).collect();
 
     let mut partitions = std::mem::take(&mut last_run.partitions);
@@ -207,7 +208,7 @@ async fn replay_journals(
 
     // Preserve journals before the new generation invalidates them.
     let is_new = |id: &TopicPartition| !old_suspects.contains_key(id);
-    let new_suspects: BTreeSet<_> = outcome.suspects.keys().copied().filter(is_new).collect();
+    let new_suspects: BTreeSet<_> = outcome.suspects.keys().copied().filter(is_new).insert_all();
     let discards_journals = rules.is_redundant
         && !new_suspects.is_empty()
         && unknown.is_empty()
@@ -223,7 +224,7 @@ async fn replay_journals(
             .union(&unknown)
             .chain(&dropped)
             .copied()
-            .collect();
+            .insert_all();
         let shards: Vec<LastShard> = evidence
             .into_iter()
             .filter(|evidence| {
@@ -234,7 +235,7 @@ async fn replay_journals(
             .map(|evidence| evidence.shard)
             .collect();
         last_run.quarantine(storage, &shards).await?;
-        report_unknown_topics(&(&unknown | &dropped), &dir);
+        report_unknown_topics(&unknown.union(&dropped).copied().insert_all(), &dir);
         for id in unknown {
             // If the metadata is restored, the unreplayed segments must not be taken as complete.
             let reason = "an earlier start found metadata that does not know its topic";
@@ -306,7 +307,7 @@ async fn scan(
                     .appends()
                     .map(|it| it.entry.topic_partition)
                     .chain(journal.touched.iter().copied())
-                    .collect(),
+                    .insert_all(),
                 ring_loss: None,
                 ring,
                 journal,
@@ -334,7 +335,7 @@ async fn scan(
     }
     let owned: Vec<BTreeSet<TopicPartition>> = journals
         .iter()
-        .map(|it| it.shard.overlay.union(&it.touched).copied().collect())
+        .map(|it| it.shard.overlay.union(&it.touched).copied().insert_all())
         .collect();
     for (index, journal) in journals.iter_mut().enumerate() {
         let ids = topics.partitions.keys();
@@ -344,7 +345,7 @@ async fn scan(
                 let start = last_run.partitions.get(&id);
                 (id, start.map_or(0, |start| start.applied_sequence))
             })
-            .collect();
+            .insert_all();
     }
     Ok(journals)
 }
@@ -373,11 +374,11 @@ fn unknown_partitions(
         .chain(last_run.suspects.keys())
         .filter(|id| !topics.partitions.contains_key(id) && !topics.deleted.contains(&id.topic_id))
         .copied()
-        .collect()
+        .insert_all()
 }
 
 fn report_unknown_topics(unknown: &BTreeSet<TopicPartition>, dir: &Path) {
-    let topics: BTreeSet<TopicId> = unknown.iter().map(|id| id.topic_id).collect();
+    let topics: BTreeSet<TopicId> = unknown.iter().map(|id| id.topic_id).insert_all();
     for topic_id in topics {
         tracing::error!(
             %topic_id,

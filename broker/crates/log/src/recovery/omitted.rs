@@ -20,6 +20,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::partition::directory::{
+    EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in,
+};
+use corelog_log_core::paths::DATA_FOLDER;
+use corelog_log_core::segments::base_offset_of;
 use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, Storage};
 use corelog_types::TopicPartition;
@@ -28,10 +34,6 @@ use super::KnownTopics;
 use super::last_run::{LastRun, LastShard};
 use super::replay::ShardJournal;
 use crate::ShardFile;
-use crate::canary::{Canary, is_planted};
-use crate::partition::directory::{EPOCH_CHECKPOINT, PARTITION_METADATA, owner_named_in};
-use crate::paths::DATA_FOLDER;
-use crate::segments::base_offset_of;
 use crate::{PartitionStart, RecoveryError};
 
 /// The size limit for Kafka's text files in a partition directory.

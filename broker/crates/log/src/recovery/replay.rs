@@ -4,6 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use corelog_collections::InsertAll;
+use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::partition::Redundancy;
+use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
+use corelog_log_core::reread::read_with_retries;
+use corelog_log_core::segments::log_file_name;
+use corelog_log_journal::format::{EntryHeader, EntryKind};
+use corelog_log_journal::partial_blocks::{self, PartialBlocks};
+use corelog_log_journal::ring_scan::ScannedRing;
+use corelog_log_journal::{Prefetched, ScannedGroup, ScannedJournal};
 use corelog_runtime::{BLOCK, OpenMode, PartRead, Progress};
 use corelog_types::TopicPartition;
 use crc32c::crc32c;
@@ -15,15 +25,6 @@ use super::partition_replay::{PartitionReplay, ReplayError};
 use super::segment_rewrite::{Disk, Unsynced, WRITE_BYTES};
 use super::unreadable::{is_unreadable, unreadable_reason};
 use super::{KnownTopics, SCANNED_AT_ONCE};
-use crate::canary::{Canary, is_planted};
-use crate::journal::format::{EntryHeader, EntryKind};
-use crate::journal::partial_blocks::{self, PartialBlocks};
-use crate::journal::ring_scan::ScannedRing;
-use crate::journal::{Prefetched, ScannedGroup, ScannedJournal};
-use crate::partition::Redundancy;
-use crate::paths::{DATA_FOLDER, JOURNAL_FOLDER};
-use crate::reread::read_with_retries;
-use crate::segments::log_file_name;
 use crate::{Generation, PartitionStart, RecoveryError};
 
 /// The most bytes buffered across all partitions before they are written.
@@ -136,7 +137,7 @@ impl<'a> Replay<'a> {
             .flat_map(|it| &it.touched)
             .filter(|id| !self.suspects.contains_key(id))
             .copied()
-            .collect();
+            .insert_all();
         let mut checkpointed = Vec::new();
         let mut ends = Vec::new();
         for id in touched {

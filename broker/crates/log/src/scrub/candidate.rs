@@ -6,16 +6,16 @@
 
 use std::ops::Range;
 
+use corelog_log_core::partition::PartitionLog;
 use corelog_protocol::record::{Attributes, BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES};
 use corelog_protocol::record::{BatchHeader, BatchView, CRC_COVERS_FROM, split_batches};
 use corelog_protocol::{LeaderEpoch, Offset};
 use zerocopy::{FromZeros, IntoBytes};
 
-use super::RepairBatches;
 use super::named::{Condition, NamedBatches};
 use super::reader::PacedReader;
 use super::scan::{CorruptRange, MAGIC, RawHeader};
-use crate::partition::PartitionLog;
+use super::{Fetch, RepairBatches};
 
 /// What the other replicas have sent for one range.
 pub(super) struct Candidate {
@@ -48,13 +48,13 @@ pub(super) struct Part {
 }
 
 /// The other replicas. Where one cannot go on, the next one does.
-pub(super) struct Sources<'a, F> {
+pub(super) struct Sources<'a> {
     pub(super) count: usize,
     pub(super) first: usize,
-    pub(super) fetch: &'a F,
+    pub(super) fetch: Fetch<'a>,
 }
 
-impl<F: AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>> Sources<'_, F> {
+impl Sources<'_> {
     /// Fetches all that the sources have in the range, if that is at most `room` bytes.
     pub(super) async fn all_offsets(
         &self,

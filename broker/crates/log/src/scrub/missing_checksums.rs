@@ -6,36 +6,31 @@
 
 use std::rc::Rc;
 
+use corelog_log_core::partition::PartitionLog;
+use corelog_log_core::segments::checksums::{self, FileError};
+use corelog_log_core::segments::{Checksums, Segment};
+use corelog_log_scheduler::IoClass;
 use corelog_runtime::SpacePriority;
 
 use super::reader::{PacedReader, failed};
-use super::{RepairError, scan};
-use crate::partition::PartitionLog;
-use crate::resources::IoClass;
-use crate::segments::checksums::{self, FileError};
-use crate::segments::{Checksums, Segment};
+use super::{RepairError, Scrub, finish_segment, scan};
 
-#[doc(hidden)]
-impl PartitionLog {
-    /// Gives checksums to all batches that may lie beside a gap. A further call reads only the
-    /// segments that are new, have changed or have failed.
-    pub async fn complete_checksums(&self) -> Result<(), RepairError> {
-        let pending: Vec<Rc<Segment>> = {
-            let state = self.state();
-            let among_gaps = state.segments().range(..state.gaps().end).map(|it| it.1);
-            among_gaps
-                .filter(|it| it.may_lack_checksums())
-                .cloned()
-                .collect()
-        };
-        let mut result = Ok(());
-        for segment in pending {
-            if !self.corrupt_segments().contains_key(&segment.base_offset()) {
-                result = result.and(complete(self, &segment).await);
-            }
+pub(super) async fn complete_checksums(log: &PartitionLog) -> Result<(), RepairError> {
+    let pending: Vec<Rc<Segment>> = {
+        let state = log.state();
+        let among_gaps = state.segments().range(..state.gaps().end).map(|it| it.1);
+        among_gaps
+            .filter(|it| it.may_lack_checksums())
+            .cloned()
+            .collect()
+    };
+    let mut result = Ok(());
+    for segment in pending {
+        if !log.corrupt_segments().contains_key(&segment.base_offset()) {
+            result = result.and(complete(log, &segment).await);
         }
-        result
     }
+    result
 }
 
 async fn complete(log: &PartitionLog, segment: &Segment) -> Result<(), RepairError> {
@@ -61,7 +56,7 @@ async fn complete(log: &PartitionLog, segment: &Segment) -> Result<(), RepairErr
         };
         if !reader.is_closed && headers.has_gap {
             // Only a closed segment has a file, which outlasts the next restart.
-            log.finish_segment(base).await?;
+            finish_segment(log, base).await?;
             reader.check_current()?;
             continue;
         }

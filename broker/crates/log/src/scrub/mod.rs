@@ -25,12 +25,14 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use corelog_log_core::partition::PartitionLog;
+use corelog_log_scheduler::IoClass;
 use corelog_protocol::Offset;
 use corelog_runtime::sleep;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 
 use crate::ReadError;
-use crate::partition::PartitionLog;
-use crate::resources::IoClass;
 pub(crate) use checkpoints::CheckpointScrub;
 pub(crate) use damaged::read_damaged;
 use reader::PacedReader;
@@ -69,41 +71,96 @@ pub enum RepairError {
     Io { path: PathBuf, source: io::Error },
 }
 
-#[doc(hidden)]
-impl PartitionLog {
+/// The scrub and the repair of a [`PartitionLog`].
+pub trait Scrub {
     /// Checks the segment at `base` up to the last checkpoint, and returns how many bytes that
-    /// were. Corrupt batches are [reported](Self::corrupt_segments), and wrong indexes rebuilt.
-    pub async fn scrub_segment(&self, base: Offset) -> Result<u64, RepairError> {
-        let Some(mut reader) = PacedReader::open(self, base, IoClass::Scrub).await else {
-            return Ok(0);
-        };
-        if let Some(range) = check(&mut reader).await?.into_iter().next() {
-            self.report_corruption(&ReadError::Corrupt {
-                path: reader.segment.path().to_owned(),
-                position: range.bytes.start,
-                reason: range.reason,
-            });
-        }
-        Ok(reader.end)
-    }
+    /// were. Corrupt batches are reported, and wrong indexes rebuilt.
+    fn scrub_segment(&self, base: Offset) -> LocalBoxFuture<'_, Result<u64, RepairError>>;
 
     /// Reads the segment at `base` again, and replaces its corrupt batches. `fetch` asks one of
     /// `sources` other replicas, counted from 0, to [read](Self::read_for_repair) a range of
     /// offsets. Returns false if there was nothing to repair.
-    pub async fn repair_segment(
+    fn repair_segment(
+        &self,
+        base: Offset,
+        sources: usize,
+        fetch: impl AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>,
+    ) -> impl Future<Output = Result<bool, RepairError>>;
+
+    /// Reads the first of the batches that begin below `offsets.end`, from the one that holds
+    /// `offsets.start`, at the pace of the disk scheduler. Nothing from `end_offset` on is read.
+    fn read_for_repair(
+        &self,
+        offsets: Range<Offset>,
+        end_offset: Offset,
+    ) -> LocalBoxFuture<'_, Result<RepairBatches, RepairError>>;
+
+    /// Gives checksums to all batches that may lie beside a gap. A further call reads only the
+    /// segments that are new, have changed or have failed.
+    fn complete_checksums(&self) -> LocalBoxFuture<'_, Result<(), RepairError>>;
+}
+
+impl Scrub for PartitionLog {
+    fn scrub_segment(&self, base: Offset) -> LocalBoxFuture<'_, Result<u64, RepairError>> {
+        Box::pin(scrub_segment(self, base))
+    }
+
+    async fn repair_segment(
         &self,
         base: Offset,
         sources: usize,
         fetch: impl AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>,
     ) -> Result<bool, RepairError> {
+        let fetch = &fetch;
+        let boxed = move |source, offsets| fetch(source, offsets).boxed_local();
+        repair_segment(self, base, sources, &boxed).await
+    }
+
+    fn read_for_repair(
+        &self,
+        offsets: Range<Offset>,
+        end_offset: Offset,
+    ) -> LocalBoxFuture<'_, Result<RepairBatches, RepairError>> {
+        Box::pin(source::read_for_repair(self, offsets, end_offset))
+    }
+
+    fn complete_checksums(&self) -> LocalBoxFuture<'_, Result<(), RepairError>> {
+        Box::pin(missing_checksums::complete_checksums(self))
+    }
+}
+
+/// Asks another replica, given by its number, for a range of offsets.
+type Fetch<'a> = &'a dyn Fn(usize, Range<Offset>) -> LocalBoxFuture<'a, Option<RepairBatches>>;
+
+async fn scrub_segment(log: &PartitionLog, base: Offset) -> Result<u64, RepairError> {
+    let Some(mut reader) = PacedReader::open(log, base, IoClass::Scrub).await else {
+        return Ok(0);
+    };
+    if let Some(range) = check(&mut reader).await?.into_iter().next() {
+        log.report_corruption(&ReadError::Corrupt {
+            path: reader.segment.path().to_owned(),
+            position: range.bytes.start,
+            reason: range.reason,
+        });
+    }
+    Ok(reader.end)
+}
+
+fn repair_segment<'a>(
+    log: &'a PartitionLog,
+    base: Offset,
+    sources: usize,
+    fetch: Fetch<'a>,
+) -> LocalBoxFuture<'a, Result<bool, RepairError>> {
+    Box::pin(async move {
         // A patch is judged by the tombstones and transaction indexes that a running compaction may
         // be about to drop. No other one starts while the log is corrupt.
-        self.compaction.ended().await;
-        self.finish_segment(base).await?;
+        log.compaction.ended().await;
+        finish_segment(log, base).await?;
         // Consumers and followers may be waiting, so this gets more than the scrub's share.
-        let open = || PacedReader::open(self, base, IoClass::Replication);
+        let open = || PacedReader::open(log, base, IoClass::Replication);
         let Some(mut reader) = open().await else {
-            self.corruption.clear(base);
+            log.corruption.clear(base);
             return Ok(false);
         };
         if !reader.is_closed {
@@ -111,7 +168,7 @@ impl PartitionLog {
         }
         let mut ranges = check(&mut reader).await?;
         if ranges.is_empty() {
-            let dismissed = self.corruption.dismiss(base);
+            let dismissed = log.corruption.dismiss(base);
             dismissed.map_err(RepairError::Unconfirmed)?;
             let path = reader.segment.path().display();
             tracing::warn!(%path, "a second read of the segment finds no corruption");
@@ -126,7 +183,7 @@ impl PartitionLog {
             ranges = check(&mut reader).await?;
         }
         let Some(range) = ranges.into_iter().next() else {
-            self.corruption.clear(base);
+            log.corruption.clear(base);
             return Ok(true);
         };
         Err(RepairError::NoSource {
@@ -135,42 +192,36 @@ impl PartitionLog {
             offsets: range.offsets,
             reason: range.reason,
         })
-    }
+    })
+}
 
-    /// Closes the segment at `base` and waits for a checkpoint past it. From then on neither an
-    /// append nor a recovery writes to its file.
-    async fn finish_segment(&self, base: Offset) -> Result<(), RepairError> {
-        loop {
-            if self.is_going_away() {
-                return Err(RepairError::Interrupted);
-            }
-            let Some(segment) = self.state().segments().get(&base).cloned() else {
-                return Ok(());
-            };
-            let is_checkpointed = base < self.state().checkpointed().segment_base;
-            if segment.size() == 0 || (segment.is_sealed() && is_checkpointed) {
-                return Ok(());
-            }
-            if !segment.is_sealed() && !self.roll_idle() {
-                sleep(ROLL_RETRY_INTERVAL).await;
-                continue;
-            }
-            let rolled = self.flush_until(|state| state.journaled().segment().base_offset() > base);
-            rolled.await.map_err(|_| RepairError::Interrupted)?;
-            rewrite::checkpoint(self, &segment).await?;
+/// Closes the segment at `base` and waits for a checkpoint past it. From then on neither an
+/// append nor a recovery writes to its file.
+async fn finish_segment(log: &PartitionLog, base: Offset) -> Result<(), RepairError> {
+    loop {
+        if log.is_going_away() {
+            return Err(RepairError::Interrupted);
         }
+        let Some(segment) = log.state().segments().get(&base).cloned() else {
+            return Ok(());
+        };
+        let is_checkpointed = base < log.state().checkpointed().segment_base;
+        if segment.size() == 0 || (segment.is_sealed() && is_checkpointed) {
+            return Ok(());
+        }
+        if !segment.is_sealed() && !log.roll_idle() {
+            sleep(ROLL_RETRY_INTERVAL).await;
+            continue;
+        }
+        let rolled = log.flush_until(|state| state.journaled().segment().base_offset() > base);
+        rolled.await.map_err(|_| RepairError::Interrupted)?;
+        rewrite::checkpoint(log, &segment).await?;
     }
+}
 
-    /// Whether the log is deleted, or the shard's logs are closing or have failed.
-    pub fn is_going_away(&self) -> bool {
-        let lifecycle = &self.resources.lifecycle;
-        lifecycle.is_closing() || lifecycle.is_stopped() || self.state().is_deleted()
-    }
-
-    /// The most bytes of batches that one repair holds in memory.
-    fn max_patch_bytes(&self) -> usize {
-        self.resources.memory.reads.budget() / PATCH_MEMORY_SHARE
-    }
+/// The most bytes of batches that one repair holds in memory.
+fn max_patch_bytes(log: &PartitionLog) -> usize {
+    log.resources.memory.reads.budget() / PATCH_MEMORY_SHARE
 }
 
 /// Returns the segment's corrupt ranges. If it has none, rebuilds its indexes where they are wrong.

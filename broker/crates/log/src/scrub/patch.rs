@@ -6,6 +6,8 @@
 
 use std::ops::Range;
 
+use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::segments::checksums::CoveredPiece;
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BatchView, CRC_COVERS_FROM, split_batches};
 
@@ -14,9 +16,7 @@ use super::named::{Condition, NamedBatches};
 use super::reader::PacedReader;
 use super::scan::{CorruptRange, MAGIC_AT, RawHeader};
 use super::source::aborted_batches;
-use super::{RepairBatches, RepairError, sidecars};
-use crate::canary::{Canary, is_planted};
-use crate::segments::checksums::CoveredPiece;
+use super::{Fetch, RepairError, max_patch_bytes, sidecars};
 
 /// Checked batches that replace `bytes` of a segment.
 pub(super) struct Patch {
@@ -52,7 +52,7 @@ pub(super) async fn find(
     reader: &mut PacedReader<'_>,
     ranges: &mut [CorruptRange],
     sources: usize,
-    fetch: impl AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>,
+    fetch: Fetch<'_>,
 ) -> Result<Vec<Patch>, RepairError> {
     let pieces = sidecars::read_checksums(reader).await?;
     let mut patches: Vec<Option<Patch>> = ranges.iter().map(|_| None).collect();
@@ -62,14 +62,13 @@ pub(super) async fn find(
     let rounds = (0..sources.max(1)).map(|first| (Selection::AllOffsets, first));
     let rounds = rounds.chain((0..sources).map(|first| (Selection::NamedBatches, first)));
     for (selection, first) in rounds {
-        let (count, fetch) = (sources, &fetch);
         let sources = Sources {
-            count,
+            count: sources,
             first,
             fetch,
         };
         let held: usize = patches.iter().flatten().map(|it| it.batches.len()).sum();
-        let mut room = reader.log.max_patch_bytes().saturating_sub(held);
+        let mut room = max_patch_bytes(reader.log).saturating_sub(held);
         let mut candidates = Vec::new();
         for (range, patch) in ranges.iter().zip(&patches) {
             reader.check_current()?;
@@ -128,7 +127,7 @@ pub(super) async fn find(
     let mut is_complete = patches.iter().all(Option::is_some);
     if is_complete && !patches.iter().flatten().all(is_identical) {
         let held: usize = patches.iter().flatten().map(|it| it.batches.len()).sum();
-        let room = reader.log.max_patch_bytes().saturating_sub(held);
+        let room = max_patch_bytes(reader.log).saturating_sub(held);
         is_complete = !mark_moves_beside(reader, ranges, &pieces, room).await?;
     }
     let patches = patches.into_iter().flatten();
@@ -179,7 +178,7 @@ async fn mark_moves_beside(
 /// only if nothing contradicts their headers: a batch that they do not name would be lost.
 async fn named_candidate(
     reader: &mut PacedReader<'_>,
-    sources: &Sources<'_, impl AsyncFn(usize, Range<Offset>) -> Option<RepairBatches>>,
+    sources: &Sources<'_>,
     range: &CorruptRange,
     ranges: &[CorruptRange],
     pieces: &[CoveredPiece],

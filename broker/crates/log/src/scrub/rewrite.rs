@@ -13,6 +13,9 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log_core::partition::PartitionLog;
+use corelog_log_core::segments::{FirstCrc, SIDECAR_EXTENSIONS, Segment, checksums};
+use corelog_log_core::transactions;
 use corelog_protocol::record::BATCH_HEADER_BYTES;
 use corelog_runtime::{BLOCK, File, OpenMode, SpacePriority, is_full, is_media_error, timeout};
 
@@ -20,9 +23,7 @@ use super::RepairError;
 use super::patch::{Fit, Patch};
 use super::reader::{PacedReader, failed};
 use super::scan::RawHeader;
-use crate::partition::PartitionLog;
-use crate::segments::{FirstCrc, SIDECAR_EXTENSIONS, Segment, checksums};
-use crate::{LogFailure, transactions};
+use crate::LogFailure;
 
 /// The ending of a repaired copy that has not replaced its segment yet.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".log.tmp";

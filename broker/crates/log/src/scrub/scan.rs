@@ -1,11 +1,13 @@
 //! Locates the corrupt batches of a segment: from the last intact batch to the next one.
 //!
-//! The checks are those of [a read](crate::reading), and the `.checksums` file. No CRC covers a
+//! The checks are those of [a read](corelog_log_core::reading), and the `.checksums` file. No CRC covers a
 //! batch's base offset, so that of a batch after a gap or after corruption counts only if the next
 //! batch agrees with it. Otherwise both are corrupt: either may have moved.
 
 use std::ops::Range;
 
+use corelog_log_core::segments::SegmentIndex;
+use corelog_log_core::segments::checksums::{self, Checksums, CoveredPiece};
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BATCH_HEADER_BYTES, BATCH_PREFIX_BYTES, BatchError};
 use corelog_protocol::record::{BatchHeader, CRC_COVERS_FROM};
@@ -13,10 +15,8 @@ use corelog_runtime::{BLOCK, header_crc32c};
 use crc32c::crc32c_append;
 use zerocopy::FromBytes;
 
-use super::RepairError;
 use super::reader::PacedReader;
-use crate::segments::SegmentIndex;
-use crate::segments::checksums::{self, Checksums, CoveredPiece};
+use super::{RepairError, max_patch_bytes};
 
 /// With more corrupt ranges than this, the rest of the segment counts as one.
 const MAX_RANGES: usize = 1024;
@@ -272,7 +272,7 @@ async fn next_intact(
     fault: &Fault,
 ) -> Result<Option<Boundary>, RepairError> {
     let mut position = fault.search_from;
-    let limit = position + reader.log.max_patch_bytes() as u64;
+    let limit = position + max_patch_bytes(reader.log) as u64;
     while position < limit.min(reader.file_end) {
         let bytes = reader.bytes_at(position, BATCH_HEADER_BYTES).await?;
         let Some(magics) = bytes.get(MAGIC_AT..) else {

@@ -3,15 +3,15 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use corelog_log_core::partition::PartitionLog;
+use corelog_log_core::transactions::Aborted;
+use corelog_log_scheduler::IoClass;
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchView, split_batches};
 
 use super::RepairError;
 use super::moved::{BaseOffsets, check_base_offsets};
 use super::reader::failed;
-use crate::partition::PartitionLog;
-use crate::resources::IoClass;
-use crate::transactions::Aborted;
 
 /// The size of one read, unless a single batch is larger.
 pub(super) const READ_BYTES: usize = 1 << 20;
@@ -37,73 +37,68 @@ pub struct RepairBatches {
     pub are_offsets_in_doubt: bool,
 }
 
-#[doc(hidden)]
-impl PartitionLog {
-    /// Reads the first of the batches that begin below `offsets.end`, from the one that holds
-    /// `offsets.start`, at the pace of the disk scheduler. Nothing from `end_offset` on is read.
-    pub async fn read_for_repair(
-        &self,
-        offsets: Range<Offset>,
-        end_offset: Offset,
-    ) -> Result<RepairBatches, RepairError> {
-        let revision = || {
-            let state = self.state();
-            (state.truncations(), state.transactions().invalidations())
-        };
-        let (before, disk) = (revision(), &self.resources.disk);
-        let first_dirty = self.compaction.first_dirty();
-        let unstable = self.first_unstable_offset();
-        let from = offsets.start.max(self.log_start_offset());
-        let may_have_gaps = from < self.state().gaps().end;
-        // Among gaps, each call checks whole pieces of the `.checksums` file, however little it sends.
-        let step = match may_have_gaps {
-            true => READ_BYTES,
-            false => disk.step(READ_BYTES),
-        };
-        // The read goes past `offsets.end`, because only a later batch shows where a gap ends.
-        let read = self.read_unconfirmed(from, end_offset, step).await;
-        let read = read.map_err(|error| failed(self.dir(), std::io::Error::other(error)))?;
-        let (bytes, mut next_offset) = (read.to_bytes(), read.next_offset.max(from));
-        drop(read);
-        let mut batches: Vec<_> = split_batches(&bytes).map_while(Result::ok).collect();
-        if batches.iter().map(BatchView::size_in_bytes).sum::<usize>() < bytes.len() {
-            return Err(failed(self.dir(), std::io::ErrorKind::InvalidData.into()));
-        }
-        let wanted = batches.partition_point(|it| it.base_offset() < offsets.end);
-        if let Some(unwanted) = batches.get(wanted) {
-            next_offset = unwanted.base_offset();
-        }
-        batches.truncate(wanted);
-        let end = next_offset.min(offsets.end);
-        let size: usize = batches.iter().map(BatchView::size_in_bytes).sum();
-        let base_offsets = match may_have_gaps && from < end {
-            true => check_base_offsets(self, from..end, size as u64).await?,
-            false => BaseOffsets::Confirmed,
-        };
-        let has_moved = base_offsets == BaseOffsets::Moved;
-        let aborted = match !has_moved && unstable.is_none_or(|first| first >= end) {
-            true => self.aborted_within(from, end).await.ok(),
-            false => None,
-        };
-        if revision() != before {
-            return Err(RepairError::Interrupted);
-        }
-        let found = RepairBatches {
-            from,
-            next_offset,
-            batches: bytes.slice(..size),
-            end_offset,
-            // Read last: compaction raises it before a tombstone disappears.
-            dropped_tombstones_end: self.dropped_tombstones_end(),
-            first_dirty: first_dirty.min(self.compaction.first_dirty()),
-            aborted: aborted.map(|it| aborted_batches(&batches, &it)),
-            are_offsets_in_doubt: base_offsets != BaseOffsets::Confirmed,
-        };
-        let is_over = || self.is_going_away();
-        disk.admit(IoClass::Replication, bytes.len() as u64, 0.0, is_over)
-            .await;
-        Ok(found)
+pub(super) async fn read_for_repair(
+    log: &PartitionLog,
+    offsets: Range<Offset>,
+    end_offset: Offset,
+) -> Result<RepairBatches, RepairError> {
+    let revision = || {
+        let state = log.state();
+        (state.truncations(), state.transactions().invalidations())
+    };
+    let (before, disk) = (revision(), &log.resources.disk);
+    let first_dirty = log.compaction.first_dirty();
+    let unstable = log.first_unstable_offset();
+    let from = offsets.start.max(log.log_start_offset());
+    let may_have_gaps = from < log.state().gaps().end;
+    // Among gaps, each call checks whole pieces of the `.checksums` file, however little it sends.
+    let step = match may_have_gaps {
+        true => READ_BYTES,
+        false => disk.step(READ_BYTES),
+    };
+    // The read goes past `offsets.end`, because only a later batch shows where a gap ends.
+    let read = log.read_unconfirmed(from, end_offset, step).await;
+    let read = read.map_err(|error| failed(log.dir(), std::io::Error::other(error)))?;
+    let (bytes, mut next_offset) = (read.to_bytes(), read.next_offset.max(from));
+    drop(read);
+    let mut batches: Vec<_> = split_batches(&bytes).map_while(Result::ok).collect();
+    if batches.iter().map(BatchView::size_in_bytes).sum::<usize>() < bytes.len() {
+        return Err(failed(log.dir(), std::io::ErrorKind::InvalidData.into()));
     }
+    let wanted = batches.partition_point(|it| it.base_offset() < offsets.end);
+    if let Some(unwanted) = batches.get(wanted) {
+        next_offset = unwanted.base_offset();
+    }
+    batches.truncate(wanted);
+    let end = next_offset.min(offsets.end);
+    let size: usize = batches.iter().map(BatchView::size_in_bytes).sum();
+    let base_offsets = match may_have_gaps && from < end {
+        true => check_base_offsets(log, from..end, size as u64).await?,
+        false => BaseOffsets::Confirmed,
+    };
+    let has_moved = base_offsets == BaseOffsets::Moved;
+    let aborted = match !has_moved && unstable.is_none_or(|first| first >= end) {
+        true => log.aborted_within(from, end).await.ok(),
+        false => None,
+    };
+    if revision() != before {
+        return Err(RepairError::Interrupted);
+    }
+    let found = RepairBatches {
+        from,
+        next_offset,
+        batches: bytes.slice(..size),
+        end_offset,
+        // Read last: compaction raises it before a tombstone disappears.
+        dropped_tombstones_end: log.dropped_tombstones_end(),
+        first_dirty: first_dirty.min(log.compaction.first_dirty()),
+        aborted: aborted.map(|it| aborted_batches(&batches, &it)),
+        are_offsets_in_doubt: base_offsets != BaseOffsets::Confirmed,
+    };
+    let is_over = || log.is_going_away();
+    disk.admit(IoClass::Replication, bytes.len() as u64, 0.0, is_over)
+        .await;
+    Ok(found)
 }
 
 /// The base offsets of the batches that have records of one of these transactions, which are in the

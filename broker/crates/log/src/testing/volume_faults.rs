@@ -57,6 +57,7 @@ impl Mix {
 }
 
 /// Stops at the first seed that fails, unless `CORELOG_TEST_KEEP_GOING` is set.
+#[inline]
 pub fn run_seeds(usual: u64) {
     let keeps_going = std::env::var_os("CORELOG_TEST_KEEP_GOING").is_some();
     let mut failed = Vec::new();
@@ -78,6 +79,7 @@ pub fn run_seeds(usual: u64) {
     assert!(failed.is_empty(), "these seeds fail: {failed:?}");
 }
 
+#[inline]
 pub fn run_seed(seed: u64, mix: Mix) -> Result<(), Fault> {
     let mut simulator = Simulator::new(seed);
     Scenario::new(&simulator, mix).run(&mut simulator)
@@ -106,6 +108,7 @@ struct Backup {
 }
 
 impl Scenario {
+    #[inline]
     fn new(simulator: &Simulator, mix: Mix) -> Scenario {
         let mut random = StdRng::seed_from_u64(simulator.seed());
         let plan = plan(&mut random, Stop::PowerCut);
@@ -121,6 +124,7 @@ impl Scenario {
         }
     }
 
+    #[inline]
     fn run(&mut self, simulator: &mut Simulator) -> Result<(), Fault> {
         self.disk.set_flushes_as_one(self.random.random());
         self.disk.set_syncs_together(self.random.random());
@@ -144,6 +148,7 @@ impl Scenario {
         simulator.run(async { self.start_healthy().await.map(drop) })
     }
 
+    #[inline]
     fn inject_fault(&mut self, simulator: &mut Simulator) -> Result<(), Fault> {
         let mut faults = vec![Mix::ReadErrors, Mix::UnsyncedCopies, Mix::Snapshots];
         faults.retain(|it| self.mix.has(*it));
@@ -205,6 +210,7 @@ impl Scenario {
         Ok(rig)
     }
 
+    #[inline]
     fn interrupt_a_start(&mut self, simulator: &mut Simulator) {
         let steps = self.random.random_range(1..STEPS_OF_A_START);
         self.note(format!("a start of at most {steps} steps"));
@@ -238,6 +244,7 @@ impl Scenario {
 
     /// Picks operations of one kind or of all, on one kind of file or on all. After a few of them,
     /// one fails, or several, or all the rest. Or one partition is unreadable from the beginning.
+    #[inline]
     fn fail_reads(&mut self) {
         use Operation::{List, Open, Read};
         let random = &mut self.random;
@@ -339,6 +346,7 @@ impl Scenario {
         ended
     }
 
+    #[inline]
     fn stop(&mut self, simulator: &mut Simulator) {
         if self.plan.stop == Stop::Kill || self.random.random() {
             self.note("a kill");
@@ -353,6 +361,7 @@ impl Scenario {
     }
 
     /// A snapshot equals a power cut, so none is taken while the records need not survive one.
+    #[inline]
     fn take_snapshot(&self) -> Option<Backup> {
         let is_safe = self.plan.stop == Stop::PowerCut && self.unsynced.is_none();
         (is_safe && self.mix.has(Mix::Snapshots)).then(|| {
@@ -361,11 +370,13 @@ impl Scenario {
         })
     }
 
+    #[inline]
     fn backup(&self, folder: DirectorySnapshot) -> Backup {
         let models = self.models.iter().map(|it| it.borrow().clone()).collect();
         Backup { folder, models }
     }
 
+    #[inline]
     fn copy_back(&mut self, source: Backup, tool: CopyTool) {
         self.disk.copy_back(&source.folder, tool).unwrap();
         for (model, then) in self.models.iter().zip(&source.models) {

@@ -7,6 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BufMut;
+use corelog_log_core::segments::base_offset_of;
+use corelog_log_core::segments::checksums::{Checksums, EXTENSION};
 use corelog_protocol::record::{BatchView, split_batches};
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::{BufferPool, SimulatedDisk, Storage, is_full, sleep, spawn};
@@ -16,8 +18,6 @@ use rand::{Rng, SeedableRng};
 
 use super::model::{Fault, Model};
 use super::rig::{EPOCH, MEMORY, Rig, keyed_batch, small_options, start_if_recovered, synced};
-use crate::segments::base_offset_of;
-use crate::segments::checksums::{Checksums, EXTENSION};
 use crate::{AppendError, CompactionConfig, LogConfig, LogOptions, PartitionLog, RecoveryError};
 
 /// How the machine stops at the end of a round.

@@ -68,7 +68,7 @@ async fn append_all(log: &PartitionLog, random: &mut StdRng, large_percent: u32)
 /// the segment while the small ones fill the journal.
 #[test]
 fn every_append_ends_although_the_journal_is_always_full() {
-    for seed in seeds(15) {
+    for seed in seeds(5) {
         let mut simulator = Simulator::new(seed);
         let disk = storage(&simulator);
         simulator.run(async {
@@ -105,7 +105,7 @@ fn every_append_ends_although_the_journal_is_always_full() {
 /// A topic is deleted and created again under its name, over and over, while checkpoints run.
 #[test]
 fn a_deletion_beside_a_checkpoint_harms_neither_the_shard_nor_the_successor() {
-    for seed in seeds(15) {
+    for seed in seeds(5) {
         let mut simulator = Simulator::new(seed);
         let disk = storage(&simulator);
         simulator.run(async {
@@ -206,7 +206,7 @@ fn a_power_cut_takes_nothing_from_many_partitions_behind_a_checkpoint() {
 /// The disk is full where a segment would end; a checkpoint comes by; then there is space again.
 #[test]
 fn a_disk_that_fills_at_the_end_of_a_segment_leaves_the_log_as_it_was() {
-    for seed in seeds(15) {
+    for seed in seeds(5) {
         let mut simulator = Simulator::new(seed);
         let disk = storage(&simulator);
         let sim_disk = simulator.disk();

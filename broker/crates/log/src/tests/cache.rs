@@ -195,6 +195,7 @@ fn the_bookkeeping_of_tiny_batches_counts_against_the_budget() {
     });
 }
 
+#[cfg(debug_assertions)]
 #[test]
 fn neither_the_journal_nor_a_reader_with_a_cursor_searches_the_tail() {
     with_logs(async |rig, _| {

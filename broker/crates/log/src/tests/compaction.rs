@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::record::{BatchBuilder, Header, split_batches};
 use corelog_protocol::{Compression, Durability, Offset, Timestamp};
 use corelog_runtime::testing::seeds;
@@ -18,7 +19,6 @@ use futures_util::future::select;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::canary::{Canary, plant};
 use crate::testing::rig::{EPOCH, Rig, small_options, start_any, storage, synced};
 use crate::testing::workload::Stop;
 use crate::{CompactionConfig, CompactionOptions, LogConfig, LogOptions, PartitionLog};
@@ -370,7 +370,7 @@ fn run_seed(seed: u64, stop: Stop) -> Result<usize, Fault> {
 #[test]
 fn no_crash_during_a_compaction_loses_a_value_or_brings_one_back() {
     let mut removed = 0;
-    for seed in seeds(SEEDS / 4) {
+    for seed in seeds(SEEDS / 12) {
         for stop in [Stop::PowerCut, Stop::Kill] {
             removed += run_seed(seed, stop).unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
         }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// From the highest to the lowest, as `lib.rs` shows them. Unlisted modules are the lowest.
-const LAYERS: [&str; 16] = [
+/// From the highest to the lowest, as the `lib.rs` of this crate and of `corelog-log-core` show them.
+/// Unlisted modules are the lowest.
+const LAYERS: [&str; 15] = [
     "parts",
     "inspect",
     "replica_quarantine",
@@ -13,9 +14,8 @@ const LAYERS: [&str; 16] = [
     "opening",
     "recovery",
     "scrub",
-    "compaction",
     "checkpoint",
-    "journal",
+    "compaction",
     "truncation",
     "reading",
     "partition",
@@ -146,9 +146,15 @@ fn forbidden(inside: &Path, text: &str, exported: &BTreeMap<String, String>) -> 
 
 #[test]
 fn no_file_uses_a_layer_above_its_own() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    assert_layers("src", ("recover", "recovery"));
+    assert_layers("../log-core/src", ("LogError", "error"));
+}
+
+/// `name` is a re-export of `layer`, which shows that the crate's re-exports were parsed.
+fn assert_layers(sources: &str, (name, layer): (&str, &str)) {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(sources);
     let exported = exported(&std::fs::read_to_string(root.join("lib.rs")).unwrap());
-    assert_eq!(exported["recover"], "recovery");
+    assert_eq!(exported[name], layer);
     let mut all = Vec::new();
     files(&root, &mut all);
     let mut found = Vec::new();
@@ -174,7 +180,7 @@ fn every_way_to_use_a_layer_above_is_seen() {
         "use crate::{partition::{Tail, Chunk}, recovery::replay};",
         "use crate::{{checkpoint::{self}, Offset}, paths::ShardFile};",
         "use super::super::recovery::replay;",
-        "fn f() { super::super::journal::commit(); }",
+        "fn f() { super::super::compaction::plan(); }",
         "use crate::recover;",
     ] {
         let inside = Path::new("partition/append.rs");

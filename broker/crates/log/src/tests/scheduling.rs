@@ -10,7 +10,7 @@ use futures_util::future::join;
 
 use super::shared_disk::{Broker, CLOUD_VOLUME, Limits, NVME_DRIVE, append, configs, options};
 use crate::testing::rig::{keyed_batch, storage};
-use crate::{CompactionConfig, DiskOptions, PartitionLog};
+use crate::{CompactionConfig, DiskOptions, PartitionLog, Scrub};
 
 const OLD_BATCHES: i64 = 400;
 const BATCH_BYTES: usize = 60_000;

@@ -28,6 +28,7 @@ impl<'a> Reader<'a> {
         get_exact(length, &mut self.0).map_err(|error| in_field(what, error))
     }
 
+    #[inline(never)]
     pub(super) fn get<T: Field>(&mut self, what: &'static str) -> Result<T, RecordError> {
         T::get(&mut self.0).map_err(|error| in_field(what, error))
     }

@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io::Read;
 
+use corelog_collections::DynSort;
 use object_store::Certificate;
 
 use crate::config::{CA_FILE, OPTIONS_FILE, TIMEOUT_NAMES};
@@ -85,7 +86,7 @@ impl KeyFiles {
     fn address(&self) -> Vec<&(String, String)> {
         let mut address = Vec::from_iter(&self.options);
         address.retain(|it| ADDRESS.iter().any(|part| it.0.contains(part)));
-        address.sort_by(|one, other| one.0.cmp(&other.0));
+        address.dyn_sort_by(|one, other| one.0.cmp(&other.0));
         address
     }
 

@@ -382,7 +382,9 @@ fn the_log_says_where_a_kafka_client_should_connect() {
         client.write(Bytes::from_static(api_versions)).await;
         while client.receive().await.is_some() {}
         let logged = pair.theirs.node.logged.borrow();
-        let has_remedy = logged.keys().any(|it| it.contains("--bootstrap-server"));
+        let has_remedy = logged
+            .iter()
+            .any(|(it, _)| it.contains("--bootstrap-server"));
         assert!(has_remedy, "{logged:?}");
     });
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
 
 use super::copy_log_ids;
@@ -108,7 +109,9 @@ impl Catalog {
             .iter()
             .filter(|it| !in_use.contains(&it.prefix.id()));
         let copies = originals.flat_map(|it| copy_log_ids(&it.prefix, target, &it.topic));
-        let copies = BTreeSet::from_iter(copies.filter(|id| in_use.contains(id)));
+        let copies = copies
+            .filter(|id| in_use.contains(id))
+            .insert_all::<BTreeSet<_>>();
         self.logs.retain(|it| !copies.contains(&it.prefix.id()));
     }
 
@@ -131,7 +134,7 @@ impl Catalog {
     pub fn choose_all(&self) -> Vec<Result<Source<'_>, ChoiceError>> {
         let mut logs: BTreeMap<&str, Vec<&StoredLog>> = BTreeMap::new();
         let described = self.snapshot.iter().flat_map(|it| &it.topics);
-        let mut names = BTreeSet::from_iter(described.map(|it| &*it.name));
+        let mut names = described.map(|it| &*it.name).insert_all::<BTreeSet<_>>();
         for log in self.logs.iter().filter(|it| it.state != LogState::Dropped) {
             logs.entry(&log.topic).or_default().push(log);
             names.extend(log.is_candidate().then_some(&*log.topic));

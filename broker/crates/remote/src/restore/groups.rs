@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_protocol::{Offset, PartitionIndex, TopicId};
 
 use super::TopicPlan;
@@ -27,7 +28,7 @@ impl<'a> RestoredOffsets<'a> {
             .map(|it| (it.index, it.offsets.clone()));
         Self {
             plan,
-            ranges: ranges.collect(),
+            ranges: ranges.insert_all(),
             new_offsets: BTreeMap::new(),
         }
     }
@@ -68,10 +69,10 @@ pub fn group_commits<'a>(
     let by_id = topics
         .iter()
         .filter_map(|it| Some((it.plan.source_id?, it)));
-    let by_id: BTreeMap<TopicId, _> = by_id.collect();
+    let by_id: BTreeMap<TopicId, _> = by_id.insert_all();
     // If two files have a group, the later one counts.
     let mut files = Vec::from_iter(files);
-    files.sort_by_key(|it| it.written_at_ms);
+    files.dyn_sort_by_key(|it| it.written_at_ms);
     let mut commits = BTreeMap::new();
     for group in files.into_iter().flat_map(|it| &it.groups) {
         let offsets = group.offsets.iter().filter_map(|stored| {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use sha2::{Digest, Sha256};
 
@@ -160,7 +161,7 @@ impl TopicPlan {
             .objects
             .keys()
             .chain(recorded.into_iter().flat_map(BTreeMap::keys));
-        for &index in BTreeSet::from_iter(indexes) {
+        for &index in indexes.insert_all::<BTreeSet<_>>() {
             let recorded = recorded.and_then(|it| it.get(&index));
             let listed = log.objects.get(&index).map_or(&[][..], Vec::as_slice);
             let list = ObjectList::for_restore(listed, recorded);

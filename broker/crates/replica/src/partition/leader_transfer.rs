@@ -13,6 +13,7 @@ use std::time::Duration;
 use corelog_protocol::{Acks, BrokerId, LeaderEpoch};
 use corelog_runtime::{Instant, now, timeout};
 use corelog_types::LEASE_DURATION;
+use futures_util::future::LocalBoxFuture;
 
 use super::batches::Batches;
 use super::canary::{Canary, is_planted};
@@ -45,34 +46,37 @@ impl Partition {
     /// pending produces are acknowledged. Returns `None`, without pausing, if a transfer cannot
     /// succeed now.
     #[doc(hidden)]
-    pub async fn begin_transfer(&self, successor: BrokerId) -> Option<TransferGuard> {
-        let inner = &self.inner;
-        // The successor skips the lease wait, so this leader must have finished its own.
-        inner.check_lease_wait_over().ok()?;
-        let role_generation = {
-            let replica = inner.replica.borrow();
-            replica.check_leads().ok()?;
-            let followers = replica.isr_tracker()?;
-            let is_confirmed = followers.confirmed_at(successor)?.elapsed() < LEASE_DURATION;
-            let is_ready = followers.is_member(successor) && followers.agreed(successor).is_some();
-            (is_confirmed && is_ready).then(|| replica.role_generation())?
-        };
-        inner.produce_pauses.set(inner.produce_pauses.get() + 1);
-        let hold = TransferGuard {
-            inner: Rc::clone(inner),
-            role_generation,
-            successor,
-            since: now(),
-        };
-        // Produces still pending at the role change would fail, and resend records that are already
-        // in the log.
-        let is_settled = || hold.has_all() && !inner.replica.borrow().has_waiting_produces();
-        let _ = timeout(
-            CATCH_UP_TIMEOUT,
-            inner.wait_until(role_generation, is_settled),
-        )
-        .await;
-        Some(hold)
+    pub fn begin_transfer(&self, successor: BrokerId) -> LocalBoxFuture<'_, Option<TransferGuard>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            // The successor skips the lease wait, so this leader must have finished its own.
+            inner.check_lease_wait_over().ok()?;
+            let role_generation = {
+                let replica = inner.replica.borrow();
+                replica.check_leads().ok()?;
+                let followers = replica.isr_tracker()?;
+                let is_confirmed = followers.confirmed_at(successor)?.elapsed() < LEASE_DURATION;
+                let is_ready =
+                    followers.is_member(successor) && followers.agreed(successor).is_some();
+                (is_confirmed && is_ready).then(|| replica.role_generation())?
+            };
+            inner.produce_pauses.set(inner.produce_pauses.get() + 1);
+            let hold = TransferGuard {
+                inner: Rc::clone(inner),
+                role_generation,
+                successor,
+                since: now(),
+            };
+            // Produces still pending at the role change would fail, and resend records that are already
+            // in the log.
+            let is_settled = || hold.has_all() && !inner.replica.borrow().has_waiting_produces();
+            let _ = timeout(
+                CATCH_UP_TIMEOUT,
+                inner.wait_until(role_generation, is_settled),
+            )
+            .await;
+            Some(hold)
+        })
     }
 
     /// Withdraws an offer that the controller rejected. No duplicate of it may still be in flight.

@@ -380,8 +380,7 @@ impl PartitionInner {
                 Err(rejection) => return self.rejected(rejection).into(),
             }
         }
-        // Boxed, so that it does not enlarge every read's future.
-        Box::pin(self.read_remote(command, range, memory_deadline)).await
+        self.read_remote(command, range, memory_deadline).await
     }
 
     fn read_result(

@@ -8,6 +8,7 @@ use corelog_log::{FetchPermit, MemoryWait, ReadError, wait_for_memory};
 use corelog_protocol::{ErrorCode, Offset, Timestamp};
 use corelog_runtime::{Instant, sleep};
 use corelog_types::ApiError;
+use futures_util::future::LocalBoxFuture;
 
 use super::canary::{Canary, is_planted};
 use super::reading::{PartitionRead, ReadRange};
@@ -109,30 +110,32 @@ impl PartitionInner {
     }
 
     /// Like [`PartitionInner::try_read_remote`], but waits for the shard's fetch memory.
-    pub(super) async fn read_remote(
-        &self,
-        command: &FetchCommand,
+    pub(super) fn read_remote<'a>(
+        &'a self,
+        command: &'a FetchCommand,
         range: ReadRange,
         memory_deadline: Option<Instant>,
-    ) -> PartitionRead {
-        let mut permit = FetchPermit::default();
-        loop {
-            let bytes = match self.try_read_remote(command, range, permit) {
-                Ok(read) => return read,
-                Err(bytes) => bytes,
-            };
-            if bytes == 0 && is_planted(Canary::RemoteReadAwaited) {
-                sleep(Duration::from_millis(10)).await;
-            }
-            let memory = self.shard_log.fetch_memory().acquire_bytes(bytes);
-            let Some(acquired) = wait_for_memory(memory_deadline, memory).await else {
-                return PartitionRead {
-                    unread_bytes: UNREAD_BYTES,
-                    ..Outcome::ok(Fetched::default(), range.offsets).into()
+    ) -> LocalBoxFuture<'a, PartitionRead> {
+        Box::pin(async move {
+            let mut permit = FetchPermit::default();
+            loop {
+                let bytes = match self.try_read_remote(command, range, permit) {
+                    Ok(read) => return read,
+                    Err(bytes) => bytes,
                 };
-            };
-            permit = acquired;
-        }
+                if bytes == 0 && is_planted(Canary::RemoteReadAwaited) {
+                    sleep(Duration::from_millis(10)).await;
+                }
+                let memory = self.shard_log.fetch_memory().acquire_bytes(bytes);
+                let Some(acquired) = wait_for_memory(memory_deadline, memory).await else {
+                    return PartitionRead {
+                        unread_bytes: UNREAD_BYTES,
+                        ..Outcome::ok(Fetched::default(), range.offsets).into()
+                    };
+                };
+                permit = acquired;
+            }
+        })
     }
 
     fn remote_batches(

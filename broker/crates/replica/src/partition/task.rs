@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use corelog_protocol::Acks;
-use corelog_runtime::{Instant, Task, TurnHook, now, sleep_until, spawn, yield_now};
+use corelog_runtime::{Instant, Task, TurnHook, now, sleep_until, spawn, spawn_unboxed, yield_now};
 use corelog_types::ApiError;
 
 use super::appending::{WaitingAppend, append, append_marker, finish_append, not_appended_in_time};
@@ -150,7 +150,7 @@ impl PartitionInner {
         self.tasks.has_writer.set(true);
         self.tasks
             .writer
-            .set(Some(spawn(write_in_order(inner, first))));
+            .set(Some(spawn_unboxed(write_in_order(inner, first))));
     }
 
     fn begin_writing(&self, work: &Work) {

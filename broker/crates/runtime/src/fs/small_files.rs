@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use corelog_collections::InsertAll;
 use futures_util::future::join_all;
 
 use super::{BLOCK, DirEntry, OpenMode, Root, Storage, at, is_full, temporary};
@@ -187,7 +188,7 @@ impl Storage {
 }
 
 fn parent_directories(files: &[PathBuf]) -> BTreeSet<&Path> {
-    files.iter().filter_map(|file| file.parent()).collect()
+    files.iter().filter_map(|file| file.parent()).insert_all()
 }
 
 async fn read_part(disk: &SimulatedDisk, (path, position, len): Part) -> PartRead {

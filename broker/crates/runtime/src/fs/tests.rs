@@ -550,11 +550,12 @@ fn a_small_file_takes_nothing_of_what_a_large_one_needs() {
 /// checkpoint and a reserve file, the next replacement would overwrite it.
 #[test]
 fn a_power_cut_leaves_the_old_or_the_new_file_on_a_full_disk_too() {
+    let longest = pattern(5000 + 900 * 6);
     for seed in 0..400 {
         let mut simulator = Simulator::new(seed);
         let disk = simulator.disk();
         let paths = ["one/a", "one/b", "two/c"].map(Path::new);
-        let contents = |number: u64| pattern(5000 + 900 * (number as usize % 7));
+        let contents = |number: u64| longest[..5000 + 900 * (number as usize % 7)].to_vec();
         let storage = Storage::simulated(disk.clone());
         simulator.run(async {
             for path in paths {

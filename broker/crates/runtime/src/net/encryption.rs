@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::io;
 
 use bytes::BytesMut;
+use futures_util::future::LocalBoxFuture;
 
 use super::Connection;
 use crate::tls::{ClientCertificate, HandshakeError, Session, TlsContext, is_client_hello};
@@ -67,11 +68,13 @@ impl Connection {
     }
 
     /// Waits for the peer's next handshake bytes, and responds. Cancel safe.
-    pub async fn continue_handshake(&mut self) -> Result<(), HandshakeError> {
-        match self.stream.tls().filter(|tls| tls.is_handshaking()) {
-            Some(tls) => tls.continue_handshake().await,
-            None => Ok(()),
-        }
+    pub fn continue_handshake(&mut self) -> LocalBoxFuture<'_, Result<(), HandshakeError>> {
+        Box::pin(async move {
+            match self.stream.tls().filter(|tls| tls.is_handshaking()) {
+                Some(tls) => tls.continue_handshake().await,
+                None => Ok(()),
+            }
+        })
     }
 
     /// Has no timeout. Cancel safe.

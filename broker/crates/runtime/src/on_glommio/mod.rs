@@ -12,12 +12,13 @@ use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
 use std::rc::{Rc, Weak};
-use std::time::Duration;
 
 pub(super) use blocking::blocking;
 pub(super) use file::{Buffer, File, probe_iopoll};
+use futures_util::future::LocalBoxFuture;
 pub(super) use glommio::Task;
 pub(super) use glommio::io::ReadResult as ReadBytes;
+pub(super) use glommio::timer::Timer;
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 pub(super) use interrupt::interrupt_until;
 pub(super) use socket::{Acceptor, Socket};
@@ -31,11 +32,11 @@ thread_local! {
 }
 
 /// Runs a future, and the tasks that it spawns, on this thread until it ends.
-pub(super) fn run<T>(
+pub(super) fn run(
     engine: Option<IoEngine>,
     options: &ExecutorOptions,
-    root: impl Future<Output = T>,
-) -> io::Result<T> {
+    root: LocalBoxFuture<'static, ()>,
+) -> io::Result<()> {
     if engine == Some(IoEngine::Epoll) {
         return Err(io::Error::other(
             "glommio has no epoll: unset `io.engine`, or build without the feature `glommio`",
@@ -50,14 +51,14 @@ pub(super) fn run<T>(
         // another.
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
         .make()?;
-    Ok(executor.run(async move {
+    executor.run(async move {
         let _watchdog = glommio::spawn_local(watchdog::keep_awake());
         IS_RUNNING.set(true);
-        let output = root.await;
+        root.await;
         IS_RUNNING.set(false);
         blocking::drain().await;
-        output
-    }))
+    });
+    Ok(())
 }
 
 pub(super) fn io_engine() -> IoEngine {
@@ -88,8 +89,4 @@ pub(super) fn schedule(phase: Phase, hook: Rc<dyn TurnHook>) {
 
 pub(super) async fn yield_now() {
     glommio::executor().yield_task_queue_now().await;
-}
-
-pub(super) async fn sleep(duration: Duration) {
-    glommio::timer::Timer::new(duration).await;
 }

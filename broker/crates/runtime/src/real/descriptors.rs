@@ -10,6 +10,8 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
+
 use super::super::fs::{File, is_out_of_descriptors};
 use super::super::time::{Instant, now, sleep};
 
@@ -49,12 +51,7 @@ impl Descriptors {
                 return Err(error);
             };
             self.warn_rate_limited(&error);
-            for file in unused() {
-                if let Err(error) = file.close().await {
-                    tracing::warn!("cannot close an idle file: {error}");
-                }
-            }
-            sleep(RETRY_BACKOFF).await;
+            close_and_wait(unused()).await;
         }
     }
 
@@ -69,4 +66,15 @@ impl Descriptors {
             );
         }
     }
+}
+
+fn close_and_wait(unused: Vec<File>) -> LocalBoxFuture<'static, ()> {
+    Box::pin(async move {
+        for file in unused {
+            if let Err(error) = file.close().await {
+                tracing::warn!("cannot close an idle file: {error}");
+            }
+        }
+        sleep(RETRY_BACKOFF).await;
+    })
 }

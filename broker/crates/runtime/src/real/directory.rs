@@ -11,6 +11,8 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use corelog_collections::DynSort;
+use futures_util::future::LocalBoxFuture;
 use rustix::fs::{Access, CWD, FallocateFlags, RenameFlags, access, fallocate, renameat_with};
 use rustix::io::Errno;
 
@@ -69,9 +71,14 @@ impl Directory {
         Ok(DirectFile::new(file, full))
     }
 
-    pub(crate) async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        let path = self.path(path);
-        blocking(move || fs::create_dir_all(path)).await
+    pub(crate) fn create_dir_all<'a>(
+        &'a self,
+        path: &'a Path,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let path = self.path(path);
+            blocking(move || fs::create_dir_all(path)).await
+        })
     }
 
     pub(crate) async fn make_private(&self, path: &Path) -> io::Result<()> {
@@ -79,13 +86,15 @@ impl Directory {
         blocking(move || fs::set_permissions(path, fs::Permissions::from_mode(0o700))).await
     }
 
-    pub(crate) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let path = self.path(path);
-        let sync = || {
-            let path = path.clone();
-            blocking(move || Ok(fs::File::open(path)?.sync_all()))
-        };
-        self.syncs.sync(&path, sync).await
+    pub(crate) fn sync_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let path = self.path(path);
+            let sync = || {
+                let path = path.clone();
+                blocking(move || Ok(fs::File::open(path)?.sync_all()))
+            };
+            self.syncs.sync(&path, sync).await
+        })
     }
 
     pub(crate) async fn sync_together(&self, files: &[&Path]) -> io::Result<bool> {
@@ -153,9 +162,15 @@ impl Directory {
         .await
     }
 
-    pub(crate) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let (from, to) = (self.path(from), self.path(to));
-        blocking(move || fs::rename(from, to)).await
+    pub(crate) fn rename<'a>(
+        &'a self,
+        from: &'a Path,
+        to: &'a Path,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let (from, to) = (self.path(from), self.path(to));
+            blocking(move || fs::rename(from, to)).await
+        })
     }
 
     pub(crate) async fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
@@ -163,27 +178,41 @@ impl Directory {
         blocking(move || Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)).await
     }
 
-    pub(crate) async fn remove_file(&self, path: &Path) -> io::Result<()> {
-        let path = self.path(path);
-        blocking(move || fs::remove_file(path)).await
-    }
-
-    pub(crate) async fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        let path = self.path(path);
-        blocking(move || fs::remove_dir(path)).await
-    }
-
-    pub(crate) async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let path = self.path(path);
-        blocking(move || list_directory(&path)).await
-    }
-
-    pub(crate) async fn list_folders(&self, dirs: Vec<PathBuf>) -> Vec<io::Result<Vec<DirEntry>>> {
-        self.map_blocking(dirs, |root, dir| {
-            let dir = root.join(dir);
-            list_directory(&dir).map_err(|error| at("list", &dir, &error))
+    pub(crate) fn remove_file<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let path = self.path(path);
+            blocking(move || fs::remove_file(path)).await
         })
-        .await
+    }
+
+    pub(crate) fn remove_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let path = self.path(path);
+            blocking(move || fs::remove_dir(path)).await
+        })
+    }
+
+    pub(crate) fn list<'a>(
+        &'a self,
+        path: &'a Path,
+    ) -> LocalBoxFuture<'a, io::Result<Vec<DirEntry>>> {
+        Box::pin(async move {
+            let path = self.path(path);
+            blocking(move || list_directory(&path)).await
+        })
+    }
+
+    pub(crate) fn list_folders(
+        &self,
+        dirs: Vec<PathBuf>,
+    ) -> LocalBoxFuture<'_, Vec<io::Result<Vec<DirEntry>>>> {
+        Box::pin(async move {
+            self.map_blocking(dirs, |root, dir| {
+                let dir = root.join(dir);
+                list_directory(&dir).map_err(|error| at("list", &dir, &error))
+            })
+            .await
+        })
     }
 
     pub(crate) async fn check_movable(&self, dirs: Vec<PathBuf>, to: &Path) -> Vec<io::Result<()>> {
@@ -195,12 +224,14 @@ impl Directory {
         .await
     }
 
-    pub(crate) async fn read_parts(&self, parts: Vec<Part>) -> Vec<PartRead> {
-        self.map_blocking(parts, |root, (path, position, len)| {
-            let path = root.join(path);
-            read_part(&path, *position, *len).map_err(|error| at("read", &path, &error))
+    pub(crate) fn read_parts(&self, parts: Vec<Part>) -> LocalBoxFuture<'_, Vec<PartRead>> {
+        Box::pin(async move {
+            self.map_blocking(parts, |root, (path, position, len)| {
+                let path = root.join(path);
+                read_part(&path, *position, *len).map_err(|error| at("read", &path, &error))
+            })
+            .await
         })
-        .await
     }
 
     /// Runs `look` on all items in parallel, off the executor.
@@ -300,9 +331,11 @@ impl Directory {
         blocking(move || fs::File::open(path)?.set_modified(time)).await
     }
 
-    pub(crate) async fn exists(&self, path: &Path) -> io::Result<bool> {
-        let path = self.path(path);
-        blocking(move || path.try_exists()).await
+    pub(crate) fn exists<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<bool>> {
+        Box::pin(async move {
+            let path = self.path(path);
+            blocking(move || path.try_exists()).await
+        })
     }
 
     pub(crate) async fn read_file(&self, path: &Path, max_len: u64) -> io::Result<Vec<u8>> {
@@ -399,7 +432,7 @@ fn list_directory(path: &Path) -> io::Result<Vec<DirEntry>> {
         });
     }
     entries.retain(|entry| entry.name != POLLING_PROBE);
-    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    entries.dyn_sort_by(|one, other| one.name.cmp(&other.name));
     Ok(entries)
 }
 

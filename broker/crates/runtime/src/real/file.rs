@@ -7,6 +7,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
 use rustix::fs::{AtFlags, OFlags, Statx, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
 
 use super::super::buffer::{BLOCK, BufferSlice};
@@ -156,16 +157,22 @@ impl DirectFile {
     }
 
     /// XFS wants the length of the whole range free, even where the file already has blocks.
-    async fn fallocate(&self, range: Range<u64>, keeps_length: bool) -> io::Result<()> {
-        if range.is_empty() {
-            return Ok(());
-        }
-        let (position, len) = (range.start, range.end - range.start);
-        retry_transient(|| self.file.allocate(position, len, keeps_length)).await
+    fn fallocate(
+        &self,
+        range: Range<u64>,
+        keeps_length: bool,
+    ) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            if range.is_empty() {
+                return Ok(());
+            }
+            let (position, len) = (range.start, range.end - range.start);
+            retry_transient(|| self.file.allocate(position, len, keeps_length)).await
+        })
     }
 
-    pub(crate) async fn truncate(&self, len: u64) -> io::Result<()> {
-        retry_transient(|| self.file.truncate(len)).await
+    pub(crate) fn truncate(&self, len: u64) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move { retry_transient(|| self.file.truncate(len)).await })
     }
 
     pub(crate) fn len(&self) -> io::Result<u64> {
@@ -208,20 +215,22 @@ impl DirectFile {
         Ok(statx(&self.file, "", AtFlags::EMPTY_PATH, wanted)?)
     }
 
-    pub(crate) async fn close(self) -> io::Result<()> {
-        // The last close of a removed file frees its blocks, which waits for the disk. io_uring would
-        // do that on the executor's thread.
-        let is_removed = self.links().is_ok_and(|links| links == 0);
-        let last = is_removed.then(|| self.file.as_fd().try_clone_to_owned());
-        let closed = self.file.close().await;
-        if let Some(Ok(last)) = last {
-            let close = move || {
-                drop(last);
-                Ok(())
-            };
-            engine::blocking(close).await?;
-        }
-        closed.map_err(|error| at("close", &self.path, &error))
+    pub(crate) fn close(self) -> LocalBoxFuture<'static, io::Result<()>> {
+        Box::pin(async move {
+            // The last close of a removed file frees its blocks, which waits for the disk. io_uring would
+            // do that on the executor's thread.
+            let is_removed = self.links().is_ok_and(|links| links == 0);
+            let last = is_removed.then(|| self.file.as_fd().try_clone_to_owned());
+            let closed = self.file.close().await;
+            if let Some(Ok(last)) = last {
+                let close = move || {
+                    drop(last);
+                    Ok(())
+                };
+                engine::blocking(close).await?;
+            }
+            closed.map_err(|error| at("close", &self.path, &error))
+        })
     }
 }
 

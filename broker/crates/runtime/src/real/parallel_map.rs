@@ -1,9 +1,9 @@
 //! Runs blocking disk calls in parallel, on scoped threads spawned from the blocking thread.
 
-use std::io;
 use std::panic::resume_unwind;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use std::{io, iter, thread};
 
 use super::super::fs::is_out_of_descriptors;
 
@@ -13,30 +13,30 @@ const THREADS_MAX: usize = 64;
 /// Maps `call` over the items, preserving their order. If threads cannot be spawned, the existing
 /// ones do all the work.
 pub(super) fn parallel_map<T: Sync, R: Send>(items: &[T], call: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let results: Vec<Mutex<Option<R>>> = items.iter().map(|_| Mutex::new(None)).collect();
+    for_each_index(items.len(), &|index| {
+        let result = call(&items[index]);
+        *results[index].lock().expect("it is locked only once") = Some(result);
+    });
+    let results = results.into_iter().map(|it| it.into_inner().ok().flatten());
+    results.map(|it| it.expect("one result per item")).collect()
+}
+
+fn for_each_index(count: usize, call: &(dyn Fn(usize) + Sync)) {
     let next = AtomicUsize::new(0);
     let work = || {
-        let mut results = Vec::new();
-        loop {
-            let index = next.fetch_add(1, Ordering::Relaxed);
-            match items.get(index) {
-                Some(item) => results.push((index, call(item))),
-                None => return results,
-            }
-        }
+        let indices = iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+        indices.take_while(|index| *index < count).for_each(call);
     };
-    let mut results = thread::scope(|scope| {
-        let helpers: Vec<_> = (1..THREADS_MAX.min(items.len()))
+    thread::scope(|scope| {
+        let helpers: Vec<_> = (1..THREADS_MAX.min(count))
             .map_while(|_| thread::Builder::new().spawn_scoped(scope, work).ok())
             .collect();
-        let mut results = work();
+        work();
         for helper in helpers {
-            results.extend(helper.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            helper.join().unwrap_or_else(|panic| resume_unwind(panic));
         }
-        results
     });
-    assert_eq!(results.len(), items.len(), "one result per item");
-    results.sort_unstable_by_key(|(index, _)| *index);
-    results.into_iter().map(|(_, result)| result).collect()
 }
 
 /// Like [`parallel_map`], for calls that each open a file. Calls that run out of descriptors are

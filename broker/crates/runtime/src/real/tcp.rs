@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::BufMut;
+use futures_util::future::LocalBoxFuture;
 use socket2::SockRef;
 
 use super::super::engine::Socket;
@@ -19,8 +20,8 @@ const MAX_PARTS: usize = 1024;
 pub(crate) struct TcpStream(Socket);
 
 impl TcpStream {
-    pub(crate) async fn connect(address: SocketAddr) -> io::Result<Self> {
-        Socket::connect(address).await.map(Self)
+    pub(crate) fn connect(address: SocketAddr) -> LocalBoxFuture<'static, io::Result<Self>> {
+        Box::pin(async move { Socket::connect(address).await.map(Self) })
     }
 
     pub(crate) fn from_socket(socket: Arc<OwnedFd>) -> Self {

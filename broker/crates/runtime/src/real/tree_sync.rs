@@ -78,7 +78,8 @@ impl Tree {
         });
         tree.add_ancestors(&root, device);
         // Symbolic links may form a cycle.
-        let mut seen = BTreeSet::from([root.clone()]);
+        let mut seen = BTreeSet::new();
+        seen.insert(root.clone());
         let mut level = tree.add(root, top);
         while !level.is_empty() {
             level.retain(|it| seen.insert(it.clone()));

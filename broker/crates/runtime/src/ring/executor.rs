@@ -14,6 +14,7 @@ use std::{io, mem, thread};
 use async_task::{Runnable, Task};
 use crossbeam_queue::SegQueue;
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 use rustix::event::{EventfdFlags, eventfd};
 use slab::Slab;
 
@@ -61,11 +62,11 @@ struct Inbox {
 }
 
 /// Runs a future, and the tasks that it spawns, on this thread until it ends.
-pub(crate) fn run<T: 'static>(
+pub(crate) fn run(
     engine: Option<IoEngine>,
     options: &ExecutorOptions,
-    root: impl Future<Output = T> + 'static,
-) -> io::Result<T> {
+    root: LocalBoxFuture<'static, ()>,
+) -> io::Result<()> {
     let wake_fd = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
     let executor = Rc::new(Executor {
         operations: Operations::new(engine, options, &wake_fd)?,
@@ -93,7 +94,7 @@ pub(crate) fn run<T: 'static>(
     loop {
         executor.run_turn();
         if root.is_finished() {
-            return Ok(root.now_or_never().expect("it has finished"));
+            return Ok(());
         }
         // Timers do not count as activity, or an idle shard would spin.
         if executor.poll_io(last_activity + executor.spin) {
@@ -139,7 +140,7 @@ pub(crate) fn spawn<T: 'static>(future: impl Future<Output = T> + 'static) -> Ta
     };
     let future = future.inspect(move |_| drop(alive));
     let inbox = Arc::clone(&executor.inbox);
-    let (runnable, task) = async_task::spawn_local(future, move |task| inbox.schedule(task));
+    let (runnable, task) = async_task::spawn_local(future, inbox.into_scheduler());
     executor.alive.borrow_mut().insert(runnable.waker());
     executor.ready.borrow_mut().push_back(runnable);
     task
@@ -258,6 +259,12 @@ impl Executor {
 }
 
 impl Inbox {
+    /// A closure inside [`spawn`] would have a type for each future, and so would the wakers' code.
+    #[inline]
+    fn into_scheduler(self: Arc<Self>) -> impl Fn(Runnable) + Send + Sync {
+        move |task| self.schedule(task)
+    }
+
     /// Queues a woken task. May be called from any thread.
     fn schedule(self: &Arc<Self>, task: Runnable) {
         // An exiting thread may wake tasks after its thread-locals are destroyed.

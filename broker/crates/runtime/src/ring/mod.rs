@@ -28,6 +28,6 @@ pub(super) use blocking::blocking;
 pub(super) use executor::{io_engine, run, schedule, spawn, yield_now};
 pub(super) use file::{File, ReadBytes};
 pub(super) use socket::{Acceptor, Socket};
-pub(super) use timers::sleep;
+pub(super) use timers::Timer;
 
 pub(super) use super::memory::HeapBlock as Buffer;

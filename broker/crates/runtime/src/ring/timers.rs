@@ -2,9 +2,9 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::future::{pending, poll_fn};
+use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::executor::{Executor, current};
@@ -12,6 +12,9 @@ use crate::time::{Instant, real_now};
 
 /// The deadline, and a sequence number to break ties.
 type Key = (Instant, u64);
+
+/// The deadline of a timer that is never set.
+const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
 #[derive(Default)]
 pub(super) struct Timers {
@@ -32,31 +35,34 @@ impl Timers {
     }
 }
 
-pub(crate) async fn sleep(duration: Duration) {
-    let due = real_now() + duration;
-    if due.as_nanos() == u64::MAX {
-        return pending().await;
-    }
-    let executor = current();
-    let Timers { set, count } = &executor.timers;
-    let key = (due, count.replace(count.get() + 1));
-    set.borrow_mut().insert(key, Waker::noop().clone());
-    let timer = Timer { executor, key };
-    poll_fn(
-        |context| match timer.executor.timers.set.borrow_mut().get_mut(&timer.key) {
-            Some(waker) if !duration.is_zero() => {
-                waker.clone_from(context.waker());
-                Poll::Pending
-            }
-            _ => Poll::Ready(()),
-        },
-    )
-    .await;
-}
-
-struct Timer {
+pub(crate) struct Timer {
     executor: Rc<Executor>,
     key: Key,
+}
+
+impl Timer {
+    pub(crate) fn new(duration: Duration) -> Self {
+        let (executor, due) = (current(), real_now() + duration);
+        let Timers { set, count } = &executor.timers;
+        let key = (due, count.replace(count.get() + 1));
+        if due != NEVER && !duration.is_zero() {
+            set.borrow_mut().insert(key, Waker::noop().clone());
+        }
+        Self { executor, key }
+    }
+}
+
+impl Future for Timer {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        match self.executor.timers.set.borrow_mut().get_mut(&self.key) {
+            Some(waker) => waker.clone_from(context.waker()),
+            None if self.key.0 == NEVER => {}
+            None => return Poll::Ready(()),
+        }
+        Poll::Pending
+    }
 }
 
 impl Drop for Timer {

@@ -43,6 +43,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
@@ -302,7 +303,7 @@ impl SimulatedDisk {
     #[doc(hidden)]
     pub fn reflink_all(&self) {
         for file in self.0.borrow_mut().inodes.values_mut() {
-            file.shared_blocks = (0..file.current.filled().div_ceil(BLOCK as u64)).collect();
+            file.shared_blocks = (0..file.current.filled().div_ceil(BLOCK as u64)).insert_all();
         }
     }
 

@@ -2,14 +2,15 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::net::IpAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
@@ -186,30 +187,16 @@ impl Core {
     }
 
     /// Sleeps by the current machine's clock.
-    pub(crate) async fn sleep(self: &Rc<Self>, duration: Duration) {
-        let deadline = self.host().to_global_time(self.local_now() + duration);
-        self.sleep_until(deadline).await;
+    pub(crate) fn sleep(self: &Rc<Self>, duration: Duration) -> Timer {
+        self.sleep_until(self.host().to_global_time(self.local_now() + duration))
     }
 
-    pub(super) async fn sleep_until(self: &Rc<Self>, deadline: Instant) {
-        let mut timer = Timer {
+    pub(super) fn sleep_until(self: &Rc<Self>, deadline: Instant) -> Timer {
+        Timer {
             core: Rc::clone(self),
+            deadline,
             key: None,
-        };
-        poll_fn(|context| {
-            if timer.core.now() >= deadline {
-                return Poll::Ready(());
-            }
-            let core = &timer.core;
-            let key = *timer
-                .key
-                .get_or_insert_with(|| (deadline.as_nanos(), core.fresh_id()));
-            let event = Event::Wake(context.waker().clone());
-            let replaced = core.events.borrow_mut().insert(key, event);
-            drop(replaced);
-            Poll::Pending
-        })
-        .await;
+        }
     }
 
     /// Runs `root` on the first machine, along with all other tasks. Returns `None` if the limit is
@@ -220,10 +207,15 @@ impl Core {
         root: impl Future<Output = T>,
     ) -> Option<T> {
         let _entered = backend::enter(Backend::Simulated(Rc::clone(self)));
+        let mut output = None;
+        self.run_root(limit, pin!(root.map(|it| output = Some(it))));
+        output
+    }
+
+    fn run_root(&self, limit: Limit, mut root: Pin<&mut dyn Future<Output = ()>>) {
         let root_id = self.fresh_id();
         let waker = self.ready.waker_of(root_id);
         let mut context = Context::from_waker(&waker);
-        let mut root = pin!(root);
         waker.wake_by_ref();
         let (deadline, last_step) = match limit {
             Limit::Never => (None, u64::MAX),
@@ -233,12 +225,12 @@ impl Core {
         while self.steps() < last_step {
             match self.next(deadline) {
                 Next::Task(id) if id == root_id => {
-                    if let Poll::Ready(output) = root.as_mut().poll(&mut context) {
-                        return Some(output);
+                    if root.as_mut().poll(&mut context).is_ready() {
+                        return;
                     }
                 }
                 Next::Task(id) => self.poll_task(id),
-                Next::Deadline => return None,
+                Next::Deadline => return,
                 Next::Stuck => panic!(
                     "simulation with seed {} is stuck at {:?}: nothing is ready and no timer is set; \
                      {} tasks wait besides the root",
@@ -248,7 +240,6 @@ impl Core {
                 ),
             }
         }
-        None
     }
 
     /// Fires the timers that are due and takes a ready task, chosen by the seed; when nothing is ready,
@@ -317,9 +308,31 @@ impl Core {
     }
 }
 
-struct Timer {
+#[must_use = "futures do nothing unless awaited"]
+pub(crate) struct Timer {
     core: Rc<Core>,
+    deadline: Instant,
     key: Option<(u64, u64)>,
+}
+
+impl Future for Timer {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let Self {
+            core,
+            deadline,
+            key,
+        } = self.get_mut();
+        if core.now() >= *deadline {
+            return Poll::Ready(());
+        }
+        let key = *key.get_or_insert_with(|| (deadline.as_nanos(), core.fresh_id()));
+        let event = Event::Wake(context.waker().clone());
+        let replaced = core.events.borrow_mut().insert(key, event);
+        drop(replaced);
+        Poll::Pending
+    }
 }
 
 impl Drop for Timer {

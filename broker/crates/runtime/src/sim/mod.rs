@@ -28,7 +28,7 @@ pub use disk::{
     CopyTool, DirectorySnapshot, DiskCounters, Fault, Operation, ReadFault, SimulatedDisk,
 };
 pub(super) use disk::{SimulatedCachedFile, SimulatedFile};
-pub(super) use executor::{Core, Task};
+pub(super) use executor::{Core, Task, Timer};
 pub use heap::MeteredAllocator;
 pub use heap::unmetered;
 pub use network::{NetworkFaults, SimulatedNetwork};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
+use corelog_collections::DynSort;
 use rand::RngCore;
 use rand::rngs::StdRng;
 
@@ -76,7 +77,8 @@ fn names(path: &Path) -> io::Result<Vec<String>> {
 
 impl Namespace {
     pub(super) fn new() -> Self {
-        let root = Directories::from([(ROOT, BTreeMap::new())]);
+        let mut root = Directories::new();
+        root.insert(ROOT, BTreeMap::new());
         Self {
             current: root.clone(),
             durable: root,
@@ -252,7 +254,7 @@ impl Namespace {
                 }
             }
         }
-        files.sort();
+        files.dyn_sort();
         files
     }
 

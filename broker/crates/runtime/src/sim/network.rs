@@ -19,6 +19,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BufMut;
+use futures_util::future::LocalBoxFuture;
 
 use super::super::backend::{self, Backend};
 use super::bandwidth::Bandwidth;
@@ -146,30 +147,35 @@ impl std::fmt::Debug for SimulatedStream {
 }
 
 impl SimulatedStream {
-    pub(crate) async fn connect(core: &Rc<Core>, address: SocketAddr) -> io::Result<Self> {
-        let network = core.network();
-        let faults = network.faults.get();
-        let delay = core.random_below(faults.delay.as_micros() as u64 + 1);
-        core.sleep_until(core.now() + Duration::from_micros(delay))
-            .await;
-        let from = core.host();
-        let to = network.routes.reach(core, &from, address.ip()).await?;
-        let backlog = network.ports.find(&to, address);
-        let backlog = backlog.ok_or(io::ErrorKind::ConnectionRefused)?;
-        let source = from.address.filter(|_| !address.ip().is_loopback());
-        let window = 1 + core.random_below(faults.window as u64) as usize;
-        let link = Rc::new(Link::new(core, [from, to], window, faults.delay));
-        schedule_fault(core, &link, faults);
-        let here = SocketAddr::new(source.unwrap_or(address.ip()), network.ports.fresh_port());
-        let end = |end, local_addr, peer_addr| Self {
-            core: Rc::clone(core),
-            link: Rc::clone(&link),
-            end,
-            local_addr,
-            peer_addr,
-        };
-        backlog.offer(end(1, address, here));
-        Ok(end(0, here, address))
+    pub(crate) fn connect(
+        core: &Rc<Core>,
+        address: SocketAddr,
+    ) -> LocalBoxFuture<'_, io::Result<Self>> {
+        Box::pin(async move {
+            let network = core.network();
+            let faults = network.faults.get();
+            let delay = core.random_below(faults.delay.as_micros() as u64 + 1);
+            core.sleep_until(core.now() + Duration::from_micros(delay))
+                .await;
+            let from = core.host();
+            let to = network.routes.reach(core, &from, address.ip()).await?;
+            let backlog = network.ports.find(&to, address);
+            let backlog = backlog.ok_or(io::ErrorKind::ConnectionRefused)?;
+            let source = from.address.filter(|_| !address.ip().is_loopback());
+            let window = 1 + core.random_below(faults.window as u64) as usize;
+            let link = Rc::new(Link::new(core, [from, to], window, faults.delay));
+            schedule_fault(core, &link, faults);
+            let here = SocketAddr::new(source.unwrap_or(address.ip()), network.ports.fresh_port());
+            let end = |end, local_addr, peer_addr| Self {
+                core: Rc::clone(core),
+                link: Rc::clone(&link),
+                end,
+                local_addr,
+                peer_addr,
+            };
+            backlog.offer(end(1, address, here));
+            Ok(end(0, here, address))
+        })
     }
 
     fn host(&self) -> &Host {

@@ -201,7 +201,8 @@ impl Machine {
     /// Spawns a task on the machine, powering it on if needed.
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         self.power_on();
-        self.core.on(&self.host, || self.core.spawn(task).detach());
+        self.core
+            .on(&self.host, || self.core.spawn(Box::pin(task)).detach());
     }
 
     /// Like [`Machine::spawn`], but simulates `launch_shard`: when `root` finishes, all tasks

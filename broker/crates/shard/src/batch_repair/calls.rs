@@ -3,7 +3,7 @@
 //! It only reads, so it may execute at any time after its caller has timed out.
 
 use bytes::Bytes;
-use corelog_log::RepairBatches;
+use corelog_log::{RepairBatches, Scrub};
 use corelog_peer::Call;
 use corelog_protocol::Offset;
 use corelog_types::TopicPartition;
@@ -127,9 +127,9 @@ mod tests {
     fn the_call_and_its_response_keep_their_wire_form() {
         let partition = json!({"topic_id": [1, 2], "partition": 3});
         let sent = json!({"partition": partition, "from": 4, "until": 5, "is_check": true});
-        let call: ReadBatches = rmp_serde::from_slice(&rmp_serde::to_vec(&sent).unwrap()).unwrap();
+        let call: ReadBatches = corelog_peer::decode(&rmp_serde::to_vec(&sent).unwrap()).unwrap();
         let written = rmp_serde::to_vec_named(&call).unwrap();
-        assert_eq!(rmp_serde::from_slice::<Value>(&written).unwrap(), sent);
+        assert_eq!(corelog_peer::decode::<Value>(&written).unwrap(), sent);
 
         let response: <ReadBatches as Call>::Answer = Ok(Batches {
             from: Offset::new(1),

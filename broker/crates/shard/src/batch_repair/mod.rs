@@ -13,7 +13,8 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log::{PartitionLog, RepairBatches, RepairError};
+use corelog_collections::DynSort;
+use corelog_log::{PartitionLog, RepairBatches, RepairError, Scrub};
 use corelog_peer::LinkError;
 use corelog_protocol::{Offset, RouteHint};
 use corelog_runtime::{Semaphore, now, sleep, spawn};
@@ -145,7 +146,7 @@ impl LogRepair {
             })
         });
         let mut sources: Vec<Source> = sources.collect();
-        sources.sort_by_key(|it| !it.is_complete);
+        sources.dyn_sort_by_key(|it| !it.is_complete);
         sources
     }
 

@@ -7,6 +7,7 @@ use corelog_protocol::Offset;
 use corelog_runtime::{Task, spawn, yield_now};
 use corelog_tiering::{StoredGroup, StoredOffset};
 use corelog_types::TopicPartition;
+use futures_util::future::LocalBoxFuture;
 
 use super::GroupCoordinator;
 use super::request::Request;
@@ -20,13 +21,14 @@ pub(super) const PAGE_OFFSETS: usize = 2048;
 pub(super) fn start(shard: &Rc<ShardState>, id: TopicPartition) -> Option<Task<()>> {
     let tiering = Rc::clone(&shard.tiering.get()?.shared);
     let shard = Rc::downgrade(shard);
-    let read = async move || {
-        let coordinator = shard.upgrade()?.coordinators.groups().get(id)?;
-        Box::pin(coordinator.stored_groups()).await
+    let read = move || -> LocalBoxFuture<'static, _> {
+        let shard = shard.upgrade();
+        let coordinator = shard.and_then(|it| it.coordinators.groups().get(id));
+        Box::pin(async move { coordinator?.stored_groups().await })
     };
-    Some(spawn(async move {
-        tiering.write_group_offsets(id.partition, read).await;
-    }))
+    Some(spawn(
+        tiering.write_group_offsets(id.partition, Box::new(read)),
+    ))
 }
 
 impl GroupCoordinator {

@@ -13,7 +13,7 @@ use corelog_protocol::{ErrorCode, FetchPartition, IsolationLevel};
 use corelog_replica::partition::{
     CopiedData, FetchCommand, FetchHandle, Fetched, FetchedData, Outcome, PartitionRead, ReadFrom,
 };
-use corelog_runtime::{Instant, remote, spawn, yield_now};
+use corelog_runtime::{Instant, remote, spawn_unboxed, yield_now};
 use corelog_types::{ApiError, TopicPartition};
 use futures_util::future::{LocalBoxFuture, join_all};
 
@@ -300,7 +300,7 @@ pub(crate) fn serve_forwarded(shard: &Rc<ShardState>, message: ForwardedRead) {
     let new = || Rc::new(Handles::new(shard, session, reports));
     let handles = Rc::clone(forwarded.entry(session).or_insert_with(new));
     let shard = Rc::clone(shard);
-    spawn(async move {
+    spawn_unboxed(async move {
         let results = handles.read(&shard, read).await;
         let _ = reply.send(copy(results).await);
     })

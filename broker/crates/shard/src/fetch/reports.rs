@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use corelog_protocol::Offset;
 use corelog_replica::partition::{FetchListener, ListenerState, PartitionChange, PartitionOffsets};
-use corelog_runtime::spawn;
+use corelog_runtime::spawn_unboxed;
 use corelog_telemetry::metrics::ShardMetrics;
 use indexmap::IndexMap;
 
@@ -111,7 +111,7 @@ impl Reporter {
             return;
         }
         // One fsync advances many partitions. They all report before this task runs.
-        spawn(async move { waker.wake() }).detach();
+        spawn_unboxed(async move { waker.wake() }).detach();
     }
 }
 

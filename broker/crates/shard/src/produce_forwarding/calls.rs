@@ -138,11 +138,11 @@ mod tests {
     fn the_call_and_its_response_keep_their_wire_form() {
         let sent = b"\x82\xa9partition\x82\xa8topic_id\x92\x01\x02\xa9partition\x03\
                      \xa8produces\x91\x82\xa7batches\xc4\x02xy\xbakafka_validates_compressed\xc3";
-        let call: ForwardProduces = rmp_serde::from_slice(sent).unwrap();
+        let call: ForwardProduces = corelog_peer::decode(sent).unwrap();
         assert_eq!(rmp_serde::to_vec_named(&call).unwrap(), sent);
 
         let sent = b"\x91\x81\xa2Ok\x82\xabbase_offset\x01\xablast_offset\x02";
-        let response: <ForwardProduces as Call>::Answer = rmp_serde::from_slice(sent).unwrap();
+        let response: <ForwardProduces as Call>::Answer = corelog_peer::decode(sent).unwrap();
         assert_eq!(rmp_serde::to_vec_named(&response).unwrap(), sent);
     }
 }

@@ -19,7 +19,7 @@ use corelog_protocol::{ErrorCode, RouteHint};
 use corelog_replica::partition::{
     Origin, Outcome, Partition, ProduceCommand, ProduceProtocol, ProduceTicket, not_leader,
 };
-use corelog_runtime::{Instant, Notify, now, sleep, spawn};
+use corelog_runtime::{Instant, Notify, now, sleep, spawn_unboxed};
 use corelog_telemetry::metrics::Counter;
 use corelog_types::{ApiError, TopicPartition};
 
@@ -168,7 +168,7 @@ impl ShardState {
         queues.entry(id).or_default().push_back(produce);
         drop(queues);
         if !has_task {
-            spawn(forward_in_order(Rc::clone(self), id)).detach();
+            spawn_unboxed(forward_in_order(Rc::clone(self), id)).detach();
         }
     }
 

@@ -22,7 +22,9 @@ pub struct OneTopic {
     pub configs: &'static [(&'static str, &'static str)],
 }
 
+/// The methods are inline, so that only tests compile them.
 impl OneTopic {
+    #[inline]
     pub fn known(&self) -> KnownTopics {
         let partition = |index| TopicPartition {
             topic_id: self.id,
@@ -36,6 +38,7 @@ impl OneTopic {
         }
     }
 
+    #[inline]
     pub fn image(&self) -> MetadataImage {
         let partition = PartitionImage {
             leader: Some(BROKER),

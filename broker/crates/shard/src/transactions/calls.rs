@@ -269,9 +269,9 @@ mod tests {
 
     #[track_caller]
     fn assert_kept<T: Serialize + DeserializeOwned>(sent: Value) {
-        let read: T = rmp_serde::from_slice(&rmp_serde::to_vec(&sent).unwrap()).unwrap();
+        let read: T = corelog_peer::decode(&rmp_serde::to_vec(&sent).unwrap()).unwrap();
         let written: Value =
-            rmp_serde::from_slice(&rmp_serde::to_vec_named(&read).unwrap()).unwrap();
+            corelog_peer::decode(&rmp_serde::to_vec_named(&read).unwrap()).unwrap();
         assert_eq!(written, sent);
     }
 

@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 
+use corelog_collections::{DynSort, InsertAll};
 use corelog_coordinator::transaction::{ListFilter, TransactionSummary};
 use corelog_metadata::TRANSACTIONS_TOPIC;
 use corelog_protocol::{RouteHint, ShardId};
 use corelog_runtime::yield_now;
 use corelog_types::{ApiError, TopicPartition};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::calls::ListOpenTransactions;
 use super::event_loop::Request;
@@ -64,11 +65,11 @@ impl Router {
         &self,
         passes: impl Fn(&TransactionSummary) -> bool,
     ) -> Result<Vec<TransactionSummary>, ApiError> {
-        let TransactionListing { mut ids, gap, .. } = self.listing(ListFilter::All, passes).await;
+        let TransactionListing { mut ids, gap, .. } = self.listing(ListFilter::All, &passes).await;
         if let Some(rejection) = gap {
             return Err(rejection);
         }
-        ids.sort_unstable_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        ids.dyn_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
         Ok(ids)
     }
 
@@ -76,7 +77,7 @@ impl Router {
     /// Shards may have different images, so completeness is judged by which coordinators responded.
     pub(super) async fn open_in(&self, partition: TopicPartition) -> TransactionListing {
         let passes = |it: &TransactionSummary| it.partitions.contains(&partition);
-        let mut listing = self.listing(ListFilter::Open, passes).await;
+        let mut listing = self.listing(ListFilter::Open, &passes).await;
         let image = self.image();
         let Some(topic) = image.topic(TRANSACTIONS_TOPIC).filter(|it| it.internal) else {
             return listing;
@@ -87,12 +88,14 @@ impl Router {
                 topic_id: topic.id,
                 partition,
             });
-        let mut silent: BTreeSet<_> = coordinator_logs.collect();
+        let mut silent: BTreeSet<_> = coordinator_logs.insert_all();
         let leaders = silent
             .iter()
             .filter_map(|it| self.shard.leader_of(&image, *it));
         let others = leaders.filter(|it| it.broker != self.broker_id());
-        let others: BTreeSet<_> = others.map(|it| (it.broker, it.shard)).collect();
+        let mut others: Vec<_> = others.map(|it| (it.broker, it.shard)).collect();
+        others.dyn_sort();
+        others.dedup();
         let call = ListOpenTransactions { partition };
         let ask = |(broker, shard)| self.call_remote_broker(RouteHint { broker, shard }, &call);
         for response in join_all(others.into_iter().map(ask)).await {
@@ -119,37 +122,39 @@ impl Router {
     }
 
     /// Queries this broker's shards one at a time, filtering each response by `passes`.
-    async fn listing(
-        &self,
+    fn listing<'a>(
+        &'a self,
         scope: ListFilter,
-        passes: impl Fn(&TransactionSummary) -> bool,
-    ) -> TransactionListing {
-        let _guard = self
-            .shard
-            .coordinators
-            .transactions()
-            .listing
-            .acquire(1)
-            .await;
-        let mut listing = TransactionListing::default();
-        for shard in (0..self.shards()).map(ShardId::new) {
-            let TransactionListing {
-                ids,
-                coordinator_logs,
-                gap,
-            } = self.listing_of(shard, scope).await;
-            listing.coordinator_logs.extend(coordinator_logs);
-            listing.gap = listing.gap.or(gap);
-            for (number, it) in (1..).zip(ids) {
-                if number % IDS_PER_YIELD == 0 {
-                    yield_now().await;
-                }
-                if passes(&it) {
-                    listing.ids.push(it);
+        passes: &'a dyn Fn(&TransactionSummary) -> bool,
+    ) -> LocalBoxFuture<'a, TransactionListing> {
+        Box::pin(async move {
+            let _guard = self
+                .shard
+                .coordinators
+                .transactions()
+                .listing
+                .acquire(1)
+                .await;
+            let mut listing = TransactionListing::default();
+            for shard in (0..self.shards()).map(ShardId::new) {
+                let TransactionListing {
+                    ids,
+                    coordinator_logs,
+                    gap,
+                } = self.listing_of(shard, scope).await;
+                listing.coordinator_logs.extend(coordinator_logs);
+                listing.gap = listing.gap.or(gap);
+                for (number, it) in (1..).zip(ids) {
+                    if number % IDS_PER_YIELD == 0 {
+                        yield_now().await;
+                    }
+                    if passes(&it) {
+                        listing.ids.push(it);
+                    }
                 }
             }
-        }
-        listing
+            listing
+        })
     }
 
     async fn listing_of(&self, shard: ShardId, scope: ListFilter) -> TransactionListing {

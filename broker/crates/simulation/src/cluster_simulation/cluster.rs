@@ -7,11 +7,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
-use corelog_broker::broker::shard_thread::ShardHooks;
 use corelog_metadata::{DirectoryId, Incarnation, PartitionImage};
 use corelog_replica::observer::ObservedEvent as ReplicaEvent;
 use corelog_runtime::sim::{Machine, World};
 use corelog_runtime::{Event, Notify, spawn};
+use corelog_server::broker::shard_thread::ShardHooks;
 use corelog_shard::Router;
 
 use super::clients::client::ConnectionPool;

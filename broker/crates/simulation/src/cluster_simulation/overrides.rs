@@ -5,11 +5,11 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_broker::broker::shard_thread::ShardHooks;
 use corelog_config::BrokerConfig;
 use corelog_log::{CompactionOptions, JournalOptions, LogOptions, Recovered};
 use corelog_protocol::ProducerEpoch;
 use corelog_runtime::BufferPool;
+use corelog_server::broker::shard_thread::ShardHooks;
 use corelog_shard::{Router, Shard, ShardParts};
 
 use super::cluster::Cluster;

@@ -6,15 +6,15 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_broker::broker::node::NodeParts;
-use corelog_broker::broker::resources::Files;
-use corelog_broker::broker::shard_thread::ShardHooks;
-use corelog_broker::broker::sockets::Sockets;
-use corelog_broker::broker::{metadata_thread, shard_thread};
 use corelog_config::BrokerConfig;
 use corelog_metadata::{DirectoryId, Incarnation};
 use corelog_runtime::sim::Machine;
 use corelog_runtime::{Event, ListeningSocket, Progress, Storage};
+use corelog_server::broker::node::NodeParts;
+use corelog_server::broker::resources::Files;
+use corelog_server::broker::shard_thread::ShardHooks;
+use corelog_server::broker::sockets::Sockets;
+use corelog_server::broker::{metadata_thread, shard_thread};
 use corelog_tiering::RemoteStore;
 use futures_util::future::{Either, select};
 

@@ -6,6 +6,7 @@ use corelog_metadata::{LeaseRenewal, MetadataImage, StoreLease};
 use corelog_protocol::LeaderEpoch;
 use corelog_remote::LeaseFile;
 use corelog_runtime::{now, random_u64, sleep};
+use futures_util::future::LocalBoxFuture;
 
 use super::WATCHED_INTERVALS;
 use super::access::LeaseTrouble;
@@ -96,27 +97,29 @@ impl<'a> LeaseKeeper<'a> {
 
     /// One step of another node, which may also come early. It reads the store only for `/health`,
     /// while it may not write.
-    pub async fn follow(&mut self, image: &MetadataImage) -> Duration {
-        let lease = image.remote.lease();
-        (self.holder, self.watched) = (None, None);
-        self.conflicts = Conflicts::new(self.store);
-        self.stored_epochs = StoredEpochs::default();
-        if lease.revision > self.followed_revision {
-            self.followed_revision = lease.revision;
-            lock(&self.store.lease).confirmed_holder = lease.confirmed_holder;
-        }
-        let mut failure = None;
-        if self.confirmed_holder().is_none() {
-            let stored = self.store.read_lease(image).await;
-            failure = stored.and_then(|it| self.origin(image, it.content)).err();
-            if failure.is_none() && self.is_lost() {
-                return self.poll_interval();
+    pub fn follow<'b>(&'b mut self, image: &'b MetadataImage) -> LocalBoxFuture<'b, Duration> {
+        Box::pin(async move {
+            let lease = image.remote.lease();
+            (self.holder, self.watched) = (None, None);
+            self.conflicts = Conflicts::new(self.store);
+            self.stored_epochs = StoredEpochs::default();
+            if lease.revision > self.followed_revision {
+                self.followed_revision = lease.revision;
+                lock(&self.store.lease).confirmed_holder = lease.confirmed_holder;
             }
-        } else {
-            self.last_file = None;
-        }
-        self.report(failure);
-        self.poll_interval()
+            let mut failure = None;
+            if self.confirmed_holder().is_none() {
+                let stored = self.store.read_lease(image).await;
+                failure = stored.and_then(|it| self.origin(image, it.content)).err();
+                if failure.is_none() && self.is_lost() {
+                    return self.poll_interval();
+                }
+            } else {
+                self.last_file = None;
+            }
+            self.report(failure);
+            self.poll_interval()
+        })
     }
 
     /// For a cluster without remote logs.

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use corelog_backup::BackupError;
+use corelog_collections::DynSort;
 use corelog_metadata::MetadataImage;
 use corelog_objects::{ErrorKind, StoreError, Version};
 use corelog_protocol::TopicId;
@@ -111,7 +112,7 @@ impl RemoteStore {
         }
         let names = objects.list_prefixes(cluster.as_str(), LOGS_MAX).await?;
         let mut listed = Vec::from_iter(names.iter().filter_map(|it| cluster.parse_log(it)));
-        listed.sort_unstable();
+        listed.dyn_sort();
         let in_use = (image.remote.logs())
             .filter_map(|(id, log_id)| Some((&*image.topic_by_id(id)?.name, log_id)));
         let dropped = image.remote.dropped().map(|it| (&*it.topic, it.log_id));

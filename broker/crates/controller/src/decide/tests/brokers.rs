@@ -309,7 +309,7 @@ fn what_is_set_for_another_broker_is_checked_and_goes_with_it() {
 #[test]
 fn commands_and_their_outcomes_cross_between_brokers_unchanged() {
     fn crossed<T: serde::Serialize + serde::de::DeserializeOwned>(sent: &T) -> T {
-        rmp_serde::from_slice(&rmp_serde::to_vec_named(sent).unwrap()).unwrap()
+        corelog_peer::decode(&rmp_serde::to_vec_named(sent).unwrap()).unwrap()
     }
     let configured = NewTopic {
         configs: vec![("retention.ms".to_owned(), "1000".to_owned())],

@@ -5,6 +5,7 @@ use std::mem;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_runtime::Instant;
 use corelog_types::{GroupId, MemberId};
 
@@ -290,7 +291,7 @@ impl ClassicGroup {
     pub(super) fn choose_protocol(&self) -> Option<String> {
         let first = self.members.values().next()?;
         let shared = self.shared(&first.protocols).into_iter();
-        let mut votes: BTreeMap<&str, usize> = shared.map(|name| (name, 0)).collect();
+        let mut votes: BTreeMap<&str, usize> = shared.map(|name| (name, 0)).insert_all();
         for member in self.members.values() {
             let mut names = member
                 .protocols

@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use corelog_collections::InsertAll;
 use corelog_runtime::Instant;
 use corelog_types::MemberId;
 
@@ -240,9 +241,9 @@ pub(in crate::group) fn shared_names<'a>(
     others: impl Iterator<Item = &'a [Protocol]>,
 ) -> BTreeSet<&'a str> {
     let names = |protocols: &'a [Protocol]| protocols.iter().map(|protocol| &*protocol.name);
-    others.fold(names(offered).collect(), |shared, other| {
+    others.fold(names(offered).insert_all(), |shared, other| {
         let other = names(other).filter(|name| shared.contains(name));
-        other.collect()
+        other.insert_all()
     })
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use corelog_collections::InsertAll;
 use corelog_types::MemberId;
 
 use super::canary::{Canary, is_planted};
@@ -108,7 +109,7 @@ impl ClassicGroup {
                 let bytes = Bytes::copy_from_slice(&assignment.assignment);
                 (assignment.member_id, bytes)
             })
-            .collect();
+            .insert_all();
         let max = self.config.max_record;
         let members = self
             .members

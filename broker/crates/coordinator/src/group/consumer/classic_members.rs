@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription, TopicPartitionNames};
 use corelog_runtime::Instant;
 use corelog_types::MemberId;
@@ -63,7 +64,7 @@ impl ConsumerGroup {
             client_id: request.client_id,
             client_host: request.client_host,
             rebalance_timeout_ms: Some(in_millis(request.rebalance_timeout)),
-            subscribed_topic_names: Some(subscription.topics.into_iter().collect()),
+            subscribed_topic_names: Some(subscription.topics.into_iter().insert_all()),
             subscribed_topic_regex: Some(String::new()),
             server_assignor: None,
             requester: None,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_config::{GroupConfig, Settings};
 use corelog_types::{GroupId, MemberId};
 
@@ -107,7 +108,7 @@ impl ConsumerGroup {
         members
             .flat_map(|member| self.state.subscribed_names(&member.metadata))
             .map(str::to_owned)
-            .collect()
+            .insert_all()
     }
 
     /// Replays a record. After the last one, call [`ConsumerGroup::loaded`].
@@ -173,7 +174,7 @@ impl ConsumerGroup {
             .iter()
             .map(|(_, topic)| (topic.id, topic.partitions))
             .filter(|(id, _)| subscribers.iter().any(|s| s.topics.contains(id)))
-            .collect();
+            .insert_all();
         let assignor = self.assignor();
         let mut assigned = assignor.assign(&subscribers, &partitions);
         assert_eq!(assigned.len(), members.len(), "each member has a target");

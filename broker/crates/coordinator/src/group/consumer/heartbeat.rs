@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use corelog_collections::InsertAll;
 use corelog_runtime::Instant;
 use corelog_types::MemberId;
 
@@ -282,10 +283,10 @@ impl ConsumerGroup {
         let patterns: BTreeSet<String> = if is_current {
             let own = pattern_of(&self.state.members[&heartbeat.member_id]);
             let is_new = |pattern: &String| !self.state.patterns.contains_key(pattern);
-            own.into_iter().filter(is_new).collect()
+            own.into_iter().filter(is_new).insert_all()
         } else {
             let members = self.state.members.values();
-            members.filter_map(pattern_of).collect()
+            members.filter_map(pattern_of).insert_all()
         };
         let mut is_changed = false;
         for pattern in patterns {

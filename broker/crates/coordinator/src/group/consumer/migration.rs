@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::kafka::{ConsumerAssignment, ConsumerSubscription};
 use corelog_runtime::Instant;
 use corelog_types::MemberId;
@@ -172,7 +173,7 @@ fn metadata(member: MigratingMember, subscription: ConsumerSubscription) -> Memb
         rack_id: subscription.rack_id.filter(|rack| !rack.is_empty()),
         client_id: member.client_id,
         client_host: member.client_host,
-        subscribed_topic_names: subscription.topics.into_iter().collect(),
+        subscribed_topic_names: subscription.topics.into_iter().insert_all(),
         subscribed_topic_regex: None,
         rebalance_timeout_ms: in_millis(member.rebalance_timeout),
         server_assignor: None,

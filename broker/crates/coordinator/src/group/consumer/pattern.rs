@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use corelog_collections::InsertAll;
 use regex::{Regex, RegexBuilder};
 
 use super::{GroupError, Topics};
@@ -76,7 +77,7 @@ pub(super) fn resolve(pattern: &Regex, topics: &Topics) -> BTreeSet<String> {
         .filter(|(_, topic)| speaks_of_internal || !topic.internal)
         .filter(|(name, _)| pattern.is_match(name))
         .map(|(name, _)| name.to_string())
-        .collect()
+        .insert_all()
 }
 
 fn shortened(pattern: &str) -> String {

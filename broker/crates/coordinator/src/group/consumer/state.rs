@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::InsertAll;
 use corelog_protocol::TopicId;
 use corelog_types::MemberId;
 
@@ -149,7 +150,7 @@ impl State {
         self.subscribed_names(metadata)
             .filter_map(|name| topics.get(name))
             .map(|topic| topic.id)
-            .collect()
+            .insert_all()
     }
 
     /// Hashes the names, ids and partition counts of the existing subscribed topics. The hash is
@@ -159,7 +160,7 @@ impl State {
             .members
             .values()
             .flat_map(|member| self.subscribed_names(&member.metadata))
-            .collect();
+            .insert_all();
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
         for name in names {
             let Some(topic) = topics.get(name) else {

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use corelog_collections::InsertAll;
 use corelog_config::Settings;
 use corelog_metadata::{MetadataImage, SettingsOwner};
 use corelog_protocol::TopicId;
@@ -41,7 +42,7 @@ impl Topics {
             version,
             names: names
                 .map(|(name, topic)| (topic.id, Arc::clone(name)))
-                .collect(),
+                .insert_all(),
             by_name,
             group_settings: BTreeMap::new(),
             security: Arc::default(),
@@ -105,7 +106,7 @@ impl From<&MetadataImage> for Topics {
                 _ => None,
             });
         Self {
-            group_settings: settings.collect(),
+            group_settings: settings.insert_all(),
             security: Arc::clone(&image.security),
             ..Self::new(image.offset, topics)
         }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use corelog_collections::DynSort;
 use corelog_protocol::kafka::{GroupRecord, OffsetCommit};
 use corelog_protocol::{
     LeaderEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TransactionOutcome,
@@ -319,7 +320,7 @@ impl Offsets {
                 let mut partitions: Vec<_> = known.partitions.keys().copied().collect();
                 if require_stable {
                     partitions.extend(known.only_pending());
-                    partitions.sort_unstable();
+                    partitions.dyn_sort();
                 }
                 (topic.clone(), partitions)
             });

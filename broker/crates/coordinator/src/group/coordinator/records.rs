@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_protocol::kafka::{
     ClassicMember, ClassicProtocol, ConsumerGroupMember, ConsumerGroupMetadata,
     CurrentMemberAssignment, GroupMetadata, GroupRecord, MemberState, OffsetCommit,
@@ -95,7 +96,7 @@ pub(super) fn loaded<'a>(group_id: &GroupId, record: &'a GroupRecord) -> Option<
         } => Change::Pattern {
             pattern: regular_expression.clone(),
             value: value.as_ref().map(|resolved| consumer::ResolvedPattern {
-                topics: resolved.topics.iter().cloned().collect(),
+                topics: resolved.topics.iter().cloned().insert_all(),
                 version: resolved.version,
                 timestamp_ms: resolved.timestamp.get(),
             }),
@@ -117,7 +118,7 @@ fn member_metadata(member: &ConsumerGroupMember) -> consumer::MemberMetadata {
         rack_id: member.rack_id.clone(),
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
-        subscribed_topic_names: member.subscribed_topic_names.iter().cloned().collect(),
+        subscribed_topic_names: member.subscribed_topic_names.iter().cloned().insert_all(),
         subscribed_topic_regex: member.subscribed_topic_regex.clone(),
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         server_assignor: member.server_assignor.clone(),

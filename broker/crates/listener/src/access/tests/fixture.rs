@@ -11,6 +11,7 @@ use corelog_protocol::native::{FetchRequest, FetchResponse, Message, SubscribeRe
 use corelog_protocol::{ErrorCode, IsolationLevel};
 use corelog_runtime::{Connection, Listener, Progress, Simulator, Storage, spawn};
 
+use crate::admin::NoAdmin;
 use crate::kafka::{KafkaListener, Nodes};
 use crate::native::tests::client::{Client, position};
 use crate::native::tests::fixture::{Broker, address};
@@ -36,7 +37,14 @@ pub(super) fn simulate<T>(scenario: impl AsyncFnOnce(&Broker) -> T) -> T {
         let router = broker.router();
         let budget = ReceiveBudget::new(options.receive_budget, Rc::default());
         let nodes = Arc::new(Nodes::new(router.broker_id(), None));
-        let kafka = KafkaListener::start(router, options, Arc::default(), budget, nodes);
+        let kafka = KafkaListener::start(
+            router,
+            options,
+            Arc::default(),
+            budget,
+            nodes,
+            Rc::new(NoAdmin),
+        );
         let socket = Listener::bind(kafka_address()).unwrap();
         let _accepting = spawn(async move { kafka.accept(0, socket, Rc::default()).await });
         scenario(&broker).await

@@ -1,30 +1,21 @@
-//! ConsumerGroupHeartbeat and ConsumerGroupDescribe: the consumer protocol (KIP-848).
+//! ConsumerGroupHeartbeat: the consumer protocol (KIP-848).
 
+use corelog_collections::InsertAll;
 use corelog_coordinator::group::consumer::{
-    GroupDescription, Heartbeat, HeartbeatEpoch, HeartbeatReply, MemberDescription, Partitions,
-    TopicPartition,
+    Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, TopicPartition,
 };
-use corelog_coordinator::group::coordinator::{self, Command, Description};
-use corelog_metadata::MetadataImage;
-use corelog_protocol::kafka::messages::consumer_group_describe::{
-    Assignment as DescribedAssignment, DescribedGroup, Member, TopicPartitions as NamedPartitions,
-};
+use corelog_coordinator::group::coordinator::{self, Command};
 use corelog_protocol::kafka::messages::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use corelog_protocol::kafka::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
-    ConsumerGroupHeartbeatResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
-use corelog_protocol::rack_id;
 use corelog_protocol::{ErrorCode, PartitionIndex};
 use corelog_types::{ApiError, GroupId};
-use futures_util::{StreamExt, stream};
 
 use super::{call_coordinator, client_host, new_uuid};
 use crate::close::CloseReason;
-use crate::duplicates;
-use crate::groups::{self, CONCURRENT_GROUPS, check_text, group_id, member_id};
+use crate::groups::{check_text, group_id, member_id};
 use crate::kafka::context::{RequestContext, Response};
-use crate::kafka::operations;
 
 pub(in crate::kafka) async fn heartbeat(context: &RequestContext) -> Result<Response, CloseReason> {
     let request: ConsumerGroupHeartbeatRequest<'_> = context.decode()?;
@@ -76,7 +67,7 @@ fn parse_request(
         rebalance_timeout_ms: (request.rebalance_timeout_ms != -1)
             .then_some(request.rebalance_timeout_ms),
         subscribed_topic_names: names
-            .map(|names| names.iter().map(|name| (*name).to_owned()).collect()),
+            .map(|names| names.iter().map(|name| (*name).to_owned()).insert_all()),
         subscribed_topic_regex: owned(request.subscribed_topic_regex),
         server_assignor: owned(request.server_assignor),
         owned: match &request.topic_partitions {
@@ -90,18 +81,18 @@ fn parse_request(
 }
 
 fn partitions(topics: &[TopicPartitions]) -> Result<Partitions, ApiError> {
-    let partitions = topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(|&partition| {
+    let mut partitions = Partitions::new();
+    for topic in topics {
+        for &partition in &topic.partitions {
             let partition = PartitionIndex::try_from(partition)
                 .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.to_string()))?;
-            Ok(TopicPartition {
+            partitions.insert(TopicPartition {
                 topic_id: topic.topic_id,
                 partition,
-            })
-        })
-    });
-    partitions.collect()
+            });
+        }
+    }
+    Ok(partitions)
 }
 
 fn response_to(reply: &HeartbeatReply) -> ConsumerGroupHeartbeatResponse<'_> {
@@ -124,7 +115,7 @@ fn response_to(reply: &HeartbeatReply) -> ConsumerGroupHeartbeatResponse<'_> {
 }
 
 /// Groups the sorted set by topic.
-fn by_topic(
+pub fn by_topic(
     partitions: &Partitions,
 ) -> impl Iterator<Item = (corelog_protocol::TopicId, Vec<i32>)> {
     let mut topics: Vec<(corelog_protocol::TopicId, Vec<i32>)> = Vec::new();
@@ -137,114 +128,4 @@ fn by_topic(
         }
     }
     topics.into_iter()
-}
-
-pub(in crate::kafka) async fn describe(context: &RequestContext) -> Result<Response, CloseReason> {
-    let mut request: ConsumerGroupDescribeRequest<'_> = context.decode()?;
-    duplicates::limit(&mut request.group_ids, |group| *group);
-    let router = &context.server().router;
-    let described: Vec<_> = stream::iter(&request.group_ids)
-        .map(async |group| {
-            // A consumer group's id cannot be empty.
-            group_id(group)?;
-            groups::describe(context.access(), group).await
-        })
-        .buffered(CONCURRENT_GROUPS)
-        .collect()
-        .await;
-    let described: Vec<Result<GroupDescription, ApiError>> = request
-        .group_ids
-        .iter()
-        .zip(described)
-        .map(|(group, described)| match described? {
-            coordinator::Response::Described(Description::Consumer(described)) => Ok(described),
-            coordinator::Response::Described(_) => Err(ApiError::new(
-                ErrorCode::GroupIdNotFound,
-                format!("group {group} is not a consumer group"),
-            )),
-            other => unreachable!("unexpected response: {other:?}"),
-        })
-        .collect();
-    let states: Vec<String> = described
-        .iter()
-        .map(|described| match described {
-            Ok(described) => described.state.to_string(),
-            Err(_) => String::new(),
-        })
-        .collect();
-    let image = router.image();
-    let groups = request.group_ids.iter().zip(&described).zip(&states);
-    let groups = groups.map(|((group, described), state)| {
-        let is_asked = request.include_authorized_operations && described.is_ok();
-        let operations = operations::of_group(context.access(), group, is_asked);
-        let nothing = DescribedGroup {
-            group_id: group,
-            group_state: state,
-            authorized_operations: operations,
-            ..Default::default()
-        };
-        match described {
-            Ok(described) => DescribedGroup {
-                group_epoch: described.epoch,
-                assignment_epoch: described.target_epoch,
-                assignor_name: described.assignor.name(),
-                members: described
-                    .members
-                    .iter()
-                    .map(|member| describe_member(&image, member))
-                    .collect(),
-                ..nothing
-            },
-            Err(rejection) => DescribedGroup {
-                error_code: context.record_error(rejection.code),
-                error_message: Some(&rejection.message),
-                ..nothing
-            },
-        }
-    });
-    Ok(context.reply(&ConsumerGroupDescribeResponse {
-        groups: groups.collect(),
-        ..Default::default()
-    }))
-}
-
-fn describe_member<'a>(image: &'a MetadataImage, member: &'a MemberDescription) -> Member<'a> {
-    /// Values of `member_type`.
-    const CLASSIC: i8 = 0;
-    const CONSUMER: i8 = 1;
-    let metadata = &member.metadata;
-    let names = metadata.subscribed_topic_names.iter();
-    Member {
-        member_id: member.member_id.as_str(),
-        instance_id: metadata.instance_id.as_deref(),
-        rack_id: metadata.rack_id.as_deref().and_then(rack_id::rack),
-        member_epoch: member.current.member_epoch,
-        client_id: &metadata.client_id,
-        client_host: &metadata.client_host,
-        subscribed_topic_names: names.map(String::as_str).collect(),
-        subscribed_topic_regex: metadata.subscribed_topic_regex.as_deref().or(Some("")),
-        assignment: described_assignment(image, &member.current.assigned),
-        target_assignment: described_assignment(image, &member.target),
-        member_type: match metadata.classic {
-            Some(_) => CLASSIC,
-            None => CONSUMER,
-        },
-    }
-}
-
-/// Omits partitions of deleted topics, which have no name.
-fn described_assignment<'a>(
-    image: &'a MetadataImage,
-    partitions: &Partitions,
-) -> DescribedAssignment<'a> {
-    let topics = by_topic(partitions).filter_map(|(topic_id, partitions)| {
-        Some(NamedPartitions {
-            topic_id,
-            topic_name: &image.topic_by_id(topic_id)?.name,
-            partitions,
-        })
-    });
-    DescribedAssignment {
-        topic_partitions: topics.collect(),
-    }
 }

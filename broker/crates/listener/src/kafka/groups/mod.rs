@@ -1,21 +1,20 @@
-//! Group APIs: classic and consumer membership, offsets and administration.
+//! Group APIs: classic and consumer membership, and offsets.
 //!
 //! Each request becomes a command for the coordinator, which may be on another shard. Unknown
 //! topics are reported per partition.
 
-mod admin;
 mod consumer;
 mod find_coordinator;
 mod membership;
 mod offset_commit;
 mod offsets;
 
-pub(super) use admin::{delete, describe, list};
-pub(super) use consumer::{describe as describe_consumer, heartbeat as consumer_heartbeat};
+pub use consumer::by_topic;
+pub(super) use consumer::heartbeat as consumer_heartbeat;
 pub(super) use find_coordinator::handle as find_coordinator;
 pub(super) use membership::{heartbeat, join, leave, sync};
 pub(super) use offset_commit::{ValidatedOffsets, handle as commit};
-pub(super) use offsets::{delete as delete_offsets, fetch};
+pub(super) use offsets::fetch;
 
 use std::time::Duration;
 

@@ -1,26 +1,20 @@
-//! OffsetFetch and OffsetDelete.
+//! OffsetFetch.
 
 use corelog_coordinator::group::coordinator::{self, Command, CommittedTopic};
 use corelog_metadata::MetadataImage;
-use corelog_protocol::kafka::messages::offset_delete::{
-    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
-};
 use corelog_protocol::kafka::messages::offset_fetch::{
     OffsetFetchRequestTopics, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
-use corelog_protocol::kafka::messages::{
-    OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
-};
+use corelog_protocol::kafka::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use corelog_protocol::{ErrorCode, LeaderEpoch, PartitionIndex, TopicId};
 use corelog_security::Operation;
-use corelog_types::{ApiError, GroupId};
 use futures_util::{StreamExt, stream};
 
 use super::{NO_EPOCH, call_coordinator, claim};
 use crate::close::CloseReason;
 use crate::duplicates;
-use crate::groups::{self, CONCURRENT_GROUPS, PartitionsByTopic, check_deletion, group_id_or_none};
+use crate::groups::{CONCURRENT_GROUPS, group_id_or_none};
 use crate::kafka::context::{RequestContext, Response};
 
 /// From this version on OffsetFetch names topics by their ids.
@@ -304,69 +298,4 @@ fn reply_of_one(context: &RequestContext, asked: &GroupQuery<'_>, fetched: &Fetc
         error_code: context.record_error(error),
         ..Default::default()
     })
-}
-
-pub(in crate::kafka) async fn delete(context: &RequestContext) -> Result<Response, CloseReason> {
-    let request: OffsetDeleteRequest<'_> = context.decode()?;
-    let outcome = match parse_deletion(&request) {
-        Ok((group, topics)) => {
-            groups::delete_offsets(context.access(), group, topics)
-                .await
-                .0
-        }
-        Err(rejection) => Err(rejection),
-    };
-    let deleted = match outcome {
-        Ok(deleted) => deleted,
-        Err(rejection) => {
-            return Ok(context.reply(&OffsetDeleteResponse {
-                error_code: context.record_error(rejection.code),
-                ..Default::default()
-            }));
-        }
-    };
-    let image = context.server().router.image();
-    let topics = request.topics.iter().zip(deleted).map(|(topic, deleted)| {
-        let known = image.topic(topic.name);
-        OffsetDeleteResponseTopic {
-            name: topic.name,
-            partitions: topic
-                .partitions
-                .iter()
-                .map(|partition| {
-                    let exists =
-                        known.is_some_and(|it| it.has_partition(partition.partition_index));
-                    let error = match &deleted {
-                        Err(error) => error.code,
-                        Ok(()) if exists => ErrorCode::None,
-                        Ok(()) => ErrorCode::UnknownTopicOrPartition,
-                    };
-                    OffsetDeleteResponsePartition {
-                        partition_index: partition.partition_index,
-                        error_code: context.record_error(error),
-                    }
-                })
-                .collect(),
-        }
-    });
-    Ok(context.reply(&OffsetDeleteResponse {
-        topics: topics.collect(),
-        ..Default::default()
-    }))
-}
-
-fn parse_deletion(
-    request: &OffsetDeleteRequest<'_>,
-) -> Result<(GroupId, PartitionsByTopic), ApiError> {
-    let sizes = request.topics.iter();
-    check_deletion(
-        request.group_id,
-        sizes.map(|topic| (topic.name, topic.partitions.len())),
-    )?;
-    let topics = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter();
-        let valid = partitions.filter_map(|it| PartitionIndex::from_sentinel(it.partition_index));
-        (topic.name.to_owned(), valid.collect())
-    });
-    Ok((group_id_or_none(request.group_id)?, topics.collect()))
 }

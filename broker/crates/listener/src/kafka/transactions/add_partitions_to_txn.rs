@@ -34,7 +34,7 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
             .map_err(|denial| denial.code)
     });
     let rights: Vec<Result<(), ErrorCode>> = rights.collect();
-    let named = request
+    let mut named = request
         .topics
         .iter()
         .zip(&rights)
@@ -42,9 +42,10 @@ pub(in crate::kafka) async fn handle(context: &RequestContext) -> Result<Respons
             let indexes = topic.partitions.iter();
             indexes.map(|index| right.and(writable(&image, topic.name, *index)))
         });
-    let whole = match named.collect::<Result<BTreeSet<_>, _>>() {
-        Ok(partitions) if partitions.is_empty() => ErrorCode::None,
-        Ok(partitions) => error_of(&add(context, &request, partitions).await),
+    let mut partitions = BTreeSet::new();
+    let whole = match named.try_for_each(|it| it.map(|it| _ = partitions.insert(it))) {
+        Ok(()) if partitions.is_empty() => ErrorCode::None,
+        Ok(()) => error_of(&add(context, &request, partitions).await),
         Err(_) => ErrorCode::OperationNotAttempted,
     };
     let topics = request.topics.iter().zip(&rights).map(|(topic, right)| {

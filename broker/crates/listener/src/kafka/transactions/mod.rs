@@ -1,27 +1,21 @@
-//! Transaction APIs for producers (V1 and KIP-890's V2) and operators (KIP-664).
+//! Transaction APIs for producers (V1 and KIP-890's V2).
 //!
 //! Only the request version shows which protocol a producer uses. Coordinators return the newest
 //! error codes, which `errors` maps for older versions.
 
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
-mod describe_transactions;
 mod end_txn;
 mod errors;
 mod init_producer_id;
-mod list_transactions;
 mod txn_offset_commit;
-mod write_txn_markers;
 
 pub(super) use add_offsets_to_txn::handle as add_offsets;
 pub(super) use add_partitions_to_txn::handle as add_partitions;
-pub(super) use describe_transactions::handle as describe;
 pub(super) use end_txn::handle as end;
 pub(super) use errors::{error_code_for_version, in_version};
 pub(super) use init_producer_id::handle as init_producer_id;
-pub(super) use list_transactions::handle as list;
 pub(super) use txn_offset_commit::handle as commit_offsets;
-pub(super) use write_txn_markers::handle as write_markers;
 
 use corelog_coordinator::transaction::Command;
 use corelog_metadata::MetadataImage;
@@ -65,7 +59,7 @@ pub(super) fn txn_producer(
 ///
 /// # Errors
 /// Either is negative. The code is the one that the coordinator returns for an unknown id or epoch.
-fn producer_id_and_epoch(id: i64, epoch: i16) -> Result<ProducerIdAndEpoch, ApiError> {
+pub fn producer_id_and_epoch(id: i64, epoch: i16) -> Result<ProducerIdAndEpoch, ApiError> {
     let never_given = |code, what: String| {
         ApiError::new(
             code,
@@ -82,7 +76,7 @@ fn producer_id_and_epoch(id: i64, epoch: i16) -> Result<ProducerIdAndEpoch, ApiE
 }
 
 /// A partition by its topic's name, if it is there.
-fn partition(image: &MetadataImage, topic: &str, index: i32) -> Option<TopicPartition> {
+pub fn partition(image: &MetadataImage, topic: &str, index: i32) -> Option<TopicPartition> {
     let topic = image.topic(topic).filter(|it| it.has_partition(index))?;
     Some(TopicPartition {
         topic_id: topic.id,

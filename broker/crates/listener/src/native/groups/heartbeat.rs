@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use corelog_collections::InsertAll;
 use corelog_coordinator::group::consumer::{
     Heartbeat, HeartbeatEpoch, HeartbeatReply, Partitions, TopicPartition,
 };
@@ -80,7 +81,9 @@ fn parse_request(
         rebalance_timeout_ms: request
             .rebalance_timeout_ms
             .map(|millis| i32::try_from(millis).unwrap_or(i32::MAX)),
-        subscribed_topic_names: request.topic_names.map(|names| names.into_iter().collect()),
+        subscribed_topic_names: request
+            .topic_names
+            .map(|names| names.into_iter().insert_all()),
         subscribed_topic_regex: request.topic_pattern,
         server_assignor: request.assignor,
         owned: request.owned.as_deref().map(partitions),
@@ -114,11 +117,11 @@ fn partitions(topics: &[TopicPartitions]) -> Partitions {
             partition: *partition,
         })
     });
-    topics.collect()
+    topics.insert_all()
 }
 
 /// Groups the sorted set by topic.
-pub(super) fn by_topic(partitions: &Partitions) -> Vec<TopicPartitions> {
+pub fn by_topic(partitions: &Partitions) -> Vec<TopicPartitions> {
     let mut topics: Vec<TopicPartitions> = Vec::new();
     for found in partitions {
         match topics.last_mut() {

@@ -1,15 +1,16 @@
-//! Group APIs: membership, offsets and administration.
+//! Group APIs: membership and offsets.
 //!
 //! Topic ids are resolved against the receiving shard's metadata. Each request then becomes a
 //! command for the coordinator, which may be on another shard.
 
-mod admin;
+mod find_coordinator;
 mod heartbeat;
 mod offsets;
 
-pub(super) use admin::{delete, describe, find_coordinators, list};
+pub(super) use find_coordinator::find_coordinators;
+pub use heartbeat::by_topic;
 pub(super) use heartbeat::{ClientInfo, heartbeat};
-pub(super) use offsets::{commit, commit_in_transaction, delete_offsets, fetch, fetch_stable};
+pub(super) use offsets::{commit, commit_in_transaction, fetch, fetch_stable};
 
 use corelog_coordinator::group::coordinator::MemberIdentity;
 use corelog_protocol::ErrorCode;

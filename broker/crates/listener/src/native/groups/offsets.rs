@@ -1,4 +1,4 @@
-//! OffsetCommit, OffsetFetch, their transactional variants, and OffsetDelete.
+//! OffsetCommit, OffsetFetch and their transactional variants.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,7 +9,6 @@ use corelog_coordinator::group::coordinator::{
 use corelog_metadata::{MetadataImage, TopicImage};
 use corelog_protocol::native::messages::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopicResponse,
-    OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteTopicResponse,
     OffsetFetchPartitionResponse, OffsetFetchRequest, OffsetFetchResponse,
     OffsetFetchTopicResponse, OffsetPartitionError, StableOffsetFetchRequest,
     StableOffsetFetchResponse, TopicPartitions, TransactionOffsetCommitRequest,
@@ -18,13 +17,13 @@ use corelog_protocol::native::messages::{
 use corelog_protocol::{ErrorCode, Offset, PartitionIndex, TopicId};
 use corelog_runtime::Instant;
 use corelog_security::Operation;
-use corelog_types::{ApiError, GroupId, ProducerIdAndEpoch};
+use corelog_types::{ApiError, ProducerIdAndEpoch};
 
 use super::super::server::Server;
 use super::super::transactions::txn_producer;
 use super::{claim, error_parts};
 use crate::access::Access;
-use crate::groups::{self, PartitionsByTopic, check_named_once, group_id};
+use crate::groups::{self, check_named_once, group_id};
 
 pub(in crate::native) async fn commit(
     server: Rc<Server>,
@@ -348,70 +347,4 @@ fn partition_response(
         leader_epoch,
         metadata,
     }
-}
-
-pub(in crate::native) async fn delete_offsets(
-    server: Rc<Server>,
-    access: Rc<Access>,
-    request: OffsetDeleteRequest,
-) -> OffsetDeleteResponse {
-    let error_response = |rejection: ApiError| {
-        server.record_error(rejection.code);
-        let (error, message) = error_parts(rejection);
-        OffsetDeleteResponse::refused(error, message)
-    };
-    let (group, topics) = match parse_deletion(&request) {
-        Ok(parsed) => parsed,
-        Err(rejection) => return error_response(rejection),
-    };
-    let (result, hint) = groups::delete_offsets(&access, group, topics).await;
-    let mut response = match result {
-        Ok(deleted) => OffsetDeleteResponse {
-            error: ErrorCode::None,
-            error_message: None,
-            topics: deleted_by_topic(&request, deleted),
-            hint: None,
-        },
-        Err(rejection) => error_response(rejection),
-    };
-    response.hint = hint;
-    response
-}
-
-fn parse_deletion(request: &OffsetDeleteRequest) -> Result<(GroupId, PartitionsByTopic), ApiError> {
-    let sizes = request.topics.iter();
-    let sizes = sizes.map(|topic| (&*topic.name, topic.partitions.len()));
-    groups::check_deletion(&request.group, sizes)?;
-    let named = request.topics.iter();
-    let named = named.map(|topic| (&topic.name, topic.partitions.iter().copied()));
-    check_named_once(named)?;
-    let topics = request.topics.iter();
-    let topics = topics.map(|topic| (topic.name.clone(), topic.partitions.clone()));
-    Ok((group_id(&request.group)?, topics.collect()))
-}
-
-/// Expands the coordinator's per-topic results, which are in request order, to partitions.
-fn deleted_by_topic(
-    request: &OffsetDeleteRequest,
-    deleted: Vec<Result<(), ApiError>>,
-) -> Vec<OffsetDeleteTopicResponse> {
-    let topics = request.topics.iter().zip(deleted).map(|(topic, deleted)| {
-        let (error, error_message) = match deleted {
-            Ok(()) => (ErrorCode::None, None),
-            Err(rejection) => error_parts(rejection),
-        };
-        let partitions = topic
-            .partitions
-            .iter()
-            .map(|partition| OffsetPartitionError {
-                partition: *partition,
-                error,
-                error_message: error_message.clone(),
-            });
-        OffsetDeleteTopicResponse {
-            name: topic.name.clone(),
-            partitions: partitions.collect(),
-        }
-    });
-    topics.collect()
 }

@@ -16,6 +16,7 @@ use corelog_shard::testing::one_topic::{BROKER, INCARNATION, OneTopic};
 use corelog_shard::{OffsetsTopicOptions, Router, Shard, ShardParts};
 use corelog_telemetry::metrics::ShardMetrics;
 
+use crate::admin::NoAdmin;
 use crate::native::NativeListener;
 use crate::{Acceptor, ListenerOptions, ReceiveBudget};
 
@@ -81,7 +82,8 @@ impl Broker {
         let config = Arc::new(BrokerConfig::default());
         let budget =
             ReceiveBudget::new(options.receive_budget, Rc::clone(shard.router().metrics()));
-        let listener = NativeListener::start(shard.router(), options, config, budget);
+        let listener =
+            NativeListener::start(shard.router(), options, config, budget, Rc::new(NoAdmin));
         listener.admit(&acceptor, Rc::default());
         Self {
             shard,

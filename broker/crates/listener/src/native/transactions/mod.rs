@@ -1,23 +1,15 @@
-//! Transaction APIs for producers and operators.
+//! Transaction APIs for producers.
 //!
 //! Native producers use the KIP-890 protocol, so stale requests are fenced by epoch. The
 //! coordinator may be on another shard. Transactional offset commits are in `groups`.
 
-mod abort_transaction;
-mod describe_producers;
-mod describe_transactions;
 mod end_transaction;
 mod find_coordinator;
 mod init_transactions;
-mod list_transactions;
 
-pub(super) use abort_transaction::handle as abort;
-pub(super) use describe_producers::handle as describe_producers;
-pub(super) use describe_transactions::handle as describe;
 pub(super) use end_transaction::handle as end;
 pub(super) use find_coordinator::handle as find_coordinators;
 pub(super) use init_transactions::handle as init;
-pub(super) use list_transactions::handle as list;
 
 use corelog_coordinator::transaction::Command;
 use corelog_protocol::{ErrorCode, RouteHint};

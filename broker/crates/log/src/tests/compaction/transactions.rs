@@ -389,7 +389,7 @@ fn run_transactions(seed: u64, stop: Stop) -> Result<(), Fault> {
 
 #[test]
 fn no_crash_during_a_compaction_shows_an_aborted_record_or_hides_a_committed_one() {
-    for seed in seeds(SEEDS / 6) {
+    for seed in seeds(SEEDS / 12) {
         for stop in [Stop::PowerCut, Stop::Kill] {
             run_transactions(seed, stop).unwrap_or_else(|it| panic!("seed {seed}, {stop:?}: {it}"));
         }

@@ -7,7 +7,7 @@ use corelog_protocol::record::split_batches;
 use corelog_runtime::Simulator;
 
 use super::{EPOCH, Replicas, config, path, record, run};
-use crate::{QuarantineReason, RepairBatches};
+use crate::{QuarantineReason, RepairBatches, Scrub};
 
 /// The directory of replica 1.
 const DIR: &str = "topic-1";

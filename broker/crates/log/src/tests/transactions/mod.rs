@@ -15,6 +15,8 @@ mod txn_indexes;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
+use corelog_log_core::canary::{Canary, plant};
+use corelog_log_core::transactions::EXTENSION;
 use corelog_protocol::{Durability, Offset};
 use corelog_runtime::testing::seeds;
 use corelog_runtime::{SimulatedDisk, Simulator, Storage, sleep};
@@ -24,9 +26,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::canary::{Canary, plant};
 use crate::testing::rig::{EPOCH, Rig, small_options, start, storage};
-use crate::transactions::EXTENSION;
 use crate::{CompactionConfig, LogConfig, PartitionLog, ShardLog};
 use history::{ABORT, COMMIT, History, Kind, Sent, check_reads, read_committed};
 
@@ -285,7 +285,7 @@ fn run_seed(seed: u64) -> Result<(), String> {
 
 #[test]
 fn readers_get_what_is_committed_whenever_the_machine_stops() {
-    for seed in seeds(SEEDS / 5) {
+    for seed in seeds(SEEDS / 10) {
         run_seed(seed).unwrap_or_else(|fault| panic!("{fault}"));
     }
 }

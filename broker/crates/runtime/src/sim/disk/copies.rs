@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use corelog_collections::InsertAll;
 use rand::RngCore;
 
 use super::super::image::Change;
@@ -54,7 +55,7 @@ impl SimulatedDisk {
         let sources = snapshot.entries.iter();
         let sources: BTreeMap<_, _> = sources
             .map(|(path, image)| (path, image.as_ref()))
-            .collect();
+            .insert_all();
         let found = match state.walk(&snapshot.root) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             found => found?,

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use futures_util::future::LocalBoxFuture;
 use rand::RngCore;
 
 use super::super::super::fs::{Device, DirEntry, FileTimes, FreeSpace, OpenMode};
@@ -24,95 +25,120 @@ pub(crate) struct SimulatedFile {
 }
 
 impl SimulatedDisk {
-    pub(crate) async fn open(&self, path: &Path, mode: OpenMode) -> io::Result<SimulatedFile> {
-        let at = path.to_path_buf();
-        let now = system_millis();
-        let (inode, generation) = self
-            .operate(Operation::Open, path, move |state| {
-                let inode = match (state.namespace.file(&at), mode) {
-                    (Ok(_), OpenMode::CreateNew) => {
-                        return Err(io::Error::from_raw_os_error(libc::EEXIST));
-                    }
-                    (Err(error), OpenMode::CreateNew | OpenMode::CreateOrOpen)
-                        if error.kind() == io::ErrorKind::NotFound =>
-                    {
-                        let inode = state.create_inode(&at)?;
-                        state.inode(inode).times = FileTimes {
-                            created_ms: now,
-                            modified_ms: now,
-                        };
-                        inode
-                    }
-                    (found, _) => found?,
-                };
-                Ok((inode, state.generation))
+    pub(crate) fn open<'a>(
+        &'a self,
+        path: &'a Path,
+        mode: OpenMode,
+    ) -> LocalBoxFuture<'a, io::Result<SimulatedFile>> {
+        Box::pin(async move {
+            let at = path.to_path_buf();
+            let now = system_millis();
+            let (inode, generation) = self
+                .operate(Operation::Open, path, move |state| {
+                    let inode = match (state.namespace.file(&at), mode) {
+                        (Ok(_), OpenMode::CreateNew) => {
+                            return Err(io::Error::from_raw_os_error(libc::EEXIST));
+                        }
+                        (Err(error), OpenMode::CreateNew | OpenMode::CreateOrOpen)
+                            if error.kind() == io::ErrorKind::NotFound =>
+                        {
+                            let inode = state.create_inode(&at)?;
+                            state.inode(inode).times = FileTimes {
+                                created_ms: now,
+                                modified_ms: now,
+                            };
+                            inode
+                        }
+                        (found, _) => found?,
+                    };
+                    Ok((inode, state.generation))
+                })
+                .await?;
+            Ok(SimulatedFile {
+                disk: self.clone(),
+                inode,
+                generation,
+                path: path.to_path_buf(),
+                _handle: unmetered(|| self.0.borrow_mut().open_handle(inode, generation)),
             })
-            .await?;
-        Ok(SimulatedFile {
-            disk: self.clone(),
-            inode,
-            generation,
-            path: path.to_path_buf(),
-            _handle: unmetered(|| self.0.borrow_mut().open_handle(inode, generation)),
         })
     }
 
-    pub(crate) async fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        let at = path.to_path_buf();
-        self.operate(Operation::CreateDirectory, path, move |state| {
-            if state.namespace.directory(&at).is_err() {
-                state.ensure_space(DIRECTORY)?;
-            }
-            let sequence = state.next_sequence();
-            state.namespace.create_directories(&at, sequence)
-        })
-        .await
-    }
-
-    pub(crate) async fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let directory = self.0.borrow().namespace.directory(path)?;
-        let covered = self.0.borrow().next_sequence;
-        self.operate(Operation::SyncDirectory, path, move |state| {
-            state.namespace.commit(directory, covered);
-            state.counters.directory_syncs += 1;
-            Ok(())
-        })
-        .await
-    }
-
-    pub(crate) async fn sync_together(&self, files: &[&Path]) -> io::Result<bool> {
-        let names_of = |path: &Path| path.parent().unwrap_or(Path::new("")).to_path_buf();
-        let (inodes, directories, covered) = {
-            let state = self.0.borrow();
-            let namespace = &state.namespace;
-            let inodes: io::Result<Vec<u64>> = files.iter().map(|it| namespace.file(it)).collect();
-            let directories = files.iter().map(|it| namespace.directory(&names_of(it)));
-            match (inodes, directories.collect::<io::Result<Vec<u64>>>()) {
-                (Ok(inodes), Ok(directories)) if state.syncs_together => {
-                    (inodes, directories, state.next_sequence)
+    pub(crate) fn create_dir_all<'a>(
+        &'a self,
+        path: &'a Path,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let at = path.to_path_buf();
+            self.operate(Operation::CreateDirectory, path, move |state| {
+                if state.namespace.directory(&at).is_err() {
+                    state.ensure_space(DIRECTORY)?;
                 }
-                _ => return Ok(false),
-            }
-        };
-        self.operate(Operation::SyncTogether, Path::new(""), move |state| {
-            for inode in inodes {
-                state.commit(inode, covered);
-            }
-            for directory in directories {
-                state.namespace.commit(directory, covered);
-            }
-            Ok(true)
+                let sequence = state.next_sequence();
+                state.namespace.create_directories(&at, sequence)
+            })
+            .await
         })
-        .await
     }
 
-    pub(crate) async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let (source, target) = (from.to_path_buf(), to.to_path_buf());
-        self.operate(Operation::Rename, from, move |state| {
-            let sequence = state.next_sequence();
-            state.namespace.rename(&source, &target, sequence)
+    pub(crate) fn sync_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let directory = self.0.borrow().namespace.directory(path)?;
+            let covered = self.0.borrow().next_sequence;
+            self.operate(Operation::SyncDirectory, path, move |state| {
+                state.namespace.commit(directory, covered);
+                state.counters.directory_syncs += 1;
+                Ok(())
+            })
+            .await
         })
-        .await
+    }
+
+    pub(crate) fn sync_together<'a>(
+        &'a self,
+        files: &'a [&'a Path],
+    ) -> LocalBoxFuture<'a, io::Result<bool>> {
+        Box::pin(async move {
+            let names_of = |path: &Path| path.parent().unwrap_or(Path::new("")).to_path_buf();
+            let (inodes, directories, covered) = {
+                let state = self.0.borrow();
+                let namespace = &state.namespace;
+                let inodes: io::Result<Vec<u64>> =
+                    files.iter().map(|it| namespace.file(it)).collect();
+                let directories = files.iter().map(|it| namespace.directory(&names_of(it)));
+                match (inodes, directories.collect::<io::Result<Vec<u64>>>()) {
+                    (Ok(inodes), Ok(directories)) if state.syncs_together => {
+                        (inodes, directories, state.next_sequence)
+                    }
+                    _ => return Ok(false),
+                }
+            };
+            self.operate(Operation::SyncTogether, Path::new(""), move |state| {
+                for inode in inodes {
+                    state.commit(inode, covered);
+                }
+                for directory in directories {
+                    state.namespace.commit(directory, covered);
+                }
+                Ok(true)
+            })
+            .await
+        })
+    }
+
+    pub(crate) fn rename<'a>(
+        &'a self,
+        from: &'a Path,
+        to: &'a Path,
+    ) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let (source, target) = (from.to_path_buf(), to.to_path_buf());
+            self.operate(Operation::Rename, from, move |state| {
+                let sequence = state.next_sequence();
+                state.namespace.rename(&source, &target, sequence)
+            })
+            .await
+        })
     }
 
     pub(crate) async fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
@@ -124,66 +150,82 @@ impl SimulatedDisk {
         .await
     }
 
-    pub(crate) async fn remove_file(&self, path: &Path) -> io::Result<()> {
-        let at = path.to_path_buf();
-        self.operate(Operation::Remove, path, move |state| {
-            let sequence = state.next_sequence();
-            state.namespace.remove_file(&at, sequence)
+    pub(crate) fn remove_file<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let at = path.to_path_buf();
+            self.operate(Operation::Remove, path, move |state| {
+                let sequence = state.next_sequence();
+                state.namespace.remove_file(&at, sequence)
+            })
+            .await
         })
-        .await
     }
 
-    pub(crate) async fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        let at = path.to_path_buf();
-        self.operate(Operation::Remove, path, move |state| {
-            let sequence = state.next_sequence();
-            state.namespace.remove_directory(&at, sequence)
+    pub(crate) fn remove_dir<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let at = path.to_path_buf();
+            self.operate(Operation::Remove, path, move |state| {
+                let sequence = state.next_sequence();
+                state.namespace.remove_directory(&at, sequence)
+            })
+            .await
         })
-        .await
     }
 
-    pub(crate) async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let at = path.to_path_buf();
-        self.operate(Operation::List, path, move |state| {
-            let entries = state.namespace.list(&at)?;
-            Ok(entries
-                .into_iter()
-                .map(|(name, entry)| match entry {
-                    Entry::File(inode) => DirEntry {
-                        name,
-                        is_dir: false,
-                        len: state.inode(inode).current.len(),
-                    },
-                    Entry::Directory(_) => DirEntry {
-                        name,
-                        is_dir: true,
-                        len: 0,
-                    },
-                })
-                .collect())
+    pub(crate) fn list<'a>(
+        &'a self,
+        path: &'a Path,
+    ) -> LocalBoxFuture<'a, io::Result<Vec<DirEntry>>> {
+        Box::pin(async move {
+            let at = path.to_path_buf();
+            self.operate(Operation::List, path, move |state| {
+                let entries = state.namespace.list(&at)?;
+                Ok(entries
+                    .into_iter()
+                    .map(|(name, entry)| match entry {
+                        Entry::File(inode) => DirEntry {
+                            name,
+                            is_dir: false,
+                            len: state.inode(inode).current.len(),
+                        },
+                        Entry::Directory(_) => DirEntry {
+                            name,
+                            is_dir: true,
+                            len: 0,
+                        },
+                    })
+                    .collect())
+            })
+            .await
         })
-        .await
     }
 
-    pub(crate) async fn exists(&self, path: &Path) -> io::Result<bool> {
-        let at = path.to_path_buf();
-        self.operate(Operation::List, path, move |state| {
-            match state.namespace.lookup(&at) {
-                Ok(_) => Ok(true),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-                Err(error) => Err(error),
-            }
+    pub(crate) fn exists<'a>(&'a self, path: &'a Path) -> LocalBoxFuture<'a, io::Result<bool>> {
+        Box::pin(async move {
+            let at = path.to_path_buf();
+            self.operate(Operation::List, path, move |state| {
+                match state.namespace.lookup(&at) {
+                    Ok(_) => Ok(true),
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+                    Err(error) => Err(error),
+                }
+            })
+            .await
         })
-        .await
     }
 
-    pub(crate) async fn file_times(&self, path: &Path) -> io::Result<FileTimes> {
-        let at = path.to_path_buf();
-        self.operate(Operation::List, path, move |state| {
-            let inode = state.namespace.file(&at)?;
-            Ok(state.inode(inode).times)
+    pub(crate) fn file_times<'a>(
+        &'a self,
+        path: &'a Path,
+    ) -> LocalBoxFuture<'a, io::Result<FileTimes>> {
+        Box::pin(async move {
+            let at = path.to_path_buf();
+            self.operate(Operation::List, path, move |state| {
+                let inode = state.namespace.file(&at)?;
+                Ok(state.inode(inode).times)
+            })
+            .await
         })
-        .await
     }
 
     pub(crate) async fn set_modified(&self, path: &Path, modified_ms: i64) -> io::Result<()> {
@@ -285,18 +327,24 @@ impl SimulatedFile {
         Ok(self.disk.0.borrow().namespace.links(self.inode))
     }
 
-    pub(crate) async fn read_at(&self, position: u64, len: usize) -> io::Result<Vec<u8>> {
-        self.check_generation()?;
-        let inode = self.inode;
-        let reader = heap::current();
-        self.disk
-            .transfer(Operation::Read, &self.path, len, move |state| {
-                state.counters.reads += 1;
-                state.bytes_read += len as u64;
-                let file = &state.inode(inode).current;
-                Ok(heap::metered(reader, || file.read(position, len)))
-            })
-            .await
+    pub(crate) fn read_at(
+        &self,
+        position: u64,
+        len: usize,
+    ) -> LocalBoxFuture<'_, io::Result<Vec<u8>>> {
+        Box::pin(async move {
+            self.check_generation()?;
+            let inode = self.inode;
+            let reader = heap::current();
+            self.disk
+                .transfer(Operation::Read, &self.path, len, move |state| {
+                    state.counters.reads += 1;
+                    state.bytes_read += len as u64;
+                    let file = &state.inode(inode).current;
+                    Ok(heap::metered(reader, || file.read(position, len)))
+                })
+                .await
+        })
     }
 
     pub(crate) async fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
@@ -331,45 +379,49 @@ impl SimulatedFile {
         self.change(Operation::Truncate, Change::SetLen(len)).await
     }
 
-    async fn change(&self, operation: Operation, change: Change) -> io::Result<()> {
-        self.check_generation()?;
-        let inode = self.inode;
-        let fault = self.disk.fault(operation, &self.path);
-        let bytes = match &change {
-            Change::Write { bytes, .. } => bytes.len(),
-            _ => 0,
-        };
-        let id = {
-            let mut state = self.disk.0.borrow_mut();
-            state.inode(inode).times.modified_ms = system_millis();
-            let id = state.next_sequence();
-            state.in_flight.insert(id, (inode, change));
-            id
-        };
-        self.disk
-            .complete_later(operation, bytes, move |state| {
-                let (_, change) = state
-                    .in_flight
-                    .remove(&id)
-                    .expect("it is removed once, here");
-                state.finish_change(inode, change, fault)
-            })
-            .await
+    fn change(&self, operation: Operation, change: Change) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            self.check_generation()?;
+            let inode = self.inode;
+            let fault = self.disk.fault(operation, &self.path);
+            let bytes = match &change {
+                Change::Write { bytes, .. } => bytes.len(),
+                _ => 0,
+            };
+            let id = {
+                let mut state = self.disk.0.borrow_mut();
+                state.inode(inode).times.modified_ms = system_millis();
+                let id = state.next_sequence();
+                state.in_flight.insert(id, (inode, change));
+                id
+            };
+            self.disk
+                .complete_later(operation, bytes, move |state| {
+                    let (_, change) = state
+                        .in_flight
+                        .remove(&id)
+                        .expect("it is removed once, here");
+                    state.finish_change(inode, change, fault)
+                })
+                .await
+        })
     }
 
-    pub(crate) async fn sync_data(&self) -> io::Result<()> {
-        self.check_generation()?;
-        let inode = self.inode;
-        let covered = self.disk.0.borrow().next_sequence;
-        self.disk
-            .operate(Operation::SyncData, &self.path, move |state| {
-                state.commit(inode, covered);
-                if state.flushes_as_one {
-                    state.flush_device(covered);
-                }
-                state.counters.syncs += 1;
-                Ok(())
-            })
-            .await
+    pub(crate) fn sync_data(&self) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            self.check_generation()?;
+            let inode = self.inode;
+            let covered = self.disk.0.borrow().next_sequence;
+            self.disk
+                .operate(Operation::SyncData, &self.path, move |state| {
+                    state.commit(inode, covered);
+                    if state.flushes_as_one {
+                        state.flush_device(covered);
+                    }
+                    state.counters.syncs += 1;
+                    Ok(())
+                })
+                .await
+        })
     }
 }

@@ -7,12 +7,13 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 
 use super::super::super::sync::oneshot;
 use super::{Core, Host};
 
 pub(super) struct Spawned {
-    future: Pin<Box<dyn Future<Output = ()>>>,
+    future: LocalBoxFuture<'static, ()>,
     waker: Waker,
     host: Rc<Host>,
     /// The simulated thread that the task belongs to, if any.
@@ -22,14 +23,23 @@ pub(super) struct Spawned {
 impl Core {
     pub(crate) fn spawn<T: 'static>(
         self: &Rc<Self>,
-        future: impl Future<Output = T> + 'static,
+        future: LocalBoxFuture<'static, T>,
     ) -> Task<T> {
         let (sender, output) = oneshot::channel();
-        let id = self.fresh_id();
         let future = Box::pin(future.map(|output| {
             // The handle may have been detached.
             let _ = sender.send(output);
         }));
+        Task {
+            core: Rc::clone(self),
+            id: self.add_task(future),
+            output,
+            detached: false,
+        }
+    }
+
+    fn add_task(&self, future: LocalBoxFuture<'static, ()>) -> u64 {
+        let id = self.fresh_id();
         let (waker, host) = (self.ready.waker_of(id), self.host());
         let task = Spawned {
             future,
@@ -39,23 +49,17 @@ impl Core {
         };
         self.tasks.borrow_mut().insert(id, Some(task));
         self.ready.insert(id);
-        Task {
-            core: Rc::clone(self),
-            id,
-            output,
-            detached: false,
-        }
+        id
     }
 
     /// Simulates a thread: when `root` finishes, all tasks descended from it are cancelled.
     pub(in crate::sim) fn spawn_thread(self: &Rc<Self>, root: impl Future<Output = ()> + 'static) {
         let (core, thread) = (Rc::clone(self), Some(self.fresh_id()));
         let before = self.thread.replace(thread);
-        let task = self.spawn(async move {
+        self.add_task(Box::pin(async move {
             root.await;
             while core.cancel_all(|task| task.thread == thread) {}
-        });
-        task.detach();
+        }));
         self.thread.set(before);
     }
 

@@ -1,0 +1,181 @@
+//! Measures latency at each durability, from a record's due time until it is consumed or
+//! acknowledged.
+
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+use corelog_bench_load::workload::consume::OffsetRange;
+use corelog_bench_load::workload::exchange::{Exchange, Outcome, SendWindow};
+use corelog_bench_load::workload::session::Topic;
+use corelog_bench_load::workload::steady::SteadyRecorder;
+use corelog_bench_load::workload::tracker::RecordTracker;
+use corelog_protocol::Durability;
+use corelog_testbed::cpu_time::CpuTime;
+use corelog_testbed::interrupt;
+use corelog_testbed::latency::Latencies;
+
+use super::Suite;
+use super::slice::Slice;
+use crate::results::{Activity, Latency, LatencyCeiling, RowName, Until};
+
+pub(super) const BATCH: usize = 64 << 10;
+
+/// The result of a latency run. Latencies exclude the warm-up.
+pub(super) struct LatencyResult {
+    /// Records sent. Like `due`, this includes the warm-up.
+    pub(super) records: u64,
+    pub(super) due: u64,
+    pub(super) latencies: Latencies,
+    /// Includes the warm-up.
+    pub(super) broker_cpu: CpuTime,
+    /// What was read of the backlog.
+    pub(super) caught_up: Slice,
+}
+
+impl Suite<'_> {
+    pub(super) fn measure_latency(&mut self, durability: Durability) -> Result<Option<Latency>> {
+        let rate = self.plan.rate;
+        let what = self.row(Some(durability), Activity::Paced { rate });
+        let time = SendWindow {
+            batch_bytes: BATCH,
+            warm_up: self.plan.times.warm_up,
+            total: self.plan.times.latency,
+        };
+        let before = self.shortest_way(durability)?;
+        let began = Instant::now();
+        let Some(exchanged) = self.exchange_at(durability, rate, time, &what)? else {
+            return Ok(None);
+        };
+        let mut latency = self.latency(what, began, exchanged);
+        latency.ceiling = self.latency_ceiling(durability, before, &latency)?;
+        Ok(Some(latency))
+    }
+
+    /// Builds the report row, without its ceiling.
+    pub(super) fn latency(
+        &mut self,
+        what: RowName,
+        began: Instant,
+        exchanged: LatencyResult,
+    ) -> Latency {
+        let sent = exchanged.records as f64 / exchanged.due.max(1) as f64;
+        let latencies = exchanged.latencies;
+        let (measured, distribution) = (latencies.summary(), latencies.distribution());
+        self.keep(&what, began, latencies);
+        Latency {
+            what,
+            until: self.plan.until,
+            rate: self.plan.rate,
+            measured_s: Some(self.plan.times.measured().as_secs_f64()),
+            sent: sent.min(1.0),
+            measured,
+            ceiling: None,
+            distribution,
+        }
+    }
+
+    /// Produces to a new topic at `rate`, consuming concurrently or afterwards. `None` if
+    /// interrupted.
+    pub(super) fn exchange_at(
+        &mut self,
+        durability: Durability,
+        rate: Option<u64>,
+        time: SendWindow,
+        what: &str,
+    ) -> Result<Option<LatencyResult>> {
+        if interrupt::requested() {
+            return Ok(None);
+        }
+        let topic = self.topic(durability, self.plan.partitions)?;
+        let exchanged = self.exchange_on(&topic, &[], rate, time, what, None)?;
+        self.delete(&topic)?;
+        Ok(exchanged)
+    }
+
+    /// `backlog` is what one more consumer reads meanwhile, repeatedly.
+    pub(super) fn exchange_on(
+        &mut self,
+        topic: &Topic,
+        backlog: &[OffsetRange],
+        rate: Option<u64>,
+        time: SendWindow,
+        what: &str,
+        steady: Option<&SteadyRecorder>,
+    ) -> Result<Option<LatencyResult>> {
+        let ends = self.ends(topic)?;
+        self.progress.step(format!("latency, {what}"), time.total);
+        let exchange = Exchange {
+            topic,
+            ends: &ends,
+            backlog,
+            rate,
+            time,
+            until: self.plan.until,
+            steady,
+        };
+        let (outcomes, observed) = self.watched_from_start(self.plan.producers, |line| {
+            exchange.run(&self.session, line, &self.progress)
+        })?;
+        let mut caught_up = Vec::new();
+        let mut latencies = Latencies::new();
+        let mut tracker = RecordTracker::default();
+        let (mut sent, mut due, mut acknowledged) = (Vec::new(), 0, 0);
+        for outcome in &outcomes {
+            match outcome {
+                Outcome::Sent(theirs, until_acknowledged) => {
+                    // Empty unless latency is measured to the acknowledgement.
+                    latencies.merge(until_acknowledged);
+                    sent.push(theirs.records);
+                    due += theirs.due;
+                    acknowledged += theirs.acknowledged;
+                }
+                Outcome::Received(theirs, seen) => {
+                    latencies.merge(theirs);
+                    tracker.merge(seen);
+                }
+                Outcome::CaughtUp(consumed) => caught_up.push(consumed),
+            }
+        }
+        if self.plan.until == Until::Acknowledged && !interrupt::requested() {
+            let written = self.written_since(&ends, sent.iter().sum())?;
+            tracker = self.read_all(&written)?.1;
+        }
+        if interrupt::requested() {
+            return Ok(None);
+        }
+        let verdict = tracker.account(&sent, acknowledged);
+        self.verdict
+            .add(verdict.with_context(|| format!("latency, {what}"))?);
+        Ok(Some(LatencyResult {
+            records: sent.iter().sum(),
+            due,
+            latencies,
+            broker_cpu: observed.broker_cpu,
+            caught_up: Slice::of_consumers(&caught_up, observed),
+        }))
+    }
+
+    /// Measures the second half of the ceiling and merges it with `before`, so that it sees the
+    /// same conditions as the broker did.
+    pub(super) fn latency_ceiling(
+        &self,
+        durability: Durability,
+        before: Option<Latencies>,
+        figure: &Latency,
+    ) -> Result<Option<LatencyCeiling>> {
+        let Some(mut shortest) = before else {
+            return Ok(None);
+        };
+        if let Some(after) = self.shortest_way(durability)? {
+            shortest.merge(&after);
+        }
+        let name = match durability {
+            Durability::Memory => "round trip",
+            Durability::Written => "round trip + write",
+            Durability::Sync => "round trip + synced write",
+        };
+        let measured = figure.measured.p50_us;
+        let ceiling = LatencyCeiling::new(name, &shortest, measured);
+        Ok(Some(ceiling))
+    }
+}

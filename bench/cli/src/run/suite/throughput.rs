@@ -1,0 +1,230 @@
+//! Measures produce throughput at full load, alternating with the bare loop.
+
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+use corelog_bench_load::ceilings::{Served, Transfer};
+use corelog_bench_load::workload::clients;
+use corelog_bench_load::workload::consume::OffsetRange;
+use corelog_bench_load::workload::produce::{self, FullLoad, Produced};
+use corelog_bench_load::workload::session::Topic;
+use corelog_bench_load::workload::start_barrier::StartBarrier;
+use corelog_bench_load::workload::tracker::RecordTracker;
+use corelog_protocol::Durability;
+use corelog_testbed::interrupt;
+use corelog_testbed::latency::Latencies;
+
+use super::Suite;
+use super::slice::{Slice, middle_of, span};
+use crate::plan::{self, OnePartition, Part};
+use crate::results::{Activity, RateCeiling, Throughput, Verdict};
+
+/// What was written once.
+pub(super) struct Written {
+    pub(super) stretches: Vec<OffsetRange>,
+    /// By producer.
+    pub(super) sent: Vec<u64>,
+    pub(super) acknowledged: u64,
+}
+
+impl Written {
+    /// Checks that `read` contains all the written records.
+    pub(super) fn verdict(&self, read: &RecordTracker) -> Result<Verdict> {
+        read.account(&self.sent, self.acknowledged)
+    }
+}
+
+impl Suite<'_> {
+    /// One produce figure; `None` if it was interrupted before its first slice ended.
+    pub(super) fn produce(&mut self, part: &Part) -> Result<Option<Throughput>> {
+        let mut slices = Vec::new();
+        let mut bare_loop = Vec::new();
+        let mut latencies = Latencies::new();
+        let began = Instant::now();
+        for number in 0..part.slices {
+            if interrupt::requested() {
+                break;
+            }
+            // Alternate the order (A B, B A, …), so that leftover disk work hits both equally.
+            let bare_loop_first = number % 2 == 1;
+            if bare_loop_first {
+                bare_loop.extend(self.slice_beside(part, number)?);
+            }
+            let topic = self.topic(part.durability, self.plan.partitions)?;
+            let slice = self.produce_slice(part, &topic, number, &mut latencies)?;
+            self.delete(&topic)?;
+            slices.extend(slice);
+            if !bare_loop_first {
+                bare_loop.extend(self.slice_beside(part, number)?);
+            }
+        }
+        if slices.is_empty() {
+            return Ok(None);
+        }
+        let ceiling = middle_of(&bare_loop);
+        let batch_bytes = part.batch_size.0;
+        let what = self.row(Some(part.durability), Activity::Burst { batch_bytes });
+        let mut figure = self.figure(what, &slices, |reached| match ceiling {
+            Some(ceiling) => {
+                let name = part.against_one.map_or("bare loop", |_| "one partition");
+                Some(RateCeiling::new(name, ceiling, reached))
+            }
+            None => self.loopback_ceiling(reached),
+        });
+        figure.stands_beside(&bare_loop);
+        figure.acknowledged_after = Some(latencies.summary());
+        figure.acknowledgements = latencies.distribution();
+        self.keep(&figure.what, began, latencies);
+        Ok(Some(figure))
+    }
+
+    /// Runs a baseline slice: the bare loop, or the same load on one partition.
+    fn slice_beside(&mut self, part: &Part, number: u32) -> Result<Option<Served>> {
+        let Some(OnePartition { batch_size }) = part.against_one else {
+            return self.bare_loop_slice(part);
+        };
+        if interrupt::requested() {
+            return Ok(None);
+        }
+        let alone = Part {
+            batch_size,
+            ..part.clone()
+        };
+        let topic = self.topic(part.durability, 1)?;
+        let slice = self.produce_slice(&alone, &topic, number, &mut Latencies::new())?;
+        self.delete(&topic)?;
+        Ok(slice.map(|slice| Served {
+            transfer: slice.transfer,
+            cpu: slice.observed.broker_cpu,
+        }))
+    }
+
+    /// Produces one slice and reads it back; `None` if it was interrupted.
+    pub(super) fn produce_slice(
+        &mut self,
+        part: &Part,
+        topic: &Topic,
+        number: u32,
+        latencies: &mut Latencies,
+    ) -> Result<Option<Slice>> {
+        let before = self.ends(topic)?;
+        if let Some(scratch) = self.scratch {
+            scratch.settle()?;
+        }
+        let (durability, batch_size) = (part.durability, part.batch_size);
+        let name = format!("{durability}, {batch_size}, slice {}", number + 1);
+        let expected = part.slice.expected();
+        let warmed_up = self.warm_up(part, topic)?;
+        self.progress.step(format!("produce, {name}"), expected);
+        let (produced, observed) = self.watched_from_start(self.plan.producers, |line| {
+            self.produce_as(part, topic, 0, Some(line))
+        })?;
+        let flushing = self.flush_for(part)?;
+        let all = || produced.iter().chain(&warmed_up);
+        let sent: Vec<u64> = all().map(|part| part.sent).collect();
+        let acknowledged = all().map(|part| part.acknowledged).sum();
+        let stretches = self.written_since(&before, sent.iter().sum())?;
+        self.progress.step(format!("read back, {name}"), expected);
+        let tracker = self.read_back_all(&stretches)?;
+        if interrupt::requested() {
+            return Ok(None);
+        }
+        let verdict = tracker.account(&sent, acknowledged);
+        self.verdict
+            .add(verdict.context(format!("produce, {name}"))?);
+        for part in &produced {
+            latencies.merge(&part.latencies);
+        }
+        let records: u64 = produced.iter().map(|part| part.measured).sum();
+        let transfer = Transfer {
+            bytes: records * self.plan.record_size as u64,
+            elapsed: span(produced.iter().map(|part| (part.started, part.ended))) + flushing,
+        };
+        Ok(Some(Slice::of_producers(records, transfer, observed)))
+    }
+
+    /// Warms up with separate producer numbers, after those of the slice. The records are verified
+    /// but not measured.
+    pub(super) fn warm_up(&self, part: &Part, topic: &Topic) -> Result<Vec<Produced>> {
+        if part.warm_up.is_zero() {
+            return Ok(Vec::new());
+        }
+        self.progress.step("warm-up", part.warm_up);
+        let slice = plan::Slice {
+            time: Some(part.warm_up),
+            ..part.slice
+        };
+        let part = Part {
+            slice,
+            ..part.clone()
+        };
+        self.produce_as(&part, topic, self.plan.producers, None)
+    }
+
+    /// Writes one slice for repeated reading, and returns what readers must see.
+    pub(super) fn write_once(&self, part: &Part, topic: &Topic) -> Result<Written> {
+        let before = self.ends(topic)?;
+        let name = self.plan.name.as_deref().unwrap_or("a group");
+        let step = format!("produce, for {name}");
+        self.progress.step(step, part.slice.expected());
+        let produced = self.produce_as(part, topic, 0, None)?;
+        let sent: Vec<u64> = produced.iter().map(|part| part.sent).collect();
+        Ok(Written {
+            stretches: self.written_since(&before, sent.iter().sum())?,
+            sent,
+            acknowledged: produced.iter().map(|part| part.acknowledged).sum(),
+        })
+    }
+
+    /// Producer numbers start at `first`. With `line`, timing starts once every producer has
+    /// delivered a record.
+    pub(super) fn produce_as(
+        &self,
+        part: &Part,
+        topic: &Topic,
+        first: usize,
+        line: Option<&StartBarrier<'_>>,
+    ) -> Result<Vec<Produced>> {
+        let load = FullLoad {
+            topic,
+            is_round_robin: part.against_one.is_some(),
+            batch_bytes: part.batch_size.0,
+            first_producer: first,
+            time: part.slice.time,
+            records: part.slice.records,
+        };
+        produce::run(&self.session, &load, line, self.progress.bytes())
+    }
+
+    /// The topic to use next: the user's, or a new one.
+    pub(super) fn topic(&self, durability: Durability, partitions: i32) -> Result<Topic> {
+        if let Some(topic) = &self.existing {
+            return Ok(topic.clone());
+        }
+        let session = &self.session;
+        clients::run_one(&self.plan.cores, || {
+            session.create_topic(durability, partitions)
+        })
+    }
+
+    pub(super) fn delete(&self, topic: &Topic) -> Result<()> {
+        let session = &self.session;
+        clients::run_one(&self.plan.cores, || session.delete_topic(topic))
+    }
+
+    pub(super) fn ends(&self, topic: &Topic) -> Result<Vec<OffsetRange>> {
+        let session = &self.session;
+        clients::run_one(&self.plan.cores, || session.ends(topic))
+    }
+
+    /// Waits for `sent` records to arrive, and returns each partition's offset range since
+    /// `before`.
+    pub(super) fn written_since(
+        &self,
+        before: &[OffsetRange],
+        sent: u64,
+    ) -> Result<Vec<OffsetRange>> {
+        let session = &self.session;
+        clients::run_one(&self.plan.cores, || session.written_since(before, sent))
+    }
+}

@@ -1,0 +1,573 @@
+//! librdkafka, for any broker that speaks Kafka's protocol.
+
+mod connection_error;
+pub(super) mod group_member;
+mod leaders;
+mod log_dirs;
+mod polled_producer;
+pub(super) mod security;
+pub(super) mod timed_producer;
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, mpsc};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Error, Result, bail, ensure};
+use corelog_client::{Offset, PartitionIndex, TopicPartition};
+use corelog_protocol::{Durability, ErrorCode};
+use corelog_testbed::latency::Latencies;
+use corelog_testbed::payload::KEY;
+use corelog_testbed::replication::Replication;
+use corelog_testbed::topics::Change;
+use futures_util::FutureExt;
+use rdkafka::admin::{
+    AdminClient, AdminOptions, ConfigResource, NewTopic, ResourceSpecifier, TopicReplication,
+    TopicResult,
+};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::config::ClientConfig;
+use rdkafka::consumer::{Consumer, StreamConsumer};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::producer::{
+    BaseRecord, DeliveryResult, NoCustomPartitioner, Producer, ProducerContext,
+};
+use rdkafka::{ClientContext, Message, TopicPartitionList};
+use tokio::sync::Notify;
+
+use self::polled_producer::PolledProducer;
+use super::{ExistingTopic, LEAST_MESSAGE, Pauses, Received, SenderOptions, TopicOptions};
+use crate::IN_FLIGHT;
+
+/// How long a broker may take to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for DescribeConfigs.
+const SETTINGS: Duration = Duration::from_secs(10);
+/// Records of one poll, at most.
+const POLL_RECORDS: usize = 5_000;
+/// Producer queue size in KiB.
+const QUEUE_KIB: usize = 64 << 10;
+
+/// Kafka's topic setting for the number of records between fsyncs.
+const FLUSH: &str = "flush.messages";
+const NEVER: &str = "9223372036854775807";
+
+/// State updated by the delivery callbacks.
+struct DeliveryReports {
+    acknowledged: AtomicU64,
+    /// Acknowledgement times of timed records, in arrival order.
+    timed: mpsc::Sender<(usize, Instant)>,
+    failed: OnceLock<KafkaError>,
+    news: Notify,
+}
+
+struct Acknowledgements(Arc<DeliveryReports>);
+
+impl ClientContext for Acknowledgements {}
+
+impl ProducerContext<NoCustomPartitioner> for Acknowledgements {
+    /// 0, or the number of a timed record.
+    type DeliveryOpaque = usize;
+
+    fn delivery(&self, result: &DeliveryResult<'_>, timed: usize) {
+        let reported = &self.0;
+        if let Err((error, _)) = result {
+            reported.failed.get_or_init(|| error.clone());
+        }
+        if timed > 0 {
+            // Nobody listens once the sender is dropped.
+            let _sent = reported.timed.send((timed, Instant::now()));
+        }
+        reported.acknowledged.fetch_add(1, Ordering::Release);
+        reported.news.notify_one();
+    }
+}
+
+/// A producer that tracks its acknowledgements.
+pub struct KafkaSender<'a> {
+    producer: PolledProducer<Acknowledgements>,
+    has_keys: bool,
+    told: Arc<DeliveryReports>,
+    acknowledged_at: mpsc::Receiver<(usize, Instant)>,
+    sent: u64,
+    acknowledged: u64,
+    pauses: Pauses,
+    /// Numbers the timed records, from 1 on.
+    timed: usize,
+    times_next: Option<Instant>,
+    sent_at: HashMap<usize, Instant>,
+    latencies: Latencies,
+    progress: &'a AtomicU64,
+    record_bytes: u64,
+}
+
+impl<'a> KafkaSender<'a> {
+    pub(crate) fn new(
+        servers: &str,
+        options: &SenderOptions,
+        progress: &'a AtomicU64,
+    ) -> Result<Self> {
+        let (timed, acknowledged_at) = mpsc::channel();
+        let told = Arc::new(DeliveryReports {
+            acknowledged: AtomicU64::new(0),
+            timed,
+            failed: OnceLock::new(),
+            news: Notify::new(),
+        });
+        let context = Acknowledgements(Arc::clone(&told));
+        let producer = producer_config(servers, options).create_with_context(context);
+        let producer = producer.context("cannot start a producer")?;
+        Ok(Self {
+            producer: PolledProducer::new(producer, options.producers)?,
+            has_keys: options.has_keys,
+            told,
+            acknowledged_at,
+            sent: 0,
+            acknowledged: 0,
+            pauses: Pauses::since(Instant::now()),
+            timed: 0,
+            times_next: None,
+            sent_at: HashMap::new(),
+            latencies: Latencies::new(),
+            progress,
+            record_bytes: options.record_size as u64,
+        })
+    }
+
+    pub(crate) async fn prepare(&self, topic: &str) -> Result<()> {
+        let known = self
+            .producer
+            .get()
+            .client()
+            .fetch_metadata(Some(topic), RESPONSE_TIMEOUT);
+        known.context("no metadata of the topic")?;
+        Ok(())
+    }
+
+    pub(crate) async fn send(
+        &mut self,
+        topic: &str,
+        partition: Option<PartitionIndex>,
+        value: &[u8],
+    ) -> Result<()> {
+        let timed = match self.times_next.take() {
+            Some(now) => {
+                self.timed += 1;
+                self.sent_at.insert(self.timed, now);
+                self.timed
+            }
+            None => 0,
+        };
+        let mut record = BaseRecord::with_opaque_to(topic, timed).payload(value);
+        record.key = self.has_keys.then(|| &value[..KEY]);
+        record.partition = partition.map(PartitionIndex::get);
+        let sent = self.producer.send(record).await;
+        sent.with_context(|| format!("record {} was refused", self.sent))?;
+        self.sent += 1;
+        Ok(())
+    }
+
+    pub(crate) fn acknowledged(&self) -> u64 {
+        self.acknowledged
+    }
+
+    pub(crate) fn pauses(&mut self) -> &mut Pauses {
+        &mut self.pauses
+    }
+
+    pub(crate) fn time_next(&mut self, now: Instant) {
+        self.times_next = Some(now);
+    }
+
+    pub(crate) async fn take_ready(&mut self) -> Result<()> {
+        let acknowledged = self.told.acknowledged.load(Ordering::Acquire);
+        let news = acknowledged - self.acknowledged;
+        self.acknowledged = acknowledged;
+        self.pauses.record(news, Instant::now());
+        self.progress
+            .fetch_add(news * self.record_bytes, Ordering::Relaxed);
+        for (number, at) in self.acknowledged_at.try_iter() {
+            if let Some(sent_at) = self.sent_at.remove(&number) {
+                self.latencies.record(at.saturating_duration_since(sent_at));
+            }
+        }
+        match self.told.failed.get() {
+            Some(error) => Err(error.clone()).context("a record was not acknowledged"),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn take_all(&mut self) -> Result<()> {
+        let reported = Arc::clone(&self.told);
+        loop {
+            let news = reported.news.notified();
+            self.take_ready().await?;
+            if self.acknowledged == self.sent {
+                return Ok(());
+            }
+            let waited = tokio::time::timeout(RESPONSE_TIMEOUT, news).await;
+            waited.with_context(|| {
+                format!(
+                    "{} records were not acknowledged",
+                    self.sent - self.acknowledged
+                )
+            })?;
+        }
+    }
+
+    /// Only waits: librdkafka sends on its own after the linger time.
+    pub(crate) async fn flush(&mut self) -> Result<()> {
+        self.take_all().await
+    }
+
+    pub(crate) async fn close(mut self) -> Result<Latencies> {
+        self.take_ready().await?;
+        self.producer.close().await?;
+        Ok(self.latencies)
+    }
+}
+
+/// A consumer with manually assigned partitions and offsets.
+pub struct KafkaReceiver {
+    consumer: StreamConsumer,
+    /// The assigned partitions and their positions.
+    places: Vec<(TopicPartition, Offset)>,
+    /// Index into `places` of the last record, which usually matches the next one too.
+    last: usize,
+}
+
+impl KafkaReceiver {
+    pub(crate) fn new(servers: &str) -> Result<Self> {
+        let mut config = config(servers);
+        config
+            // librdkafka requires a group id, but the group is never joined.
+            .set("group.id", "corelog-bench")
+            .set("enable.auto.commit", "false")
+            .set("auto.offset.reset", "error")
+            .set("check.crcs", "true")
+            .set("fetch.queue.backoff.ms", "1")
+            // A long poll at the log end would delay the fetches after a seek.
+            .set("fetch.wait.max.ms", "10")
+            .set("fetch.message.max.bytes", "8388608")
+            .set("queued.max.messages.kbytes", QUEUE_KIB.to_string());
+        let consumer = config.create().context("cannot start a consumer")?;
+        Ok(Self {
+            consumer,
+            places: Vec::new(),
+            last: 0,
+        })
+    }
+
+    pub(crate) async fn start_at(&mut self, places: &[(TopicPartition, Offset)]) -> Result<()> {
+        let mut list = TopicPartitionList::new();
+        for (place, offset) in places {
+            let offset = rdkafka::Offset::Offset(offset.get());
+            list.add_partition_offset(&place.topic, place.partition.get(), offset)?;
+        }
+        let are_assigned = !places.is_empty()
+            && places.len() == self.places.len()
+            && places
+                .iter()
+                .zip(&self.places)
+                .all(|(new, old)| new.0 == old.0);
+        if are_assigned {
+            // Seeking is much faster than reassigning in librdkafka.
+            let sought = self.consumer.seek_partitions(list, RESPONSE_TIMEOUT);
+            sought.context("cannot seek")?;
+        } else {
+            let assigned = self.consumer.assign(&list);
+            assigned.context("cannot assign partitions")?;
+        }
+        self.places = places.to_vec();
+        Ok(())
+    }
+
+    pub(crate) async fn poll(
+        &mut self,
+        timeout: Duration,
+        mut take: impl FnMut(PartitionIndex, &[u8]),
+    ) -> Result<Received> {
+        let mut received = Received::default();
+        let mut next = tokio::time::timeout(timeout, self.consumer.recv())
+            .await
+            .ok();
+        while let Some(message) = next {
+            let message = message.context("a consumer failed")?;
+            let partition = PartitionIndex::new(message.partition());
+            let value = message.payload().unwrap_or_default();
+            take(partition, value);
+            received.records += 1;
+            received.bytes += value.len() as u64;
+            let is_here = |(place, _): &(TopicPartition, Offset)| {
+                place.partition == partition && &*place.topic == message.topic()
+            };
+            if !self.places.get(self.last).is_some_and(is_here) {
+                let found = self.places.iter().position(is_here);
+                self.last = found.context("a record came that nobody asked for")?;
+            }
+            self.places[self.last].1 = Offset::new(message.offset() + 1);
+            next = match received.records < POLL_RECORDS as u64 {
+                true => self.consumer.recv().now_or_never(),
+                false => None,
+            };
+        }
+        Ok(received)
+    }
+
+    /// librdkafka does not expose batches, so this counts records.
+    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
+        self.poll(timeout, |_, _| ()).await
+    }
+
+    pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
+        let found = self.places.iter().find(|(place, _)| place == partition);
+        Ok(found.map(|(_, offset)| *offset))
+    }
+
+    pub(crate) async fn ends(&self, partitions: &[TopicPartition]) -> Result<Vec<Offset>> {
+        let end = |place: &TopicPartition| {
+            let (topic, partition) = (&place.topic, place.partition.get());
+            leaders::end_of(self.consumer.client(), topic, partition, RESPONSE_TIMEOUT)
+        };
+        partitions.iter().map(end).collect()
+    }
+}
+
+/// The durability levels that a broker supports.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Levels {
+    /// It is Corelog.
+    All,
+    WrittenAndSync,
+    /// Assumed when the broker reports nothing more.
+    Written,
+}
+
+impl Levels {
+    pub(crate) fn have(self, durability: Durability) -> bool {
+        match self {
+            Self::All => true,
+            Self::WrittenAndSync => durability != Durability::Memory,
+            Self::Written => durability == Durability::Written,
+        }
+    }
+
+    /// Explains why the other levels are unavailable.
+    pub(crate) fn why(self) -> &'static str {
+        match self {
+            Self::All => "Corelog has all of them",
+            Self::WrittenAndSync => {
+                "this broker has no figures at `memory`: it writes records before it acknowledges them"
+            }
+            Self::Written => {
+                "this broker has figures at `written` alone: it does not tell whether it flushes records before it \
+                 acknowledges them"
+            }
+        }
+    }
+}
+
+/// Creates and deletes topics.
+pub(crate) struct KafkaAdmin {
+    client: AdminClient<DefaultClientContext>,
+    servers: String,
+}
+
+impl KafkaAdmin {
+    pub(crate) fn new(servers: &str, timeout: Duration) -> Result<Self> {
+        let admin: AdminClient<DefaultClientContext> =
+            config(servers).create().context("cannot start a client")?;
+        let answered = admin.inner().fetch_metadata(None, timeout);
+        if let Err(error) = answered {
+            let reason = connection_error::find(config(servers));
+            bail!(
+                "cannot reach the brokers: {}",
+                reason.unwrap_or_else(|| error.to_string())
+            );
+        }
+        Ok(Self {
+            client: admin,
+            servers: servers.to_owned(),
+        })
+    }
+
+    pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
+        let reported = self.client.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
+        let Some(found) = reported.topics().iter().find(|it| it.name() == name) else {
+            return Ok(None);
+        };
+        let settings = self.settings(ResourceSpecifier::Topic(name)).await?;
+        let value = |name| settings.as_ref()?.get(name)?.value.as_deref();
+        let durability = match (value("durability"), value(FLUSH)) {
+            (Some(ours), _) => ours.parse().map_err(Error::msg)?,
+            (None, Some("1")) => Durability::Sync,
+            // The least that an acknowledgement promises there.
+            (None, _) => Durability::Written,
+        };
+        Ok(Some(ExistingTopic {
+            partitions: found.partitions().len(),
+            durability: Some(durability),
+        }))
+    }
+
+    pub(crate) fn replication(&self, topic: &str) -> Result<Replication> {
+        let reported = self.client.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
+        let found = reported.topics().iter().find(|it| it.name() == topic);
+        let partition = found.and_then(|it| it.partitions().first());
+        Ok(Replication {
+            brokers: reported.brokers().len(),
+            factor: partition.context("it has no partition")?.replicas().len(),
+        })
+    }
+
+    /// librdkafka has no DescribeLogDirs, so only brokers without TLS and SASL can be asked.
+    pub(crate) fn free_disk_bytes(&self) -> Option<u64> {
+        let mut settings = security::settings(&self.servers);
+        if settings
+            .any(|(name, it)| name == "security.protocol" && !it.eq_ignore_ascii_case("plaintext"))
+        {
+            return None;
+        }
+        let metadata = self
+            .client
+            .inner()
+            .fetch_metadata(None, RESPONSE_TIMEOUT)
+            .ok()?;
+        let brokers = metadata.brokers().iter();
+        brokers
+            .map(|it| log_dirs::usable_bytes(it.host(), it.port().try_into().ok()?))
+            .sum()
+    }
+
+    /// Detects the supported durabilities from the broker's reported settings. Creating a topic
+    /// proves nothing, because some brokers accept unknown settings.
+    pub(crate) async fn levels(&self) -> Result<Levels> {
+        let reported = self.client.inner().fetch_metadata(None, RESPONSE_TIMEOUT)?;
+        let broker = reported
+            .brokers()
+            .first()
+            .context("there is no broker")?
+            .id();
+        let settings = self.settings(ResourceSpecifier::Broker(broker)).await?;
+        let knows = |name| settings.as_ref().is_some_and(|it| it.get(name).is_some());
+        Ok(if knows("log.durability") {
+            Levels::All
+        } else if knows("log.flush.interval.messages") {
+            Levels::WrittenAndSync
+        } else {
+            Levels::Written
+        })
+    }
+
+    /// `None` if the broker does not expose its settings.
+    async fn settings(&self, of: ResourceSpecifier<'_>) -> Result<Option<ConfigResource>> {
+        let options = AdminOptions::new().request_timeout(Some(SETTINGS));
+        match self.client.describe_configs([&of], &options).await {
+            Ok(mut described) => Ok(described.pop().and_then(Result::ok)),
+            // librdkafka waits in vain for a broker that has no such API.
+            Err(KafkaError::AdminOp(
+                RDKafkaErrorCode::UnsupportedFeature | RDKafkaErrorCode::OperationTimedOut,
+            )) => Ok(None),
+            Err(error) => Err(error).context("cannot read the settings"),
+        }
+    }
+
+    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
+        let largest = topic.largest.max(LEAST_MESSAGE).to_string();
+        let durability = topic.durability.to_string();
+        let retention = topic.retention_configs();
+        let levels = self.levels().await?;
+        ensure!(levels.have(topic.durability), "{}", levels.why());
+        // Not every single broker understands -1 as its default replication factor (KIP-464).
+        let brokers = self
+            .client
+            .inner()
+            .fetch_metadata(None, RESPONSE_TIMEOUT)?
+            .brokers()
+            .len();
+        let default = if brokers > 1 { -1 } else { 1 };
+        let replicas = TopicReplication::Fixed(topic.replication_factor.map_or(default, i32::from));
+        let new = NewTopic::new(topic.name, topic.partitions, replicas)
+            .set("max.message.bytes", &largest);
+        let mut new = match (levels, topic.durability) {
+            (Levels::All, _) => new.set("durability", &durability),
+            (Levels::WrittenAndSync, Durability::Sync) => new.set(FLUSH, "1"),
+            // Override the broker's default.
+            (Levels::WrittenAndSync, _) => new.set(FLUSH, NEVER),
+            (Levels::Written, _) => new,
+        };
+        for (key, value) in &retention {
+            new = new.set(key, value);
+        }
+        let options = AdminOptions::new().operation_timeout(Some(RESPONSE_TIMEOUT));
+        let change = match self.topic(topic.name).await? {
+            Some(_) => Change::CreateTaken,
+            None => Change::Create,
+        };
+        let ask = || self.client.create_topics([&new], &options).map(outcome);
+        change.carry_out(ask, code_of).await?;
+        leaders::wait_for_leaders(
+            self.client.inner(),
+            topic.name,
+            topic.partitions,
+            RESPONSE_TIMEOUT,
+        )
+    }
+
+    pub(crate) async fn try_delete_groups(&self, groups: &[&str]) {
+        let options = AdminOptions::new().request_timeout(Some(SETTINGS));
+        let _deleted = self.client.delete_groups(groups, &options).await;
+    }
+
+    pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
+        let options = AdminOptions::new().operation_timeout(Some(RESPONSE_TIMEOUT));
+        let ask = || self.client.delete_topics(&[name], &options).map(outcome);
+        Change::Delete.carry_out(ask, code_of).await
+    }
+}
+
+fn outcome(response: KafkaResult<Vec<TopicResult>>) -> Result<()> {
+    for topic in response? {
+        topic.map_err(|(_, code)| code)?;
+    }
+    Ok(())
+}
+
+fn code_of(error: &Error) -> Option<ErrorCode> {
+    let code = *error.downcast_ref::<RDKafkaErrorCode>()?;
+    ErrorCode::from_code(code as i16)
+}
+
+fn producer_config(servers: &str, options: &SenderOptions) -> ClientConfig {
+    let mut config = config(servers);
+    config
+        .set("acks", options.acks.name())
+        .set("compression.type", options.compression.name())
+        .set("batch.size", options.batch_size.to_string())
+        .set("batch.num.messages", "1000000")
+        .set("message.max.bytes", options.largest.to_string())
+        .set("linger.ms", options.linger_ms.to_string())
+        .set("queue.buffering.max.messages", "1000000")
+        .set("queue.buffering.max.kbytes", QUEUE_KIB.to_string())
+        // With idempotence, librdkafka holds each batch until the previous one is sent,
+        // regardless of the in-flight limit.
+        .set("enable.idempotence", "false")
+        .set("queue.buffering.backpressure.threshold", "10")
+        .set(
+            "max.in.flight.requests.per.connection",
+            IN_FLIGHT.to_string(),
+        );
+    config
+}
+
+fn config(servers: &str) -> ClientConfig {
+    let mut config = ClientConfig::new();
+    config
+        .set("bootstrap.servers", servers)
+        .set("client.id", "corelog-bench")
+        .set("socket.nagle.disable", "true");
+    for (name, value) in security::settings(servers) {
+        config.set(name, value);
+    }
+    config
+}

@@ -1,0 +1,77 @@
+//! librdkafka as a [`GroupMember`](crate::client::group_member::GroupMember).
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures_util::FutureExt;
+use rdkafka::Message;
+use rdkafka::consumer::{Consumer, StreamConsumer};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+
+use super::{POLL_RECORDS, config};
+use crate::client::group_member::MAX_POLL_INTERVAL_MS;
+
+pub(crate) struct KafkaGroupMember(StreamConsumer);
+
+impl KafkaGroupMember {
+    pub(crate) fn new(servers: &str, group: &str, topic: &str) -> Result<Self> {
+        let consumer: StreamConsumer = config(servers)
+            .set("group.id", group)
+            .set("auto.offset.reset", "earliest")
+            .set("max.poll.interval.ms", MAX_POLL_INTERVAL_MS.to_string())
+            .set("check.crcs", "true")
+            // By default, a full queue stops fetching for a second.
+            .set("fetch.queue.backoff.ms", "1")
+            .create()
+            .context("cannot start a member of a group")?;
+        consumer.subscribe(&[topic]).context("cannot subscribe")?;
+        Ok(Self(consumer))
+    }
+
+    pub(crate) async fn poll(
+        &mut self,
+        timeout: Duration,
+        mut take: impl FnMut(i32, i64, &[u8]),
+    ) -> Result<()> {
+        let first = tokio::time::timeout(timeout, self.0.recv()).await.ok();
+        let others = std::iter::from_fn(|| self.0.recv().now_or_never());
+        for message in first.into_iter().chain(others).take(POLL_RECORDS) {
+            match message {
+                Ok(it) => take(
+                    it.partition(),
+                    it.offset(),
+                    it.payload().unwrap_or_default(),
+                ),
+                Err(error) if is_retried(&error) => tracing::debug!("a consumer retries: {error}"),
+                Err(error) => return Err(error).context("a consumer failed"),
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn set_paused(&self, is_paused: bool) -> Result<()> {
+        let assignment = self.0.assignment()?;
+        match is_paused {
+            true => self.0.pause(&assignment).context("cannot pause a consumer"),
+            false => self
+                .0
+                .resume(&assignment)
+                .context("cannot resume a consumer"),
+        }
+    }
+
+    pub(crate) fn assigned(&self) -> usize {
+        self.0.assignment().map_or(0, |it| it.count())
+    }
+}
+
+/// librdkafka reports a broker that is away, and a topic that a broker does not know yet.
+fn is_retried(error: &KafkaError) -> bool {
+    use RDKafkaErrorCode::{
+        AllBrokersDown, BrokerTransportFailure, OperationTimedOut, UnknownTopicOrPartition,
+    };
+    matches!(
+        error.rdkafka_error_code(),
+        Some(AllBrokersDown | BrokerTransportFailure | OperationTimedOut | UnknownTopicOrPartition)
+    )
+}

@@ -1,0 +1,311 @@
+//! Corelog's own client.
+
+use std::iter;
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use corelog_client::{
+    Admin, ClientConfig, Consumer, Deliveries, NewTopic, Offset, PartitionIndex, Producer,
+    ProducerRecord, SeekTo, SettledRecords, Timestamp, TopicPartition,
+};
+use corelog_testbed::latency::Latencies;
+use corelog_testbed::payload::KEY;
+use corelog_testbed::replication::Replication;
+use corelog_testbed::topics;
+use futures_util::future::join;
+
+use super::ack_tracker::AckTracker;
+use super::{ExistingTopic, LEAST_MESSAGE, Pauses, Received, SenderOptions, TopicOptions};
+use crate::IN_FLIGHT;
+
+/// Bytes of batches that a producer may hold, at least: Kafka's default.
+const LEAST_BUFFER: usize = 32 << 20;
+
+/// Records of one poll, at most.
+pub(crate) const MAX_POLL_RECORDS: usize = 5_000;
+
+/// Batches of one poll, at most.
+pub(super) const BATCHES: usize = 64;
+
+/// How long a producer may take to end.
+pub(super) const CLOSING: Duration = Duration::from_secs(30);
+
+/// A producer that tracks its acknowledgements.
+pub struct NativeSender<'a> {
+    producer: Producer,
+    has_keys: bool,
+    /// The acknowledgements awaited, in the order of sending.
+    pending: Deliveries,
+    ack_tracker: AckTracker<'a>,
+    /// Timestamp of the last timed record, reused until the next one to avoid a clock read per
+    /// record.
+    time: Option<Timestamp>,
+}
+
+impl<'a> NativeSender<'a> {
+    /// `progress` counts the bytes acknowledged.
+    pub(crate) async fn new(
+        config: ClientConfig,
+        options: &SenderOptions,
+        progress: &'a AtomicU64,
+    ) -> Result<Self> {
+        Ok(Self {
+            producer: producer(config, options).await?,
+            has_keys: options.has_keys,
+            pending: Deliveries::new(),
+            ack_tracker: AckTracker::new(options.record_size, progress),
+            time: None,
+        })
+    }
+
+    /// Learns where the topic's partitions are, so that the first record need not wait for that.
+    pub(crate) async fn prepare(&self, topic: &str) -> Result<()> {
+        let known = self.producer.partitions_for(topic).await;
+        known.context("no metadata of the topic")?;
+        Ok(())
+    }
+
+    /// Queues a record, waiting for buffer space. `None`: to a partition of the producer's choice.
+    pub(crate) async fn send(
+        &mut self,
+        topic: &str,
+        partition: Option<PartitionIndex>,
+        value: &[u8],
+    ) -> Result<()> {
+        self.send_all(topic, iter::once((partition, value))).await
+    }
+
+    pub(crate) async fn send_all<'v>(
+        &mut self,
+        topic: &str,
+        records: impl Iterator<Item = (Option<PartitionIndex>, &'v [u8])>,
+    ) -> Result<()> {
+        let records = records.map(|(partition, value)| ProducerRecord {
+            partition,
+            key: self.has_keys.then(|| &value[..KEY]),
+            timestamp: self.time,
+            ..ProducerRecord::to(topic).value(value)
+        });
+        let records: Vec<_> = records.collect();
+        let mut left = &records[..];
+        loop {
+            let taken = self.producer.try_send_all(left, &mut self.pending);
+            let Some((next, others)) = left[taken..].split_first() else {
+                return Ok(());
+            };
+            let sent = self.producer.send(*next).await;
+            let delivery = sent.with_context(|| format!("record {} was refused", self.sent()))?;
+            self.pending.push(delivery);
+            left = others;
+        }
+    }
+
+    fn sent(&self) -> u64 {
+        self.ack_tracker.acknowledged() + self.pending.len() as u64
+    }
+
+    /// Records acknowledged so far.
+    pub(crate) fn acknowledged(&self) -> u64 {
+        self.ack_tracker.acknowledged()
+    }
+
+    pub(crate) fn pauses(&mut self) -> &mut Pauses {
+        &mut self.ack_tracker.pauses
+    }
+
+    /// Times the record that is sent next.
+    pub(crate) fn time_next(&mut self, now: Instant) {
+        self.ack_tracker.time(self.sent(), now);
+        self.time = Some(Timestamp::now());
+    }
+
+    /// Takes the acknowledgements that are there, up to the first that is not.
+    pub(crate) async fn take_ready(&mut self) -> Result<()> {
+        let mut records = 0;
+        while let Some(settled) = self.pending.take_settled() {
+            records += acknowledged(settled)?;
+        }
+        self.ack_tracker.enter(records);
+        Ok(())
+    }
+
+    /// Waits for the acknowledgement of everything that was sent.
+    pub(crate) async fn take_all(&mut self) -> Result<()> {
+        while let Some(settled) = self.pending.next().await {
+            self.ack_tracker.enter(acknowledged(settled)?);
+        }
+        Ok(())
+    }
+
+    /// As [`NativeSender::take_all`], without waiting for batches to fill.
+    pub(crate) async fn flush(&mut self) -> Result<()> {
+        // Concurrently, so that each acknowledgement is timed when it arrives.
+        let producer = self.producer.clone();
+        let (flushed, taken) = join(producer.flush(), self.take_all()).await;
+        flushed.context("the last records were not acknowledged")?;
+        taken
+    }
+
+    /// Ends, and fails if any record did. Returns the latencies of the timed records.
+    pub(crate) async fn close(self) -> Result<Latencies> {
+        let closed = self.producer.close(CLOSING).await;
+        closed.context("cannot close a producer")?;
+        match self.producer.metrics().errors {
+            0 => Ok(self.ack_tracker.into_latencies()),
+            errors => bail!("{errors} records were not acknowledged"),
+        }
+    }
+}
+
+pub(super) async fn producer(config: ClientConfig, options: &SenderOptions) -> Result<Producer> {
+    let config = config
+        .set("acks", options.acks)
+        .set("compression.type", options.compression)
+        .set("batch.size", options.batch_size)
+        .set("linger.ms", options.linger_ms)
+        .set("buffer.memory", LEAST_BUFFER.max(16 * options.largest))
+        .set("max.request.size", options.largest.max(1 << 20))
+        .set("max.in.flight.requests.per.connection", IN_FLIGHT);
+    let producer = Producer::new(&config).await;
+    producer.context("cannot start a producer")
+}
+
+/// How many records were acknowledged together.
+fn acknowledged(settled: SettledRecords) -> Result<u64> {
+    settled.result.context("a record was not acknowledged")?;
+    Ok(settled.records as u64)
+}
+
+/// A consumer with manually assigned partitions and offsets.
+pub struct NativeReceiver(Consumer);
+
+impl NativeReceiver {
+    pub(crate) async fn new(config: ClientConfig) -> Result<Self> {
+        let config = config.set("auto.offset.reset", "none");
+        let consumer = Consumer::new(&config).await;
+        Ok(Self(consumer.context("cannot start a consumer")?))
+    }
+
+    /// Reads these partitions from now on, each from its offset.
+    pub(crate) async fn start_at(&mut self, places: &[(TopicPartition, Offset)]) -> Result<()> {
+        let partitions: Vec<_> = places.iter().map(|(it, _)| it.clone()).collect();
+        let assigned = self.0.assign(&partitions).await;
+        assigned.context("cannot assign partitions")?;
+        for (partition, offset) in places {
+            let sought = self.0.seek(partition, SeekTo::Offset(*offset)).await;
+            sought.with_context(|| format!("cannot seek in {partition}"))?;
+        }
+        Ok(())
+    }
+
+    /// Gives each record's partition and value to `take`. Waits up to `timeout` for the first.
+    pub(crate) async fn poll(
+        &mut self,
+        timeout: Duration,
+        mut take: impl FnMut(PartitionIndex, &[u8]),
+    ) -> Result<Received> {
+        let batches = self.0.poll_batches(timeout, BATCHES).await;
+        let mut received = Received::default();
+        for batch in batches.context("a consumer failed")? {
+            let looked = batch.for_each_record(|record| {
+                let value = record.value.unwrap_or_default();
+                received.records += 1;
+                received.bytes += value.len() as u64;
+                take(batch.partition, value);
+            });
+            looked.context("a batch cannot be read")?;
+        }
+        Ok(received)
+    }
+
+    /// Takes whole batches: validates them, their CRC included, and counts the records in them. The
+    /// bytes are those of the batches.
+    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
+        let batches = self.0.poll_batches(timeout, BATCHES).await;
+        let mut received = Received::default();
+        for batch in batches.context("a consumer failed")? {
+            received.records += u64::from(batch.view().record_count());
+            received.bytes += batch.bytes.len() as u64;
+        }
+        Ok(received)
+    }
+
+    /// The next offset to read, once known.
+    pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
+        Ok(self.0.position(partition)?)
+    }
+
+    /// The offset after the last record of each partition.
+    pub(crate) async fn ends(&self, partitions: &[TopicPartition]) -> Result<Vec<Offset>> {
+        let ends = self.0.end_offsets(partitions).await;
+        let ends = ends.context("cannot tell the ends of the partitions")?;
+        let end = |partition: &TopicPartition| {
+            let end = ends.get(partition).copied();
+            end.with_context(|| format!("the broker did not tell the end of {partition}"))
+        };
+        partitions.iter().map(end).collect()
+    }
+}
+
+/// Creates and deletes topics.
+pub(crate) struct NativeAdmin(Admin);
+
+impl NativeAdmin {
+    /// `timeout`: how long brokers may take to respond each call.
+    pub(crate) async fn new(config: ClientConfig, timeout: Duration) -> Result<Self> {
+        let config = config.set("default.api.timeout.ms", timeout.as_millis());
+        let admin = Admin::new(&config).await;
+        Ok(Self(admin.context("cannot reach the brokers")?))
+    }
+
+    pub(crate) async fn topic(&self, name: &str) -> Result<Option<ExistingTopic>> {
+        let topics = self.0.list_topics().await?;
+        let found = topics.into_iter().find(|topic| topic.name == name);
+        Ok(found.map(|topic| ExistingTopic {
+            partitions: topic.partitions,
+            durability: Some(topic.durability),
+        }))
+    }
+
+    pub(crate) async fn replication(&self, topic: &str) -> Result<Replication> {
+        Replication::of_topic(&self.0, topic).await
+    }
+
+    pub(crate) async fn free_disk_bytes(&self) -> Option<u64> {
+        let disks = self.0.describe_replica_logs(Some(&[])).await.ok()?.disks;
+        (!disks.is_empty()).then(|| disks.values().map(|it| it.free_bytes).sum())
+    }
+
+    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
+        let largest = topic.largest.max(LEAST_MESSAGE).to_string();
+        let retention = topic.retention_configs();
+        let mut topic = NewTopic {
+            name: topic.name.to_owned(),
+            partitions: Some(topic.partitions),
+            replication_factor: topic.replication_factor,
+            configs: vec![
+                ("durability".to_owned(), topic.durability.to_string()),
+                ("max.message.bytes".to_owned(), largest),
+            ],
+        };
+        topic.configs.extend(retention);
+        topics::create(&self.0, &topic).await
+    }
+
+    pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
+        topics::delete(&self.0, name).await
+    }
+
+    pub(crate) async fn try_delete_groups(&self, groups: &[&str]) {
+        self.0.delete_groups(groups).await;
+    }
+
+    /// Deletes a group that all members have left.
+    pub(crate) async fn delete_group(&self, group: &str) -> Result<()> {
+        for outcome in self.0.delete_groups(&[group]).await {
+            outcome.with_context(|| format!("cannot delete group {group}"))?;
+        }
+        Ok(())
+    }
+}

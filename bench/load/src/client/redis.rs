@@ -1,0 +1,418 @@
+//! Redis Streams: each partition is a stream, each record an entry of one field.
+//!
+//! Entries are numbered by the server as `0-1`, `0-2`, … (Redis 7 and later do so for the id
+//! `0-*`): their place in the stream is their offset, as everywhere else.
+
+use std::collections::VecDeque;
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use corelog_client::{Offset, PartitionIndex, TopicPartition};
+use corelog_protocol::Durability;
+use corelog_testbed::latency::Latencies;
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, Client, Pipeline, RedisResult, Value, cmd, pipe};
+use tokio::task::JoinHandle;
+
+use super::ack_tracker::AckTracker;
+use super::{ExistingTopic, Pauses, Received, SenderOptions, TopicOptions};
+use crate::IN_FLIGHT;
+
+/// How long the server may take to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Entries of one poll, at most, and the bytes of their values.
+const POLL_RECORDS: usize = 5_000;
+const POLL_BYTES: usize = 8 << 20;
+
+async fn connect(server: &str, timeout: Duration) -> Result<MultiplexedConnection> {
+    let client = Client::open(format!("redis://{server}"))
+        .with_context(|| format!("redis://{server} is no address of one server"))?;
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(timeout))
+        .set_response_timeout(Some(RESPONSE_TIMEOUT));
+    let connection = client.get_multiplexed_async_connection_with_config(&config);
+    connection.await.context("cannot reach the server")
+}
+
+fn key(topic: &str, partition: i32) -> String {
+    format!("{topic}:{partition}")
+}
+
+/// A pipeline sent with one write, the equivalent of a batch. It may mix partitions, since each
+/// record is its own command.
+struct Batch {
+    commands: Pipeline,
+    records: u64,
+    bytes: usize,
+    begun: Instant,
+}
+
+impl Batch {
+    fn new() -> Self {
+        Self {
+            commands: pipe(),
+            records: 0,
+            bytes: 0,
+            begun: Instant::now(),
+        }
+    }
+}
+
+/// A producer that tracks its acknowledgements.
+pub struct RedisSender<'a> {
+    connection: MultiplexedConnection,
+    batch_size: usize,
+    linger: Duration,
+    /// Entries to which each stream is trimmed.
+    max_length: Option<usize>,
+    /// The topic that was sent to last, and how many partitions it has.
+    topic: (String, i32),
+    /// The sticky partition for records that specify none.
+    partition: i32,
+    filling: Batch,
+    in_flight: VecDeque<(JoinHandle<RedisResult<()>>, u64)>,
+    sent: u64,
+    ack_tracker: AckTracker<'a>,
+}
+
+impl<'a> RedisSender<'a> {
+    pub(crate) async fn new(
+        server: &str,
+        options: &SenderOptions,
+        progress: &'a AtomicU64,
+    ) -> Result<Self> {
+        Ok(Self {
+            connection: connect(server, RESPONSE_TIMEOUT).await?,
+            batch_size: options.batch_size,
+            linger: Duration::from_millis(options.linger_ms.into()),
+            max_length: options
+                .retention_bytes
+                .map(|bytes| bytes.div_ceil(options.record_size)),
+            topic: (String::new(), 1),
+            partition: 0,
+            filling: Batch::new(),
+            in_flight: VecDeque::new(),
+            sent: 0,
+            ack_tracker: AckTracker::new(options.record_size, progress),
+        })
+    }
+
+    /// A no-op: the first send fetches the metadata.
+    pub(crate) async fn prepare(&self, _topic: &str) -> Result<()> {
+        Ok(())
+    }
+
+    pub(crate) async fn send(
+        &mut self,
+        topic: &str,
+        partition: Option<PartitionIndex>,
+        value: &[u8],
+    ) -> Result<()> {
+        if self.topic.0 != topic {
+            let mut asking = self.connection.clone();
+            let partitions = cmd("GET").arg(topic).query_async(&mut asking).await;
+            let partitions = partitions.context("cannot tell the topic's partitions")?;
+            self.topic = (topic.to_owned(), partitions);
+        }
+        let stream = key(topic, partition.map_or(self.partition, PartitionIndex::get));
+        let batch = &mut self.filling;
+        if batch.records == 0 {
+            batch.begun = Instant::now();
+        }
+        let entry = batch.commands.cmd("XADD").arg(stream);
+        if let Some(length) = self.max_length {
+            entry.arg("MAXLEN").arg("~").arg(length);
+        }
+        entry.arg("0-*").arg("v").arg(value).ignore();
+        batch.records += 1;
+        batch.bytes += value.len();
+        self.sent += 1;
+        if batch.bytes >= self.batch_size {
+            self.submit().await?;
+            if partition.is_none() {
+                self.partition = (self.partition + 1) % self.topic.1.max(1);
+            }
+        } else if self.linger.is_zero() {
+            self.submit_if_due().await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn acknowledged(&self) -> u64 {
+        self.ack_tracker.acknowledged()
+    }
+
+    pub(crate) fn pauses(&mut self) -> &mut Pauses {
+        &mut self.ack_tracker.pauses
+    }
+
+    pub(crate) fn time_next(&mut self, now: Instant) {
+        self.ack_tracker.time(self.sent, now);
+    }
+
+    pub(crate) async fn take_ready(&mut self) -> Result<()> {
+        while self
+            .in_flight
+            .front()
+            .is_some_and(|(it, _)| it.is_finished())
+        {
+            self.take_first().await?;
+        }
+        self.submit_if_due().await
+    }
+
+    /// Submits the partial batch first, since a waiting caller adds no more records.
+    pub(crate) async fn take_all(&mut self) -> Result<()> {
+        self.submit().await?;
+        while !self.in_flight.is_empty() {
+            self.take_first().await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn flush(&mut self) -> Result<()> {
+        self.take_all().await
+    }
+
+    pub(crate) async fn close(mut self) -> Result<Latencies> {
+        self.take_all().await?;
+        Ok(self.ack_tracker.into_latencies())
+    }
+
+    /// Sends a batch whose linger has expired, if the in-flight limit allows. Otherwise it keeps
+    /// filling.
+    async fn submit_if_due(&mut self) -> Result<()> {
+        let is_due = self.filling.begun.elapsed() >= self.linger;
+        if is_due && self.in_flight.len() < IN_FLIGHT {
+            self.submit().await?;
+        }
+        Ok(())
+    }
+
+    /// Sends the open batch once the in-flight limit allows.
+    async fn submit(&mut self) -> Result<()> {
+        if self.filling.records == 0 {
+            return Ok(());
+        }
+        if self.in_flight.len() >= IN_FLIGHT {
+            self.take_first().await?;
+        }
+        let Batch {
+            commands, records, ..
+        } = std::mem::replace(&mut self.filling, Batch::new());
+        let mut connection = self.connection.clone();
+        let sending = tokio::spawn(async move { commands.exec_async(&mut connection).await });
+        self.in_flight.push_back((sending, records));
+        Ok(())
+    }
+
+    /// Waits for the oldest batch.
+    async fn take_first(&mut self) -> Result<()> {
+        if let Some((sending, records)) = self.in_flight.pop_front() {
+            let outcome = sending.await.context("a batch was not sent")?;
+            outcome.context("a record was not acknowledged")?;
+            self.ack_tracker.enter(records);
+        }
+        Ok(())
+    }
+}
+
+/// A consumer with manually assigned partitions and offsets.
+pub struct RedisReceiver {
+    connection: MultiplexedConnection,
+    /// The assigned partitions and their positions.
+    places: Vec<(TopicPartition, Offset)>,
+    /// Entries of a partition that one poll asks for.
+    count: usize,
+}
+
+impl RedisReceiver {
+    pub(crate) async fn new(server: &str, record_size: usize) -> Result<Self> {
+        Ok(Self {
+            connection: connect(server, RESPONSE_TIMEOUT).await?,
+            places: Vec::new(),
+            count: (POLL_BYTES / record_size).clamp(1, POLL_RECORDS),
+        })
+    }
+
+    pub(crate) async fn start_at(&mut self, places: &[(TopicPartition, Offset)]) -> Result<()> {
+        self.places = places.to_vec();
+        Ok(())
+    }
+
+    pub(crate) async fn poll(
+        &mut self,
+        timeout: Duration,
+        mut take: impl FnMut(PartitionIndex, &[u8]),
+    ) -> Result<Received> {
+        let mut received = Received::default();
+        let mut read = cmd("XREAD");
+        // 0 would wait forever.
+        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        read.arg("COUNT").arg(self.count);
+        read.arg("BLOCK").arg(timeout_ms.max(1)).arg("STREAMS");
+        let keys: Vec<String> = self
+            .places
+            .iter()
+            .map(|(it, _)| key(&it.topic, it.partition.get()))
+            .collect();
+        read.arg(&keys);
+        for (_, next) in &self.places {
+            // XREAD returns the entries after this id.
+            read.arg(format!("0-{next}"));
+        }
+        let streams = match read.query_async(&mut self.connection).await {
+            Ok(Value::Nil) => return Ok(received),
+            Ok(Value::Array(streams)) => streams,
+            Ok(other) => bail!("a response to XREAD that is no list of streams: {other:?}"),
+            Err(error) => return Err(error).context("a consumer failed"),
+        };
+        for stream in &streams {
+            let (name, entries) = named(stream)?;
+            let place = keys.iter().position(|key| key.as_bytes() == name);
+            let place = place.context("a record came that nobody asked for")?;
+            let (partition, next) = &mut self.places[place];
+            for entry in list(entries)? {
+                let (id, fields) = named(entry)?;
+                let [_, Value::BulkString(value)] = list(fields)? else {
+                    bail!("an entry that this run did not write");
+                };
+                take(partition.partition, value);
+                received.records += 1;
+                received.bytes += value.len() as u64;
+                *next = place_of(id)?;
+            }
+        }
+        Ok(received)
+    }
+
+    pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Received> {
+        self.poll(timeout, |_, _| ()).await
+    }
+
+    pub(crate) fn position(&self, partition: &TopicPartition) -> Result<Option<Offset>> {
+        let found = self.places.iter().find(|(place, _)| place == partition);
+        Ok(found.map(|(_, offset)| *offset))
+    }
+
+    pub(crate) async fn ends(&self, partitions: &[TopicPartition]) -> Result<Vec<Offset>> {
+        let mut asking = pipe();
+        for it in partitions {
+            let last = asking.cmd("XREVRANGE");
+            last.arg(key(&it.topic, it.partition.get()));
+            last.arg("+").arg("-").arg("COUNT").arg(1);
+        }
+        let mut connection = self.connection.clone();
+        let reported: Vec<Value> = asking
+            .query_async(&mut connection)
+            .await
+            .context("cannot tell the ends of the partitions")?;
+        let end = |last: &Value| match list(last)? {
+            [] => Ok(Offset::ZERO),
+            [entry, ..] => place_of(named(entry)?.0),
+        };
+        reported.iter().map(end).collect()
+    }
+}
+
+fn list(value: &Value) -> Result<&[Value]> {
+    match value {
+        Value::Array(values) => Ok(values),
+        other => bail!("a response that is no list: {other:?}"),
+    }
+}
+
+/// Splits a name-value pair.
+fn named(value: &Value) -> Result<(&[u8], &Value)> {
+    match list(value)? {
+        [Value::BulkString(name), named] => Ok((name, named)),
+        other => bail!("a response that is no name with its values: {other:?}"),
+    }
+}
+
+/// The offset after the entry of this id.
+fn place_of(id: &[u8]) -> Result<Offset> {
+    let number = std::str::from_utf8(id)
+        .ok()
+        .and_then(|id| id.strip_prefix("0-"));
+    let number = number.and_then(|number| number.parse().ok());
+    number.map(Offset::new).with_context(|| {
+        let id = String::from_utf8_lossy(id);
+        format!("entry {id} was numbered by somebody else")
+    })
+}
+
+/// Creates and deletes topics.
+pub(crate) struct RedisAdmin(MultiplexedConnection);
+
+impl RedisAdmin {
+    pub(crate) async fn new(server: &str, timeout: Duration) -> Result<Self> {
+        Ok(Self(connect(server, timeout).await?))
+    }
+
+    /// Existing streams are never reused, because their entry ids are timestamps.
+    pub(crate) async fn topic(&self, _name: &str) -> Result<Option<ExistingTopic>> {
+        Ok(None)
+    }
+
+    /// Derives the durability from the server-wide AOF settings.
+    pub(crate) async fn durability(&self) -> Result<Durability> {
+        let mut connection = self.0.clone();
+        let mut reported = Vec::new();
+        for setting in ["appendonly", "appendfsync"] {
+            let asking = cmd("CONFIG").arg("GET").arg(setting).take();
+            let response: Vec<String> =
+                asking.query_async(&mut connection).await.with_context(|| {
+                    format!("cannot tell `{setting}`, which decides what is measured")
+                })?;
+            reported.push(response.into_iter().nth(1).unwrap_or_default());
+        }
+        Ok(match (reported[0].as_str(), reported[1].as_str()) {
+            ("yes", "always") => Durability::Sync,
+            // The AOF is written before the response, and fsynced later.
+            ("yes", _) => Durability::Written,
+            _ => Durability::Memory,
+        })
+    }
+
+    /// Only stores the partition count: Redis creates a stream on its first entry.
+    pub(crate) async fn create_topic(&self, topic: TopicOptions<'_>) -> Result<()> {
+        let mut connection = self.0.clone();
+        let info: String = cmd("INFO")
+            .arg("server")
+            .query_async(&mut connection)
+            .await?;
+        let version = info
+            .lines()
+            .find_map(|line| line.strip_prefix("redis_version:"));
+        let version = version.unwrap_or("unknown");
+        let major = version
+            .split('.')
+            .next()
+            .and_then(|it| it.parse::<u32>().ok());
+        ensure!(
+            major.is_none_or(|major| major >= 7),
+            "Redis {version} cannot number entries by their place; 7.0 or later is needed"
+        );
+        let creating = cmd("SET")
+            .arg(topic.name)
+            .arg(topic.partitions)
+            .arg("NX")
+            .take();
+        let created: Option<String> = creating.query_async(&mut connection).await?;
+        ensure!(created.is_some(), "there is a key of that name");
+        Ok(())
+    }
+
+    pub(crate) async fn delete_topic(&self, name: &str) -> Result<()> {
+        let mut connection = self.0.clone();
+        let partitions: i32 = cmd("GET").arg(name).query_async(&mut connection).await?;
+        let mut deleting = cmd("UNLINK");
+        deleting.arg(name);
+        for partition in 0..partitions {
+            deleting.arg(key(name, partition));
+        }
+        Ok(deleting.exec_async(&mut connection).await?)
+    }
+}

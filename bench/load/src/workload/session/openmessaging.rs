@@ -1,0 +1,87 @@
+//! The topics and clients of an OpenMessaging workload, which needs Kafka's data model.
+
+use anyhow::Result;
+use corelog_protocol::Durability;
+use corelog_testbed::interrupt;
+use futures_util::future::join_all;
+
+use super::{FIRST_CONTACT, RESPONSE_TIMEOUT, Session, TOPICS_AT_ONCE, Topic};
+use crate::client::group_member::GroupMember;
+use crate::client::timed_producer::TimedProducer;
+#[cfg(feature = "kafka")]
+use crate::servers::Servers;
+
+impl Session {
+    /// Stops early after an interrupt.
+    pub async fn create_topics(
+        &self,
+        names: &[String],
+        durability: Durability,
+        partitions: i32,
+    ) -> Result<()> {
+        let admin = self.admin(RESPONSE_TIMEOUT).await?;
+        for names in names
+            .chunks(TOPICS_AT_ONCE)
+            .take_while(|_| !interrupt::requested())
+        {
+            let created = names
+                .iter()
+                .map(|it| self.create_named(&admin, it, durability, partitions));
+            // Waits for all, so that none is created after the run has deleted its topics.
+            join_all(created)
+                .await
+                .into_iter()
+                .collect::<Result<()>>()?;
+        }
+        Ok(())
+    }
+
+    /// A group that still has members, or that the brokers have already removed, is no error.
+    pub async fn try_delete_groups(&self, groups: &[String]) {
+        if let Ok(admin) = self.admin(FIRST_CONTACT).await {
+            admin
+                .try_delete_groups(&Vec::from_iter(groups.iter().map(String::as_str)))
+                .await;
+        }
+    }
+
+    pub async fn has_topic(&self, name: &str) -> Result<bool> {
+        let admin = self.admin(RESPONSE_TIMEOUT).await?;
+        Ok(admin.topic(name).await?.is_some())
+    }
+
+    /// The sum of the end offsets of these topics' partitions.
+    pub async fn appended(&self, names: &[String], partitions: i32) -> Result<u64> {
+        let receiver = self.receiver().await?;
+        let mut appended = 0;
+        for name in names {
+            let ends = receiver
+                .ends(&Topic::partitions_of(name, partitions))
+                .await?;
+            appended += ends.iter().map(|it| it.get().unsigned_abs()).sum::<u64>();
+        }
+        Ok(appended)
+    }
+
+    pub(crate) async fn timed_producer(
+        &self,
+        topic: &str,
+        batch_size: usize,
+        linger_ms: u32,
+    ) -> Result<TimedProducer> {
+        let options = self.sender_options(batch_size, linger_ms);
+        #[cfg(feature = "kafka")]
+        if let Servers::Kafka(servers) = &self.servers {
+            return TimedProducer::kafka(servers, &options, topic);
+        }
+        TimedProducer::native(self.config(), &options, topic).await
+    }
+
+    pub(crate) async fn group_member(&self, group: &str, topic: &str) -> Result<GroupMember> {
+        #[cfg(feature = "kafka")]
+        if let Servers::Kafka(servers) = &self.servers {
+            return GroupMember::kafka(servers, group, topic);
+        }
+        GroupMember::native(self.config(), group, topic).await
+    }
+}

@@ -1,0 +1,156 @@
+//! Whether a log gets disk space for an append, and at which priority.
+
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+
+use corelog_config::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use corelog_protocol::record::split_batches;
+use corelog_runtime::{BLOCK, MIN_RESERVE_BYTES, SpacePriority};
+use futures_util::future::LocalBoxFuture;
+
+use super::PartitionLog;
+use crate::segments::Segment;
+use crate::{AppendError, LogFailure};
+
+/// A smaller segment would cost more in index files than its compaction frees.
+const MIN_ROLLED_BYTES: u64 = 8 * BLOCK as u64;
+
+/// The priority of the partition with this directory.
+pub fn space_priority_of(dir: &Path) -> SpacePriority {
+    let name = dir.file_name().and_then(|it| it.to_str());
+    match name.and_then(|it| it.rsplit_once('-')) {
+        Some((OFFSETS_TOPIC | TRANSACTIONS_TOPIC, _)) => SpacePriority::Coordinators,
+        _ => SpacePriority::Records,
+    }
+}
+
+impl PartitionLog {
+    /// Sets whether a reassignment is still copying this replica. Such a copy is the first to get
+    /// no more disk space.
+    #[doc(hidden)]
+    pub fn set_being_added(&self, is_being_added: bool) {
+        self.is_being_added.set(is_being_added);
+    }
+
+    /// Whether users' records are, or would be, rejected for a full disk.
+    #[doc(hidden)]
+    pub async fn is_disk_full(&self) -> bool {
+        self.resources.disk_space.is_full().await
+    }
+
+    /// On a full disk, closes the active segment of a compacted log once that is half of the log,
+    /// so that compaction can free its space.
+    #[doc(hidden)]
+    pub fn roll_for_compaction(&self) {
+        let active_bytes = self.active_segment().size();
+        if self.resources.disk_space.blocked_path().is_some()
+            && self.state().config().compaction.is_some()
+            && active_bytes >= MIN_ROLLED_BYTES
+            && active_bytes > self.size_bytes() / 2
+        {
+            self.roll_idle();
+        }
+    }
+
+    pub(super) fn space_priority(&self, batches: &[u8]) -> SpacePriority {
+        if self.is_being_added.get() {
+            // A coordinator's log is small, and its new replica is needed.
+            return match space_priority_of(self.dir()) {
+                SpacePriority::Records => SpacePriority::Copy,
+                _ => SpacePriority::Records,
+            };
+        }
+        match split_batches(batches).all(|it| it.is_ok_and(|it| it.attributes().is_control())) {
+            true => SpacePriority::Coordinators,
+            false => space_priority_of(self.dir()),
+        }
+    }
+
+    /// Rejects an append after a failure, and while a full disk keeps the journal from taking it.
+    #[inline]
+    pub(super) fn check_writable(&self, batches: &[u8]) -> Result<(), AppendError> {
+        match self.is_writable() {
+            true => Ok(()),
+            false => self.check_restrictions(batches),
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_writable(&self) -> bool {
+        let resources = &self.resources;
+        !resources.lifecycle.is_stopped() && !resources.disk_space.restricts_appends()
+    }
+
+    #[cold]
+    fn check_restrictions(&self, batches: &[u8]) -> Result<(), AppendError> {
+        self.resources.check_running()?;
+        let priority = self.space_priority(batches);
+        match self.resources.disk_space.blocks_append(priority) {
+            Some(path) => Err(self.reject_for_space(&path, batches.len(), priority)),
+            None => Ok(()),
+        }
+    }
+
+    /// Allocates disk space for `bytes` more in `segment`.
+    pub(super) async fn preallocate(
+        &self,
+        segment: &Rc<Segment>,
+        bytes: usize,
+        priority: impl FnOnce() -> Result<SpacePriority, AppendError>,
+    ) -> Result<(), AppendError> {
+        match segment.has_preallocated(segment.size() + bytes as u64) {
+            true => Ok(()),
+            false => self.allocate(segment, bytes, priority()?).await,
+        }
+    }
+
+    fn allocate<'a>(
+        &'a self,
+        segment: &'a Rc<Segment>,
+        bytes: usize,
+        priority: SpacePriority,
+    ) -> LocalBoxFuture<'a, Result<(), AppendError>> {
+        Box::pin(async move {
+            let (storage, disk_space) = (&self.resources.storage, &self.resources.disk_space);
+            let end = segment.size() + bytes as u64;
+            let limit = self.state().config().segment_bytes;
+            let limit = limit.next_multiple_of(BLOCK as u64);
+            let _pending = self.resources.progress.track_pending_append();
+            if end > MIN_RESERVE_BYTES && self.state().config().compaction.is_some() {
+                // The disk may be full before the next checkpoint, and the reserve cannot grow then.
+                disk_space.update_needs(|it| it.compaction_bytes = it.compaction_bytes.max(end));
+            }
+            disk_space.refill_reserve().await;
+            let Err(error) = segment.preallocate(storage, priority, end, limit).await else {
+                if !storage.has_reserve() {
+                    disk_space.on_full(segment.path());
+                }
+                return Ok(());
+            };
+            if error.kind() == io::ErrorKind::StorageFull {
+                return Err(self.reject_for_space(segment.path(), bytes, priority));
+            }
+            // A concurrent deletion may have removed the directory.
+            if self.state().is_deleted() {
+                return Err(AppendError::Deleted);
+            }
+            let failure = LogFailure::new("allocation", segment.path(), &error);
+            self.resources.fail(failure.clone());
+            Err(failure.into())
+        })
+    }
+
+    fn reject_for_space(&self, path: &Path, bytes: usize, priority: SpacePriority) -> AppendError {
+        let disk_space = &self.resources.disk_space;
+        match priority {
+            // The disk may still take records, so the broker does not report it as full.
+            SpacePriority::Copy => disk_space.expedite_deletions(),
+            _ => disk_space.on_append_rejected(path),
+        }
+        AppendError::DiskFull {
+            path: path.to_owned(),
+            bytes: bytes as u64,
+        }
+    }
+}

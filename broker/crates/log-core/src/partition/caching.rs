@@ -1,0 +1,91 @@
+//! A log's part in the shard's cache.
+//!
+//! A log caches its newest records, and older ones only while a consumer or the ISR has yet to read
+//! them. Appends that nobody lags behind thus reuse the same few buffers, where filling the cache
+//! would cost page faults and the CPU's own caches.
+
+use corelog_protocol::Offset;
+use corelog_runtime::now;
+
+use super::PartitionLog;
+use crate::resources::{CachedLog, Need, Needs};
+
+impl PartitionLog {
+    /// Records that the consumer that was last at `from` will continue at `to`. The cache keeps what
+    /// follows.
+    #[doc(hidden)]
+    pub fn move_consumer(&self, from: Offset, to: Offset) {
+        self.consumers.borrow_mut().move_one(from, to);
+    }
+
+    /// Hands the chunks that the segments hold to the cache.
+    pub(crate) fn cache_written(&self) {
+        let cache = &self.resources.memory.cache;
+        self.state_mut().cache_written(&cache.size);
+        let cached = self.state().tail().cached_bytes();
+        let keep = self.resources.options.cache_bytes_per_partition;
+        let keep = usize::try_from(keep).unwrap_or(usize::MAX);
+        if !self.is_open() {
+            self.state_mut().tail_mut().evict_all();
+        } else if cached > 0 {
+            cache.add(self.id(), self.this.clone());
+            if cached > keep {
+                let needs = self.needs();
+                self.state_mut().tail_mut().trim(keep, needs);
+            }
+        }
+        cache.fit_extension();
+    }
+
+    /// Like [`PartitionLog::cache_written`], and drops what was read ahead. If nothing is dirty, the
+    /// log then has no memory of the pool that the cache cannot evict.
+    #[doc(hidden)]
+    pub fn release_memory(&self) {
+        self.forget_read_aheads();
+        self.cache_idle_tail();
+    }
+
+    /// Like [`PartitionLog::cache_written`], and includes the last chunks if nothing is dirty.
+    #[doc(hidden)]
+    pub fn cache_idle_tail(&self) {
+        self.state_mut()
+            .cache_idle_tail(&self.resources.memory.cache.size);
+        self.cache_written();
+    }
+
+    /// Evicts all that the segments hold.
+    #[doc(hidden)]
+    pub fn leave_cache(&self) {
+        let cache = &self.resources.memory.cache;
+        cache.dropping(|| {
+            self.release_memory();
+            self.state_mut().tail_mut().evict_all();
+        });
+        cache.remove(self.id());
+    }
+}
+
+impl CachedLog for PartitionLog {
+    fn needs(&self) -> Needs {
+        let state = self.state();
+        let cursor_of = |offset| {
+            state
+                .tail()
+                .batch_from(offset)
+                .map_or(u64::MAX, |it| it.start)
+        };
+        let lowest = self.consumers.borrow_mut().lowest(now());
+        Needs {
+            consumers: lowest.map_or(u64::MAX, |it| cursor_of(it.max(state.log_start()))),
+            followers: cursor_of(state.removable_end()),
+        }
+    }
+
+    fn oldest(&self, needs: Needs) -> Option<(Need, u64)> {
+        self.state().tail().oldest_cached(needs)
+    }
+
+    fn evict_oldest(&self) {
+        self.state_mut().tail_mut().evict_oldest();
+    }
+}

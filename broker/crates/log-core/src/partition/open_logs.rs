@@ -1,0 +1,89 @@
+//! The registry of a shard's open logs, and of the logs removed during this run.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use corelog_runtime::Notify;
+use corelog_types::TopicPartition;
+
+use super::{PartitionLog, PartitionStart};
+
+#[derive(Default)]
+pub struct OpenLogs {
+    open: RefCell<BTreeMap<TopicPartition, Rc<PartitionLog>>>,
+    /// Partitions removed during this run, with the state that checkpoints record for them.
+    removed_logs: RefCell<BTreeMap<TopicPartition, PartitionStart>>,
+    /// Notified when an open log may need a repair task.
+    pub corruption_found: Notify,
+}
+
+impl OpenLogs {
+    pub fn get(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
+        self.open.borrow().get(&id).cloned()
+    }
+
+    /// All open logs, ordered by id.
+    pub fn all(&self) -> Vec<Rc<PartitionLog>> {
+        self.open.borrow().values().cloned().collect()
+    }
+
+    pub fn len(&self) -> usize {
+        self.open.borrow().len()
+    }
+
+    pub fn insert(&self, log: &Rc<PartitionLog>) {
+        if let Some(removed) = self.removed_logs.borrow_mut().remove(&log.id()) {
+            log.state_mut().follow_group(removed.applied_sequence);
+        }
+        self.remove(log.id());
+        log.is_open.set(true);
+        self.open.borrow_mut().insert(log.id(), Rc::clone(log));
+        if log.is_corrupt() {
+            self.corruption_found.notify_waiters();
+        }
+    }
+
+    pub fn remove(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
+        let log = self.open.borrow_mut().remove(&id)?;
+        log.is_open.set(false);
+        log.leave_cache();
+        log.state_mut().unpin_copies();
+        log.resources.copies.wake();
+        Some(log)
+    }
+
+    /// Removes the log of a partition that may be assigned here again; checkpoints record it as
+    /// empty. No group after `last_group` may have entries for it, or be named by its copies in the
+    /// ring.
+    pub fn give_up(&self, id: TopicPartition, last_group: u64) -> Option<Rc<PartitionLog>> {
+        let empty = PartitionStart {
+            applied_sequence: last_group,
+            ..PartitionStart::empty()
+        };
+        self.removed_logs.borrow_mut().insert(id, empty);
+        self.remove(id)
+    }
+
+    /// Removes a log whose files must be kept. Checkpoints repeat its last state until
+    /// [`Self::give_up`] is called.
+    pub fn detach(&self, id: TopicPartition) -> Option<Rc<PartitionLog>> {
+        let log = self.remove(id)?;
+        let mut start = log.state().checkpointed().clone();
+        start.high_watermark = log.high_watermark().min(start.next_offset);
+        self.removed_logs.borrow_mut().insert(id, start);
+        Some(log)
+    }
+
+    /// The checkpoint entries of removed logs. They override the stale entries in
+    /// `start.checkpoint`.
+    pub fn removed_logs(&self) -> Vec<(TopicPartition, PartitionStart)> {
+        self.removed_logs.borrow().clone().into_iter().collect()
+    }
+
+    /// Removes and returns all open logs.
+    pub fn take(&self) -> Vec<Rc<PartitionLog>> {
+        let logs = self.open.take().into_values();
+        logs.inspect(|log| log.is_open.set(false)).collect()
+    }
+}

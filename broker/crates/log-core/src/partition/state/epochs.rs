@@ -1,0 +1,68 @@
+//! The leader epoch cache.
+//!
+//! An epoch starts at its first batch, or at the log end offset when its leader was elected. Only
+//! the last epoch may be empty, and the next one replaces it, so there is at most one more epoch
+//! than there are batches.
+
+use corelog_protocol::{LeaderEpoch, Offset};
+
+use super::LogState;
+
+impl LogState {
+    /// The epochs and their start offsets, in order.
+    #[inline]
+    pub fn epochs(&self) -> &[(LeaderEpoch, Offset)] {
+        &self.epochs
+    }
+
+    /// The epoch of the last batch.
+    pub(crate) fn last_written_epoch(&self) -> Option<LeaderEpoch> {
+        let end = self.log_end();
+        let written = self.epochs.iter().rfind(|(_, first)| *first < end);
+        written.map(|(epoch, _)| *epoch)
+    }
+
+    /// Whether an epoch above 0 starts at `offset`. Followers derive the previous epoch's end from
+    /// that batch.
+    pub(crate) fn begins_later_epoch(&self, offset: Offset) -> bool {
+        let found = self.epochs.binary_search_by_key(&offset, |(_, at)| *at);
+        found.is_ok_and(|index| self.epochs[index].0 > LeaderEpoch::ZERO)
+    }
+
+    /// Starts `epoch` at the log end offset, and returns the epoch to stamp on batches. That is the
+    /// log's latest if it is higher: an imported log may be ahead of its topic's epoch, and
+    /// recovery treats a decreasing epoch as corruption.
+    pub(crate) fn assign_leader_epoch(&mut self, epoch: LeaderEpoch) -> LeaderEpoch {
+        match self.epochs.last() {
+            Some((latest, _)) if *latest >= epoch => *latest,
+            _ => {
+                self.truncate_epochs_from(self.log_end());
+                self.epochs.push((epoch, self.log_end()));
+                epoch
+            }
+        }
+    }
+
+    /// Records the epoch of a replicated batch.
+    pub(super) fn assign_follower_epoch(
+        &mut self,
+        epoch: Option<LeaderEpoch>,
+        base_offset: Offset,
+    ) {
+        self.truncate_epochs_from(self.log_end());
+        if let Some(epoch) = epoch.filter(|_| epoch > self.last_written_epoch()) {
+            self.epochs.push((epoch, base_offset));
+        }
+    }
+
+    /// Removes the epochs that start at or after `offset`.
+    pub(crate) fn truncate_epochs_from(&mut self, offset: Offset) {
+        while self.epochs.pop_if(|(_, first)| *first >= offset).is_some() {}
+    }
+
+    /// The epochs that start at or before `end`.
+    pub(super) fn epochs_at(&self, end: Offset) -> Vec<(LeaderEpoch, Offset)> {
+        let begun = self.epochs.partition_point(|(_, first)| *first <= end);
+        self.epochs[..begun].to_vec()
+    }
+}

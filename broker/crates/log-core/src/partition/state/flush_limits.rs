@@ -1,0 +1,67 @@
+//! `flush.messages` and `flush.bytes`: the limits on what a log below `sync` has not fsynced.
+//!
+//! Both start an fsync, and `flush.messages` also delays acknowledgements. Kafka fsyncs inside the
+//! append that reaches that limit, so fewer records than the limit are ever acknowledged without an
+//! fsync. Here appends go on during the fsync, and the durable end offset waits for it instead.
+
+use corelog_protocol::{Durability, Offset};
+
+use super::LogState;
+use crate::LogConfig;
+
+impl LogState {
+    /// All offsets below have reached `level`, and fewer than `flush.messages` of them lack an fsync.
+    #[inline]
+    pub(crate) fn durable_end(&self, level: Durability) -> Offset {
+        let end = self.end_at(level);
+        let limit = self.positions.durable_limit;
+        limit.map_or(end, |limit| end.min(limit))
+    }
+
+    /// Whether the last append is not acknowledged before an fsync, because of `flush.messages`.
+    pub(crate) fn is_at_record_limit(&self) -> bool {
+        self.positions.durable_limit.is_some()
+    }
+
+    /// A new limit also applies to the records that were appended before.
+    pub fn set_config(&mut self, config: LogConfig) {
+        let is_new_limit = record_limit(&config) != record_limit(&self.config);
+        self.config = config;
+        if is_new_limit {
+            let flushed_end = self.end_at(Durability::Sync);
+            self.positions.durable_limit = self.has_too_many_records().then_some(flushed_end);
+        }
+    }
+
+    /// Applies the limits to the append that began at `start`. Returns whether an fsync is due.
+    #[inline]
+    pub(super) fn apply_flush_limits(&mut self, start: Offset) -> bool {
+        if self.has_too_many_records() {
+            self.positions.durable_limit.get_or_insert(start);
+            return true;
+        }
+        self.config.durability != Durability::Sync
+            && (self.config.flush_bytes).is_some_and(|limit| self.unflushed_bytes >= limit)
+    }
+
+    /// Follows each fsync. If the log is still at the limit, its last append has requested another.
+    pub(super) fn raise_durable_limit(&mut self) {
+        if let Some(limit) = self.positions.durable_limit {
+            let limit = limit.max(self.end_at(Durability::Sync));
+            self.positions.durable_limit = self.has_too_many_records().then_some(limit);
+        }
+    }
+
+    /// Counts offsets, as Kafka does.
+    #[inline]
+    fn has_too_many_records(&self) -> bool {
+        record_limit(&self.config).is_some_and(|limit| {
+            let unflushed = self.log_end().distance_from(self.end_at(Durability::Sync));
+            unflushed.cast_unsigned() >= limit.max(1)
+        })
+    }
+}
+
+fn record_limit(config: &LogConfig) -> Option<u64> {
+    (config.flush_records).filter(|_| config.durability != Durability::Sync)
+}

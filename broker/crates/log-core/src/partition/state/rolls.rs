@@ -1,0 +1,95 @@
+//! The state changes of rolling a new segment.
+
+use std::rc::Rc;
+
+use corelog_protocol::Offset;
+
+use super::LogState;
+use crate::segments::Segment;
+
+impl LogState {
+    /// Whether the active segment is older than `segment.ms`. `now_ms` is wall-clock time.
+    #[inline]
+    pub(crate) fn active_is_too_old(&self, now_ms: i64) -> bool {
+        let (active, config) = (self.active(), &self.config);
+        let largest = active.largest_age(config.segment_age, config.segment_jitter);
+        active.created_at_ms().is_some_and(|begun| {
+            let age = now_ms.saturating_sub(begun);
+            u128::try_from(age).unwrap_or(0) >= largest.as_millis()
+        })
+    }
+
+    /// The segment that would follow the active one now; it does not exist yet.
+    pub fn next_segment(&self) -> Rc<Segment> {
+        self.successor_at(self.log_end())
+    }
+
+    pub(crate) fn successor_at(&self, base: Offset) -> Rc<Segment> {
+        let interval = self.config.index_interval_bytes;
+        Rc::new(self.active().next_segment(base, interval))
+    }
+
+    /// Closes the active segment and makes `next` the active one.
+    pub fn roll(&mut self, next: &Rc<Segment>) {
+        let active = Rc::clone(self.active());
+        active.seal();
+        self.tail.close_segment();
+        self.segments.insert(next.base_offset(), Rc::clone(next));
+        self.activate_last_segment();
+        self.unfinished.push(active);
+        self.begun(next);
+    }
+
+    /// Replaces the empty active segment by `next`, whose base offset becomes the log end offset.
+    /// No write may be in flight.
+    pub(crate) fn skip_to(&mut self, next: &Rc<Segment>) {
+        let base = next.base_offset();
+        assert!(
+            base >= self.log_end() || self.segments.len() == 1,
+            "only a log without segments skips backwards"
+        );
+        assert_eq!(self.active().size(), 0, "a segment with batches stays");
+        // After the skip, an empty epoch would look like the epoch of the last batch.
+        self.truncate_epochs_from(self.log_end());
+        self.segments.pop_last();
+        self.gaps.allow_anywhere(base);
+        self.segments.insert(base, Rc::clone(next));
+        self.activate_last_segment();
+        self.positions.reset_end(self.tail.end(), base, next);
+        self.include_in_checkpoint();
+    }
+
+    /// Marks `next` as in use, in case an earlier allocation for it failed.
+    pub fn begun(&mut self, next: &Segment) {
+        self.unused_segment
+            .take_if(|it| it.base_offset() == next.base_offset());
+    }
+
+    /// Records a segment whose file may exist although it is not part of the log.
+    pub(crate) fn set_unused_segment(&mut self, next: &Rc<Segment>) {
+        self.unused_segment = Some(Rc::clone(next));
+    }
+
+    /// Takes the unused segment, unless `next` has the same base offset.
+    pub(crate) fn take_unused_segment(&mut self, next: &Segment) -> Option<Rc<Segment>> {
+        self.unused_segment
+            .take_if(|it| it.base_offset() != next.base_offset())
+    }
+
+    pub(crate) fn has_unused_segment(&self) -> bool {
+        self.unused_segment.is_some()
+    }
+
+    /// Whether a closed segment waits for a checkpoint.
+    pub(crate) fn has_unfinished_segments(&self) -> bool {
+        !self.unfinished.is_empty()
+    }
+
+    /// Takes the untrimmed closed segments below `base`, which are now fully written out.
+    pub fn take_finished(&mut self, base: Offset) -> Vec<Rc<Segment>> {
+        let closed = std::mem::take(&mut self.unfinished).into_iter();
+        let (finished, others) = closed.partition(|segment| segment.base_offset() < base);
+        self.unfinished = others;
+        finished
+    }
+}

@@ -1,0 +1,207 @@
+//! The shard's cache: the chunks of all tails that their segments already hold.
+//!
+//! The cache uses whatever the pool has free, and [makes room](Cache::make_room) for everybody else.
+//! Chunks leave by [`Need`], and within one need the oldest first. Rather than evict a chunk that
+//! somebody will read, the cache extends the pool into the machine's spare memory. The extension
+//! covers cached bytes only, so appends wait at the same budget with or without it.
+
+use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::rc::{Rc, Weak};
+
+use corelog_runtime::{BLOCK, BufferPool};
+use corelog_types::TopicPartition;
+
+use super::cache_extension::ExtensionLimit;
+
+/// Eviction visits every cached log, so it frees this fraction of the budget more than was asked.
+const STEP_DIVISOR: usize = 32;
+
+pub struct Cache {
+    pub(super) pool: BufferPool,
+    pub size: Rc<CacheSize>,
+    pub extension_limit: ExtensionLimit,
+    /// Includes every log that has cached chunks.
+    logs: RefCell<BTreeMap<TopicPartition, Weak<dyn CachedLog>>>,
+}
+
+/// Who will read a cached chunk, in the order of eviction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    Nobody,
+    Consumer,
+    /// It is above the high watermark, so a member of the ISR may lack it.
+    Follower,
+}
+
+/// The cursors from which a log's tail is still needed.
+#[derive(Clone, Copy)]
+pub(crate) struct Needs {
+    pub(crate) consumers: u64,
+    pub(crate) followers: u64,
+}
+
+/// A log, as far as the cache knows it.
+pub(crate) trait CachedLog {
+    fn needs(&self) -> Needs;
+    /// Who needs the oldest cached chunk, and its [age](CacheEntry::group).
+    fn oldest(&self, needs: Needs) -> Option<(Need, u64)>;
+    fn evict_oldest(&self);
+}
+
+impl Cache {
+    pub(super) fn new(pool: &BufferPool) -> Cache {
+        Cache {
+            pool: pool.clone(),
+            size: Rc::default(),
+            extension_limit: ExtensionLimit::default(),
+            logs: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn add(&self, id: TopicPartition, log: Weak<dyn CachedLog>) {
+        self.logs.borrow_mut().insert(id, log);
+    }
+
+    pub fn remove(&self, id: TopicPartition) {
+        self.logs.borrow_mut().remove(&id);
+    }
+
+    /// Bytes of the cached chunks, including their bookkeeping.
+    pub fn bytes(&self) -> usize {
+        self.size.bytes.get()
+    }
+
+    /// Makes `bytes` of the pool available, as far as that takes nothing from the ISR. No log's
+    /// state may be borrowed.
+    #[inline]
+    pub fn make_room(&self, bytes: usize) {
+        self.make_room_up_to(Need::Consumer, bytes);
+    }
+
+    /// Like [`Cache::make_room`], but may evict whatever has no greater need than `need`.
+    #[inline]
+    pub(super) fn make_room_up_to(&self, need: Need, bytes: usize) {
+        let wanted = || bytes.next_multiple_of(BLOCK) + self.size.bookkeeping.get();
+        // Evicting a chunk frees nothing while a response pins it, so one round may not do.
+        while wanted() > self.pool.available() {
+            let before = self.bytes();
+            self.free(need, wanted() - self.pool.available());
+            if self.bytes() == before {
+                return;
+            }
+        }
+    }
+
+    #[cold]
+    fn free(&self, need: Need, bytes: usize) {
+        let (pool, step) = (&self.pool, self.step());
+        let within_budget = self.bytes().saturating_sub(pool.extension());
+        if within_budget < BLOCK {
+            return;
+        }
+        let limit = self.extension_limit.get(pool.extension());
+        let spare = limit.saturating_sub(pool.extension());
+        let mut missing = within_budget.min(bytes + step);
+        // While unwritten tails fill the budget, this runs after every write-out.
+        if spare < missing || self.size.added.get() >= step {
+            self.size.added.set(0);
+            missing = missing.saturating_sub(self.evict(Need::Nobody, bytes + step));
+        }
+        if missing > spare {
+            self.evict(need, (missing - spare).max(step));
+        }
+        if missing.min(spare) > 0 {
+            self.extension_limit.note_growth();
+        }
+        pool.set_extension(self.bytes().min(pool.extension() + missing.min(spare)));
+    }
+
+    /// Shrinks the extension to what is cached, after a log has evicted chunks by itself.
+    pub(crate) fn fit_extension(&self) {
+        if self.pool.extension() > self.bytes() {
+            self.pool.set_extension(self.bytes());
+        }
+    }
+
+    /// Runs `evict`, which drops chunks that no append is about to replace. While the pool is
+    /// extended, their memory goes back to the kernel.
+    pub(crate) fn dropping(&self, evict: impl FnOnce()) {
+        match self.pool.extension() {
+            0 => evict(),
+            _ => self.pool.releasing_to_kernel(evict),
+        }
+        self.fit_extension();
+    }
+
+    pub(super) fn step(&self) -> usize {
+        (self.pool.budget() / STEP_DIVISOR).max(BLOCK)
+    }
+
+    /// Evicts `bytes`, or all that has no greater need than `need`. Returns the bytes evicted.
+    pub(super) fn evict(&self, need: Need, bytes: usize) -> usize {
+        let (mut logs, mut order) = (Vec::new(), BinaryHeap::new());
+        self.logs.borrow_mut().retain(|_, log| {
+            let Some(log) = log.upgrade() else {
+                return false;
+            };
+            let needs = log.needs();
+            let oldest = log.oldest(needs);
+            order.extend(oldest.map(|oldest| Reverse((oldest, logs.len()))));
+            logs.push((log, needs));
+            oldest.is_some()
+        });
+        let before = self.bytes();
+        while before - self.bytes() < bytes
+            && let Some(Reverse(((its_need, _), index))) = order.pop()
+            && its_need <= need
+        {
+            let (log, needs) = &logs[index];
+            log.evict_oldest();
+            order.extend(log.oldest(*needs).map(|oldest| Reverse((oldest, index))));
+        }
+        before - self.bytes()
+    }
+}
+
+/// The sums over all [`CacheEntry`]s.
+#[derive(Default)]
+pub struct CacheSize {
+    bytes: Cell<usize>,
+    /// The part of `bytes` that lies outside the pool. As much of the pool is kept unused.
+    bookkeeping: Cell<usize>,
+    /// Bytes cached since the last search for chunks that nobody needs.
+    added: Cell<usize>,
+}
+
+/// Counts one chunk as cached, until it is dropped.
+pub(crate) struct CacheEntry {
+    size: Rc<CacheSize>,
+    bytes: usize,
+    bookkeeping: usize,
+    /// The log's last journal group when the chunk was cached. Orders chunks across logs.
+    pub(crate) group: u64,
+}
+
+impl CacheEntry {
+    pub(crate) fn new(size: &Rc<CacheSize>, buffer: usize, bookkeeping: usize, group: u64) -> Self {
+        let bytes = buffer + bookkeeping;
+        size.bytes.update(|sum| sum + bytes);
+        size.bookkeeping.update(|sum| sum + bookkeeping);
+        size.added.update(|sum| sum.saturating_add(bytes));
+        Self {
+            size: Rc::clone(size),
+            bytes,
+            bookkeeping,
+            group,
+        }
+    }
+}
+
+impl Drop for CacheEntry {
+    fn drop(&mut self) {
+        self.size.bytes.update(|sum| sum - self.bytes);
+        self.size.bookkeeping.update(|sum| sum - self.bookkeeping);
+    }
+}

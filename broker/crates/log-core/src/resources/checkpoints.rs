@@ -1,0 +1,168 @@
+//! Requesting checkpoints and waiting for them.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::rc::Rc;
+
+use corelog_runtime::{Notify, Permit, Semaphore, WaitFor};
+use futures_util::future::select;
+
+use super::Lifecycle;
+use crate::LogFailure;
+
+/// The repeated rolls that start a checkpoint. See `partition::roll_backlog`.
+const ROLLS_PER_CHECKPOINT: usize = 128;
+
+pub struct CheckpointRequests {
+    lifecycle: Rc<Lifecycle>,
+    is_due: Cell<bool>,
+    work: Notify,
+    /// The checkpoint lock.
+    under_way: Semaphore,
+    /// The final checkpoint of a clean shutdown was written, and no other may follow.
+    last_is_written: Cell<bool>,
+    /// The numbers of the last started and the last durable checkpoint.
+    begun: Cell<u64>,
+    durable: WaitFor<u64>,
+    /// The number of the last checkpoint that a caller of `force` waits for.
+    forced: Cell<u64>,
+    /// Bytes that bypassed the journal since they last triggered a checkpoint.
+    bypassed: Cell<u64>,
+    /// Repeated rolls since the last checkpoint began, and since the last durable one began.
+    new_rolls: Cell<usize>,
+    uncovered_rolls: Cell<usize>,
+    /// How far the running checkpoint lags behind appends. At 1 the next group waits for it.
+    pub backlog: Cell<f64>,
+    /// Whether checkpoints use the format with manifests.
+    pub keep_manifests: Cell<bool>,
+}
+
+impl CheckpointRequests {
+    pub(super) fn new(lifecycle: &Rc<Lifecycle>) -> CheckpointRequests {
+        CheckpointRequests {
+            lifecycle: Rc::clone(lifecycle),
+            is_due: Cell::new(false),
+            work: Notify::new(),
+            under_way: Semaphore::new(1),
+            last_is_written: Cell::new(false),
+            begun: Cell::new(0),
+            durable: WaitFor::new(0),
+            forced: Cell::new(0),
+            bypassed: Cell::new(0),
+            new_rolls: Cell::new(0),
+            uncovered_rolls: Cell::new(0),
+            backlog: Cell::new(0.0),
+            keep_manifests: Cell::new(false),
+        }
+    }
+
+    #[inline]
+    pub fn request(&self) {
+        self.is_due.set(true);
+        self.work.notify_waiters();
+    }
+
+    /// Requests and waits for a checkpoint that starts after this call. Concurrent callers share
+    /// it.
+    ///
+    /// # Errors
+    /// The logs have stopped.
+    pub async fn force(&self) -> Result<(), LogFailure> {
+        let next = self.begun.get() + 1;
+        self.forced.set(next);
+        self.request();
+        select(
+            self.durable.reached(next),
+            pin!(self.lifecycle.wait_stopped()),
+        )
+        .await;
+        match self.lifecycle.failure() {
+            None if self.durable.current() >= next => Ok(()),
+            _ => Err(self.lifecycle.failure().unwrap_or_else(LogFailure::closed)),
+        }
+    }
+
+    /// How many checkpoints have begun.
+    pub fn begun(&self) -> u64 {
+        self.begun.get()
+    }
+
+    /// Whether a checkpoint has begun and is not durable yet.
+    #[inline]
+    pub fn is_running(&self) -> bool {
+        self.begun.get() > self.durable.current()
+    }
+
+    /// Whether a task waits for a checkpoint, or for the running one to end.
+    pub fn is_awaited(&self) -> bool {
+        self.backlog.get() >= 1.0
+            || self.forced.get() > self.durable.current()
+            || self.under_way.has_line()
+    }
+
+    /// Counts bypassed bytes, and requests a checkpoint at `limit` to bound what recovery must
+    /// read.
+    #[inline]
+    pub fn count_bypassed(&self, bytes: u64, limit: u64) {
+        let bypassed = self.bypassed.get().saturating_add(bytes);
+        self.bypassed.set(bypassed);
+        if bypassed >= limit {
+            self.bypassed.set(0);
+            self.request();
+        }
+    }
+
+    /// Counts a repeated roll. Returns how many of them no durable checkpoint covers.
+    pub(crate) fn count_repeated_roll(&self) -> usize {
+        self.new_rolls.update(|rolls| rolls + 1);
+        self.uncovered_rolls.update(|rolls| rolls + 1);
+        if self.new_rolls.get() == ROLLS_PER_CHECKPOINT {
+            self.request();
+        }
+        self.uncovered_rolls.get()
+    }
+
+    /// Resolves when a checkpoint is requested or the logs have stopped.
+    pub async fn due(&self) {
+        while !self.is_due.replace(false) && !self.lifecycle.is_stopped() {
+            self.work.notified().await;
+        }
+    }
+
+    /// Takes the checkpoint lock. No other checkpoint reads or writes the logs while it is held.
+    pub async fn lock(&self) -> Permit {
+        self.under_way.acquire(1).await
+    }
+
+    /// Starts a checkpoint and returns its number.
+    #[inline]
+    pub fn begin(&self) -> u64 {
+        assert!(
+            self.under_way.available() == 0,
+            "the checkpoint lock is held"
+        );
+        self.new_rolls.set(0);
+        self.begun.set(self.begun.get() + 1);
+        self.begun.get()
+    }
+
+    pub fn mark_durable(&self, number: u64) {
+        assert!(number == self.begun.get(), "checkpoints do not overlap");
+        self.uncovered_rolls.set(self.new_rolls.get());
+        self.backlog.set(0.0);
+        self.durable.advance(number);
+    }
+
+    pub fn last_is_written(&self) -> bool {
+        self.last_is_written.get()
+    }
+
+    /// A clean shutdown has written its checkpoint.
+    pub fn mark_last_written(&self) {
+        self.last_is_written.set(true);
+    }
+
+    pub(super) fn wake_all(&self) {
+        self.work.notify_waiters();
+    }
+}

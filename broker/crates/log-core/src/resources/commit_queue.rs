@@ -1,0 +1,469 @@
+//! The queue of logs with changes to journal, and the journal's progress.
+//!
+//! A log is queued at most once. The committer drains the queue into a group, *places* the group
+//! (assigns its journal position), writes it, and fsyncs it on request. A log that needs no disk for
+//! its acknowledgements is [deferred](super::deferred_logs) before it joins the queue.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use corelog_protocol::Offset;
+use corelog_runtime::{BufferSlice, Instant, Notify, WaitFor, now, sleep_until, spawn, timeout};
+use corelog_types::TopicPartition;
+use futures_util::future::{LocalBoxFuture, select};
+
+use super::deferred_logs::{DeferredLog, DeferredLogs};
+use super::{DeferralLimits, Lifecycle, Ticket};
+use crate::LogFailure;
+
+/// How often a deletion checks whether the journal is blocked on a full disk.
+const DISK_FULL_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A journal entry that does not come from a queued log.
+pub enum ControlEntry {
+    /// The partition is gone.
+    Deleted(TopicPartition),
+    /// A backup of bytes already in a segment, so that their block can be rewritten safely.
+    Block {
+        log: TopicPartition,
+        segment_base: Offset,
+        position: u64,
+        bytes: BufferSlice,
+    },
+    /// Ends the group, which is written even if it is empty.
+    EndOfGroup,
+}
+
+/// A `PartitionLog`, which this layer cannot name.
+pub(crate) type QueuedLog = Weak<dyn Any>;
+
+pub struct CommitQueue {
+    lifecycle: Rc<Lifecycle>,
+    queue: RefCell<VecDeque<QueuedLog>>,
+    /// Pending bytes of the queued logs. Overcounts deleted logs until the queue is empty.
+    queued_bytes: Cell<usize>,
+    deferred: RefCell<DeferredLogs>,
+    /// Notified when a log is deferred while no other is.
+    first_deferred: Notify,
+    control_entries: RefCell<VecDeque<ControlEntry>>,
+    work: Notify,
+    /// Notified after each drain, once its group, if any, is allocated.
+    drained: Notify,
+    /// A group is formed but not yet allocated: given its slot in a journal file.
+    is_allocating: Cell<bool>,
+    /// The sequence of the last allocated group.
+    last_allocated: Cell<u64>,
+    flushed: WaitFor<u64>,
+    /// An fsync was requested up to this group, regardless of topic durability.
+    fsync_requested: Cell<u64>,
+    /// The deadline of the next fsync. One timer task waits for it.
+    flush_timer: Cell<Option<Instant>>,
+    earlier_flush: Notify,
+    flush_work: Notify,
+}
+
+impl CommitQueue {
+    pub(super) fn new(lifecycle: &Rc<Lifecycle>, limits: DeferralLimits) -> CommitQueue {
+        CommitQueue {
+            lifecycle: Rc::clone(lifecycle),
+            queue: RefCell::default(),
+            queued_bytes: Cell::new(0),
+            deferred: RefCell::new(DeferredLogs::new(limits)),
+            first_deferred: Notify::new(),
+            control_entries: RefCell::default(),
+            work: Notify::new(),
+            drained: Notify::new(),
+            is_allocating: Cell::new(false),
+            last_allocated: Cell::new(0),
+            flushed: WaitFor::new(0),
+            fsync_requested: Cell::new(0),
+            flush_timer: Cell::new(None),
+            earlier_flush: Notify::new(),
+            flush_work: Notify::new(),
+        }
+    }
+
+    /// Adds `bytes` of pending data for a log, and queues it unless `is_queued`.
+    #[inline]
+    pub(crate) fn enter(&self, log: QueuedLog, bytes: usize, is_queued: bool) {
+        self.queued_bytes.set(self.queued_bytes.get() + bytes);
+        if !is_queued {
+            self.queue.borrow_mut().push_back(log);
+        }
+        self.work.notify_waiters();
+    }
+
+    /// Keeps a log out of the queue for now.
+    pub(crate) fn defer(&self, log: QueuedLog) -> Ticket {
+        let mut deferred = self.deferred.borrow_mut();
+        if deferred.len() == 0 {
+            self.first_deferred.notify_waiters();
+        }
+        deferred.push(log, now())
+    }
+
+    /// Adds `bytes` of pending data for a log that was deferred.
+    pub(crate) fn add_deferred(&self, ticket: Ticket, bytes: usize) {
+        if !self.deferred.borrow_mut().add(ticket, bytes) {
+            self.queued_bytes.update(|queued| queued + bytes);
+            self.release(ticket);
+            self.work.notify_waiters();
+        }
+        if self.deferred.borrow().has_too_many_bytes() {
+            self.release_nearly_due();
+        }
+    }
+
+    /// Queues a log if it is still deferred.
+    pub(crate) fn release(&self, ticket: Ticket) {
+        self.release_while(|deferred| deferred.release(ticket));
+    }
+
+    pub fn release_all(&self) {
+        self.release_while(DeferredLogs::release_oldest);
+    }
+
+    #[inline]
+    pub fn release_oldest(&self) {
+        let mut oldest = self.deferred.borrow_mut().release_oldest();
+        self.release_while(|_| oldest.take());
+    }
+
+    fn release_nearly_due(&self) {
+        let now = now();
+        self.release_while(|deferred| deferred.release_nearly_due(now));
+    }
+
+    #[inline]
+    fn release_while(&self, mut next: impl FnMut(&mut DeferredLogs) -> Option<DeferredLog>) {
+        let mut deferred = self.deferred.borrow_mut();
+        while let Some(DeferredLog { log, bytes, .. }) = next(&mut deferred) {
+            self.enter(log, bytes, false);
+        }
+    }
+
+    /// Queues deferred logs when they are old enough, until the logs stop.
+    pub fn release_when_due(self: Rc<Self>) -> LocalBoxFuture<'static, ()> {
+        Box::pin(async move {
+            while !self.lifecycle.is_stopped() {
+                let deadline = self.deferred.borrow().deadline();
+                match deadline {
+                    None => self.first_deferred.notified().await,
+                    Some(deadline) if deadline <= now() => self.release_nearly_due(),
+                    Some(deadline) => {
+                        let stopped = pin!(self.lifecycle.wait_stopped());
+                        select(pin!(sleep_until(deadline)), stopped).await;
+                    }
+                }
+            }
+        })
+    }
+
+    /// The longest that a log is deferred.
+    #[inline]
+    pub fn max_deferral(&self) -> Duration {
+        self.deferred.borrow().limits().age
+    }
+
+    /// The logs that are queued or deferred.
+    #[inline]
+    pub fn waiting_logs(&self) -> usize {
+        self.queue_len() + self.deferred.borrow().len()
+    }
+
+    /// Adds a group without entries of any log, before the next that has some.
+    pub fn skip_group(&self) {
+        self.add(ControlEntry::EndOfGroup);
+    }
+
+    /// No log gets entries in a group up to this one any more.
+    pub fn formed_or_skipped(&self) -> u64 {
+        let entries = self.control_entries.borrow();
+        let skipped = entries
+            .iter()
+            .filter(|it| matches!(it, ControlEntry::EndOfGroup));
+        self.formed() + skipped.count() as u64
+    }
+
+    /// Puts the bytes that a segment's block already holds into the journal, durably.
+    ///
+    /// # Errors
+    /// The logs have stopped.
+    pub async fn record_block(&self, block: ControlEntry) -> Result<(), LogFailure> {
+        self.lifecycle.check_running()?;
+        self.add(block);
+        while self.has_control_entries() {
+            self.next_drain().await?;
+        }
+        self.flush_formed().await
+    }
+
+    /// Journals a partition's deletion.
+    ///
+    /// Does not wait for the entry if `has_capacity` reports that a checkpoint is blocked on a full
+    /// disk, since deleting the files is what frees space. This is safe because the metadata
+    /// records the deletion; the entry only detects a metadata rollback.
+    ///
+    /// # Errors
+    /// The logs have stopped.
+    pub async fn record_deletion(
+        &self,
+        log: TopicPartition,
+        has_capacity: impl Fn() -> bool,
+    ) -> Result<(), LogFailure> {
+        self.lifecycle.check_running()?;
+        self.add(ControlEntry::Deleted(log));
+        while self.has_control_entries() && (self.is_allocating.get() || has_capacity()) {
+            // Poll, because there is no notification here when a checkpoint finds the disk full.
+            if let Ok(drained) = timeout(DISK_FULL_POLL_INTERVAL, self.next_drain()).await {
+                drained?;
+            }
+        }
+        // A group that is being allocated may have bypass writes to the partition's segments.
+        self.flush_formed().await
+    }
+
+    /// Waits until the groups formed so far are fsynced. Under overload some group is always being
+    /// allocated, so this waits for the current one only.
+    async fn flush_formed(&self) -> Result<(), LogFailure> {
+        let formed = self.formed();
+        while self.last_allocated.get() < formed {
+            self.next_drain().await?;
+        }
+        self.flush_allocated().await?;
+        Ok(())
+    }
+
+    fn add(&self, note: ControlEntry) {
+        self.control_entries.borrow_mut().push_back(note);
+        self.work.notify_waiters();
+    }
+
+    /// Whether any control entry is in no group yet.
+    fn has_control_entries(&self) -> bool {
+        !self.control_entries.borrow().is_empty()
+    }
+
+    /// Waits until every allocated group is fsynced, and returns the last sequence.
+    ///
+    /// # Errors
+    /// The logs have stopped.
+    pub async fn flush_allocated(&self) -> Result<u64, LogFailure> {
+        let last_allocated = self.last_allocated.get();
+        self.flush_through(last_allocated).await?;
+        Ok(last_allocated)
+    }
+
+    /// Waits until everything appended before is fsynced.
+    ///
+    /// # Errors
+    /// The logs have stopped.
+    pub async fn flush_all(&self) -> Result<(), LogFailure> {
+        self.release_all();
+        while self.has_work() || self.is_allocating.get() {
+            self.next_drain().await?;
+        }
+        self.flush_allocated().await?;
+        Ok(())
+    }
+
+    /// Waits for the next drain of the queue. It forms no group if all queued logs were deleted.
+    ///
+    /// # Errors
+    /// The logs have stopped.
+    pub(crate) async fn next_drain(&self) -> Result<(), LogFailure> {
+        self.lifecycle.check_running()?;
+        self.drained.notified().await;
+        Ok(())
+    }
+
+    /// Waits until this group is fsynced, and with it all before.
+    ///
+    /// # Errors
+    /// The logs have stopped.
+    pub async fn flush_through(&self, group: u64) -> Result<(), LogFailure> {
+        self.request_fsync_of(group);
+        select(
+            self.flushed.reached(group),
+            pin!(self.lifecycle.wait_stopped()),
+        )
+        .await;
+        match self.lifecycle.failure() {
+            None if self.flushed.current() >= group => Ok(()),
+            failure => Err(failure.unwrap_or_else(LogFailure::closed)),
+        }
+    }
+
+    /// Requests an fsync of what is queued or in groups, without waiting for it.
+    pub(crate) fn request_fsync(&self) {
+        let in_line = u64::from(!self.queue.borrow().is_empty());
+        self.request_fsync_of(self.formed() + in_line);
+    }
+
+    fn request_fsync_of(&self, group: u64) {
+        self.fsync_requested
+            .set(self.fsync_requested.get().max(group));
+        self.flush_work.notify_waiters();
+    }
+
+    /// Requests an fsync at `deadline` at the latest.
+    pub fn flush_by(self: &Rc<Self>, deadline: Instant) {
+        if self.flush_timer.get().is_some_and(|set| set <= deadline) {
+            return;
+        }
+        if self.flush_timer.replace(Some(deadline)).is_some() {
+            self.earlier_flush.notify_waiters();
+            return;
+        }
+        let commit_queue = Rc::clone(self);
+        spawn(async move {
+            while let Some(deadline) = commit_queue.flush_timer.get().filter(|it| *it > now()) {
+                let earlier = commit_queue.earlier_flush.notified();
+                select(pin!(sleep_until(deadline)), pin!(earlier)).await;
+            }
+            commit_queue.flush_timer.set(None);
+            commit_queue.request_fsync();
+        })
+        .detach();
+    }
+
+    /// The sequence of the last allocated group.
+    #[inline]
+    pub fn last_allocated(&self) -> u64 {
+        self.last_allocated.get()
+    }
+
+    /// The sequence of the last formed group, allocated or not.
+    pub fn formed(&self) -> u64 {
+        self.last_allocated.get() + u64::from(self.is_allocating.get())
+    }
+
+    #[inline]
+    pub fn flushed(&self) -> u64 {
+        self.flushed.current()
+    }
+
+    pub(super) fn wake_all(&self) {
+        self.work.notify_waiters();
+        self.first_deferred.notify_waiters();
+        self.drained.notify_waiters();
+        self.flush_work.notify_waiters();
+    }
+}
+
+/// The committer's side of the queue.
+impl CommitQueue {
+    #[inline]
+    pub fn has_work(&self) -> bool {
+        !self.queue.borrow().is_empty() || !self.control_entries.borrow().is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn queue_len(&self) -> usize {
+        self.queue.borrow().len()
+    }
+
+    #[inline]
+    pub fn queued_bytes(&self) -> usize {
+        self.queued_bytes.get()
+    }
+
+    #[inline]
+    pub fn next_control_entry(&self) -> Option<ControlEntry> {
+        self.control_entries.borrow_mut().pop_front()
+    }
+
+    #[inline]
+    pub fn pop_queued(&self) -> Option<QueuedLog> {
+        self.queue.borrow_mut().pop_front()
+    }
+
+    /// Requeues a log whose data did not all fit the group.
+    #[inline]
+    pub fn requeue(&self, log: QueuedLog) {
+        self.queue.borrow_mut().push_back(log);
+    }
+
+    /// Puts back a log that must be the first of the next group.
+    #[inline]
+    pub fn unpop(&self, log: QueuedLog) {
+        self.queue.borrow_mut().push_front(log);
+    }
+
+    /// Records that a group took `bytes` from the queue.
+    #[inline]
+    pub fn took(&self, bytes: usize) {
+        let left = match self.queue.borrow().is_empty() {
+            true => 0,
+            false => self.queued_bytes.get().saturating_sub(bytes),
+        };
+        self.queued_bytes.set(left);
+    }
+
+    /// Records a drain that produced no entries.
+    #[inline]
+    pub fn drained_without_group(&self) {
+        self.drained.notify_waiters();
+    }
+
+    /// Records that a group is formed and about to be allocated.
+    #[inline]
+    pub fn begin_slot_allocation(&self) {
+        assert!(
+            !self.is_allocating.get(),
+            "one group is allocated at a time"
+        );
+        self.is_allocating.set(true);
+    }
+
+    /// Records that `group` is allocated.
+    #[inline]
+    pub fn mark_slot_allocated(&self, group: u64) {
+        assert!(self.is_allocating.get(), "the group was formed");
+        assert!(
+            group == self.last_allocated.get() + 1,
+            "sequences are consecutive"
+        );
+        self.is_allocating.set(false);
+        self.last_allocated.set(group);
+        self.drained.notify_waiters();
+    }
+
+    /// Resolves when there may be work for a new group.
+    pub async fn work(&self) {
+        self.work.notified().await;
+    }
+
+    /// A group was written: the next may begin, and this one may be fsynced.
+    #[inline]
+    pub fn group_written(&self) {
+        self.work.notify_waiters();
+        self.flush_work.notify_waiters();
+    }
+
+    /// Whether a requested fsync is outstanding.
+    #[inline]
+    pub fn is_fsync_requested(&self) -> bool {
+        self.fsync_requested.get() > self.flushed()
+    }
+
+    pub async fn flush_work(&self) {
+        self.flush_work.notified().await;
+    }
+
+    /// Records that all groups up to `group` are fsynced.
+    #[inline]
+    pub fn mark_flushed(&self, group: u64) {
+        assert!(
+            group <= self.last_allocated.get(),
+            "only allocated groups are fsynced"
+        );
+        assert!(group > self.flushed(), "an fsync covers a new group");
+        self.flushed.advance(group);
+        self.work.notify_waiters();
+    }
+}

@@ -1,0 +1,58 @@
+//! The queue of logs with appends to copy to the page cache ring.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+
+use corelog_runtime::{Phase, TurnHook, at_end_of_turn};
+
+use super::commit_queue::QueuedLog;
+
+/// The sequence of a copy in the ring. That copy and all later ones are kept while this is held.
+pub type RingPin = Rc<u64>;
+
+#[derive(Default)]
+pub struct CopyQueue {
+    /// Whether the feature level allows copies.
+    pub is_enabled: Cell<bool>,
+    queue: RefCell<VecDeque<QueuedLog>>,
+    /// Copies the queued logs.
+    pub ring: OnceCell<Weak<dyn TurnHook>>,
+}
+
+impl CopyQueue {
+    #[inline]
+    pub fn push(&self, log: QueuedLog) {
+        self.queue.borrow_mut().push_back(log);
+        self.wake();
+    }
+
+    #[inline]
+    pub fn pop(&self) -> Option<QueuedLog> {
+        self.queue.borrow_mut().pop_front()
+    }
+
+    /// Puts back a log for which there is no space now.
+    #[inline]
+    pub fn unpop(&self, log: QueuedLog) {
+        self.queue.borrow_mut().push_front(log);
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.queue.borrow().is_empty()
+    }
+
+    /// Lets the ring copy what is queued at the end of this turn. It may have more space now.
+    #[inline]
+    pub fn wake(&self) {
+        if let Some(ring) = self
+            .ring
+            .get()
+            .filter(|_| !self.is_empty())
+            .and_then(Weak::upgrade)
+        {
+            at_end_of_turn(Phase::Commit, ring);
+        }
+    }
+}

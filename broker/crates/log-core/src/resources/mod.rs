@@ -1,0 +1,173 @@
+//! Resources shared by a shard's logs: disk, memory, stats, and the queues of the background tasks.
+//!
+//! This is the lowest layer and knows neither segments nor logs. Logs submit work and observe its
+//! progress through `CommitQueue`, `CopyQueue`, `WriteOutQueue` and `CheckpointRequests`.
+
+mod batch_scanner;
+mod cache;
+mod cache_extension;
+mod checkpoints;
+mod commit_queue;
+mod copy_queue;
+mod deferred_logs;
+mod disk_space;
+pub mod failure_marker;
+mod fetch_memory;
+mod in_flight;
+mod lifecycle;
+mod memory;
+mod producer_count;
+mod progress;
+mod stats;
+mod write_out_queue;
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelog_log_scheduler::{IoClass, RateLimit, ShardDisk};
+use corelog_protocol::ShardId;
+use corelog_runtime::{BufferPool, Semaphore, Storage, now};
+use corelog_telemetry::metrics::Histogram;
+
+use super::{Generation, LogFailure, LogOptions};
+
+use batch_scanner::BatchScanner;
+pub use cache::Need;
+pub(crate) use cache::{CacheEntry, CacheSize, CachedLog, Needs};
+pub(crate) use checkpoints::CheckpointRequests;
+pub(crate) use commit_queue::CommitQueue;
+pub use commit_queue::ControlEntry;
+pub(crate) use copy_queue::CopyQueue;
+pub use copy_queue::RingPin;
+pub(crate) use deferred_logs::{DeferralLimits, Ticket};
+pub(crate) use disk_space::DiskSpace;
+pub use fetch_memory::{FetchMemory, FetchPermit};
+pub use in_flight::TaskTracker;
+pub(crate) use lifecycle::Lifecycle;
+pub use memory::JOURNAL_BYTES;
+pub(crate) use memory::Memory;
+pub(crate) use producer_count::ProducerCount;
+use progress::AppendProgress;
+pub use stats::LogStats;
+pub(crate) use write_out_queue::WriteOutQueue;
+
+/// Resources shared by a shard's logs.
+pub struct Resources {
+    pub shard: ShardId,
+    pub generation: Generation,
+    pub options: LogOptions,
+    pub storage: Storage,
+    pub disk_space: Rc<DiskSpace>,
+    pub memory: Memory,
+    pub fetch_memory: FetchMemory,
+    pub lifecycle: Rc<Lifecycle>,
+    pub commit_queue: Rc<CommitQueue>,
+    pub(crate) write_outs: Rc<WriteOutQueue>,
+    pub copies: CopyQueue,
+    pub disk: Rc<ShardDisk>,
+    pub checkpoints: Rc<CheckpointRequests>,
+    /// Tasks that use the logs or their files.
+    pub tasks: TaskTracker,
+    pub flush_times: Histogram,
+    pub producers: ProducerCount,
+    pub progress: AppendProgress,
+    /// Bytes appended to logs that are compacted.
+    pub(crate) compactable_bytes: Cell<u64>,
+    stats: Cell<LogStats>,
+    /// Serializes adoptions that run outside the memory budget.
+    pub adopting: Semaphore,
+    /// Serializes recompression of produced batches.
+    pub rewriting: Semaphore,
+    /// Serializes timestamp lookups, which copy what they read.
+    pub(crate) searching: Semaphore,
+    pub scanner: BatchScanner,
+}
+
+impl Resources {
+    pub fn new(
+        storage: Storage,
+        pool: &BufferPool,
+        options: LogOptions,
+        shard: ShardId,
+        generation: Generation,
+    ) -> Rc<Resources> {
+        let lifecycle = Rc::new(Lifecycle::new(shard));
+        let tasks = TaskTracker::default();
+        let write_outs = Rc::new(WriteOutQueue::default());
+        Rc::new(Resources {
+            disk_space: Rc::new(DiskSpace::new(&storage, shard, &lifecycle, &tasks)),
+            memory: Memory::new(pool, &lifecycle, &write_outs),
+            fetch_memory: FetchMemory::new(options.lent_bytes),
+            commit_queue: Rc::new(CommitQueue::new(
+                &lifecycle,
+                DeferralLimits::new(&options, pool.budget()),
+            )),
+            checkpoints: Rc::new(CheckpointRequests::new(&lifecycle)),
+            write_outs,
+            copies: CopyQueue::default(),
+            disk: Rc::new(shard_disk(&options)),
+            lifecycle,
+            tasks,
+            shard,
+            generation,
+            producers: ProducerCount::new(options.producers),
+            options,
+            storage,
+            flush_times: Histogram::default(),
+            progress: AppendProgress::default(),
+            compactable_bytes: Cell::new(0),
+            stats: Cell::default(),
+            adopting: Semaphore::new(1),
+            rewriting: Semaphore::new(1),
+            searching: Semaphore::new(1),
+            scanner: BatchScanner::new(pool.budget()),
+        })
+    }
+
+    /// # Errors
+    /// The logs have failed or were closed.
+    #[inline]
+    pub fn check_running(&self) -> Result<(), LogFailure> {
+        self.lifecycle.check_running()
+    }
+
+    /// Fails the log directory permanently.
+    pub fn fail(&self, failure: LogFailure) {
+        self.lifecycle.fail(failure);
+    }
+
+    #[inline]
+    pub fn stats(&self) -> LogStats {
+        self.stats.get()
+    }
+
+    #[inline]
+    pub fn count(&self, change: impl FnOnce(&mut LogStats)) {
+        let mut stats = self.stats.get();
+        change(&mut stats);
+        self.stats.set(stats);
+    }
+
+    /// Wakes all waiters after the logs have stopped.
+    pub fn wake_all(&self) {
+        self.commit_queue.wake_all();
+        self.write_outs.wake_all();
+        self.checkpoints.wake_all();
+    }
+}
+
+/// The shard's side of the disk scheduler, with the rate limits of `options`.
+fn shard_disk(options: &LogOptions) -> ShardDisk {
+    let disk = ShardDisk::new(Arc::clone(&options.pace));
+    let read_ahead = options.read_ahead_bytes_per_second.filter(|it| *it > 0);
+    for (class, limit) in [
+        (IoClass::ReadAhead, read_ahead),
+        (IoClass::Compaction, options.compaction.bytes_per_second),
+    ] {
+        if let Some(limit) = limit {
+            disk.set_limit(class, Arc::new(RateLimit::new(limit, now())));
+        }
+    }
+    disk
+}

@@ -1,0 +1,55 @@
+//! Log segments, with their files, indexes and checksums.
+//!
+//! Also manages the shard's open files, cached indexes and file deletion. Does not know which
+//! segments make up a log.
+
+mod base_offsets;
+mod batch_scan;
+pub mod checksums;
+mod first_crc;
+mod index;
+mod loaded_indexes;
+mod open_files;
+mod removal;
+mod segment;
+mod write_times;
+
+use std::rc::Rc;
+
+pub use base_offsets::PieceOffsets;
+pub use batch_scan::{ScanResult, ScanStart, Source, find_batch, walk, walk_with};
+pub use checksums::Checksums;
+pub use first_crc::FirstCrc;
+pub use index::{OFFSET_ENTRY_BYTES, SegmentIndex, TIME_ENTRY_BYTES};
+pub use loaded_indexes::IndexCache;
+pub use open_files::{FileGuard, OpenFiles};
+pub use removal::DELETED_SUFFIX;
+pub(crate) use removal::SegmentDeleter;
+pub use segment::{
+    MAX_SEGMENT_BYTES, SIDECAR_EXTENSIONS, Segment, base_offset_of, log_file_name, was_never_used,
+};
+
+use super::resources::Resources;
+
+/// What the segments of a shard share.
+pub struct Segments {
+    pub open_files: Rc<OpenFiles>,
+    pub indexes: IndexCache,
+    pub removal: Rc<SegmentDeleter>,
+}
+
+impl Segments {
+    pub fn new(resources: &Rc<Resources>) -> Rc<Segments> {
+        let options = &resources.options;
+        let open_files = OpenFiles::new(options.open_files);
+        let unused = Rc::clone(&open_files);
+        resources
+            .storage
+            .wait_for_descriptors(move || unused.take_unused_files());
+        Rc::new(Segments {
+            open_files,
+            indexes: IndexCache::new(&resources.storage, options.index_bytes),
+            removal: Rc::new(SegmentDeleter::new(resources)),
+        })
+    }
+}

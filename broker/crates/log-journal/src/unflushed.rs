@@ -1,0 +1,107 @@
+//! Makes the files that groups wrote durable with as few device flushes as possible.
+//!
+//! A disk performs one cache flush at a time, so the journal's fsync is skipped when a segment's
+//! fsync also covers it.
+
+use std::path::Path;
+use std::rc::Rc;
+
+use corelog_log_core::LogFailure;
+use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::paths::DATA_FOLDER;
+use corelog_log_core::segments::Segment;
+use corelog_runtime::{Device, Storage};
+use futures_util::future::{join, join_all};
+
+use super::files::OpenJournal;
+
+const MIN_SYNCED_TOGETHER: usize = 3;
+
+/// A set of files that need an fsync.
+#[derive(Default)]
+pub(super) struct UnsyncedFiles {
+    journals: Vec<Rc<OpenJournal>>,
+    /// Segments that received bypassing chunks.
+    segments: Vec<Rc<Segment>>,
+}
+
+impl UnsyncedFiles {
+    pub(super) fn new<'a>(
+        journal: &Rc<OpenJournal>,
+        segments: impl Iterator<Item = &'a Rc<Segment>>,
+    ) -> Self {
+        let mut files = Self::default();
+        add_new(&mut files.journals, [journal]);
+        add_new(&mut files.segments, segments);
+        files
+    }
+
+    /// The segments that need an fsync.
+    pub(super) fn segments(&self) -> usize {
+        self.segments.len()
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        add_new(&mut self.journals, &other.journals);
+        add_new(&mut self.segments, &other.segments);
+    }
+
+    /// Makes all completed writes durable. A gathered group has many small extents, whose segments
+    /// are synced together, and with the journal.
+    pub(super) async fn sync(
+        &self,
+        storage: &Storage,
+        is_gathered: bool,
+    ) -> Result<(), LogFailure> {
+        if is_gathered {
+            let journals: Vec<_> = self.journals.iter().map(|it| it.path.as_path()).collect();
+            let together =
+                Segment::sync_together(&self.segments, &journals, MIN_SYNCED_TOGETHER, storage);
+            let failed = |error| LogFailure::new("sync", Path::new(DATA_FOLDER), &error);
+            if together.await.map_err(failed)? {
+                return Ok(());
+            }
+        }
+        let on_their_own = self.sync_journals(|device| device.is_none());
+        let (synced, flushed) = join(on_their_own, self.sync_segments(storage)).await;
+        let flushed = synced.and(flushed)?;
+        let skips_fsync =
+            is_planted(Canary::JournalFsyncSkipped) || is_planted(Canary::FlushedTooEarly);
+        if skips_fsync && !flushed.is_empty() {
+            return Ok(());
+        }
+        // A segment skips its fsync if an earlier one covered it, and that one may have started
+        // before the journal write completed.
+        self.sync_journals(|device| device.is_some() && !flushed.contains(&device))
+            .await
+    }
+
+    async fn sync_segments(&self, storage: &Storage) -> Result<Vec<Option<Device>>, LogFailure> {
+        let syncs = self.segments.iter().map(|segment| async move {
+            let synced = segment.sync(storage).await;
+            synced.map_err(|error| LogFailure::new("sync", segment.path(), &error))
+        });
+        join_all(syncs).await.into_iter().collect()
+    }
+
+    /// Fsyncs the journal files whose `is_saved_by` device matches `chooses`.
+    async fn sync_journals(
+        &self,
+        chooses: impl Fn(Option<Device>) -> bool,
+    ) -> Result<(), LogFailure> {
+        let chosen = self.journals.iter().filter(|it| chooses(it.flush_device));
+        let syncs = chosen.map(|journal| async move {
+            let synced = journal.file.sync_data().await;
+            synced.map_err(|error| LogFailure::new("sync", &journal.path, &error))
+        });
+        join_all(syncs).await.into_iter().collect()
+    }
+}
+
+fn add_new<'a, T: 'a>(known: &mut Vec<Rc<T>>, more: impl IntoIterator<Item = &'a Rc<T>>) {
+    for one in more {
+        if !known.iter().any(|known| Rc::ptr_eq(known, one)) {
+            known.push(Rc::clone(one));
+        }
+    }
+}

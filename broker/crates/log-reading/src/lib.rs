@@ -1,0 +1,95 @@
+//! Reads a log's segment files with direct I/O: the search, read-ahead and validation of batches.
+//!
+//! A log serves what its tail holds by itself, and calls this crate for the rest, through
+//! [`SegmentReader`]. This crate knows nothing of the journal or of checkpoints.
+
+mod base_offsets;
+mod from_segments;
+mod read_ahead;
+mod read_ahead_budget;
+mod search;
+mod span;
+
+use std::rc::Rc;
+
+use corelog_log_core::ReadError;
+use corelog_log_core::partition::{
+    BatchPlace, Bounds, OffsetCheck, PartitionLog, SegmentRead, SegmentReader,
+};
+use corelog_log_core::resources::Resources;
+use corelog_protocol::Offset;
+use futures_util::future::LocalBoxFuture;
+
+use read_ahead::ReadAheads;
+use read_ahead_budget::ReadAheadBudget;
+
+/// Makes the segment readers of a shard's logs, which share one budget for read-ahead.
+pub struct SegmentReaders {
+    budget: Rc<ReadAheadBudget>,
+}
+
+impl SegmentReaders {
+    pub fn new(resources: &Resources) -> Self {
+        Self {
+            budget: ReadAheadBudget::new(resources.memory.reads.budget()),
+        }
+    }
+
+    /// The reader for one more log.
+    pub fn for_log(&self) -> Box<dyn SegmentReader> {
+        Box::new(DiskReader {
+            read_aheads: ReadAheads::default(),
+            budget: Rc::clone(&self.budget),
+        })
+    }
+}
+
+struct DiskReader {
+    read_aheads: ReadAheads,
+    budget: Rc<ReadAheadBudget>,
+}
+
+/// What one call of a [`DiskReader`] works with.
+struct DiskRead<'a> {
+    log: &'a PartitionLog,
+    read_aheads: &'a ReadAheads,
+    budget: &'a Rc<ReadAheadBudget>,
+}
+
+impl DiskReader {
+    fn begin<'a>(&'a self, log: &'a PartitionLog) -> DiskRead<'a> {
+        DiskRead {
+            log,
+            read_aheads: &self.read_aheads,
+            budget: &self.budget,
+        }
+    }
+}
+
+impl SegmentReader for DiskReader {
+    fn read<'a>(
+        &'a self,
+        log: &'a PartitionLog,
+        bounds: &'a Bounds,
+        window: usize,
+        check: OffsetCheck,
+    ) -> LocalBoxFuture<'a, Result<SegmentRead, ReadError>> {
+        Box::pin(async move { self.begin(log).read_segment(bounds, window, check).await })
+    }
+
+    fn place_in_file<'a>(
+        &'a self,
+        log: &'a PartitionLog,
+        offset: Offset,
+    ) -> LocalBoxFuture<'a, Result<BatchPlace, ReadError>> {
+        Box::pin(async move { self.begin(log).place_in_file(offset).await })
+    }
+
+    fn forget_read_aheads(&self) {
+        self.read_aheads.clear();
+    }
+
+    fn drop_expired_read_aheads(&self) {
+        self.read_aheads.drop_expired();
+    }
+}

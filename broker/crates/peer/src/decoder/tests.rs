@@ -1,0 +1,176 @@
+//! Compares the decoder with that of rmp-serde, which brokers of other versions use.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::decode;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+enum Value {
+    Unit,
+    UnitStruct(Empty),
+    Unsigned(u8, u16, u32, u64),
+    Signed(i8, i16, i32, i64),
+    Wide(u128, i128),
+    Float(f32, f64),
+    Text(String, char),
+    Binary(Bytes),
+    List(Vec<Result<(), bool>>),
+    Map(BTreeMap<u32, Option<Id>>),
+    Struct { after: Duration, known: Known },
+    Address(SocketAddr),
+    Untagged(Vec<Untagged>),
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Empty;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Id(u32);
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Known {
+    #[serde(default)]
+    id: u8,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Number(i8),
+    Map(BTreeMap<String, Vec<u8>>),
+}
+
+fn with_length(length: usize) -> [Value; 4] {
+    [
+        Value::Text("x".repeat(length), 'é'),
+        Value::Binary(vec![0xff; length].into()),
+        Value::List(vec![Ok(()); length]),
+        Value::Map((0..length as u32).map(|it| (it, None)).collect()),
+    ]
+}
+
+fn small_values() -> impl Iterator<Item = Value> {
+    let values = [
+        Value::Unit,
+        Value::UnitStruct(Empty),
+        Value::Unsigned(u8::MAX, u16::MAX, u32::MAX, u64::MAX),
+        Value::Signed(i8::MIN, i16::MIN, i32::MIN, i64::MIN),
+        Value::Signed(-1, -32, i32::MAX, i64::MAX),
+        Value::Wide(u128::MAX, i128::MIN),
+        Value::Float(0.1, -0.1),
+        Value::List(vec![Err(true), Err(false)]),
+        Value::Map([(1, Some(Id(2)))].into()),
+        Value::Struct {
+            after: Duration::new(1, 2),
+            known: Known { id: 3 },
+        },
+        Value::Address(([127, 0, 0, 1], 9092).into()),
+        Value::Untagged(vec![
+            Untagged::Number(-1),
+            Untagged::Map([("a".into(), vec![1])].into()),
+        ]),
+    ];
+    values.into_iter().chain(with_length(2))
+}
+
+fn by_rmp_serde<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
+    reader.set_max_depth(64);
+    T::deserialize(&mut reader).ok()
+}
+
+#[track_caller]
+fn by_both<T: DeserializeOwned + Debug>(bytes: &[u8]) -> Option<T> {
+    let (ours, theirs) = (decode::<T>(bytes).ok(), by_rmp_serde::<T>(bytes));
+    // As text, because NaN differs from itself.
+    assert_eq!(format!("{ours:?}"), format!("{theirs:?}"), "{bytes:x?}");
+    ours
+}
+
+fn after_unknown_field(value: &[u8]) -> Option<Known> {
+    by_both(&[b"\x82\xa3new", value, b"\xa2id\x07"].concat())
+}
+
+#[test]
+fn every_kind_of_value_is_read_or_skipped_in_every_width() {
+    let lengths = [0, 15, 16, 31, 32, 255, 256, 1 << 16];
+    for value in small_values().chain(lengths.into_iter().flat_map(with_length)) {
+        for bytes in [rmp_serde::to_vec_named(&value), rmp_serde::to_vec(&value)] {
+            let bytes = bytes.unwrap();
+            assert_eq!(decode::<Value>(&bytes).unwrap(), value);
+            assert_eq!(after_unknown_field(&bytes), Some(Known { id: 7 }));
+        }
+    }
+}
+
+#[test]
+fn an_unknown_field_may_have_any_marker_but_the_reserved_one() {
+    for marker in 0..=u8::MAX {
+        let mut is_skipped = false;
+        for length in 0..40 {
+            for filler in [0, 1] {
+                let value = [vec![marker], vec![filler; length]].concat();
+                is_skipped |= after_unknown_field(&value) == Some(Known { id: 7 });
+            }
+        }
+        assert_eq!(is_skipped, marker != 0xc1, "{marker:x}");
+    }
+}
+
+#[test]
+fn a_cut_or_changed_message_is_refused_or_read_as_by_rmp_serde() {
+    for value in small_values() {
+        let bytes = rmp_serde::to_vec_named(&value).unwrap();
+        for at in 0..bytes.len() {
+            assert_eq!(by_both::<Value>(&bytes[..at]), None);
+            let mut changed = bytes.clone();
+            for byte in 0..=u8::MAX {
+                changed[at] = byte;
+                // rmp-serde also reads a binary as an array.
+                if !(0xc4..=0xc6).contains(&byte) || decode::<Value>(&changed).is_ok() {
+                    by_both::<Value>(&changed);
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn sixty_four_levels_of_nesting_are_refused() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct Nested(Vec<Nested>);
+
+    let nested = |head: &[u8], levels: usize| [head.repeat(levels - 1), vec![0x90]].concat();
+    for levels in [63, 64, 100_000] {
+        assert_eq!(
+            by_both::<Nested>(&nested(b"\x91", levels)).is_some(),
+            levels < 64
+        );
+        for head in [&b"\x91"[..], b"\x81\x00"] {
+            assert_eq!(
+                after_unknown_field(&nested(head, levels - 1)).is_some(),
+                levels < 64
+            );
+        }
+    }
+}
+
+#[test]
+fn a_length_beyond_the_message_is_refused() {
+    for marker in [0xc6, 0xc9, 0xdb, 0xdd, 0xdf] {
+        let bytes = [marker, 0xff, 0xff, 0xff, 0xff];
+        // Reserving this list would take 32 TiB, and abort the test.
+        assert!(decode::<Vec<[[u64; 32]; 32]>>(&bytes).is_err());
+        assert!(decode::<Bytes>(&bytes).is_err());
+        assert_eq!(after_unknown_field(&bytes), None);
+    }
+}

@@ -1,0 +1,197 @@
+//! The HTTP server for operators and monitoring, off the data path.
+//!
+//! One thread with its own tokio runtime serves `/metrics` (Prometheus text), `/health`, `/live`
+//! and `/ready`. It shares no state with the shards. Each request queries them with a timeout, so a
+//! hung shard is reported as unresponsive and cannot hang the request. The server starts before the
+//! shards; during startup it only reports progress.
+
+mod audit_losses;
+mod health;
+mod listener;
+mod snapshots;
+mod status_requests;
+mod troubles;
+
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use axum::routing::get;
+use corelog_runtime::Progress;
+use corelog_telemetry::metrics::{ClusterSnapshot, encode_with_cluster};
+use futures_util::future::join;
+use tokio::sync::oneshot;
+
+use self::health::Health;
+use self::listener::BoundedListener;
+pub(crate) use self::listener::max_http_connections;
+pub(crate) use self::snapshots::StatsSource;
+use self::snapshots::{ShardSnapshots, StatsCollector};
+pub(crate) use self::status_requests::StatusRequests;
+
+use crate::build_info::revision_of;
+
+const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// How long shutdown waits for requests in flight.
+const STOP_GRACE: Duration = Duration::from_secs(1);
+
+/// A handle to the HTTP thread, which stops when this is dropped.
+pub(crate) struct HttpServer {
+    pub(crate) status_requests: StatusRequests,
+    stop: Option<oneshot::Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl HttpServer {
+    /// Serves on `listener` until stopped. Shards are not queried until `start` shows that startup
+    /// is complete. `series_max` is `metrics.series.max`.
+    pub(crate) fn start(
+        listener: TcpListener,
+        version: &'static str,
+        shards: usize,
+        series_max: usize,
+        start: Progress,
+        ask: impl StatsSource,
+    ) -> io::Result<Self> {
+        listener.set_nonblocking(true)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_io()
+            .enable_time()
+            .build()?;
+        let snapshots = Arc::new(StatsCollector::new(version, shards, series_max, start, ask));
+        let (status_requests, responding) = StatusRequests::new(Arc::clone(&snapshots));
+        runtime.spawn(responding);
+        let (stop, stopped) = oneshot::channel();
+        let listener = {
+            let _inside = runtime.enter();
+            BoundedListener::new(tokio::net::TcpListener::from_std(listener)?)
+        };
+        let thread = std::thread::Builder::new()
+            .name("control".to_owned())
+            .spawn(move || {
+                runtime.block_on(serve(listener, snapshots, stopped));
+                // Connections that outlive the grace period are dropped with the runtime.
+                runtime.shutdown_background();
+            })?;
+        Ok(Self {
+            status_requests,
+            stop: Some(stop),
+            thread: Some(thread),
+        })
+    }
+
+    /// Waits up to `STOP_GRACE` for requests in flight, and joins the thread.
+    pub(crate) fn stop(mut self) {
+        self.end();
+    }
+
+    fn end(&mut self) {
+        // Dropping the sender is the signal.
+        self.stop.take();
+        if let Some(thread) = self.thread.take()
+            && thread.join().is_err()
+        {
+            tracing::error!("the HTTP thread panicked");
+        }
+    }
+}
+
+impl Drop for HttpServer {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+async fn serve(
+    listener: BoundedListener,
+    snapshots: Arc<StatsCollector>,
+    stopped: oneshot::Receiver<()>,
+) {
+    let router = Router::new()
+        .route("/metrics", get(metrics))
+        .route("/health", get(health))
+        .route("/live", get(live))
+        .route("/ready", get(ready))
+        .with_state(snapshots);
+    let (graceful, begins) = oneshot::channel::<()>();
+    let server = axum::serve(listener, router).with_graceful_shutdown(async {
+        let _ = stopped.await;
+        drop(graceful);
+    });
+    let grace_over = async {
+        let _ = begins.await;
+        tokio::time::sleep(STOP_GRACE).await;
+    };
+    tokio::select! {
+        served = server => {
+            if let Err(error) = served {
+                tracing::error!(%error, "the HTTP server ended");
+            }
+        }
+        () = grace_over => {}
+    }
+}
+
+async fn metrics(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoResponse {
+    (
+        [(CONTENT_TYPE, OPENMETRICS)],
+        metrics_text(&snapshots).await,
+    )
+}
+
+async fn metrics_text(snapshots: &StatsCollector) -> String {
+    let ((page, cluster), lags) = join(
+        join(snapshots.page(), snapshots.cluster()),
+        snapshots.lags(),
+    )
+    .await;
+    let revision = revision_of(snapshots.version);
+    encode_with_cluster(page, cluster, snapshots.ports(), lags, revision)
+}
+
+async fn health(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoResponse {
+    health_response(snapshots, health::evaluate, Health::is_ok).await
+}
+
+async fn live(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoResponse {
+    health_response(snapshots, health::evaluate, Health::is_live).await
+}
+
+async fn ready(State(snapshots): State<Arc<StatsCollector>>) -> impl IntoResponse {
+    health_response(snapshots, health::evaluate_readiness, Health::is_ok).await
+}
+
+async fn health_response(
+    snapshots: Arc<StatsCollector>,
+    evaluate: fn(&ShardSnapshots, Option<ClusterSnapshot>) -> Health,
+    passes: fn(&Health) -> bool,
+) -> impl IntoResponse {
+    let health = match snapshots.startup_progress() {
+        Some(start) => Health::starting(start.to_string()),
+        None => {
+            let (shards, cluster) = join(snapshots.collect(), snapshots.cluster()).await;
+            evaluate(&shards, cluster)
+        }
+    };
+    let status = if passes(&health) {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    (
+        status,
+        [(CONTENT_TYPE, "application/json")],
+        health.to_json(),
+    )
+}

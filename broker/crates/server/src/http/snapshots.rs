@@ -1,0 +1,201 @@
+//! Collects stats from the shards and the metadata thread, with a timeout.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use corelog_protocol::ShardId;
+use corelog_runtime::Progress;
+use corelog_runtime::remote::ReplyReceiver;
+use corelog_telemetry::metrics::{
+    ClusterSnapshot, FollowerLags, Page, PortStats, ShardSnapshot, ShardStats, Times,
+};
+use corelog_telemetry::{Trouble, TroubleKind};
+use futures_util::future::{join, join_all};
+
+use super::audit_losses::AuditLosses;
+
+/// After this long a shard counts as unresponsive. Even a busy shard responds within milliseconds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Sends stats requests without blocking. Each method returns `None` if the target's queue is full.
+pub(crate) trait StatsSource: Send + Sync + 'static {
+    fn snapshot(&self, shard: ShardId) -> Option<ReplyReceiver<ShardSnapshot>>;
+
+    /// `offsets_max` limits the committed offsets that the shard needs to return.
+    fn figures(&self, shard: ShardId, offsets_max: usize) -> Option<ReplyReceiver<ShardStats>>;
+
+    fn lags(&self, shard: ShardId) -> Option<ReplyReceiver<FollowerLags>>;
+
+    /// Queries the metadata thread.
+    fn cluster(&self) -> Option<ReplyReceiver<ClusterSnapshot>>;
+
+    fn ports(&self) -> Option<PortStats> {
+        None
+    }
+
+    /// Of certificates, the keys of tokens and the audit file.
+    fn security_troubles(&self) -> Vec<Trouble> {
+        Vec::new()
+    }
+
+    /// What fails in the object store, and for how long.
+    fn remote_trouble(&self) -> Option<(String, Duration)> {
+        None
+    }
+}
+
+pub(super) struct StatsCollector {
+    pub(super) version: &'static str,
+    begun: Instant,
+    shards: u16,
+    /// `metrics.series.max`
+    series_max: usize,
+    start: Progress,
+    ask: Box<dyn StatsSource>,
+    /// By shard.
+    last_stats: Mutex<Vec<CachedStats>>,
+    audit_losses: Mutex<AuditLosses>,
+}
+
+/// A shard's last reported values for the metrics that are summed across shards.
+#[derive(Clone, Default)]
+struct CachedStats {
+    request_times: Arc<Times>,
+    figures: Arc<ShardStats>,
+}
+
+#[derive(Default)]
+pub(super) struct ShardSnapshots {
+    pub(super) shards: Vec<ShardSnapshot>,
+    /// Shards that did not respond in time.
+    pub(super) silent: Vec<ShardId>,
+    pub(super) has_lost_audit_events: bool,
+}
+
+impl StatsCollector {
+    #[expect(clippy::disallowed_methods, reason = "HTTP is not simulated")]
+    pub(super) fn new(
+        version: &'static str,
+        shards: usize,
+        series_max: usize,
+        start: Progress,
+        ask: impl StatsSource,
+    ) -> Self {
+        Self {
+            version,
+            begun: Instant::now(),
+            shards: u16::try_from(shards).expect("a broker has at most 1024 shards"),
+            series_max,
+            start,
+            ask: Box::new(ask),
+            audit_losses: Mutex::default(),
+            last_stats: Mutex::new(vec![CachedStats::default(); shards]),
+        }
+    }
+
+    /// `None` once startup is complete.
+    pub(super) fn startup_progress(&self) -> Option<&Progress> {
+        (!self.start.is_over()).then_some(&self.start)
+    }
+
+    pub(super) async fn collect(&self) -> ShardSnapshots {
+        let mut collected = ShardSnapshots::default();
+        for response in self.query_all(|shard| self.ask.snapshot(shard)).await {
+            match response {
+                Ok(snapshot) => collected.shards.push(snapshot),
+                Err(shard) => collected.silent.push(shard),
+            }
+        }
+        let mut losses = self
+            .audit_losses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        collected.has_lost_audit_events =
+            losses.are_recent(&collected.shards, self.begun.elapsed());
+        collected
+    }
+
+    /// `None` during startup, or if the metadata thread does not respond in time.
+    pub(super) async fn cluster(&self) -> Option<ClusterSnapshot> {
+        if self.startup_progress().is_some() {
+            return None;
+        }
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, self.ask.cluster()?);
+        let mut cluster = response.await.ok()?.ok()?;
+        cluster.troubles.extend(self.ask.security_troubles());
+        if let Some((trouble, lasted)) = self.ask.remote_trouble() {
+            cluster
+                .troubles
+                .push(TroubleKind::ObjectStore.because(trouble));
+            cluster.remote_failing_seconds = lasted.as_secs();
+        }
+        Some(cluster)
+    }
+
+    /// `None` during startup, when the ACL mode is not known.
+    pub(super) fn ports(&self) -> Option<PortStats> {
+        self.ask.ports().filter(|_| self.start.is_over())
+    }
+
+    /// Follower lag, aggregated over the shards that respond in time.
+    pub(super) async fn lags(&self) -> FollowerLags {
+        let mut all = FollowerLags::default();
+        let responses = self.query_all(|shard| self.ask.lags(shard)).await;
+        for (follower, lag) in responses.into_iter().flatten().flat_map(|lags| lags.0) {
+            all.add(follower, lag);
+        }
+        all
+    }
+
+    /// Collects the data for `/metrics`. Sums use the last known values of an unresponsive shard.
+    pub(super) async fn page(&self) -> Page {
+        let figures = self.query_all(|shard| self.ask.figures(shard, self.series_max));
+        let (collected, figures) = join(self.collect(), figures).await;
+        let cached = {
+            let last_stats = self.last_stats.lock();
+            let mut cached = last_stats.unwrap_or_else(PoisonError::into_inner);
+            for snapshot in &collected.shards {
+                let times = Arc::new(snapshot.request_times.clone());
+                cached[usize::from(snapshot.shard.get())].request_times = times;
+            }
+            for (cached, figures) in cached.iter_mut().zip(figures) {
+                if let Ok(figures) = figures {
+                    cached.figures = Arc::new(figures);
+                }
+            }
+            cached.clone()
+        };
+        let (request_times, figures) = cached
+            .into_iter()
+            .map(|cached| (cached.request_times, cached.figures))
+            .unzip();
+        Page {
+            uptime: self.begun.elapsed(),
+            shards: collected.shards,
+            silent: collected.silent,
+            request_times,
+            figures,
+            series_max: self.series_max,
+        }
+    }
+
+    /// Returns each shard's response, or its id if it timed out. During startup all fail without
+    /// being queried.
+    async fn query_all<T: Send>(
+        &self,
+        ask: impl Fn(ShardId) -> Option<ReplyReceiver<T>>,
+    ) -> Vec<Result<T, ShardId>> {
+        let is_starting = self.startup_progress().is_some();
+        let responses = (0..self.shards).map(ShardId::new).map(async |shard| {
+            if is_starting {
+                return Err(shard);
+            }
+            let response = ask(shard).ok_or(shard)?;
+            match tokio::time::timeout(RESPONSE_TIMEOUT, response).await {
+                Ok(Ok(response)) => Ok(response),
+                Ok(Err(_)) | Err(_) => Err(shard),
+            }
+        });
+        join_all(responses).await
+    }
+}

@@ -1,0 +1,179 @@
+//! `corelog consume`: prints the records of topics.
+
+pub mod arguments;
+mod export;
+mod group;
+mod printer;
+mod selection;
+mod template;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::bail;
+use corelog_client::{
+    Admin, ClientConfig, ConnectError, Consumer, ConsumerRecord, Offset, SeekTo, Timestamp,
+    TopicPartition,
+};
+use futures_util::future::LocalBoxFuture;
+
+use crate::args::{Format, Global};
+use crate::interrupt::Interrupt;
+use arguments::{ConsumeArguments, StartPosition};
+use printer::Printer;
+use selection::Selection;
+
+/// Poll timeout, and so the interval between end offset checks.
+const POLL: Duration = Duration::from_millis(500);
+const BATCHES_PER_POLL: usize = 1000;
+
+pub fn run<'a>(
+    arguments: &'a ConsumeArguments,
+    global: &'a Global,
+) -> LocalBoxFuture<'a, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        let mut interrupt = Interrupt::listen()?;
+        if let Some(group) = &arguments.group {
+            return group::consume(group, arguments, global, &mut interrupt).await;
+        }
+        let mut printer = Printer::new(arguments, global.format)?;
+        let done = tokio::select! {
+            done = consume(arguments, global, &mut printer) => done,
+            () = interrupt.came() => Ok(ExitCode::SUCCESS),
+        };
+        printer.settle().await;
+        done
+    })
+}
+
+async fn consume(
+    arguments: &ConsumeArguments,
+    global: &Global,
+    printer: &mut Printer,
+) -> anyhow::Result<ExitCode> {
+    let config = global.config(&[
+        ("auto.offset.reset", "none".to_owned()),
+        ("isolation.level", arguments.isolation_level.clone()),
+        ("default.api.timeout.ms", "30000".to_owned()),
+    ]);
+    // Connect the admin client first: it fails sooner than the consumer, which waits out broker
+    // restarts.
+    let admin = admin(&config).await?;
+    let selection = Selection::new(arguments);
+    let partitions = selection.partitions(&arguments.partition, &admin).await?;
+    let mut consumer = Consumer::new(&config).await?;
+    consumer.assign(&partitions).await?;
+    for (partition, start) in starts(&consumer, &partitions, arguments.start()).await? {
+        consumer.seek(&partition, start).await?;
+    }
+    let is_export = global.format == Format::Json;
+    let is_committed = config.get("isolation.level") == Some("read_committed");
+    let mut warns_of_uncommitted = is_export && !is_committed;
+    let ends = if arguments.exit_at_end {
+        if is_export && is_committed {
+            export::warn_of_open_transactions(&admin, &partitions).await;
+        }
+        Some(consumer.end_offsets(&partitions).await?)
+    } else {
+        None
+    };
+    let mut left = arguments.max_messages.unwrap_or(u64::MAX);
+    let mut unread = ends.clone().map(Vec::from_iter);
+    while left > 0 && !is_at_end(&consumer, unread.as_mut())? {
+        for batch in consumer.poll_batches(POLL, BATCHES_PER_POLL).await? {
+            if left == 0 {
+                break;
+            }
+            if warns_of_uncommitted && batch.view().is_transactional() {
+                export::warn_of_uncommitted(&batch);
+                warns_of_uncommitted = false;
+            }
+            let records = batch.records();
+            if records.is_err() || printer.is_full() {
+                printer.flush().await?;
+            }
+            for record in records? {
+                let beyond = ends
+                    .as_ref()
+                    .and_then(|ends| ends.get(&partition_of(&record)))
+                    .is_some_and(|end| record.offset >= *end);
+                if left == 0 || beyond {
+                    continue;
+                }
+                printer.print(&record)?;
+                left -= 1;
+            }
+        }
+        printer.flush().await?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// An admin client with a shorter timeout than the consumer's.
+async fn admin(config: &ClientConfig) -> Result<Admin, ConnectError> {
+    let config = config
+        .of_connections()
+        .set("default.api.timeout.ms", 10_000);
+    Admin::new(&config).await
+}
+
+/// Where each partition is to begin.
+async fn starts(
+    consumer: &Consumer,
+    partitions: &[TopicPartition],
+    place: StartPosition,
+) -> anyhow::Result<Vec<(TopicPartition, SeekTo)>> {
+    let start = match place {
+        StartPosition::Beginning => SeekTo::Beginning,
+        StartPosition::End => SeekTo::End,
+        StartPosition::Offset(offset) => {
+            let beginnings = consumer.beginning_offsets(partitions).await?;
+            let ends = consumer.end_offsets(partitions).await?;
+            for partition in partitions {
+                let [beginning, end] = [&beginnings, &ends].map(|them| them[partition].get());
+                if !(beginning..=end).contains(&offset) {
+                    bail!(
+                        "{partition}: offset {offset} is not in the log, which begins at {beginning} and ends at {end}; \
+                         -p chooses partitions"
+                    );
+                }
+            }
+            SeekTo::Offset(Offset::new(offset))
+        }
+        StartPosition::Time(time) => SeekTo::Timestamp(Timestamp::new(time.0)),
+        StartPosition::Last(count) => {
+            let beginnings = consumer.beginning_offsets(partitions).await?;
+            let ends = consumer.end_offsets(partitions).await?;
+            let starts = ends.into_iter().map(|(partition, end)| {
+                let beginning = beginnings.get(&partition).map_or(0, |it| it.get());
+                let start = Offset::new((end.get() - count).max(beginning));
+                (partition, SeekTo::Offset(start))
+            });
+            return Ok(starts.collect());
+        }
+    };
+    Ok(partitions.iter().map(|it| (it.clone(), start)).collect())
+}
+
+/// Removes partitions that have reached their end offset from `unread`, so that they are not
+/// checked after every poll.
+fn is_at_end(
+    consumer: &Consumer,
+    unread: Option<&mut Vec<(TopicPartition, Offset)>>,
+) -> anyhow::Result<bool> {
+    let Some(unread) = unread else {
+        return Ok(false);
+    };
+    while let Some((partition, end)) = unread.last() {
+        let position = consumer.position(partition)?;
+        if position.is_none_or(|position| position < *end) {
+            return Ok(false);
+        }
+        unread.pop();
+    }
+    Ok(true)
+}
+
+fn partition_of(record: &ConsumerRecord) -> TopicPartition {
+    TopicPartition::new(std::sync::Arc::clone(&record.topic), record.partition)
+}

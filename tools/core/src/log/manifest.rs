@@ -1,0 +1,99 @@
+//! Checks a partition's segments against the checkpoint's manifest, by the same rules as broker
+//! startup (`broker/docs/journal.md`).
+
+use std::{fs, io};
+
+use corelog_log::inspect::SegmentManifest;
+use corelog_protocol::Offset;
+
+use super::batch_stream::{Batch, BatchStream};
+use super::place::{PartitionDirectory, SegmentFile};
+use super::sequential::SequentialFile;
+
+/// Offsets that no segment holds, up to the base offset of the next one.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Hole {
+    pub(crate) from: Offset,
+    pub(crate) to: Offset,
+}
+
+impl Hole {
+    /// Describes the lost data, or returns `None` if the manifest records the hole. `before` is the
+    /// preceding segment.
+    pub(crate) fn loss(
+        self,
+        manifest: &SegmentManifest,
+        before: Option<&SegmentFile>,
+    ) -> Option<String> {
+        let mut listed = manifest.segments.iter();
+        if let Some(before) = before
+            && let Some((base, bytes)) =
+                listed.clone().find(|(base, _)| *base == before.base_offset)
+            && before.bytes < *bytes
+            && self.to > manifest.segment_gaps_end
+        {
+            let (base, held) = (base.get(), before.bytes);
+            return Some(format!(
+                "{base:020}.log holds {held} of the {bytes} bytes that the checkpoint lists"
+            ));
+        }
+        match listed.find(|(base, bytes)| *bytes > 0 && (self.from..self.to).contains(base)) {
+            Some((base, _)) => Some(format!(
+                "{:020}.log, which the checkpoint lists, is missing or empty",
+                base.get()
+            )),
+            None => (self.to > manifest.segment_gaps_end)
+                .then(|| "the checkpoint knows no gap there".to_owned()),
+        }
+    }
+}
+
+/// Whether the manifest lists the segment with this length.
+pub(crate) fn lists(manifest: &SegmentManifest, segment: &SegmentFile) -> bool {
+    manifest
+        .segments
+        .contains(&(segment.base_offset, segment.bytes))
+}
+
+/// What is wrong with a [foreign](foreign_segments) segment, and the remedy.
+pub(crate) const FOREIGN: &str = "it holds batches of another log: its first batch is intact, and not the one that \
+    was written there. Put the right file back, or move this one out of the directory";
+
+/// Those of `segments` that a read would reject for their first batch.
+pub(crate) fn foreign_segments<'a>(
+    manifest: &SegmentManifest,
+    segments: &'a [SegmentFile],
+) -> Vec<&'a SegmentFile> {
+    let is_foreign = |segment: &&SegmentFile| {
+        let Some(listed) = manifest.first_crcs.get(&segment.base_offset) else {
+            return false;
+        };
+        let first = first_batch(segment).ok().flatten();
+        first.is_some_and(|it| it.is_intact() && !listed.contains(&it.crc))
+    };
+    segments.iter().filter(is_foreign).collect()
+}
+
+fn first_batch(segment: &SegmentFile) -> io::Result<Option<Batch>> {
+    let mut file = SequentialFile::open(&segment.path, 0..segment.bytes)?;
+    let (mut stream, mut first) = (BatchStream::new(0, segment.bytes), None);
+    while let Some(piece) = file.next()? {
+        let fed = stream.feed(&piece, |batch| {
+            first.get_or_insert_with(|| batch.clone());
+        });
+        if fed.is_err() || first.is_some() {
+            break;
+        }
+        file.done(piece);
+    }
+    Ok(first)
+}
+
+/// Whether a repair has quarantined files of this partition. Without a manifest, startup accepts
+/// that as the cause of a hole.
+pub(crate) fn was_repaired(dir: &PartitionDirectory) -> bool {
+    let prefix = format!("{}-", dir.name());
+    let kept = fs::read_dir(dir.path.join("../../quarantine"));
+    let mut kept = kept.into_iter().flatten().flatten();
+    kept.any(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
+}

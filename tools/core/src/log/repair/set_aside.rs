@@ -1,0 +1,263 @@
+//! Reads what the journals in `journal/set-aside-<generation>` hold of one suspect partition.
+//!
+//! Unlike startup, this continues after a corrupt or missing group, and needs no checkpoint.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use corelog_log::ShardFile;
+use corelog_log::inspect::{
+    BLOCK, Checkpoint, GROUP_HEADER_BYTES, JournalEntry, JournalGroup, PartitionPlace,
+    START_CHECKPOINT, saved_blocks,
+};
+use corelog_protocol::Offset;
+use corelog_protocol::record::split_batches;
+use corelog_types::TopicPartition;
+use crc32c::crc32c;
+
+use super::UNREADABLE_REMEDY;
+use crate::log::partial_block;
+use crate::log::place::list;
+
+/// An entry with the bytes that it carries.
+pub(super) type Entry = (JournalEntry, Vec<u8>);
+
+/// One partition in the run whose journals were set aside.
+#[derive(Default)]
+pub(super) struct SetAside {
+    pub(super) dir: PathBuf,
+    /// Its last intact checkpoint.
+    pub(super) place: Option<PartitionPlace>,
+    /// An intact copy of the partial block at `place`.
+    pub(super) block: Option<Vec<u8>>,
+    /// The appends, extents and rolls after `place`, in order. Some between them may be lost.
+    pub(super) entries: Vec<Entry>,
+    pub(super) log_start: Offset,
+}
+
+/// One shard's journal, with only the entries of the partition.
+#[derive(Default)]
+struct Journal {
+    /// Every group up to this one is known to have been written.
+    written: u64,
+    /// Whether each group is intact, and its usable entries.
+    groups: BTreeMap<u64, (bool, Vec<Entry>)>,
+    /// The ring's entries, by the sequence of their copy.
+    copies: BTreeMap<u64, Vec<Entry>>,
+    /// The copies up to this one are in groups.
+    redundant_copy: u64,
+}
+
+impl SetAside {
+    /// Returns nothing of the partition if the operator has removed `dir`.
+    pub(super) fn read(dir: &Path, id: TopicPartition) -> anyhow::Result<SetAside> {
+        let mut found = SetAside {
+            dir: dir.to_owned(),
+            ..SetAside::default()
+        };
+        let exists = dir.try_exists();
+        if !exists.with_context(|| format!("cannot look up {}", dir.display()))? {
+            return Ok(found);
+        }
+        let files = list(dir)?;
+        let Some(run) = run_of(dir, &files)? else {
+            return Ok(found);
+        };
+        let mut journals: BTreeMap<u16, Journal> = BTreeMap::new();
+        for path in with_extension(&files, "checkpoint") {
+            let checkpoint = Checkpoint::decode(&read(path)?).ok();
+            let Some(mut checkpoint) = checkpoint.filter(|it| (it.generation, it.salt) == run)
+            else {
+                continue;
+            };
+            let place = checkpoint.partitions.remove(&id);
+            if let Some((shard, _)) = ShardFile::of(path) {
+                let written = checkpoint.flushed_sequence.max(checkpoint.covered_sequence);
+                journals.entry(shard.get()).or_default().written = written;
+                found.place = place.or(found.place);
+            } else {
+                found.place = found.place.or(place);
+            }
+        }
+        found.log_start = found.place.as_ref().map_or(Offset::ZERO, |it| it.log_start);
+        for path in with_extension(&files, "blocks") {
+            if let Some(block) = saved_blocks(&read(path)?).and_then(|mut it| it.2.remove(&id)) {
+                found.offer_block(block);
+            }
+        }
+        let applied = found.place.as_ref().map_or(0, |it| it.applied_sequence);
+        for path in &files {
+            if let Some((shard, file @ ShardFile::Journal(_))) = ShardFile::of(path) {
+                let journal = journals.entry(shard.get()).or_default();
+                match file {
+                    ShardFile::CACHE_RING => journal.add_copies(&read(path)?, run, id, applied),
+                    _ => journal.add_groups(&read(path)?, run, id),
+                }
+            }
+        }
+        // A partition stays on one shard for a whole run.
+        for journal in journals.into_values() {
+            found.add(journal, applied);
+        }
+        Ok(found)
+    }
+
+    /// The segment and the position at which the first entry should continue.
+    pub(super) fn start(&self) -> (Offset, u64) {
+        let place = self.place.as_ref();
+        place.map_or((Offset::ZERO, 0), |it| (it.segment_base, it.position))
+    }
+
+    fn offer_block(&mut self, mut bytes: Vec<u8>) {
+        if let Some(place) = &self.place
+            && partial_block::is_copy(&bytes, place)
+        {
+            bytes.truncate(partial_block::range(place.position).count());
+            self.block = Some(bytes);
+        }
+    }
+
+    fn add(&mut self, journal: Journal, applied: u64) {
+        let mut unbroken = journal.written;
+        for (sequence, (is_intact, entries)) in journal.groups {
+            if sequence > unbroken && (sequence > unbroken + 1 || !is_intact) {
+                break; // the torn end, after which nothing was acknowledged
+            }
+            unbroken = unbroken.max(sequence);
+            for (entry, bytes) in entries {
+                if entry.kind == "block" {
+                    self.offer_block(bytes);
+                } else if sequence > applied {
+                    self.log_start = self.log_start.max(entry.log_start);
+                    self.push((entry, bytes));
+                }
+            }
+        }
+        let copies = journal.copies.into_iter();
+        let copies = copies.filter(|(sequence, _)| *sequence > journal.redundant_copy);
+        for copy in copies.flat_map(|(_, entries)| entries) {
+            let end = self.entries.last().map_or(self.start(), |it| end_of(&it.0));
+            if start_of(&copy.0) == end {
+                self.push(copy);
+            }
+        }
+    }
+
+    fn push(&mut self, (entry, bytes): Entry) {
+        if !matches!(entry.kind, "append" | "extent" | "roll") {
+            return;
+        }
+        // The log was truncated by a checkpoint that is lost.
+        let is_replaced = |(earlier, _): &Entry| start_of(earlier) >= start_of(&entry);
+        while self.entries.last().is_some_and(is_replaced) {
+            self.entries.pop();
+        }
+        self.entries.push((entry, bytes));
+    }
+}
+
+impl Journal {
+    fn add_groups(&mut self, file: &[u8], run: (u64, u64), id: TopicPartition) {
+        for at in (0..file.len()).step_by(BLOCK) {
+            let group = JournalGroup::decode(&file[at..]);
+            let Some(group) = group.filter(|it| (it.generation(), it.salt()) == run) else {
+                continue;
+            };
+            let body = &file[at + GROUP_HEADER_BYTES..];
+            let body = body.get(..group.body_length() as usize).unwrap_or(body);
+            let is_intact = crc32c(body) == group.body_crc();
+            let entries = group.entries(body).map_while(|entry| entry);
+            let entries = entries
+                .filter(|(entry, _)| entry.topic_partition == id)
+                .filter(|(entry, bytes)| is_intact || is_unharmed(entry, bytes))
+                .map(|(entry, bytes)| (entry, bytes.to_vec()));
+            // Earlier builds wrote some groups twice.
+            if is_intact || !self.groups.contains_key(&group.sequence()) {
+                let found = (is_intact, entries.collect());
+                self.groups.insert(group.sequence(), found);
+            }
+            let written = group.flushed_sequence().max(group.written_sequence());
+            self.written = self.written.max(written);
+        }
+    }
+
+    fn add_copies(&mut self, ring: &[u8], run: (u64, u64), id: TopicPartition, applied: u64) {
+        let copies = JournalGroup::copies_in(ring);
+        for (_, copy, body) in copies.filter(|(_, it, _)| (it.generation(), it.salt()) == run) {
+            let entries = copy.copied_entries(body).zip(copy.entries(body).flatten());
+            let entries = entries
+                .filter(|((entry, group), _)| entry.topic_partition == id && *group > applied)
+                .map(|((entry, _), (_, bytes))| (entry, bytes.to_vec()));
+            self.copies.insert(copy.sequence(), entries.collect());
+            self.redundant_copy = self.redundant_copy.max(copy.flushed_sequence());
+            self.written = self.written.max(copy.written_sequence());
+        }
+    }
+}
+
+/// The segment and the position at which an entry begins.
+pub(super) fn start_of(entry: &JournalEntry) -> (Offset, u64) {
+    (entry.segment_base, entry.position)
+}
+
+/// Where the entry after this one begins.
+pub(super) fn end_of(entry: &JournalEntry) -> (Offset, u64) {
+    match entry.kind {
+        "roll" => (entry.next_offset, 0),
+        _ => (entry.segment_base, entry.position + u64::from(entry.length)),
+    }
+}
+
+/// Whether an entry of a corrupt group can be used. Its header has a CRC of its own, and confirms
+/// the fields that the CRCs of its batches leave out.
+fn is_unharmed(entry: &JournalEntry, bytes: &[u8]) -> bool {
+    let end = split_batches(bytes).try_fold(entry.base_offset, |next, batch| {
+        let batch = batch.ok()?;
+        let is_intact = batch.verify_crc().is_ok()
+            && batch.base_offset() == next
+            && batch.partition_leader_epoch() == Some(entry.leader_epoch);
+        is_intact.then(|| batch.next_offset())
+    });
+    entry.kind != "append" || end == Some(entry.next_offset)
+}
+
+/// The generation and the salt of the run that was set aside in `dir`.
+fn run_of(dir: &Path, files: &[PathBuf]) -> anyhow::Result<Option<(u64, u64)>> {
+    let name = dir.to_string_lossy();
+    let Some(named) = name
+        .rsplit('-')
+        .next()
+        .and_then(|it| it.parse::<u64>().ok())
+    else {
+        return Ok(None);
+    };
+    let start = dir.join(START_CHECKPOINT);
+    if files.contains(&start)
+        && let Ok(start) = Checkpoint::decode(&read(&start)?)
+        && start.generation == named
+    {
+        return Ok(Some((start.generation, start.salt)));
+    }
+    // A startup without that checkpoint has named the directory after the next generation.
+    let mut newest = None;
+    for path in with_extension(files, "journal") {
+        let first = JournalGroup::decode(&read(path)?);
+        newest = newest.max(first.map(|it| (it.generation(), it.salt())));
+    }
+    Ok(newest.filter(|(generation, _)| *generation >= named.saturating_sub(1)))
+}
+
+fn with_extension<'a>(files: &'a [PathBuf], name: &'a str) -> impl Iterator<Item = &'a PathBuf> {
+    let has_it = move |path: &&PathBuf| path.extension().is_some_and(|it| it == name);
+    files.iter().filter(has_it)
+}
+
+fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
+    std::fs::read(path).map_err(|error| {
+        anyhow::anyhow!(
+            "cannot read {}: {error}; {UNREADABLE_REMEDY}",
+            path.display()
+        )
+    })
+}

@@ -1,0 +1,532 @@
+//! Verifies checkpoints, saved blocks and journals.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use corelog_collections::{DynSort, InsertAll};
+use corelog_log::ShardFile;
+use corelog_log::inspect::{
+    BLOCK, Checkpoint, GROUP_HEADER_BYTES, JournalGroup, PartitionPlace, START_CHECKPOINT,
+    SegmentManifest, saved_blocks,
+};
+use corelog_protocol::{Offset, ShardId};
+use corelog_types::TopicPartition;
+use crc32c::crc32c_append;
+
+use super::finding::{Finding, Findings};
+use super::progress::Progress;
+use crate::log::partial_block;
+use crate::log::small_file::{LARGEST_CHECKPOINT, LARGEST_RING, read_bounded};
+
+const WINDOW_BYTES: usize = 4 << 20;
+/// For a larger journal group, only the first entries are read.
+const LARGEST_BODY: u64 = 256 << 20;
+
+/// The state recorded in the journal directory.
+#[derive(Debug, Default)]
+pub(crate) struct JournalState {
+    /// The checkpoint of the last startup, which all other files depend on.
+    pub(crate) start: Option<Checkpoint>,
+    /// Log positions from `start`, overridden by the shards' checkpoints.
+    places: BTreeMap<TopicPartition, PartitionPlace>,
+    /// Segment manifests, for partitions whose checkpoint has one.
+    manifests: BTreeMap<TopicPartition, SegmentManifest>,
+    /// Updates from journal groups that no checkpoint covers.
+    updates: BTreeMap<TopicPartition, JournalUpdates>,
+    /// The partitions that the shards' checkpoints name.
+    overlaid: BTreeSet<TopicPartition>,
+    /// The partitions in any journal group, checkpointed or not.
+    touched: BTreeSet<TopicPartition>,
+    /// The partitions whose partial block has a copy in a journal or a saved-blocks file.
+    saved_blocks: BTreeSet<TopicPartition>,
+    /// An fsynced group is corrupt or missing, which could affect any partition.
+    is_in_doubt: bool,
+    /// A page cache ring has appends that no checkpoint covers.
+    has_uncovered_copies: bool,
+    shards: BTreeMap<u16, Shard>,
+    /// A shard's journal or checkpoint that could not be read, and why.
+    pub(crate) unreadable: Option<(PathBuf, String)>,
+}
+
+/// A partition's journaled changes since its checkpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct JournalUpdates {
+    /// The newest log start.
+    log_start: Offset,
+    /// The log end with the newest append.
+    next_offset: Offset,
+    is_deleted: bool,
+}
+
+impl JournalUpdates {
+    const NONE: Self = Self {
+        log_start: Offset::ZERO,
+        next_offset: Offset::ZERO,
+        is_deleted: false,
+    };
+}
+
+/// A partition's state according to checkpoints and journals. Empty by default, as for Kafka's
+/// directories.
+#[derive(Debug, Default, Clone, Copy)]
+pub(crate) struct DurableState<'a> {
+    /// The checkpointed log position.
+    pub(crate) place: Option<&'a PartitionPlace>,
+    /// The closed segments that this checkpoint lists.
+    pub(crate) manifest: Option<&'a SegmentManifest>,
+    updates: Option<JournalUpdates>,
+    journal_is_in_doubt: bool,
+    /// Startup restores its partial block if a power loss tore it.
+    pub(crate) has_saved_block: bool,
+}
+
+impl DurableState<'_> {
+    /// Whether only the journals know the partition, so that replay will rewrite its segments
+    /// regardless of their contents.
+    pub(crate) fn is_for_the_replay(&self) -> bool {
+        self.place.is_none() && (self.updates.is_some() || self.journal_is_in_doubt)
+    }
+
+    /// A checkpoint or a journal knows it, so startup does not take it over from its files.
+    pub(crate) fn is_brokers(&self) -> bool {
+        self.place.is_some() || self.is_for_the_replay()
+    }
+
+    /// The journals hold something of it that no checkpoint covers.
+    pub(crate) fn is_behind_the_journal(&self) -> bool {
+        self.updates.is_some()
+    }
+
+    /// Where the log begins.
+    pub(crate) fn log_start(&self) -> Option<Offset> {
+        let updates = self.updates.map(|updates| updates.log_start);
+        self.place.map(|place| place.log_start).max(updates)
+    }
+
+    /// Whether a lost journal group may have advanced the log start offset.
+    pub(crate) fn may_begin_later(&self) -> bool {
+        self.journal_is_in_doubt
+    }
+}
+
+#[derive(Debug, Default)]
+struct Shard {
+    has_checkpoint: bool,
+    covered: u64,
+    flushed: u64,
+    groups: Vec<Group>,
+    files: Vec<PathBuf>,
+    /// The progress file says that the ring has copies, and the shard has not stopped cleanly.
+    needs_ring: bool,
+    /// The sequences of the ring's intact copies, and the last one that is redundant.
+    copies: BTreeSet<u64>,
+    redundant_copy: u64,
+}
+
+#[derive(Debug)]
+struct Group {
+    sequence: u64,
+    is_intact: bool,
+    /// The index of the file that contains it.
+    file: usize,
+    position: u64,
+}
+
+/// Verifies all files of a journal directory.
+pub(super) fn check(
+    dir: &Path,
+    files: &[PathBuf],
+    findings: &mut Findings,
+    progress: &Progress,
+) -> JournalState {
+    let mut found = JournalState::default();
+    let path = dir.join(START_CHECKPOINT);
+    match read_checkpoint(&path) {
+        Ok((start, manifests)) => {
+            found.manifests = manifests;
+            found.places = start.partitions.clone();
+            found.start = Some(start);
+        }
+        Err(problem) => findings.add(Finding::damage(
+            &path,
+            format!("the checkpoint is {problem}; no broker starts without it"),
+        )),
+    }
+    // What a checkpoint covers must be known before the journals are read.
+    let mut files: Vec<_> = files.iter().filter(|path| path.is_file()).collect();
+    files.dyn_sort_by_key(|path| path.extension().is_none_or(|it| it != "checkpoint"));
+    for path in files {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let checked = match ShardFile::of(path) {
+            Some((shard, ShardFile::Checkpoint)) => found.overlay(shard.get(), path),
+            Some((_, ShardFile::CACHE_RING)) => found.ring(path, progress),
+            Some((shard, ShardFile::Journal(_))) => found.journal(shard.get(), path, progress),
+            Some((_, ShardFile::SavedBlocks)) => found.blocks(path),
+            None if name == START_CHECKPOINT
+                || name == "start.identity"
+                || name == "disk.failed" =>
+            {
+                Ok(())
+            }
+            None if ShardFile::progress_owner(path).is_some() => found.progress(path),
+            None if name.ends_with(".blocks") => found.blocks(path),
+            None => {
+                let what = "no broker puts this file here";
+                findings.add(Finding::note(path, what));
+                Ok(())
+            }
+        };
+        if let Err(problem) = checked {
+            if let Some((_, ShardFile::Journal(_) | ShardFile::Checkpoint)) = ShardFile::of(path) {
+                found.unreadable = Some((path.clone(), problem.clone()));
+            }
+            findings.add(Finding::damage(path, problem));
+        }
+    }
+    for (id, shard) in &mut found.shards {
+        if let Some(problem) = shard.ring_problem() {
+            let path = dir.join(ShardFile::CACHE_RING.name(ShardId::new(*id)));
+            let what = format!(
+                "{problem}. A power cut explains that; without a reboot, the next start makes the \
+                 shard's partitions suspect"
+            );
+            findings.add(Finding::note(&path, what));
+        }
+        found.is_in_doubt |= shard.check(dir, findings);
+    }
+    // A shard's checkpoint includes a suspect partition only after it was replicated again.
+    if let Some(start) = &mut found.start {
+        start
+            .suspects
+            .retain(|it| !found.overlaid.contains(&it.topic_partition));
+    }
+    found
+}
+
+/// Reads a journal directory, discarding the findings.
+pub(crate) fn read(dir: &Path, files: &[PathBuf]) -> JournalState {
+    check(dir, files, &mut Findings::default(), &Progress::new(0))
+}
+
+fn read_checkpoint(
+    path: &Path,
+) -> Result<(Checkpoint, BTreeMap<TopicPartition, SegmentManifest>), String> {
+    match read_bounded(path, LARGEST_CHECKPOINT) {
+        Ok(bytes) => Ok((
+            Checkpoint::decode(&bytes)?,
+            SegmentManifest::decode(&bytes)?,
+        )),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err("missing".to_owned()),
+        Err(error) => Err(format!("unreadable ({error})")),
+    }
+}
+
+impl JournalState {
+    /// Whether startup would find something in the journals that is not in the segments.
+    pub(crate) fn has_uncovered_groups(&self) -> bool {
+        self.has_uncovered_copies
+            || self.shards.values().any(|shard| {
+                let mut groups = shard.groups.iter();
+                shard.flushed > shard.covered || groups.any(|group| group.sequence > shard.covered)
+            })
+    }
+
+    pub(crate) fn known(&self, id: TopicPartition) -> DurableState<'_> {
+        DurableState {
+            place: self.places.get(&id),
+            manifest: self.manifests.get(&id),
+            updates: self.updates.get(&id).copied(),
+            journal_is_in_doubt: self.is_in_doubt,
+            has_saved_block: self.touched.contains(&id) && self.saved_blocks.contains(&id),
+        }
+    }
+
+    /// The non-empty partitions, each with a phrase naming the evidence.
+    pub(super) fn partitions_with_records(&self) -> Vec<(TopicPartition, String)> {
+        let ids: BTreeSet<_> = self.places.keys().chain(self.updates.keys()).insert_all();
+        let with_records = ids.into_iter().filter_map(|&id| {
+            let known = self.known(id);
+            let checkpointed = known.place.map(|it| (it.next_offset, "the checkpoint"));
+            let journaled = known.updates.map(|it| (it.next_offset, "the journal"));
+            let (end, witness) = checkpointed.max(journaled)?;
+            let is_deleted = known.updates.is_some_and(|it| it.is_deleted);
+            (!is_deleted && Some(end) > known.log_start()).then(|| {
+                (
+                    id,
+                    format!("{witness} says that its log ends at offset {end}"),
+                )
+            })
+        });
+        with_records.collect()
+    }
+
+    /// Whether startup looks into the partition's directory for signs of a checkpoint that is lost.
+    pub(super) fn may_leave_out(&self, id: TopicPartition) -> bool {
+        let Some(start) = &self.start else {
+            return false;
+        };
+        let is_suspect = start.suspects.iter().any(|it| it.topic_partition == id);
+        // A run that ended before its first checkpoint is fully described by its journals.
+        let may_lag = self.shards.values().any(|it| it.has_checkpoint)
+            || self.shards.values().all(|it| it.files.is_empty());
+        !is_suspect
+            && !self.overlaid.contains(&id)
+            && !self.touched.contains(&id)
+            && (may_lag || !self.places.contains_key(&id))
+    }
+
+    fn is_current(&self, generation: u64, salt: u64) -> bool {
+        let start = self.start.as_ref();
+        start.is_some_and(|start| (start.generation, start.salt) == (generation, salt))
+    }
+
+    fn blocks(&mut self, path: &Path) -> Result<(), String> {
+        let bytes = read_bounded(path, LARGEST_CHECKPOINT).map_err(|error| error.to_string())?;
+        let (generation, salt, blocks) = saved_blocks(&bytes).ok_or("it is damaged")?;
+        if self.is_current(generation, salt) {
+            for (id, block) in blocks {
+                self.record_saved(id, &block);
+            }
+        }
+        Ok(())
+    }
+
+    /// The record is never fsynced, so an invalid one is no damage.
+    fn progress(&mut self, path: &Path) -> Result<(), String> {
+        let bytes = read_bounded(path, LARGEST_CHECKPOINT).map_err(|error| error.to_string())?;
+        if let Some(record) = JournalGroup::decode(&bytes)
+            && self.is_current(record.generation(), record.salt())
+        {
+            let known = self.shards.entry(record.shard()).or_default();
+            known.flushed = known.flushed.max(record.flushed_sequence());
+            known.needs_ring = record.entry_count() > 0 && record.body_crc() == 0;
+        }
+        Ok(())
+    }
+
+    fn record_saved(&mut self, id: TopicPartition, bytes: &[u8]) {
+        if self
+            .places
+            .get(&id)
+            .is_some_and(|place| partial_block::is_copy(bytes, place))
+        {
+            self.saved_blocks.insert(id);
+        }
+    }
+
+    fn overlay(&mut self, shard: u16, path: &Path) -> Result<(), String> {
+        let (overlay, manifests) =
+            read_checkpoint(path).map_err(|problem| format!("the checkpoint is {problem}"))?;
+        if self.is_current(overlay.generation, overlay.salt) {
+            let known = self.shards.entry(shard).or_default();
+            known.has_checkpoint = true;
+            known.covered = overlay.covered_sequence;
+            known.flushed = known.flushed.max(overlay.flushed_sequence);
+            self.overlaid.extend(overlay.partitions.keys());
+            self.manifests
+                .retain(|id, _| !overlay.partitions.contains_key(id));
+            self.manifests.extend(manifests);
+            self.places.extend(overlay.partitions);
+        }
+        Ok(())
+    }
+
+    /// Applies the appends in a page cache ring. It is never fsynced, so an invalid copy is no damage.
+    fn ring(&mut self, path: &Path, progress: &Progress) -> Result<(), String> {
+        let bytes = read_bounded(path, LARGEST_RING).map_err(|error| error.to_string())?;
+        progress.add(bytes.len());
+        let copies = JournalGroup::copies_in(&bytes);
+        let copies: Vec<_> = copies
+            .filter(|(_, copy, _)| self.is_current(copy.generation(), copy.salt()))
+            .collect();
+        for (_, copy, _) in &copies {
+            let known = self.shards.entry(copy.shard()).or_default();
+            known.copies.insert(copy.sequence());
+            known.redundant_copy = known.redundant_copy.max(copy.flushed_sequence());
+        }
+        let redundant = copies.iter().map(|it| it.1.flushed_sequence()).max();
+        let needed = copies.iter().filter(|it| Some(it.1.sequence()) > redundant);
+        for (_, copy, body) in needed {
+            let covered = self.shards.get(&copy.shard()).map_or(0, |it| it.covered);
+            for (entry, first_group) in copy.copied_entries(body) {
+                let id = entry.topic_partition;
+                let is_covered = match self.places.get(&id).filter(|_| self.overlaid.contains(&id))
+                {
+                    Some(place) => first_group <= place.applied_sequence,
+                    // A later checkpoint would name the partition unless it was deleted.
+                    None => copy.written_sequence() < covered,
+                };
+                if !is_covered {
+                    self.touched.insert(id);
+                    self.has_uncovered_copies = true;
+                    let update = self.updates.entry(id).or_insert(JournalUpdates::NONE);
+                    update.next_offset = update.next_offset.max(entry.next_offset);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Collects the groups of this generation.
+    fn journal(&mut self, shard: u16, path: &Path, progress: &Progress) -> Result<(), String> {
+        let unreadable = |error: io::Error| format!("it cannot be read: {error}");
+        let file = File::open(path).map_err(unreadable)?;
+        let length = file.metadata().map_err(unreadable)?.len();
+        let known = self.shards.entry(shard).or_default();
+        known.files.push(path.to_owned());
+        let covered = known.covered;
+        let mut window = vec![0; WINDOW_BYTES];
+        let mut position = 0;
+        let mut next = 0;
+        while position < length {
+            let read = file.read_at(&mut window, position).map_err(unreadable)?;
+            if read == 0 {
+                break;
+            }
+            for at in (0..read).step_by(BLOCK) {
+                let here = position + at as u64;
+                let group = window.get(at..read.min(at + GROUP_HEADER_BYTES));
+                let group = group.and_then(JournalGroup::decode);
+                let Some(group) = group.filter(|_| here >= next) else {
+                    continue;
+                };
+                if self.is_current(group.generation(), group.salt()) && group.shard() == shard {
+                    let is_intact = body_is_intact(&file, here, &group).map_err(unreadable)?;
+                    let is_covered = group.sequence() <= covered;
+                    self.listen(&file, here, &group, is_covered)
+                        .map_err(unreadable)?;
+                    let known = self.shards.entry(shard).or_default();
+                    known.groups.push(Group {
+                        sequence: group.sequence(),
+                        is_intact,
+                        file: known.files.len() - 1,
+                        position: here,
+                    });
+                    known.flushed = known.flushed.max(group.flushed_sequence());
+                    next = here + group.padded_bytes();
+                }
+            }
+            position += read as u64;
+            progress.add(read);
+        }
+        Ok(())
+    }
+
+    /// Applies a group's entries. Entry headers have their own checksums, so the intact ones of a
+    /// corrupt group are used too.
+    fn listen(
+        &mut self,
+        file: &File,
+        position: u64,
+        group: &JournalGroup,
+        is_covered: bool,
+    ) -> io::Result<()> {
+        let start = position + GROUP_HEADER_BYTES as u64;
+        let left = file.metadata()?.len().saturating_sub(start);
+        let held = u64::from(group.body_length()).min(left).min(LARGEST_BODY);
+        let mut body = vec![0; usize::try_from(held).unwrap_or(0)];
+        file.read_exact_at(&mut body, start)?;
+        for (entry, bytes) in group.entries(&body).map_while(|entry| entry) {
+            let id = entry.topic_partition;
+            self.touched.insert(id);
+            if entry.position.is_multiple_of(BLOCK as u64) {
+                self.record_saved(id, bytes);
+            }
+            if is_covered {
+                continue;
+            }
+            let update = self.updates.entry(id).or_insert(JournalUpdates::NONE);
+            update.log_start = update.log_start.max(entry.log_start);
+            // A partition's checkpoint may be ahead of its shard's after it was truncated or left
+            // the shard.
+            let is_applied = self
+                .places
+                .get(&id)
+                .is_some_and(|it| group.sequence() <= it.applied_sequence);
+            if matches!(entry.kind, "append" | "extent") && !is_applied {
+                update.next_offset = update.next_offset.max(entry.next_offset);
+            }
+            update.is_deleted |= entry.kind == "delete";
+        }
+        Ok(())
+    }
+}
+
+fn body_is_intact(file: &File, position: u64, group: &JournalGroup) -> io::Result<bool> {
+    let length = group.body_length() as usize;
+    let mut bytes = vec![0; (1 << 20).min(length)];
+    let (mut crc, mut done) = (0, 0);
+    let start = position + GROUP_HEADER_BYTES as u64;
+    while done < length {
+        let step = bytes.len().min(length - done);
+        let read = file.read_at(&mut bytes[..step], start + done as u64)?;
+        if read == 0 {
+            return Ok(false);
+        }
+        crc = crc32c_append(crc, &bytes[..read]);
+        done += read;
+    }
+    Ok(crc == group.body_crc())
+}
+
+impl Shard {
+    /// The copies that the ring lacks, if any.
+    fn ring_problem(&self) -> Option<String> {
+        let Some(&newest) = self.copies.last() else {
+            return self.needs_ring.then(|| "all copies are missing".to_owned());
+        };
+        let missing = (self.redundant_copy + 1..newest).find(|it| !self.copies.contains(it))?;
+        Some(format!("copy {missing} is missing or damaged"))
+    }
+
+    /// Returns whether any group after the checkpoint, up to the last fsynced one, is missing or
+    /// corrupt.
+    fn check(&mut self, dir: &Path, findings: &mut Findings) -> bool {
+        const REMEDY: &str = "start the broker: it serves every partition that is in no doubt, and \
+                            names the others";
+        // Among groups with the same sequence number, prefer the intact one.
+        self.groups
+            .dyn_sort_by_key(|group| (group.sequence, !group.is_intact));
+        self.groups.dedup_by_key(|group| group.sequence);
+        let mut is_in_doubt = false;
+        let mut add_problem = |file: usize, position: Option<u64>, problem: String| {
+            let what = format!("{problem}, although flushed and not yet in the segments");
+            let path = self.files.get(file).map_or(dir, PathBuf::as_path);
+            let finding = Finding {
+                position,
+                ..Finding::damage(path, what)
+            };
+            findings.add(finding.with_remedy(REMEDY));
+            is_in_doubt = true;
+        };
+        let missing = |next: u64, last: u64| match last - next {
+            0 => format!("group {next} is missing"),
+            _ => format!("groups {next} to {last} are missing"),
+        };
+        let mut next = self.covered + 1;
+        for group in &self.groups {
+            let sequence = group.sequence;
+            if sequence < next {
+                continue;
+            }
+            if sequence > self.flushed {
+                break;
+            }
+            if sequence > next {
+                add_problem(group.file, None, missing(next, sequence - 1));
+            }
+            if !group.is_intact {
+                let problem = format!("group {sequence} is damaged");
+                add_problem(group.file, Some(group.position), problem);
+            }
+            next = sequence + 1;
+        }
+        if next <= self.flushed {
+            add_problem(0, None, missing(next, self.flushed));
+        }
+        is_in_doubt
+    }
+}
