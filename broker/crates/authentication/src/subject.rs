@@ -41,7 +41,12 @@ fn encode(attribute: &AttributeTypeAndValue<'_>) -> Option<Vec<u8>> {
 }
 
 fn format_attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
-    let oid = attribute.attr_type().to_id_string();
+    let oid = attribute.attr_type();
+    // The parser misprints OIDs from 2.40 on, and those with a number beyond 64 bits.
+    if *oid.as_bytes().first()? >= 120 || oid.iter().is_none() {
+        return None;
+    }
+    let oid = oid.to_id_string();
     Some(match (keyword(&oid), text(attribute.attr_value())) {
         (Some(keyword), Some(text)) => format!("{keyword}={}", escape(&text)),
         (keyword, _) => {
@@ -172,6 +177,13 @@ mod tests {
         assert_eq!(with(&[], &[]).unwrap(), "CN=admin");
         assert_eq!(with(&[0x30, 0], &[]), None);
         assert_eq!(with(&[], &[0x31, 0]), None);
+        for oid in [
+            &[0x88, 0x37, 1][..],
+            b"\x69\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
+        ] {
+            let unprintable = [element(6, oid), element(0x0c, b"a")].concat();
+            assert_eq!(with(&element(0x30, &unprintable), &[]), None);
+        }
     }
 
     #[test]
