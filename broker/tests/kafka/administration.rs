@@ -240,12 +240,17 @@ fn what_brokers_groups_and_loggers_go_by_changes_while_they_run() {
         (BROKER, "", "log.retention.ms", "7000"),
         (GROUP, "g", "consumer.heartbeat.interval.ms", "6000"),
         (LOGGERS, "1", "corelog_broker::log", "DEBUG"),
+        (LOGGERS, "1", "corelog_broker.log", "WARN"),
     ];
     for (kind, name, key, value) in changes {
         let altered = alter(&mut client, kind, name, &[(key, 0, Some(value))]);
         assert_eq!(altered, ErrorCode::None, "{key}");
         assert_eq!(described(&mut client, kind, name, key).0, value);
     }
+    assert_eq!(
+        described(&mut client, LOGGERS, "1", "corelog_broker::log").0,
+        "WARN"
+    );
     for _ in 0..2 {
         let retention = described(&mut client, TOPIC, "orders", "retention.ms");
         assert_eq!(retention, ("7000".to_owned(), 3, vec![3, 5]));

@@ -208,12 +208,17 @@ fn store_errors<T>(
     }
 }
 
-/// Sets all log levels or none.
+/// Sets all log levels or none. A known logger may be written with dots for `::`.
 fn set_levels(levels: &[ConfigChange], validate_only: bool) -> Result<(), ApiError> {
     let reject = |error: LevelError| ApiError::new(ErrorCode::InvalidConfig, error.to_string());
+    let known = logging::levels();
+    let logger_of = |name: &str| known.iter().find(|it| it.0.replace("::", ".") == name);
     let levels = levels.iter();
     let levels: Vec<_> = levels
-        .map(|change| (&*change.name, change.value.as_deref()))
+        .map(|change| {
+            let name = logger_of(&change.name).map_or(&*change.name, |it| &it.0);
+            (name, change.value.as_deref())
+        })
         .collect();
     match validate_only {
         true => logging::check_levels(&levels),

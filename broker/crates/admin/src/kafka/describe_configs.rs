@@ -168,8 +168,12 @@ fn describe(
     Ok(Described::Settings(settings.collect()))
 }
 
+/// Lists each logger also with dots: `kafka-configs.sh` takes only listed names, and no colons.
 fn levels(resource: &DescribeConfigsResource<'_>) -> Vec<(String, &'static str)> {
     let mut levels = logging::levels();
+    let modules = levels.iter().filter(|(logger, _)| logger.contains("::"));
+    let dotted = Vec::from_iter(modules.map(|(logger, level)| (logger.replace("::", "."), *level)));
+    levels.extend(dotted);
     levels.retain(|(logger, _)| is_wanted(resource, logger));
     levels
 }
