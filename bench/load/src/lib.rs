@@ -7,8 +7,10 @@
 
 pub mod ceilings;
 pub mod client;
+pub mod disk_flushes;
 mod median;
 pub mod openmessaging;
+pub mod sampler;
 pub mod seconds;
 pub mod servers;
 pub mod transactions;

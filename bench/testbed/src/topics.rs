@@ -6,27 +6,32 @@ use std::time::Duration;
 
 use anyhow::Result;
 use corelog_client::{Admin, AdminError, ErrorCode, NewTopic};
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// Retry timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 
-pub async fn create(admin: &Admin, topic: &NewTopic) -> Result<()> {
-    let change = match knows(admin, &topic.name).await? {
-        true => Change::CreateTaken,
-        false => Change::Create,
-    };
-    let ask = || async {
-        let created = admin.create_topics(slice::from_ref(topic)).await?;
-        created.into_iter().try_for_each(|it| it.map(drop))
-    };
-    Ok(change.carry_out(ask, code_of).await?)
+pub fn create<'a>(admin: &'a Admin, topic: &'a NewTopic) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let change = match knows(admin, &topic.name).await? {
+            true => Change::CreateTaken,
+            false => Change::Create,
+        };
+        let ask = || async {
+            let created = admin.create_topics(slice::from_ref(topic)).await?;
+            created.into_iter().try_for_each(|it| it.map(drop))
+        };
+        Ok(change.carry_out(ask, code_of).await?)
+    })
 }
 
-pub async fn delete(admin: &Admin, name: &str) -> Result<()> {
-    let ask = || async { admin.delete_topics(&[name]).await?.into_iter().collect() };
-    Ok(Change::Delete.carry_out(ask, code_of).await?)
+pub fn delete<'a>(admin: &'a Admin, name: &'a str) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let ask = || async { admin.delete_topics(&[name]).await?.into_iter().collect() };
+        Ok(Change::Delete.carry_out(ask, code_of).await?)
+    })
 }
 
 async fn knows(admin: &Admin, name: &str) -> Result<bool> {

@@ -1,6 +1,5 @@
 //! Carries out a plan against brokers, and returns results.
 
-mod disk_flushes;
 mod observation;
 mod openmessaging;
 pub(crate) mod probe;

@@ -1,11 +1,13 @@
-//! Samples throughput and the disk's flushes while a load runs.
+//! The timelines of throughput and of the disk's flushes while a load runs.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::atomic::AtomicU64;
+use std::sync::mpsc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::disk_flushes::DiskFlushes;
+use corelog_bench_load::disk_flushes::DiskFlushes;
+use corelog_bench_load::sampler::sample;
+
 use crate::results::timeline::{STEP, Timeline};
 
 /// Throughput and disk flush time per step.
@@ -25,11 +27,15 @@ impl Timelines {
     ) -> (T, Self) {
         thread::scope(|scope| {
             let (working, done) = mpsc::channel::<()>();
-            let watcher = scope.spawn(move || watch(bytes, disk, &done));
+            let watcher = scope.spawn(move || sample(STEP, bytes, disk, &done));
             let worked = work();
             drop(working);
-            let course = watcher.join().expect("looking at counters does not panic");
-            (worked, course)
+            let samples = watcher.join().expect("looking at counters does not panic");
+            let timelines = Self {
+                mb_per_s: Timeline(samples.mb_per_s),
+                flushed_s: Timeline(samples.flushed_s),
+            };
+            (worked, timelines)
         })
     }
 
@@ -42,37 +48,11 @@ impl Timelines {
     }
 }
 
-/// Samples until the sender of `done` is dropped. The final partial step is discarded as
-/// inaccurate.
-fn watch(bytes: &AtomicU64, disk: Option<&DiskFlushes>, done: &mpsc::Receiver<()>) -> Timelines {
-    let mut course = Timelines::default();
-    let flushed = || disk.and_then(DiskFlushes::so_far);
-    let mut flushed_before = flushed();
-    let mut moved = bytes.load(Ordering::Relaxed);
-    let mut since = Instant::now();
-    let mut next = since + STEP;
-    loop {
-        let left = next.saturating_duration_since(Instant::now());
-        if done.recv_timeout(left) != Err(RecvTimeoutError::Timeout) {
-            return course;
-        }
-        let (now, so_far) = (Instant::now(), bytes.load(Ordering::Relaxed));
-        let elapsed = (now - since).as_secs_f64();
-        let rate = so_far.saturating_sub(moved) as f64 / 1e6 / elapsed.max(1e-9);
-        course.mb_per_s.0.push(rate);
-        let flushed_now = flushed();
-        if let Some((now, before)) = flushed_now.zip(flushed_before) {
-            let flushed = now.saturating_sub(before);
-            course.flushed_s.0.push(flushed.as_secs_f64());
-        }
-        flushed_before = flushed_now;
-        (moved, since) = (so_far, now);
-        next = (next + STEP).max(now);
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::Ordering;
+    use std::time::Instant;
+
     use super::*;
 
     #[test]

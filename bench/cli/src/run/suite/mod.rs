@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use corelog_bench_load::ceilings::Served;
 use corelog_bench_load::ceilings::disk::ZeroFilled;
+use corelog_bench_load::disk_flushes::DiskFlushes;
 use corelog_bench_load::servers::Servers;
 use corelog_bench_load::workload::clients;
 use corelog_bench_load::workload::session::{Durabilities, Session, Topic};
@@ -38,7 +39,6 @@ use crate::results::{
     Ceilings, Group, Knee, Latency, Recording, Report, RowName, Settings, Steady, Throughput,
     Verdict,
 };
-use crate::run::disk_flushes::DiskFlushes;
 use crate::run::observation::{self, Observation};
 use slice::Slice;
 

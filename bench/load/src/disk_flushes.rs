@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The flush counter of the disk that holds a directory.
-pub(crate) struct DiskFlushes {
+pub struct DiskFlushes {
     counters: PathBuf,
 }
 
 impl DiskFlushes {
     /// `None` if the directory is on no disk, or on one whose flushes the kernel does not count.
-    pub(crate) fn beneath(dir: &Path) -> Option<Self> {
+    pub fn beneath(dir: &Path) -> Option<Self> {
         let device = fs::metadata(dir).ok()?.dev();
         let (major, minor) = (libc::major(device), libc::minor(device));
         let device = PathBuf::from(format!("/sys/dev/block/{major}:{minor}"));
@@ -26,7 +26,7 @@ impl DiskFlushes {
     }
 
     /// Total duration of completed flushes since boot.
-    pub(crate) fn so_far(&self) -> Option<Duration> {
+    pub fn so_far(&self) -> Option<Duration> {
         parse(&fs::read_to_string(&self.counters).ok()?)
     }
 }
