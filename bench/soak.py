@@ -17,6 +17,7 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 
 from clusters import Corelog
@@ -44,6 +45,8 @@ JUDGING_DELAY_S = METRICS_SAMPLE_S + 1
 LEVEL_MINUTES = 30
 # From the second third of a run to the last, memory in MiB and descriptors may grow by this factor and this number.
 GROWTH, GROWTH_SLACK = 1.05, 8
+# Slower growth is a leak if it shows in more than this share of the last third's minutes.
+GROWING_MINUTES = 0.75
 # The metrics that are printed if they change around a slow acknowledgement. Estimates are always printed.
 CAUSES = re.compile(
     r"delay|saturated|elections|controller_active|isr_changes|demoted|broken|errors|rebalances|checkpoints"
@@ -57,6 +60,7 @@ class Soak:
 
     def __init__(self, cluster: Corelog, loops: Loops, evidence: Path) -> None:
         self.failures: list[str] = []
+        self.starvations = 0
         self._cluster = cluster
         self._fsyncs = FsyncLoop(loops, cluster.folder / "fsynced", evidence / "fsyncs.log")
         pids = {it.name: it.pid for it in cluster.processes.values()} | {"clients": os.getpid()}
@@ -91,7 +95,8 @@ class Soak:
             for broker, values in enumerate(zip(*minutes, strict=True), 1):
                 before, after = statistics.median(values[-2 * third : -third]), statistics.median(values[-third:])
                 print(result := f"broker {broker} went from {before:.0f} to {after:.0f} {unit} in the last third")
-                if after > GROWTH * before + GROWTH_SLACK:
+                rises = sum(new > old for old, new in pairwise(values[-third - 1 :]))
+                if after > GROWTH * before + GROWTH_SLACK or rises > GROWING_MINUTES * third:
                     self.failures.append(result)
 
     def _read_cpu_times(self) -> tuple[float, float, float]:
@@ -106,11 +111,21 @@ class Soak:
         seconds, brokers, script = (new - old for old, new in zip(before, self._cpu_times, strict=True))
         return f"{levels}; cores: brokers {brokers / seconds:.2f}, script {script / seconds:.2f}"
 
+    def _commit_delay(self, span: Span) -> float:
+        """The most seconds for which a shard's scheduler held commits back around the span."""
+        delays = [0.0]
+        for timeline in self._metrics.values():
+            before, after, _ = timeline.around(span)
+            delays += (it - before.get(name, 0) for name, it in after.items() if "commit_delay_microseconds" in name)
+        return max(delays) / 1e6
+
     def _trace(self, stall: Sequence[Acknowledgement], limit: float) -> None:
         span, what = max(stall, key=lambda it: it.span.seconds)
         waits = self._cpu_waits.unusual_growth(span)
         result = f"{what} took {ms(span.seconds)} from {time_of_day(span.began)}, with a limit of {ms(limit)}"
-        if span.seconds - max(it for name, it in waits.items() if name.endswith(STARVED)) <= limit:
+        starved = max(it for name, it in waits.items() if name.endswith(STARVED))
+        if self._commit_delay(span) < span.seconds - limit <= starved:
+            self.starvations += 1
             print(f"  CPU starvation: {result}")
         else:
             print(f"  TOO SLOW: {result}")
@@ -194,6 +209,7 @@ def run(options: argparse.Namespace, evidence: Path) -> None:
             pending = [it for it in pending if it.span.ended > minute.ended]
             soak.judge_minute(number, minute, due)
 
+    print(f"CPU starvation explained {soak.starvations} stalls.")
     if options.minutes >= LEVEL_MINUTES:
         soak.judge_levels()
     else:
