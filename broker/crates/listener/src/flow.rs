@@ -189,6 +189,10 @@ impl FlowControl {
         self.requests_in_flight.get()
     }
 
+    pub(super) fn bytes_in_flight(&self) -> usize {
+        self.bytes_in_flight.get()
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.requests_in_flight.get() == 0
     }

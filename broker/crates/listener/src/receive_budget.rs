@@ -72,6 +72,11 @@ impl ReceiveBudget {
         }
     }
 
+    /// The bytes of all charges.
+    pub(super) fn in_use(&self) -> usize {
+        self.in_use.get()
+    }
+
     /// Whether more than a sixteenth of the budget is in use.
     pub(super) fn is_busy(&self) -> bool {
         self.in_use.get() > self.largest_reservation / 8

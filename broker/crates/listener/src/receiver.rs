@@ -22,8 +22,11 @@ const DISCARD_CHUNK: usize = 16 * 1024;
 
 /// Yield to the shard's other tasks after reading this much without blocking.
 const YIELD_BYTES: usize = 1024 * 1024;
-/// Each request adds this to the bytes read, so that a connection also yields after 64 small requests.
-const REQUEST_BYTES: usize = YIELD_BYTES / 64;
+/// A connection also yields after this many small requests.
+const YIELD_REQUESTS: usize = 64;
+/// While other connections have requests, one that has this many in flight yields after as many small
+/// produces. A commit takes several turns, and the connection would prolong each of them.
+const BACKLOG_REQUESTS: usize = 16;
 
 pub(super) struct Receiver<F> {
     flow: Rc<FlowControl>,
@@ -32,8 +35,10 @@ pub(super) struct Receiver<F> {
     socket: ReadHalf,
     /// The current frame's share of the receive budget.
     charge: Option<ReceiveCharge>,
-    /// Bytes read since the last yield, and [`REQUEST_BYTES`] for each request.
+    /// Bytes read since the last yield, and a part of [`YIELD_BYTES`] for each request.
     bytes_since_yield: usize,
+    /// That part for a request that is served in place.
+    request_bytes: usize,
     /// Bytes received of a frame that is read in parts.
     in_parts: usize,
     /// That frame's length.
@@ -84,6 +89,7 @@ impl<F: Framing> Receiver<F> {
             socket,
             charge: None,
             bytes_since_yield: 0,
+            request_bytes: YIELD_BYTES / YIELD_REQUESTS,
             in_parts: 0,
             parts_length: 0,
             arrived_at: turn_time(),
@@ -131,7 +137,7 @@ impl<F: Framing> Receiver<F> {
                 served = serve(frame, framing, admission)?;
                 if served != Served::No {
                     self.frames.skip(length);
-                    self.bytes_since_yield += REQUEST_BYTES;
+                    self.bytes_since_yield += self.request_bytes;
                 }
             }
             if has_read {
@@ -158,7 +164,7 @@ impl<F: Framing> Receiver<F> {
                 return Ok(None);
             }
             if let Some(found) = find(&mut self.frames)? {
-                self.bytes_since_yield += REQUEST_BYTES;
+                self.bytes_since_yield += YIELD_BYTES / YIELD_REQUESTS;
                 return Ok(Some(found));
             }
             if let Some(wanted) = self.frames.frame_charge()
@@ -292,9 +298,29 @@ impl<F: Framing> Receiver<F> {
     /// Lets the shard's other connections run, if this one has had its share of the turn.
     pub(super) async fn maybe_yield(&mut self) {
         if self.bytes_since_yield >= YIELD_BYTES {
-            self.bytes_since_yield = 0;
             corelog_runtime::yield_now().await;
+            if self.delays_others() {
+                // The I/O that has just completed leads to an fsync, a write or responses. They
+                // leave at the end of this turn, so it must be short.
+                corelog_runtime::yield_now().await;
+            }
+            self.begin_share();
         }
+    }
+
+    /// Whether this connection has a backlog, and others hold some of the shard's receive budget.
+    fn delays_others(&self) -> bool {
+        let receiving = self.charge.as_ref().map_or(0, ReceiveCharge::bytes);
+        self.flow.requests_in_flight() >= BACKLOG_REQUESTS
+            && self.budget.in_use() > self.flow.bytes_in_flight() + receiving
+    }
+
+    fn begin_share(&mut self) {
+        self.bytes_since_yield = 0;
+        self.request_bytes = match self.delays_others() {
+            true => YIELD_BYTES / BACKLOG_REQUESTS,
+            false => YIELD_BYTES / YIELD_REQUESTS,
+        };
     }
 
     async fn read(&mut self) -> Result<Option<usize>, CloseReason> {
@@ -341,6 +367,9 @@ impl<F: Framing> Receiver<F> {
                 received => CloseReason::Truncated { received },
             }),
             Some(Ok(count)) => {
+                if self.bytes_since_yield == 0 {
+                    self.begin_share();
+                }
                 self.bytes_since_yield += count;
                 self.arrived_at = turn_time();
                 Ok(Some(count))

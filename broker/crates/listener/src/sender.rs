@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use corelog_runtime::{WriteHalf, timeout};
+use corelog_runtime::{WriteHalf, prefetch, timeout};
 use futures_util::future::MaybeDone;
 
 use super::close::{CloseMode, CloseReason};
@@ -60,6 +60,12 @@ pub(super) struct Sender {
 }
 
 impl Sender {
+    #[inline]
+    pub(super) fn prefetch_socket(&self) {
+        let socket = self.socket.take();
+        self.socket.set(socket.inspect(WriteHalf::prefetch));
+    }
+
     /// Takes the socket of a connection with nothing in flight.
     pub(super) fn detach(&self) -> Option<WriteHalf> {
         self.socket.take()
@@ -160,11 +166,14 @@ fn end_write(connection: &impl Responder, buffer: Box<SendBuffer>, result: io::R
 /// Runs `receiving` to its end, and `responding` beside it. That comes second, so it finds the requests
 /// that were just read.
 pub(super) async fn receive_and_respond<T>(
+    connection: &impl Responder,
     receiving: impl Future<Output = T>,
     mut responding: Pin<&mut MaybeDone<impl Future<Output = ()>>>,
 ) -> T {
     let mut receiving = pin!(receiving);
     poll_fn(|context| {
+        // It arrives in the CPU's cache while the socket is read.
+        prefetch(connection);
         let received = receiving.as_mut().poll(context);
         if received.is_pending() {
             let _ = responding.as_mut().poll(context);

@@ -15,7 +15,9 @@ const SMALLEST_JOURNAL_FILE: u64 = 1 << 20;
 
 /// A group is full at this many inline bytes, or at a quarter of a journal file.
 const GROUP_INLINE_BYTES: usize = 768 << 10;
+/// The page cache ring starts with at most this size, and may grow to this many times its first.
 pub const MAX_RING_BYTES: usize = 64 << 20;
+pub const RING_GROWTH: usize = 3;
 
 /// Up to `open_files` divided by this many unlinked files may be held open for gradual truncation.
 pub(crate) const EMPTIED_SHARE: usize = 4;
@@ -75,7 +77,7 @@ impl JournalOptions {
         self.group_inline_bytes()
     }
 
-    /// The size of the page cache ring.
+    /// The size of the page cache ring before it has grown.
     #[doc(hidden)]
     #[inline]
     pub fn ring_bytes(&self) -> usize {

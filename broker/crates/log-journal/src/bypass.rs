@@ -19,7 +19,7 @@ use corelog_log_core::partition::{
 };
 use corelog_log_core::resources::Resources;
 use corelog_log_core::segments::Segment;
-use corelog_protocol::{LeaderEpoch, Offset};
+use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, MAX_IO};
 use corelog_types::TopicPartition;
 
@@ -31,6 +31,8 @@ use super::invariants::{assert_entries, assert_extent};
 /// The bypass threshold of a log that was not deferred grows with the number of waiting logs, up to
 /// this.
 const CONTENDED_BYPASS_BYTES: u64 = 256 << 10;
+/// These bytes take as many operations through the journal and a write-out as in an extent.
+const MAX_BREAK_EVEN: u64 = 1 << 20;
 /// An extent takes a write and a part of an fsync.
 const OPERATIONS_PER_EXTENT: u64 = 2;
 /// This many times more logs bypass than make IOPS and bandwidth run out together. Throughput is flat
@@ -84,7 +86,8 @@ impl BypassRule {
                 true => MIN_DEFERRED_EXTENT,
                 false => CONTENDED_BYPASS_BYTES,
             };
-            let break_even = OPERATIONS_PER_EXTENT * self.bytes_per_operation;
+            let extent_cost = OPERATIONS_PER_EXTENT * self.bytes_per_operation;
+            let break_even = extent_cost.min(MAX_BREAK_EVEN);
             let most = backlog.max(self.base).max(break_even);
             let bytes = self.base.saturating_mul(self.waiting_logs).min(most);
             (bytes, bytes.max(backlog))
@@ -92,6 +95,15 @@ impl BypassRule {
         Threshold {
             bytes: bytes.min(self.max),
             includes_small_chunks: pending >= backlog,
+        }
+    }
+
+    /// The threshold after an extended deferral, which has collected all that it can.
+    fn extended_threshold(self, pending: u64, least: u64) -> Threshold {
+        Threshold {
+            // The first chunk may be unable to bypass, and the others then still should.
+            bytes: (least / 2).min(self.max),
+            includes_small_chunks: pending >= least,
         }
     }
 
@@ -111,7 +123,11 @@ impl BypassRule {
 }
 
 /// Adds as much of a log's pending data to `group` as fits. Returns `false` if some remains.
-pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> bool {
+pub(super) fn take_from(
+    resources: &Resources,
+    log: &Rc<PartitionLog>,
+    group: &mut FormingGroup,
+) -> bool {
     let mut borrowed = log.state_mut();
     let state = &mut *borrowed;
     let id = log.id();
@@ -122,14 +138,29 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
         log_end - journal_position.cursor(),
         state.ticket().is_some(),
     );
-    let threshold = group.bypass_rule.threshold(id, pending, was_deferred);
+    let was_extended = (state.ticket()).is_some_and(|it| resources.commit_queue.was_extended(it));
+    let threshold = match was_extended {
+        true => group
+            .bypass_rule
+            .extended_threshold(pending, resources.commit_queue.min_extended_extent()),
+        false => group.bypass_rule.threshold(id, pending, was_deferred),
+    };
     if threshold.includes_small_chunks {
         state.split_partial_block();
     }
     let first_offset = journal_position.end_offset();
     let mut takes_bytes = false;
-    while journal_position.cursor() < log_end && (!takes_bytes || !group.is_full()) {
-        let group_slice = next_slice(state, &journal_position, group.inline_capacity(), threshold);
+    while journal_position.cursor() < log_end {
+        // A group takes all that has a copy, also beyond a roll.
+        let copied = state
+            .uncopied()
+            .start
+            .saturating_sub(journal_position.cursor());
+        if takes_bytes && copied == 0 && group.is_full() {
+            break;
+        }
+        let capacity = group.inline_capacity().max(copied as usize);
+        let group_slice = next_slice(state, &journal_position, capacity, threshold);
         push_roll(id, &mut journal_position, &group_slice.segment, group);
         push_entries(log, state, &journal_position, &group_slice, group);
         group.bytes += usize::try_from(group_slice.end - journal_position.cursor())
@@ -150,7 +181,8 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
         }
     }
     group.has_deferred |= was_deferred;
-    group.wants_flush |= group.has_fsync_waiters;
+    // An extension uses time of the flush age, and no later fsync must find thousands of segments.
+    group.wants_flush |= group.has_fsync_waiters || was_extended;
     let has_moved = takes_all && push_roll_and_log_start(id, state, &mut journal_position, group);
     // Under overload no group takes all of a log, and retention must not wait for one that does.
     if !takes_all && state.requested_log_start() < journal_position.end_offset() {
@@ -175,6 +207,7 @@ pub(super) fn take_from(log: &Rc<PartitionLog>, group: &mut FormingGroup) -> boo
         group.partitions.push(PartitionEntry {
             log: Rc::clone(log),
             journal_position,
+            has_deferred_extents: was_deferred && !bypassing.is_empty(),
         });
     }
     takes_all
@@ -232,13 +265,6 @@ fn push_log_start(
         group.wants_flush = true;
     }
     starts_later
-}
-
-pub(super) fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> LeaderEpoch {
-    let after = epochs.partition_point(|(_, start)| *start <= offset);
-    after
-        .checked_sub(1)
-        .map_or(LeaderEpoch::ZERO, |last| epochs[last].0)
 }
 
 /// Consecutive batches of one segment that go into a group.
@@ -355,7 +381,7 @@ fn push_entries(
     };
     let length_of =
         |range: &Range<u64>| usize::try_from(range.end - range.start).expect("bounded by memory");
-    let epoch = epoch_at(state.epochs(), group_slice.base_offset);
+    let epoch = state.epoch_at(group_slice.base_offset);
     let entry = |kind, range: &Range<u64>, data_crc| EntryHeader {
         kind,
         topic_partition: log.id(),
@@ -373,7 +399,8 @@ fn push_entries(
         if !range.is_empty() {
             let header = entry(EntryKind::Append, &range, 0);
             let slices = tail.slices_from(first, range.start, range.end);
-            group.builder.push(header, slices);
+            let begins_with_batch = range.start == journal_position.cursor();
+            group.builder.push_append(header, slices, begins_with_batch);
         }
     };
     let mut carried_to = range.start;

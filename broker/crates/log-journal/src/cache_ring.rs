@@ -1,7 +1,7 @@
 //! The page cache ring: keeps appends at `written` through a process crash until a group has them.
 //!
 //! The end of a turn copies the new appends of all logs to a buffered file, which is never fsynced, and they
-//! are acknowledged. The file has [`PARTS`] parts. The lowest free one is filled next, so a light
+//! are acknowledged. The file starts with [`PARTS`] parts. The lowest free one is filled next, so a light
 //! load dirties few pages. A part is free once all its copies are in written groups. See "The page
 //! cache ring" in `broker/docs/journal.md`.
 //!
@@ -15,6 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_log_core::canary::{Canary, is_planted};
+use corelog_log_core::options::RING_GROWTH;
 use corelog_log_core::partition::{LogState, PartitionLog};
 use corelog_log_core::paths::ShardFile;
 use corelog_log_core::resources::{Resources, RingPin};
@@ -22,11 +23,11 @@ use corelog_runtime::{
     BLOCK, CachedWrite, CachedWriter, Instant, TurnHook, now, timeout, turn_time,
 };
 
-use super::bypass::epoch_at;
 use super::copy_builder::{CopyBuilder, copy_bytes};
 use super::format::{COPY_ALIGNMENT, ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, EntryKind};
 use super::group::GroupMetadata;
 use super::progress_file::ProgressFile;
+use super::ring_growth::grow_when_wanted;
 
 const PARTS: usize = 16;
 /// A copy takes no more logs beyond this size, which bounds its buffer.
@@ -52,7 +53,7 @@ pub struct CacheRing {
     part: usize,
     used: usize,
     /// The sequence of the last copy in each part, or 0.
-    last_copies: [u64; PARTS],
+    last_copies: [u64; PARTS * RING_GROWTH],
     /// The sequence of the last copy.
     sequence: u64,
     /// Ascending. The first one that a log or a group still holds keeps all later copies.
@@ -149,7 +150,7 @@ impl CacheRing {
             part_bytes,
             part: 0,
             used: 0,
-            last_copies: [0; PARTS],
+            last_copies: [0; PARTS * RING_GROWTH],
             sequence: 0,
             pins: VecDeque::new(),
             slow_until: now(),
@@ -167,9 +168,9 @@ impl CacheRing {
         });
         let is_first = resources.copies.ring.set(Rc::downgrade(&hook)).is_ok();
         assert!(is_first, "a shard has one ring");
-        let lifecycle = Rc::clone(&resources.lifecycle);
+        let growth = grow_when_wanted(Rc::clone(&resources));
         resources.tasks.spawn(async move {
-            lifecycle.wait_stopped().await;
+            growth.await;
             drop(hook);
         });
     }
@@ -209,6 +210,9 @@ impl CacheRing {
             let uncopied = log.state().uncopied();
             let bytes = usize::try_from(uncopied.end - uncopied.start).unwrap_or(usize::MAX);
             if bytes > 0 && log.is_open() {
+                let roll_bytes =
+                    ENTRY_HEADER_BYTES * usize::from(log.state().has_unjournaled_roll());
+                let bytes = bytes.saturating_add(roll_bytes);
                 if !self.may_copy(&log.state(), bytes) {
                     log.end_deferral();
                 } else if self.make_room(bytes) {
@@ -232,7 +236,8 @@ impl CacheRing {
             && self.last_write == LastWrite::Ended
             && self.slow_until - turn_time() <= SLOW_BURST * SLOW_TIME_DIVISOR
             && !state.is_deleted()
-            && !state.has_unjournaled_roll()
+            && (!state.has_unjournaled_roll()
+                || self.resources.copies.may_grow.get() && state.may_copy_roll())
             && state.copied_bytes() + bytes as u64 <= limit
             && space_for(ENTRY_HEADER_BYTES + bytes) <= self.part_bytes
     }
@@ -245,7 +250,9 @@ impl CacheRing {
         }
         let redundant = self.last_redundant();
         let is_free = |part: &usize| *part != self.part && self.last_copies[*part] <= redundant;
-        let Some(free) = (0..PARTS).find(is_free).filter(|_| self.logs.is_empty()) else {
+        let first_bytes = self.resources.options.journal.ring_bytes();
+        let parts = self.resources.commit_queue.ring_bytes() / first_bytes * PARTS;
+        let Some(free) = (0..parts).find(is_free).filter(|_| self.logs.is_empty()) else {
             return false;
         };
         // An empty copy says that the free part is redundant, before a crash can tear it.
@@ -265,8 +272,11 @@ impl CacheRing {
         let length = cursors.end - cursors.start;
         assert!(length <= segment.size(), "a copy lies in one segment");
         assert!(base_offset < state.log_end(), "a copy has batches");
+        if length == segment.size() && state.has_unjournaled_roll() {
+            self.push_roll(&log, &state);
+        }
         let header = EntryHeader {
-            leader_epoch: epoch_at(state.epochs(), base_offset),
+            leader_epoch: state.epoch_at(base_offset),
             segment_base: segment.base_offset(),
             position: segment.size() - length,
             length: u32::try_from(length).expect("it fits a part"),
@@ -284,20 +294,39 @@ impl CacheRing {
         self.logs.push(log);
     }
 
+    /// Adds the roll that precedes the first bytes of the log's active segment.
+    #[cold]
+    fn push_roll(&mut self, log: &PartitionLog, state: &LogState) {
+        if is_planted(Canary::CopyAcknowledgedEarly) {
+            return;
+        }
+        let closed = state.journaled().segment();
+        let roll = EntryHeader {
+            segment_base: closed.base_offset(),
+            position: closed.size(),
+            next_offset: state.active().base_offset(),
+            ..EntryHeader::of(EntryKind::Roll, log.id())
+        };
+        self.builder.push(
+            &roll.into_copy(state.journaled().group() + 1),
+            EntryCrcSeed::of(self.resources.generation, self.sequence + 1),
+            std::iter::empty::<&[u8]>(),
+        );
+    }
+
     fn write_collected(&mut self) {
         self.write();
         let (sequence, mut pin) = (self.sequence, None);
-        for log in &self.logs {
+        let (is_delayed, is_written) = (self.is_delayed(), self.file.is_some());
+        self.logs.retain(|log| {
             let pin = || Rc::clone(pin.get_or_insert_with(|| Rc::new(sequence)));
             log.state_mut().mark_copied(pin);
-        }
+            if !is_delayed {
+                release(log, is_written);
+            }
+            is_delayed
+        });
         self.pins.extend(pin);
-        if !self.is_delayed() {
-            let is_written = self.file.is_some();
-            self.logs
-                .drain(..)
-                .for_each(|log| release(&log, is_written));
-        }
     }
 
     /// Begins to write the builder's entries as the next copy. Normally that ends at once.

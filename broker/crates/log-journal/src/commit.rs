@@ -40,6 +40,9 @@ struct Group {
     /// When its write began.
     began: Instant,
     bytes: u64,
+    /// Those of its bytes that went to the journal.
+    journal_bytes: u64,
+    wants_flush: bool,
     is_gathered: bool,
     is_written: bool,
     /// Released once this and all earlier groups are written.
@@ -73,7 +76,7 @@ pub struct GroupCommitter {
     last_group: Cell<Option<(Instant, u64)>>,
     /// When the scheduler lets the next group begin.
     turn: Cell<Option<Instant>>,
-    /// Since when back-pressure or gathering has held the next group back.
+    /// Since when back-pressure, gathering or lingering has held the next group back.
     held_since: Cell<Option<Instant>>,
     gathering: Gathering,
     /// When the running fsync started.
@@ -164,7 +167,9 @@ impl GroupCommitter {
             }
             let builder = spare.take().unwrap_or_else(GroupBuilder::new);
             self.turn.set(None);
-            self.held_since.set(None);
+            if let Some(since) = self.held_since.take() {
+                resources.disk.commit_waited(since.elapsed());
+            }
             self.gathering.end();
             let mut group = FormingGroup::form(resources, is_gathered, builder);
             if !group.is_needed() {
@@ -273,10 +278,11 @@ impl GroupCommitter {
             start = self.turn.get().unwrap_or_else(reserve);
             self.turn.set(Some(start));
         }
-        match start <= now {
-            true => NextGroup::Now { is_gathered },
-            false => NextGroup::In(start - now),
+        if start <= now {
+            return NextGroup::Now { is_gathered };
         }
+        self.held_since.update(|since| since.or(Some(now)));
+        NextGroup::In(start - now)
     }
 
     /// How much longer estimates may hold the next group back.
@@ -349,6 +355,8 @@ impl GroupCommitter {
             bytes: buffer.len() as u64
                 + group.bypassing.iter().map(BypassWrite::bytes).sum::<u64>(),
             is_gathered,
+            journal_bytes: buffer.len() as u64,
+            wants_flush: group.wants_flush,
             is_written: false,
             pins: group.pins,
             partitions: group.partitions,
@@ -476,9 +484,28 @@ impl GroupCommitter {
         for group in groups_after(&groups, before).take_while(|it| it.is_written) {
             for entry in &group.partitions {
                 entry.log.group_written(&entry.journal_position);
+                if entry.has_deferred_extents {
+                    entry.log.deferred_extents_written();
+                }
             }
         }
+        let written = groups_after(&groups, before).take_while(|it| it.is_written);
+        self.allow_write_outs(written.filter(|it| !it.wants_flush));
         self.resources.copies.wake();
+    }
+
+    /// A group's write-outs begin when it has ended, so that they do not delay its fsync.
+    fn allow_write_outs<'a>(&self, ended: impl Iterator<Item = &'a Group>) {
+        let (mut last, mut journaled, mut all) = (None, 0, 0);
+        for group in ended {
+            last = Some(group.sequence);
+            journaled += group.journal_bytes;
+            all += group.bytes;
+        }
+        if let Some(last) = last {
+            self.resources
+                .commits_ended(last, journaled, all - journaled);
+        }
     }
 
     /// Fsyncs written groups when a topic, a checkpoint or a timer requires it, until the logs
@@ -511,6 +538,7 @@ impl GroupCommitter {
             }
             self.flush_began.set(None);
             self.disk_times.fsyncs.add(took);
+            resources.count_fsync(took);
             self.resources.flush_times.observe(took);
             let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
             self.resources.count(|stats| {
@@ -531,7 +559,8 @@ impl GroupCommitter {
             let through = wanting.partition_point(|group| *group <= written);
             wanting.drain(..through);
             drop(wanting);
-            for entry in flushed.iter().flat_map(|group| &group.partitions) {
+            self.allow_write_outs(flushed.iter().filter(|it| it.wants_flush));
+            for entry in flushed.into_iter().flat_map(|group| group.partitions) {
                 entry.log.group_flushed(&entry.journal_position);
             }
             commit_queue.mark_flushed(written);
@@ -576,6 +605,7 @@ impl GroupCommitter {
             wait_for_other_shards(disk).await;
         }
         let _in_flight = is_gathered.then(|| disk.scheduler().gathered_commits().begin_fsync());
+        disk.reserve_seeks(files.further_journals() as u32, now());
         let sync = async {
             let synced = files.sync(storage, is_gathered).await;
             // Each segment had metadata to write.

@@ -2,6 +2,7 @@
 
 use std::ops::Deref;
 
+use super::body_checksum::append_entry_of_batches;
 use super::format::{
     COPY_ALIGNMENT, COPY_MAGIC, ENTRY_HEADER_BYTES, EntryCrcSeed, EntryHeader, GROUP_HEADER_BYTES,
 };
@@ -13,6 +14,7 @@ pub(super) struct CopyBuilder {
     /// The buffer holds zeros from here on, so that padding is mostly in place.
     zeros_from: usize,
     body_length: usize,
+    body_crc: u32,
     entries: usize,
 }
 
@@ -27,7 +29,7 @@ impl CopyBuilder {
         self.body_length
     }
 
-    /// Adds an entry that carries `pieces`, in order.
+    /// Adds an entry that carries `pieces`, in order. They begin with a batch.
     #[inline]
     pub(super) fn push(
         &mut self,
@@ -47,6 +49,7 @@ impl CopyBuilder {
                 .copy_from_slice(&piece);
         }
         assert!(rest.is_empty(), "an entry carries all that it says");
+        self.body_crc = append_entry_of_batches(self.body_crc, &self.buffer[start..][..length]);
         self.body_length += length;
         self.entries += 1;
     }
@@ -60,7 +63,8 @@ impl CopyBuilder {
         self.buffer[end..used.min(length)].fill(0);
         self.zeros_from = if used <= length { end } else { used };
         let (head, body) = self.buffer[..end].split_at_mut(GROUP_HEADER_BYTES);
-        let header = metadata.header(body, std::mem::take(&mut self.entries));
+        let crc = std::mem::take(&mut self.body_crc);
+        let header = metadata.header(body, crc, std::mem::take(&mut self.entries));
         header.encode_as(COPY_MAGIC, head);
         &mut self.buffer
     }

@@ -1,17 +1,19 @@
 //! Computes an extent's CRC from the CRCs of its batches, without reading their bytes again.
 //!
 //! The CRC of a concatenation can be derived from the CRCs of its parts, and that of one part from
-//! the whole and the other part. So for a large batch only the bytes outside the extent are read,
-//! plus the 21 header bytes that its own CRC does not cover.
+//! the whole and the other part. So of a batch only the 21 header bytes that its own CRC does not
+//! cover are read, and of a large one at the extent's edge also the bytes outside.
 
 use std::ops::Range;
 
 use corelog_log_core::partition::Tail;
 use corelog_protocol::record::CRC_COVERS_FROM;
-use corelog_protocol::record::checksum::{first_piece, join, second_piece};
-use crc32c::crc32c_append;
+use corelog_protocol::record::checksum::{first_piece, second_piece};
+use corelog_runtime::{crc32c_append, crc32c_join};
 
-/// A batch with fewer bytes inside the extent is checksummed directly.
+use super::body_checksum::MIN_JOINED_BATCH;
+
+/// A batch at the extent's edge with fewer bytes inside is checksummed directly.
 const MIN_COMBINE_BYTES: u64 = 64 << 10;
 
 /// The CRC-32C of these bytes of a tail.
@@ -31,14 +33,18 @@ pub(super) fn extent_checksum(tail: &Tail, extent: &Range<u64>) -> u32 {
         // The part of the batch's CRC range that is inside the extent.
         let (from, to) = (at.max(covered.start), covered.end.min(extent.end));
         let outside = from - covered.start + (covered.end - to);
-        if to.saturating_sub(from) >= MIN_COMBINE_BYTES && outside < MIN_COMBINE_BYTES / 2 {
+        let part = if outside == 0 && batch.length >= MIN_JOINED_BATCH {
+            batch_checksum(tail, covered.start)
+        } else if to.saturating_sub(from) >= MIN_COMBINE_BYTES && outside < MIN_COMBINE_BYTES / 2 {
             let whole = batch_checksum(tail, covered.start);
             let after = read(0, to, covered.end);
             let up_to = first_piece(whole, after, length(to..covered.end));
-            let part = second_piece(up_to, read(0, covered.start, from), length(from..to));
-            crc = join(read(crc, at, from), part, length(from..to));
-            at = to;
-        }
+            second_piece(up_to, read(0, covered.start, from), length(from..to))
+        } else {
+            continue;
+        };
+        crc = crc32c_join(read(crc, at, from), part, (to - from) as u32);
+        at = to;
     }
     read(crc, at, extent.end)
 }
@@ -49,9 +55,9 @@ fn length(range: Range<u64>) -> usize {
 
 /// The CRC field of the batch whose checksummed range starts at cursor `covered`.
 fn batch_checksum(tail: &Tail, covered: u64) -> u32 {
-    let bytes = tail.slices(covered - 4, covered);
-    let bytes = bytes.flat_map(|slice| slice.to_vec());
-    bytes.fold(0, |crc, byte| crc << 8 | u32::from(byte))
+    let add_byte = |crc: u32, byte: &u8| crc << 8 | u32::from(*byte);
+    let slices = tail.slices(covered - 4, covered);
+    slices.fold(0, |crc, slice| slice.iter().fold(crc, add_byte))
 }
 
 #[cfg(test)]
@@ -99,7 +105,9 @@ mod tests {
 
     #[test]
     fn an_extent_has_the_checksum_of_its_bytes() {
-        let tail = tail_of(&[300, 1 << 20, 100_000, 70, 300_000, 90_000, 90_000, 1 << 20]);
+        let mut lengths = vec![300, 1 << 20, 100_000, 70, 300_000, 90_000, 90_000, 1 << 20];
+        lengths.extend(300..900);
+        let tail = tail_of(&lengths);
         let whole: Vec<u8> = tail
             .slices(0, tail.end())
             .flat_map(|it| it.to_vec())

@@ -13,18 +13,21 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use corelog_log_core::paths::ShardFile;
+use corelog_log_core::resources::Resources;
 use corelog_log_core::{JournalOptions, LogError, LogFailure};
 use corelog_protocol::ShardId;
-use corelog_runtime::{
-    BLOCK, BufferPool, Device, File, Notify, OpenMode, SpacePriority, Storage, is_full, sleep,
-};
+use corelog_runtime::{BLOCK, Device, File, Notify, OpenMode, Storage, is_full, sleep};
 
-/// One write while filling a new file with zeros.
-const FILL_BYTES: usize = 1 << 20;
+use super::zero_fill::fill_with_zeros;
+
 /// One file must be writable while another is recycled.
 const MIN_FILES: usize = 2;
 /// The part of the free space that appends may use before a checkpoint has made progress.
-const FREE_AT_ONCE: f64 = 0.25;
+const FREE_AT_ONCE: f64 = 0.3;
+/// After its last log, a checkpoint leaves this many times the space that the previous one then took.
+const ENDING_MARGIN: f64 = 2.5;
+/// One slow ending may be a hiccup, so it takes no more than this from the next plan.
+const MAX_PLAN_CUT: f64 = 0.15;
 /// Allocation is retried on a full disk, because another shard may be about to shrink its files.
 const TRIES: usize = 100;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -68,6 +71,10 @@ pub struct JournalFiles {
     position: Cell<u64>,
     capacity_freed: Notify,
     checkpoint: Cell<Option<CheckpointProgress>>,
+    /// The part of the free space over which a checkpoint spreads its logs.
+    planned_part: Cell<f64>,
+    /// The number of files, including those that are not filled yet unless the disk is full.
+    allocated_files: Cell<usize>,
 }
 
 #[derive(Clone, Copy)]
@@ -76,26 +83,41 @@ struct CheckpointProgress {
     free_bytes: u64,
     steps: usize,
     done: usize,
+    /// Free journal bytes at its last step.
+    free_at_step: u64,
 }
 
 /// Held by a running checkpoint, to report its progress.
 pub struct CheckpointGuard<'a>(&'a JournalFiles);
 
 impl CheckpointGuard<'_> {
-    pub fn step(&self, steps: usize) {
+    pub fn step(&self) {
         self.0.checkpoint.update(|progress| {
             progress.map(|it| CheckpointProgress {
-                done: it.done + steps,
+                done: it.done + 1,
+                free_at_step: self.0.free_bytes(),
                 ..it
             })
         });
         self.0.capacity_freed.notify_waiters();
     }
+
+    /// How far the checkpoint lags behind appends, from 0 to 1.
+    pub fn backlog(&self) -> f64 {
+        self.0.checkpoint_backlog()
+    }
 }
 
 impl Drop for CheckpointGuard<'_> {
     fn drop(&mut self) {
-        self.0.checkpoint.set(None);
+        if let Some(progress) = self.0.checkpoint.take() {
+            let ending = progress.free_at_step.saturating_sub(self.0.free_bytes());
+            let margin = ENDING_MARGIN * ending as f64 / progress.free_bytes.max(1) as f64;
+            let wanted = 1.0 - margin.clamp(FREE_AT_ONCE, 1.0);
+            self.0
+                .planned_part
+                .update(|part| wanted.max(part - MAX_PLAN_CUT));
+        }
         self.0.capacity_freed.notify_waiters();
     }
 }
@@ -103,13 +125,8 @@ impl Drop for CheckpointGuard<'_> {
 impl JournalFiles {
     /// Allocates all files and prepares the first. [`JournalFiles::prepare`] adds the others in the
     /// background.
-    pub async fn open(
-        storage: &Storage,
-        pool: &BufferPool,
-        dir: &Path,
-        shard: ShardId,
-        options: &JournalOptions,
-    ) -> Result<JournalFiles, LogError> {
+    pub async fn open(resources: &Resources, dir: &Path) -> Result<JournalFiles, LogError> {
+        let (storage, options) = (&resources.storage, &resources.options.journal);
         let files = JournalFiles {
             file_bytes: options.file_bytes,
             prepared: RefCell::default(),
@@ -118,9 +135,13 @@ impl JournalFiles {
             position: Cell::new(0),
             capacity_freed: Notify::new(),
             checkpoint: Cell::new(None),
+            planned_part: Cell::new(1.0 - FREE_AT_ONCE),
+            allocated_files: Cell::new(0),
         };
-        files.allocate_files(storage, dir, shard, options).await?;
-        if !files.prepare(storage, pool, 0).await? {
+        files
+            .allocate_files(storage, dir, resources.shard, options)
+            .await?;
+        if !files.prepare(resources, 0).await? {
             return Err(files.no_room(storage));
         }
         Ok(files)
@@ -163,6 +184,7 @@ impl JournalFiles {
                 Err(_) => return Err(self.no_room(storage)),
             }
         }
+        self.allocated_files.set(index);
         let synced = storage.sync_dir(dir).await;
         synced.map_err(LogError::io("sync", dir))
     }
@@ -178,12 +200,7 @@ impl JournalFiles {
     /// Adds file `index` to the ring if it was allocated, and zero-fills it if it is new. An
     /// existing file of the right size is reused as it is: its groups belong to an earlier
     /// generation. Returns `false` if the disk is full, and may then be called again.
-    pub async fn prepare(
-        &self,
-        storage: &Storage,
-        pool: &BufferPool,
-        index: usize,
-    ) -> Result<bool, LogFailure> {
+    pub async fn prepare(&self, resources: &Resources, index: usize) -> Result<bool, LogFailure> {
         let prepared = self.prepared.borrow_mut().remove(&index);
         let Some(Prepared {
             file,
@@ -194,7 +211,7 @@ impl JournalFiles {
             return Ok(true);
         };
         if !is_filled {
-            let filled = fill_with_zeros(storage, &file, pool, self.file_bytes).await;
+            let filled = fill_with_zeros(resources, &file, index).await;
             if filled.as_ref().is_err_and(is_full) {
                 let prepared = Prepared {
                     file,
@@ -202,6 +219,7 @@ impl JournalFiles {
                     is_filled,
                 };
                 self.prepared.borrow_mut().insert(index, prepared);
+                self.allocated_files.set(self.files.borrow().len());
                 return Ok(false);
             }
             filled.map_err(|error| LogFailure::new("write", &path, &error))?;
@@ -219,6 +237,8 @@ impl JournalFiles {
             }),
             last_sequence: None,
         });
+        self.allocated_files
+            .set(self.files.borrow().len() + self.prepared.borrow().len());
         self.capacity_freed.notify_waiters();
         Ok(true)
     }
@@ -237,25 +257,29 @@ impl JournalFiles {
             free_bytes: self.free_bytes(),
             steps,
             done: 0,
+            free_at_step: self.free_bytes(),
         }));
         CheckpointGuard(self)
     }
 
-    /// How far the running checkpoint lags behind appends: the part that they have used of the space
-    /// that its progress allows. It frees files only at its end, so with all space available at once
-    /// they would fill the journal early and then stall.
+    /// How far the running checkpoint lags behind appends: 0 while they have used no more space than
+    /// was planned for its progress, and 1 at all that its progress allows. It frees files only at its
+    /// end, so with all space available at once they would fill the journal early and then stall.
     pub(crate) fn checkpoint_backlog(&self) -> f64 {
         self.checkpoint.get().map_or(0.0, |checkpoint| {
             let left = checkpoint.steps.saturating_sub(checkpoint.done) as f64;
-            let held_back = (1.0 - FREE_AT_ONCE) * left / checkpoint.steps.max(1) as f64;
+            let done = 1.0 - left / checkpoint.steps.max(1) as f64;
+            let planned = self.planned_part.get() * done;
+            let allowed = FREE_AT_ONCE + (1.0 - FREE_AT_ONCE) * done;
             let used = checkpoint.free_bytes.saturating_sub(self.free_bytes());
-            used as f64 / (checkpoint.free_bytes.max(1) as f64 * (1.0 - held_back))
+            let used = used as f64 / checkpoint.free_bytes.max(1) as f64;
+            (used - planned).max(0.0) / (allowed - planned)
         })
     }
 
     fn free_bytes(&self) -> u64 {
         let full = self.files_in_use().max(1) as u64 - 1;
-        let others = self.files.borrow().len() as u64 - 1;
+        let others = self.allocated_files.get() as u64 - 1;
         (others - full) * self.file_bytes + self.file_bytes - self.position.get()
     }
 
@@ -320,7 +344,7 @@ impl JournalFiles {
     /// Whether half of the files are full, which triggers a checkpoint. Larger checkpoints are more
     /// efficient, but appends need the other half in the meantime.
     pub fn is_half_used(&self) -> bool {
-        self.files_in_use() > self.files.borrow().len() / 2
+        self.files_in_use() > self.allocated_files.get() / 2
     }
 
     /// Files that hold groups no checkpoint covers, the active one included.
@@ -358,29 +382,4 @@ async fn open_preallocated(storage: &Storage, path: &Path, bytes: u64) -> io::Re
         path: path.to_owned(),
         is_filled,
     })
-}
-
-async fn fill_with_zeros(
-    storage: &Storage,
-    file: &File,
-    pool: &BufferPool,
-    bytes: u64,
-) -> io::Result<()> {
-    let step = FILL_BYTES.min(usize::try_from(bytes).unwrap_or(FILL_BYTES));
-    let mut buffer = pool.aligned_wait(step.next_multiple_of(BLOCK)).await;
-    buffer.fill(0);
-    let mut position = 0;
-    while position < bytes {
-        let length = usize::try_from(bytes - position)
-            .unwrap_or(buffer.len())
-            .min(buffer.len());
-        buffer.truncate(length);
-        // These zeros can wait, so they leave the metadata's part of the reserve alone.
-        let write = || file.write_buffer_at(&buffer, position);
-        storage
-            .with_space(SpacePriority::Compaction, length as u64, write)
-            .await?;
-        position += length as u64;
-    }
-    Ok(())
 }

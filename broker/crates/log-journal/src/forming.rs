@@ -20,6 +20,8 @@ pub(super) const GROUP_BYTES: usize = 4 << 20;
 pub(super) const GATHERED_GROUP_BYTES: usize = 8 << 20;
 const GATHERED_INLINE_BYTES: usize = 3 << 20;
 const _: () = assert!(GATHERED_INLINE_BYTES + MAX_THRESHOLD + 2 * MAX_CHUNK_BYTES < JOURNAL_BYTES);
+/// A group reserves entries for no more logs, because it may take few of those that are queued.
+const RESERVED_PARTITIONS: usize = 256;
 /// Recovery reads and writes journaled bytes about this many times, and an extent's once.
 const JOURNALED_RECOVERY_COST: u64 = 4;
 
@@ -27,6 +29,7 @@ const JOURNALED_RECOVERY_COST: u64 = 4;
 pub(super) struct PartitionEntry {
     pub(super) log: Rc<PartitionLog>,
     pub(super) journal_position: JournalPosition,
+    pub(super) has_deferred_extents: bool,
 }
 
 /// A large chunk, or consecutive small ones, that go directly to their segment, in one write.
@@ -85,18 +88,32 @@ impl FormingGroup {
     ) -> FormingGroup {
         assert!(builder.is_empty(), "a group starts empty");
         let (commit_queue, journal) = (&resources.commit_queue, &resources.options.journal);
+        if commit_queue.has_released() {
+            // An append that a group takes without a copy would wait for the group's write.
+            resources.copies.copy_now();
+        }
         let (max_bytes, inline_limit) = match is_gathered {
             true => (
                 GATHERED_GROUP_BYTES,
                 GATHERED_INLINE_BYTES.min(journal.quarter_file()),
             ),
+            // A step of released logs is larger where an operation costs as much as a usual group.
+            false
+                if commit_queue.has_released()
+                    && commit_queue.step_bytes() > journal.group_inline_bytes() =>
+            {
+                (
+                    GROUP_BYTES,
+                    GATHERED_INLINE_BYTES.min(journal.quarter_file()),
+                )
+            }
             false => (GROUP_BYTES, journal.group_inline_bytes()),
         };
         let mut group = FormingGroup {
             sequence: commit_queue.last_allocated() + 1,
             builder,
             bypassing: Vec::new(),
-            partitions: Vec::new(),
+            partitions: Vec::with_capacity(commit_queue.queued_logs().min(RESERVED_PARTITIONS)),
             wants_flush: false,
             has_fsync_waiters: false,
             has_deferred: false,
@@ -126,7 +143,7 @@ impl FormingGroup {
                 commit_queue.unpop(queued);
                 break;
             }
-            if !take_from(&log, &mut group) {
+            if !take_from(resources, &log, &mut group) {
                 // Requeue at the back, so that one busy log cannot fill every group.
                 commit_queue.requeue(queued);
             }
@@ -162,8 +179,9 @@ impl FormingGroup {
                 (header, Some(bytes))
             }
         };
+        // Whoever saves a block asks for its fsync when that is needed.
+        self.wants_flush |= header.kind != EntryKind::Block;
         self.builder.push(header, bytes);
-        self.wants_flush = true;
     }
 
     /// The remaining capacity for inline bytes.

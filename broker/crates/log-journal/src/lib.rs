@@ -1,6 +1,7 @@
 //! The commit journal, a write-ahead log shared by a shard's partitions: its format, group commit,
 //! and scanning for recovery.
 
+mod body_checksum;
 mod bypass;
 mod cache_ring;
 mod commit;
@@ -15,13 +16,15 @@ mod group;
 mod invariants;
 pub mod partial_blocks;
 mod progress_file;
+mod ring_growth;
 pub mod ring_scan;
 mod scan;
 mod unflushed;
+mod zero_fill;
 
 pub use cache_ring::CacheRing;
 pub use commit::GroupCommitter;
-pub use files::JournalFiles;
+pub use files::{CheckpointGuard, JournalFiles};
 pub use group::{GroupBuilder, GroupMetadata};
 pub use progress_file::ProgressFile;
 pub use scan::{Prefetched, ScannedBody, ScannedGroup, ScannedJournal, scan_shard_journals};

@@ -41,6 +41,11 @@ impl UnsyncedFiles {
         self.segments.len()
     }
 
+    /// The journal files that need an fsync, beyond the first.
+    pub(super) fn further_journals(&self) -> usize {
+        self.journals.len().saturating_sub(1)
+    }
+
     pub(super) fn add(&mut self, other: &Self) {
         add_new(&mut self.journals, &other.journals);
         add_new(&mut self.segments, &other.segments);

@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 /// An append is late after this multiple of the usual p99, and never before `MIN_LATE`.
-const LATE_FACTOR: f64 = 1.5;
+pub(super) const LATE_FACTOR: f64 = 1.5;
 const MIN_LATE: Duration = Duration::from_micros(250);
 /// The part of the appends that may be late.
 const TOLERATED: f64 = 0.01;
@@ -28,6 +28,12 @@ const BUCKETS: usize = 26 * BUCKETS_PER_OCTAVE as usize;
 const MIN_APPENDS: u64 = 32;
 const MAX_APPENDS: u64 = 1 << 14;
 
+/// The factor by which a background rate changes after a window, if the part `late` of the appends or
+/// commits beside it was late.
+pub(super) fn change_for(late: f64) -> f64 {
+    (GAIN * (TOLERATED - late)).exp().max(MIN_CHANGE)
+}
+
 /// What the shards saw in one window.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LatencySample {
@@ -45,7 +51,7 @@ impl LatencySample {
             return rate;
         }
         let late = self.late_appends as f64 / self.appends as f64;
-        let change = (GAIN * (TOLERATED - late)).exp().max(MIN_CHANGE);
+        let change = change_for(late);
         match change < 1.0 || self.has_waited {
             true => (rate * change).max(MIN_RATE),
             false => rate,

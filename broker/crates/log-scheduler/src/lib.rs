@@ -4,51 +4,45 @@
 //! [`ShardDisk`] reports completions and does the waiting. Shards count and reserve in atomics. The
 //! one that sees a window end updates the model and publishes the result, and no other waits for it.
 
-mod gather_rule;
 mod gathered_commits;
 mod latency_limit;
 mod model;
-mod rate_limit;
+mod pacer;
+mod planner;
 mod shard_disk;
 mod shares;
+mod window;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
-use corelog_runtime::Instant;
+use corelog_runtime::{Instant, RateLimiter};
 
-use gather_rule::{GatherRule, GatherSample};
 use gathered_commits::GatheredCommits;
 use latency_limit::{INITIAL_RATE, LatencySample};
-use model::{DeviceModel, Sample};
-pub use rate_limit::RateLimit;
-pub use shard_disk::{IoKind, ShardDisk};
+pub use pacer::Pacer;
+use planner::{MAX_UTILIZATION, Planner};
+pub use shard_disk::{DiskStats, IoKind, ShardDisk};
 pub use shares::IoClass;
-use shares::{CLASSES, ClassUsage, divide};
+use shares::{CLASSES, divide};
+use window::Window;
 
 /// The name by which operators turn on the trace of the estimates.
 const TARGET: &str = "corelog_log::resources::disk_scheduler";
 
 /// The model is updated this often. Longer than the time slices of cgroups' throttles.
 const WINDOW: Duration = Duration::from_millis(200);
-/// The device stood still if no late operation completed for this long. Those slices are shorter too.
-const STANDSTILL: Duration = Duration::from_millis(150);
 /// Estimates may be wrong, so together they hold a commit back for no longer than this.
 pub const MAX_COMMIT_DELAY: Duration = Duration::from_millis(50);
-/// The part of the device's time that commits and background I/O may take together.
-const MAX_UTILIZATION: f64 = 0.9;
-/// The part that background I/O gets whatever commits take.
-const MIN_BACKGROUND: f64 = 0.2;
-/// Background I/O is halved if commits were late for this part of a window, and else grows by a step.
-const LATE_COMMITS: f64 = 0.02;
-const BACKGROUND_STEP: f64 = 0.1;
 /// The part of the IOPS that commits may take. Each takes a write and an fsync.
 const COMMIT_IOPS: f64 = 0.7;
 const OPERATIONS_PER_COMMIT: f64 = 2.0;
 /// Idle time earns this much credit, so that a lone operation starts at once.
 const BURST: Duration = Duration::from_millis(4);
+/// A wait is split, to check whether it is still wanted.
+const LONGEST_SLEEP: Duration = Duration::from_millis(10);
 /// No disk moves more in the time of a seek.
 const MAX_BYTES_PER_OPERATION: u64 = 4 << 20;
 /// Fewer unsynced bytes than this stall nothing, and may wait for `journal.flush.ms`.
@@ -66,6 +60,16 @@ pub struct DiskOptions {
     pub has_volatile_cache: bool,
     /// The most unsynced bytes that `journal.recovery.ms` allows.
     pub max_unsynced_bytes: Option<u64>,
+    /// What an earlier run found, perhaps on another device. Each applies once it is met again.
+    pub earlier_limits: DiskLimits,
+}
+
+/// The rates at which a device was saturated. Zero stands for none.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DiskLimits {
+    pub bytes_per_second: u64,
+    pub iops: u64,
 }
 
 impl Default for DiskOptions {
@@ -75,6 +79,7 @@ impl Default for DiskOptions {
             iops: None,
             has_volatile_cache: true,
             max_unsynced_bytes: None,
+            earlier_limits: DiskLimits::default(),
         }
     }
 }
@@ -85,17 +90,23 @@ pub struct DiskScheduler {
     options: DiskOptions,
     /// The times below are in nanoseconds after this.
     origin: OnceLock<Instant>,
+    /// The number of shards that use the disk.
+    shards: AtomicU64,
     window: Window,
     /// Only ever taken with `try_lock`.
     planner: Mutex<Planner>,
     bandwidth: AtomicF64,
     iops: AtomicF64,
+    bytes_per_operation: AtomicU64,
+    /// The fields of [`DiskLimits`].
+    limits: [AtomicU64; 2],
     is_saturated: AtomicBool,
     gathers_commits: AtomicBool,
     gathered_commits: GatheredCommits,
     classes: [ClassState; CLASSES],
-    /// The end of the time that commits have reserved.
-    commits_until: AtomicU64,
+    commits: RateLimiter,
+    /// The time of all shards' operations on a device that seeks.
+    seeks: RateLimiter,
     /// Background I/O yields to commits until then.
     yields_until: AtomicU64,
     /// Bytes written since the last fsync began.
@@ -108,7 +119,7 @@ pub struct DiskScheduler {
 struct LatencyLimit {
     /// In bytes per second.
     rate: AtomicF64,
-    reserved_until: AtomicU64,
+    limiter: RateLimiter,
     /// It applies until then, for want of newer appends.
     applies_until: AtomicU64,
     /// The limited I/O may delay appends now, so their latency is not the usual one.
@@ -142,45 +153,11 @@ pub struct SmallAppends {
     pub bypassed: u64,
 }
 
-/// The counters of the current window.
-#[derive(Debug, Default)]
-struct Window {
-    began: AtomicU64,
-    all: Completions,
-    commits: Completions,
-    /// Bytes of small appends that waited for an fsync, and of those that bypassed the journal.
-    small_sync_bytes: AtomicU64,
-    small_bypassed_bytes: AtomicU64,
-    /// Bytes that commits write, but that a class has paid for.
-    admitted_append_bytes: AtomicU64,
-}
-
-#[derive(Debug, Default)]
-struct Completions {
-    bytes: AtomicU64,
-    operations: AtomicU64,
-    /// For how long some operation was late, and when the last such time ended.
-    late: AtomicU64,
-    late_until: AtomicU64,
-    stood_still: AtomicBool,
-}
-
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct ClassState {
     /// The part of the device's time that the class may take.
     part: AtomicF64,
-    reserved_until: AtomicU64,
-    /// The device's time that it took in the current window, and whether it had to wait.
-    used: AtomicU64,
-    has_waited: AtomicBool,
-}
-
-#[derive(Debug)]
-struct Planner {
-    model: DeviceModel,
-    /// The most that background I/O may take without making commits late.
-    background_limit: f64,
-    gather_rule: GatherRule,
+    limiter: RateLimiter,
 }
 
 impl Default for DiskScheduler {
@@ -192,26 +169,27 @@ impl Default for DiskScheduler {
 impl DiskScheduler {
     #[doc(hidden)]
     pub fn new(options: DiskOptions) -> Self {
-        let model = DeviceModel::new(options.bytes_per_second, options.iops);
+        let planner = Planner::new(&options);
+        let (model, limits) = (&planner.model, planner.model.limits());
         Self {
             options,
             origin: OnceLock::new(),
+            shards: AtomicU64::new(0),
             window: Window::default(),
             bandwidth: AtomicF64::new(model.bandwidth()),
             iops: AtomicF64::new(model.iops()),
-            planner: Mutex::new(Planner {
-                model,
-                background_limit: MAX_UTILIZATION,
-                gather_rule: GatherRule::default(),
-            }),
+            bytes_per_operation: AtomicU64::new(model.bytes_per_operation()),
+            limits: [limits.bytes_per_second, limits.iops].map(AtomicU64::new),
+            planner: Mutex::new(planner),
             is_saturated: AtomicBool::new(false),
             gathers_commits: AtomicBool::new(false),
             gathered_commits: GatheredCommits::default(),
             classes: std::array::from_fn(|_| ClassState {
                 part: AtomicF64::new(MAX_UTILIZATION),
-                ..ClassState::default()
+                limiter: RateLimiter::default(),
             }),
-            commits_until: AtomicU64::new(0),
+            commits: RateLimiter::default(),
+            seeks: RateLimiter::default(),
             yields_until: AtomicU64::new(0),
             unsynced_bytes: AtomicU64::new(0),
             latency_limit: LatencyLimit {
@@ -227,11 +205,23 @@ impl DiskScheduler {
         self.bandwidth.get()
     }
 
+    /// The [`DiskOptions::earlier_limits`] for the next run.
+    #[doc(hidden)]
+    pub fn limits(&self) -> DiskLimits {
+        let [bytes_per_second, iops] = self.limits.each_ref().map(|it| it.load(Relaxed));
+        DiskLimits {
+            bytes_per_second,
+            iops,
+        }
+    }
+
     /// The bytes that cost as much as an operation. Zero while no limit of IOPS is known.
     #[doc(hidden)]
     #[inline]
     pub fn bytes_per_operation(&self) -> u64 {
-        ((self.bandwidth.get() / self.iops.get()) as u64).min(MAX_BYTES_PER_OPERATION)
+        self.bytes_per_operation
+            .load(Relaxed)
+            .min(MAX_BYTES_PER_OPERATION)
     }
 
     /// Whether the device was saturated recently.
@@ -264,13 +254,18 @@ impl DiskScheduler {
         if seconds <= 0.0 {
             return now;
         }
-        let turn = self.reserve(&self.commits_until, Duration::from_secs_f64(seconds), now);
+        let turn = self
+            .commits
+            .reserve(Duration::from_secs_f64(seconds), BURST, now);
+        if turn <= now {
+            return now;
+        }
+        self.window.has_lingered.store(true, Relaxed);
         if turn - now <= patience || self.options.iops.is_some() {
             return turn;
         }
         // Commits that start before their turns must not push later turns ever further away.
-        self.commits_until
-            .fetch_min(self.nanos(now + MAX_COMMIT_DELAY), Relaxed);
+        self.commits.limit_debt(MAX_COMMIT_DELAY, now);
         now + patience
     }
 
@@ -282,10 +277,8 @@ impl DiskScheduler {
             self.yields_until.store(self.nanos(now + WINDOW), Relaxed);
         }
         let window = &self.window;
-        window.small_sync_bytes.fetch_add(small.bytes, Relaxed);
-        window
-            .small_bypassed_bytes
-            .fetch_add(small.bypassed, Relaxed);
+        window.small_bytes.fetch_add(small.bytes, Relaxed);
+        window.bypassed_bytes.fetch_add(small.bypassed, Relaxed);
     }
 
     #[doc(hidden)]
@@ -323,8 +316,8 @@ impl DiskScheduler {
         }
         let limit = &self.latency_limit;
         limit.has_io.store(true, Relaxed);
-        let interval = Duration::from_secs_f64(bytes as f64 / limit.rate.get());
-        let start = self.reserve(&limit.reserved_until, interval, now);
+        let interval = RateLimiter::cost(bytes, limit.rate.get());
+        let start = limit.limiter.reserve(interval, BURST, now);
         if start > now {
             limit.has_waited.store(true, Relaxed);
         }
@@ -345,32 +338,13 @@ impl DiskScheduler {
             return now;
         }
         let (state, cost) = (&self.classes[class as usize], self.cost(bytes, 1));
-        state.used.fetch_add(nanos(cost), Relaxed);
+        self.window.used[class as usize].fetch_add(nanos(cost), Relaxed);
         let interval = cost.mul_f64((1.0 - backlog).clamp(0.0, 1.0) / state.part.get());
-        let start = self.reserve(&state.reserved_until, interval, now);
+        let start = state.limiter.reserve(interval, BURST, now);
         if start > now {
-            state.has_waited.store(true, Relaxed);
+            self.window.has_waited[class as usize].store(true, Relaxed);
         }
         start
-    }
-
-    /// Adds `interval` to a reservation. Returns the start of that interval.
-    fn reserve(&self, until: &AtomicU64, interval: Duration, now: Instant) -> Instant {
-        let at = self.nanos(now);
-        let start = |until: u64| until.max(at.saturating_sub(nanos(BURST)));
-        let extend = |until| Some(start(until).saturating_add(nanos(interval)));
-        let (Ok(before) | Err(before)) = until.fetch_update(Relaxed, Relaxed, extend);
-        now + Duration::from_nanos(start(before).saturating_sub(at))
-    }
-
-    /// Counts an operation that has completed, `late` after it should have.
-    fn completed(&self, bytes: u64, late: Duration, is_commit: bool, now: Instant) {
-        let (window, at) = (&self.window, self.nanos(now));
-        window.all.add(bytes, late, at);
-        if is_commit {
-            window.commits.add(bytes, late, at);
-        }
-        self.advance(now);
     }
 
     /// Ends the window if it is over, and plans the next.
@@ -393,50 +367,29 @@ impl DiskScheduler {
     }
 
     fn plan(&self, planner: &mut Planner, span: Duration) {
-        let part_of = |time: Duration| time.div_duration_f64(span);
-        let usage = self.classes.each_ref().map(|class| ClassUsage {
-            used: part_of(Duration::from_nanos(class.used.swap(0, Relaxed))),
-            has_waited: class.has_waited.swap(false, Relaxed),
-        });
-        let commits = self.window.commits.take(span);
-        let admitted = self.window.admitted_append_bytes.swap(0, Relaxed);
-        let commit_bytes = commits.bytes.saturating_sub(admitted);
-        let unused = MAX_UTILIZATION - part_of(self.cost(commit_bytes, commits.operations));
-        let unused = unused.max(MIN_BACKGROUND);
-        let has_background = usage.iter().any(|class| class.used > 0.0);
-        let are_commits_late = has_background && part_of(commits.late) >= LATE_COMMITS;
-        planner.background_limit = match are_commits_late {
-            true => (planner.background_limit.min(unused) / 2.0).max(MIN_BACKGROUND),
-            false => (planner.background_limit + BACKGROUND_STEP).min(MAX_UTILIZATION),
-        };
-        let has_waited = usage.iter().any(|class| class.has_waited);
-        let (model, all) = (&mut planner.model, self.window.all.take(span));
-        model.update(Sample {
-            wants_more: has_waited && !are_commits_late && planner.background_limit >= unused / 2.0,
-            ..all
-        });
+        let usage = self.window.take(span);
+        let background = planner.update(&usage);
+        let gathers = planner.gathers_commits(&usage);
+        let model = &planner.model;
         self.bandwidth.set(model.bandwidth());
         self.iops.set(model.iops());
+        self.bytes_per_operation
+            .store(model.bytes_per_operation(), Relaxed);
+        self.limits[0].store(model.limits().bytes_per_second, Relaxed);
+        self.limits[1].store(model.limits().iops, Relaxed);
         self.is_saturated.store(model.is_saturated(), Relaxed);
-        let bandwidth_of = |bytes: u64| part_of(self.cost(bytes, 0));
-        let is_full = model.is_saturated() && bandwidth_of(all.bytes) >= MAX_UTILIZATION;
-        let sample = GatherSample {
-            span,
-            is_saturated: model.is_saturated(),
-            overload: if is_full { 1.0 } else { part_of(all.late) },
-            small_appends: bandwidth_of(self.window.small_sync_bytes.swap(0, Relaxed)),
-            bypassed: bandwidth_of(self.window.small_bypassed_bytes.swap(0, Relaxed)),
-        };
-        let gathers = planner.gather_rule.update(sample);
         self.gathers_commits.store(gathers, Relaxed);
         tracing::trace!(
             target: TARGET,
             bandwidth = model.bandwidth().round(),
             iops = model.iops().round(),
             gathers,
-            ?sample
+            background,
+            small_appends = usage.small_appends.round(),
+            bypassed = usage.bypassed.round(),
+            sample = ?usage.device
         );
-        let parts = divide(unused.min(planner.background_limit), &usage);
+        let parts = divide(background, &usage.classes);
         for (class, part) in self.classes.iter().zip(parts) {
             class.part.set(part);
         }
@@ -474,34 +427,6 @@ impl DiskScheduler {
     #[inline]
     fn nanos(&self, time: Instant) -> u64 {
         nanos(time - *self.origin.get_or_init(|| time - WINDOW))
-    }
-}
-
-impl Completions {
-    fn add(&self, bytes: u64, late: Duration, at: u64) {
-        self.bytes.fetch_add(bytes, Relaxed);
-        self.operations.fetch_add(1, Relaxed);
-        if !late.is_zero() {
-            // Operations that are late at the same time count once.
-            let uncounted = at.saturating_sub(self.late_until.fetch_max(at, Relaxed));
-            let late = nanos(late).min(uncounted);
-            if late >= nanos(STANDSTILL) {
-                self.stood_still.store(true, Relaxed);
-            }
-            self.late.fetch_add(late, Relaxed);
-        }
-    }
-
-    #[inline]
-    fn take(&self, span: Duration) -> Sample {
-        Sample {
-            span,
-            bytes: self.bytes.swap(0, Relaxed),
-            operations: self.operations.swap(0, Relaxed),
-            late: Duration::from_nanos(self.late.swap(0, Relaxed)),
-            stood_still: self.stood_still.swap(false, Relaxed),
-            wants_more: false,
-        }
     }
 }
 

@@ -5,19 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use corelog_runtime::{BLOCK, Instant, Semaphore, now, sleep_until, turn_time};
+use corelog_runtime::{
+    BLOCK, Instant, MAX_IO, RateLimiter, Semaphore, idle_time, now, run_queue_time, sleep_until,
+    turn_time,
+};
 
 use super::latency_limit::UsualLatency;
-use super::{CLASSES, DiskScheduler, IoClass, RateLimit};
+use super::{BURST, CLASSES, DiskScheduler, IoClass, LONGEST_SLEEP, MAX_UTILIZATION, WINDOW};
 
 /// An operation is late after this many times its usual latency, twice its transfer time, and
 /// [`JITTER`].
 const LATE_FACTOR: u32 = 4;
 const JITTER: Duration = Duration::from_millis(1);
-/// A wait is split, to check whether it is still wanted.
-const LONGEST_SLEEP: Duration = Duration::from_millis(10);
-/// Shorter waits for a rate limit accumulate, because timers are coarser than this.
-const SHORTEST_SLEEP: Duration = Duration::from_millis(2);
 /// A commit queues behind the background I/O in flight, so that takes steps of this duration.
 const STEP: Duration = Duration::from_micros(250);
 const MIN_STEP_BYTES: usize = 64 << 10;
@@ -28,6 +27,10 @@ const BACKPRESSURE_FROM: f64 = 0.5;
 const MAX_BACKPRESSURE: Duration = Duration::from_secs(1);
 /// A shard reports its appends this often, so that they seldom touch what all shards share.
 const REPORT_INTERVAL: Duration = Duration::from_millis(20);
+/// A device whose every operation takes this long serves one at a time.
+const MIN_SEEK: Duration = Duration::from_millis(4);
+/// Commits may leave such a device no gap, so paced work waits no longer for one.
+const MAX_GAP_WAIT: Duration = Duration::from_millis(200);
 
 /// Each has its own usual latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,9 +45,28 @@ pub struct ShardDisk {
     scheduler: Arc<DiskScheduler>,
     /// About the tenth percentile of each kind's latency, without the transfer.
     usual: [Cell<Option<Duration>>; 4],
+    /// The time of the fastest operation so far.
+    shortest: Cell<Option<Duration>>,
     classes: [ClassQueue; CLASSES],
     usual_latency: UsualLatency,
     appends: Cell<UnreportedAppends>,
+    /// The last reading of [`run_queue_time`], and by what part of the time it had grown.
+    run_queue: Cell<Option<(Instant, Duration)>>,
+    cpu_wait: Cell<f64>,
+    delayed_commits: Cell<u64>,
+    commit_delay: Cell<Duration>,
+}
+
+/// The scheduler's estimates, and what they have cost one shard's commits.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct DiskStats {
+    pub bytes_per_second: u64,
+    /// Zero while no limit is known.
+    pub iops: u64,
+    pub is_saturated: bool,
+    pub delayed_commits: u64,
+    pub commit_delay: Duration,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -60,17 +82,29 @@ struct ClassQueue {
     /// Only the first operation has a reservation, so that the others follow the newest plan, and
     /// cost nothing if they are cancelled.
     first: Semaphore,
-    /// The upper bound from the settings.
-    limit: RefCell<Option<Arc<RateLimit>>>,
+    /// The upper bound from the settings, in bytes per second.
+    limit: RefCell<Option<(f64, Arc<RateLimiter>)>>,
+}
+
+impl Drop for ShardDisk {
+    fn drop(&mut self) {
+        self.scheduler.shards.fetch_sub(1, Relaxed);
+    }
 }
 
 impl ShardDisk {
     pub fn new(scheduler: Arc<DiskScheduler>) -> Self {
+        scheduler.shards.fetch_add(1, Relaxed);
         Self {
             scheduler,
             usual: Default::default(),
+            shortest: Cell::default(),
             usual_latency: UsualLatency::default(),
             appends: Cell::default(),
+            run_queue: Cell::default(),
+            cpu_wait: Cell::default(),
+            delayed_commits: Cell::default(),
+            commit_delay: Cell::default(),
             classes: std::array::from_fn(|_| ClassQueue {
                 first: Semaphore::new(1),
                 limit: RefCell::new(None),
@@ -83,8 +117,36 @@ impl ShardDisk {
         &self.scheduler
     }
 
-    pub fn set_limit(&self, class: IoClass, limit: Arc<RateLimit>) {
+    /// Bounds `class` together with all other users of `limiter`.
+    /// This shard's part of a rate that is meant for the whole disk.
+    #[inline]
+    pub fn share_of(&self, rate: f64) -> f64 {
+        rate / self.scheduler.shards.load(Relaxed) as f64
+    }
+
+    pub fn set_limit(&self, class: IoClass, bytes_per_second: u64, limiter: Arc<RateLimiter>) {
+        let limit = (bytes_per_second.max(1) as f64, limiter);
         self.classes[class as usize].limit.replace(Some(limit));
+    }
+
+    pub fn stats(&self) -> DiskStats {
+        // No completion ends the window of an idle disk.
+        self.scheduler.advance(now());
+        let is_limited = self.scheduler.bytes_per_operation() > 0;
+        let found = is_limited.then(|| self.scheduler.limits().iops);
+        DiskStats {
+            bytes_per_second: self.scheduler.bandwidth() as u64,
+            iops: self.scheduler.options.iops.or(found).unwrap_or(0),
+            is_saturated: self.scheduler.is_saturated(),
+            delayed_commits: self.delayed_commits.get(),
+            commit_delay: self.commit_delay.get(),
+        }
+    }
+
+    /// Counts a commit that back-pressure, lingering or gathering has held back.
+    pub fn commit_waited(&self, delay: Duration) {
+        self.delayed_commits.update(|count| count + 1);
+        self.commit_delay.update(|sum| sum + delay);
     }
 
     /// Whether background I/O yields to commits now.
@@ -171,32 +233,70 @@ impl ShardDisk {
             let limited = (bytes as f64 * (1.0 - backlog)) as u64;
             turn = turn.max(self.scheduler.reserve_beside_appends(limited, asked));
         }
-        let allowed = queue
-            .limit
-            .borrow()
-            .as_ref()
-            .map(|it| it.spend(bytes, asked));
-        let allowed = allowed.filter(|it| *it - asked >= SHORTEST_SLEEP);
+        let allowed = queue.limit.borrow().as_ref().map(|(rate, limiter)| {
+            let cost = RateLimiter::cost(bytes, *rate);
+            limiter.reserve(cost, Duration::ZERO, asked) + cost
+        });
+        // Short waits accumulate, because timers are coarse.
+        let allowed = allowed.filter(|it| *it - asked >= BURST / 2);
         let start = allowed.map_or(turn, |it| it.max(turn));
         while now() < start && !is_urgent() {
             sleep_until(start.min(now() + LONGEST_SLEEP)).await;
         }
     }
 
+    /// On a device that seeks, waits until it has served what all shards have asked of it, and
+    /// reserves it for `operations` that can wait.
+    pub async fn wait_for_gap(&self, operations: u32, is_urgent: impl Fn() -> bool) {
+        let asked = now();
+        loop {
+            let busy = self.scheduler.seeks.debt(now());
+            if busy.is_zero() || asked.elapsed() >= MAX_GAP_WAIT || is_urgent() {
+                return self.reserve_seeks(operations, now());
+            }
+            sleep_until(now() + busy.min(LONGEST_SLEEP)).await;
+        }
+    }
+
+    /// On a device that seeks, reserves it for `operations` without waiting for a gap.
+    #[inline]
+    pub fn reserve_seeks(&self, operations: u32, now: Instant) {
+        if let Some(seek) = self.shortest.get().filter(|it| *it >= MIN_SEEK) {
+            let (seeks, time) = (&self.scheduler.seeks, seek * operations);
+            seeks.reserve(time.div_f64(MAX_UTILIZATION), Duration::ZERO, now);
+            seeks.limit_debt(MAX_GAP_WAIT, now);
+        }
+    }
+
     /// Runs one operation of `bytes`, and tells the model how it went. The bytes of an fsync are
     /// those that it flushes.
     pub async fn run<T>(&self, kind: IoKind, bytes: u64, io: impl Future<Output = T>) -> T {
-        let began = now();
+        let (began, idle) = (now(), idle_time());
+        match kind {
+            // It has waited for a gap.
+            IoKind::WriteOut => {}
+            // The runtime splits a large write.
+            IoKind::Commit => self.reserve_seeks(bytes.div_ceil(MAX_IO as u64) as u32, began),
+            IoKind::Fsync | IoKind::Read => self.reserve_seeks(1, began),
+        }
         let result = io.await;
+        self.completed(kind, bytes, began, idle);
+        result
+    }
+
+    /// The operation `began` when the shard's [`idle_time`] was `idle`.
+    fn completed(&self, kind: IoKind, bytes: u64, began: Instant, idle: Duration) {
         let ended = now();
         let (took, transfer) = (ended - began, self.scheduler.cost(bytes, 0));
+        self.shortest
+            .update(|it| Some(it.map_or(took, |it| it.min(took))));
         let latency = took.saturating_sub(transfer).max(took / 8);
         let usual = self.usual[kind as usize].get().unwrap_or(latency);
-        let late = took.saturating_sub(usual * LATE_FACTOR + 2 * transfer + JITTER);
+        let allowed = usual * LATE_FACTOR + 2 * transfer + JITTER;
         // A late operation counts little, or lasting saturation would soon look usual.
         let usual = match latency < usual {
             true => usual - usual / 32,
-            false if late.is_zero() => usual + usual / 256,
+            false if took <= allowed => usual + usual / 256,
             false => usual + usual / 4096,
         };
         self.usual[kind as usize].set(Some(usual.max(Duration::from_micros(5))));
@@ -204,24 +304,39 @@ impl ShardDisk {
             self.scheduler.unsynced_bytes.fetch_add(bytes, Relaxed);
         }
         let moved = if kind == IoKind::Fsync { 0 } else { bytes };
+        self.scheduler.window.add(1, moved);
+        if took > allowed {
+            self.count_late(
+                kind,
+                took - allowed,
+                idle_time().saturating_sub(idle),
+                ended,
+            );
+        }
+        self.scheduler.advance(ended);
+    }
+
+    #[cold]
+    fn count_late(&self, kind: IoKind, late: Duration, idle: Duration, now: Instant) {
+        if self
+            .run_queue
+            .get()
+            .is_none_or(|it| now - it.0 >= WINDOW / 2)
+            && let Some(waited) = run_queue_time()
+            && let Some((then, before)) = self.run_queue.replace(Some((now, waited)))
+        {
+            let part = waited.saturating_sub(before).div_duration_f64(now - then);
+            self.cpu_wait.set(part);
+        }
         let is_commit = matches!(kind, IoKind::Commit | IoKind::Fsync);
-        self.scheduler.completed(moved, late, is_commit, ended);
-        result
+        let (window, at) = (&self.scheduler.window, self.scheduler.nanos(now));
+        window.add_late(late, idle, is_commit, self.cpu_wait.get(), at);
     }
 
     /// Counts operations that were not timed, and their bytes.
     #[inline]
     pub fn count(&self, operations: u64, bytes: u64) {
-        let all = &self.scheduler.window.all;
-        all.operations.fetch_add(operations, Relaxed);
-        all.bytes.fetch_add(bytes, Relaxed);
-    }
-
-    /// Counts appends that have waited for a class, so that they do not count as commits too.
-    #[inline]
-    pub fn count_admitted_appends(&self, bytes: u64) {
-        let window = &self.scheduler.window;
-        window.admitted_append_bytes.fetch_add(bytes, Relaxed);
+        self.scheduler.window.add(operations, bytes);
     }
 
     #[inline]

@@ -1,11 +1,9 @@
-//! The classes of background I/O, and how they divide the device's time that commits leave.
+//! The classes of background I/O, and how they divide the device's time that other I/O leaves.
 
-/// Background I/O. Commits, the metadata log and a fetch's reads other than read-ahead have no
-/// class, and never wait for one.
+/// Background I/O. Commits, write-outs, the metadata log and a fetch's reads other than read-ahead
+/// have no class, and never wait for one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IoClass {
-    /// From tails to segments, also for checkpoints.
-    WriteOut,
     /// For consumers of old records.
     ReadAhead,
     /// Reads and writes for followers that catch up, and for repairs.
@@ -27,7 +25,7 @@ impl IoClass {
 }
 
 /// The shares, in the order of [`IoClass`].
-const SHARES: [f64; 7] = [40.0, 20.0, 20.0, 10.0, 8.0, 2.0, 10.0];
+const SHARES: [f64; 6] = [20.0, 20.0, 10.0, 8.0, 2.0, 10.0];
 pub(super) const CLASSES: usize = SHARES.len();
 
 /// What a class did in the last window.
@@ -69,14 +67,14 @@ mod tests {
 
     #[test]
     fn classes_that_all_wait_get_their_shares() {
-        assert_eq!(percent([WAITING; CLASSES]), [18, 9, 9, 5, 4, 1, 5]);
+        assert_eq!(percent([WAITING; CLASSES]), [14, 14, 7, 6, 1, 7]);
     }
 
     #[test]
     fn an_unused_share_goes_to_the_others() {
         let mut usage = [ClassUsage::default(); CLASSES];
         assert_eq!(percent(usage), [50; CLASSES]);
-        usage[IoClass::WriteOut as usize].used = 0.2;
+        usage[IoClass::Upload as usize].used = 0.2;
         usage[IoClass::ReadAhead as usize] = WAITING;
         usage[IoClass::Compaction as usize] = WAITING;
         let parts = percent(usage);
@@ -87,10 +85,10 @@ mod tests {
     #[test]
     fn no_class_starves() {
         let mut usage = [WAITING; CLASSES];
-        usage[IoClass::WriteOut as usize] = ClassUsage {
+        usage[IoClass::ReadAhead as usize] = ClassUsage {
             used: 1.0,
             has_waited: false,
         };
-        assert_eq!(percent(usage)[1..], [9, 9, 5, 4, 1, 5]);
+        assert_eq!(percent(usage)[1..], [14, 7, 6, 1, 7]);
     }
 }

@@ -71,7 +71,7 @@ pub use corelog_log_core::{
     CompactionConfig, CompactionOptions, JournalOptions, LogConfig, LogOptions,
 };
 pub use corelog_log_core::{Generation, canary, observer};
-pub use corelog_log_scheduler::{DiskOptions, DiskScheduler, RateLimit};
+pub use corelog_log_scheduler::{DiskLimits, DiskOptions, DiskScheduler, DiskStats};
 pub use opening::{CreatedLogs, DirSnapshot, NewPartition};
 pub use quarantine::quarantine_in;
 pub use recovery::{

@@ -8,25 +8,26 @@ use std::time::Duration;
 
 use corelog_log_core::canary::{Canary, is_planted};
 use corelog_log_core::compaction::Compaction;
+use corelog_log_core::options::RING_GROWTH;
 use corelog_log_core::partition::{OpenLogs, PartitionLog, directory, write_out_large_tails};
 use corelog_log_core::paths::{DATA_FOLDER, JOURNAL_FOLDER};
 use corelog_log_core::resources::{FetchMemory, LogStats, Resources, TaskTracker, failure_marker};
 use corelog_log_core::segments::Segments;
 use corelog_log_journal::{CacheRing, GroupCommitter, JournalFiles, ProgressFile};
 use corelog_log_reading::SegmentReaders;
-use corelog_log_scheduler::{IoClass, RateLimit};
+use corelog_log_scheduler::{DiskStats, IoClass};
 use corelog_protocol::record::BatchView;
 use corelog_protocol::record::scan::{ScanError, ScanRules, ScannedRecord};
 use corelog_protocol::{Offset, ShardId};
 use corelog_runtime::{
-    BufferPool, Charge, DiskUse, FreeSpace, Permit, Semaphore, Storage, timeout,
+    BufferPool, Charge, DiskUse, FreeSpace, Permit, RateLimiter, Semaphore, Storage, timeout,
 };
 use corelog_telemetry::metrics::HistogramSnapshot;
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, select};
 
 use super::checkpoint::Checkpointer;
-use super::scrub::CheckpointScrub;
+use super::scrub::{CheckpointScrub, RepairError, pace_for, scrub_segment};
 use super::{Generation, LogError, LogFailure, LogOptions};
 
 /// How often a replica's removal checks whether its checkpoint is blocked on a full disk.
@@ -80,13 +81,7 @@ impl ShardLog {
     ) -> Result<ShardLog, LogError> {
         options.check()?;
         let resources = Resources::new(storage, &pool, options, shard, generation);
-        let journal = JournalFiles::open(
-            &resources.storage,
-            &resources.memory.journal,
-            Path::new(JOURNAL_FOLDER),
-            shard,
-            &resources.options.journal,
-        );
+        let journal = JournalFiles::open(&resources, Path::new(JOURNAL_FOLDER));
         let journal = Rc::new(journal.await?);
         let segments = Segments::new(&resources);
         let readers = SegmentReaders::new(&resources);
@@ -323,8 +318,14 @@ impl ShardLog {
     /// Replaces [`CompactionOptions::bytes_per_second`](crate::CompactionOptions) by a limit that
     /// other shards share.
     #[doc(hidden)]
-    pub fn limit_compaction(&self, limit: Arc<RateLimit>) {
-        self.resources().disk.set_limit(IoClass::Compaction, limit);
+    pub fn limit_compaction(&self, bytes_per_second: u64, limiter: Arc<RateLimiter>) {
+        let disk = &self.resources().disk;
+        disk.set_limit(IoClass::Compaction, bytes_per_second, limiter);
+    }
+
+    #[doc(hidden)]
+    pub fn disk_stats(&self) -> DiskStats {
+        self.resources().disk.stats()
     }
 
     /// Lets appends at `written` be acknowledged from the page cache ring. Brokers below feature
@@ -332,6 +333,17 @@ impl ShardLog {
     #[doc(hidden)]
     pub fn use_cache_ring(&self) {
         self.resources().copies.is_enabled.set(true);
+    }
+
+    /// Lets the page cache ring grow, and hold rolls. Brokers below feature level 7 replay only its
+    /// first 64 MiB.
+    #[doc(hidden)]
+    pub fn let_cache_ring_grow(&self) {
+        let resources = self.resources();
+        if !resources.copies.may_grow.replace(true) {
+            let bytes = RING_GROWTH * resources.options.journal.ring_bytes();
+            resources.commit_queue.set_max_ring_bytes(bytes);
+        }
     }
 
     /// Why this shard's log directory stopped, if it did.
@@ -485,6 +497,34 @@ impl ShardLog {
         if !checkpoints.keep_manifests.replace(true) && self.logs().len() > 0 {
             checkpoints.request();
         }
+    }
+
+    /// Like [`crate::Scrub::scrub_segment`]. Beside producers, it reads evenly at this pace.
+    #[doc(hidden)]
+    pub fn scrub_evenly(
+        log: &PartitionLog,
+        base: Offset,
+        bytes_per_second: f64,
+    ) -> LocalBoxFuture<'_, Result<u64, RepairError>> {
+        Box::pin(scrub_segment(log, base, bytes_per_second))
+    }
+
+    /// The pace at which the scrub reads all open logs well within `interval`.
+    #[doc(hidden)]
+    pub fn scrub_bytes_per_second(&self, interval: Duration) -> f64 {
+        let bytes: u64 = self.logs().all().iter().map(|log| log.size_bytes()).sum();
+        pace_for(bytes, interval)
+    }
+
+    /// Lets a checkpoint free the segments below the log start offsets. Beside producers and on a disk
+    /// with room, that checkpoint is paced, and this does not wait for it.
+    #[doc(hidden)]
+    pub fn checkpoint_for_retention(&self) -> LocalBoxFuture<'_, Result<(), LogError>> {
+        if !self.resources().may_free_space_slowly() {
+            return self.checkpoint_now();
+        }
+        self.resources().checkpoints.request();
+        Box::pin(async { Ok(()) })
     }
 
     /// Waits for a checkpoint that begins now: from then on nothing written before is replayed.
@@ -657,7 +697,7 @@ impl ShardLog {
 async fn prepare_journal(resources: Rc<Resources>, journal: Rc<JournalFiles>) {
     let mut index = 1;
     while index < resources.options.journal.files && !resources.lifecycle.is_stopped() {
-        let prepared = journal.prepare(&resources.storage, &resources.memory.journal, index);
+        let prepared = journal.prepare(&resources, index);
         match prepared.await {
             Ok(true) => index += 1,
             Ok(false) => resources.disk_space.pause().await,

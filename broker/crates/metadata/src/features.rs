@@ -37,6 +37,8 @@ pub const STORE_LEASE_LEVEL: u16 = 7;
 pub const DRAIN_MOVES_LEVEL: u16 = 7;
 /// A node that supports this level tells its rack, and chooses the first voters by rack.
 pub const VOTER_RACKS_LEVEL: u16 = 7;
+/// The page cache ring may grow beyond what an older build would replay, and may hold rolls.
+pub(crate) const RING_GROWTH_LEVEL: u16 = 7;
 
 /// The inclusive range of feature levels that a node supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -122,6 +122,12 @@ impl MetadataImage {
         self.feature_level >= super::CACHE_RING_LEVEL
     }
 
+    /// Whether the feature level allows the page cache ring to grow.
+    #[doc(hidden)]
+    pub fn grows_cache_ring(&self) -> bool {
+        self.feature_level >= super::features::RING_GROWTH_LEVEL
+    }
+
     /// Whether the feature level allows users, ACLs and quotas.
     pub fn supports_security(&self) -> bool {
         self.feature_level >= SECURITY_LEVEL

@@ -25,6 +25,9 @@ pub const BLOCK: usize = 4096;
 
 /// Bounds the linear search of the free list. The budget bounds its bytes.
 const FREE_LIST_MAX: usize = 256;
+/// A longer free list stays within this fraction of the budget. A cache evicts many small buffers at
+/// once, and the allocator would give their pages back just before they are needed again.
+const LONG_FREE_LIST_DIVISOR: usize = 16;
 
 /// The shard's buffer budget is exhausted. Release memory or wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -249,6 +252,7 @@ impl BufferPool {
         let memory = self.pool.memory(held.bytes());
         AppendBuffer(Rc::new(Filled {
             len: Cell::new(0),
+            _padding: [0; 3],
             pooled: self.pooled(memory, held),
         }))
     }
@@ -303,8 +307,9 @@ impl Pool {
     /// Reuses or allocates exactly `len` bytes. The caller has already charged the budget.
     fn memory(&self, len: usize) -> Memory {
         let mut free_list = self.free_list.borrow_mut();
-        if let Some(index) = free_list.iter().rposition(|memory| memory.len() == len)
-            && let Some(memory) = free_list.remove(index)
+        let oldest = free_list.len().saturating_sub(FREE_LIST_MAX);
+        if let Some(index) = free_list.range(oldest..).rposition(|it| it.len() == len)
+            && let Some(memory) = free_list.remove(oldest + index)
         {
             self.free_list_bytes.set(self.free_list_bytes.get() - len);
             return memory;
@@ -318,7 +323,10 @@ impl Pool {
     fn trim_free_list(&self) {
         let free = self.blocks.available() * BLOCK;
         let mut free_list = self.free_list.borrow_mut();
-        while self.free_list_bytes.get() > free || free_list.len() > FREE_LIST_MAX {
+        while self.free_list_bytes.get() > free
+            || free_list.len() > FREE_LIST_MAX
+                && self.free_list_bytes.get() > self.budget / LONG_FREE_LIST_DIVISOR
+        {
             let Some(memory) = free_list.pop_front() else {
                 return;
             };
@@ -340,6 +348,7 @@ impl Pool {
 
 /// Memory that returns to its pool on drop.
 #[derive(Debug)]
+#[repr(C)]
 struct PooledMemory {
     /// `None` only while it is being dropped.
     memory: Option<Memory>,
@@ -426,11 +435,15 @@ impl DerefMut for AlignedBuffer {
     }
 }
 
-/// The state shared by an `AppendBuffer` and its slices.
+/// The state shared by an `AppendBuffer` and its slices. What they read comes first, after the
+/// reference counts.
 #[derive(Debug)]
+#[repr(C)]
 struct Filled {
     len: Cell<usize>,
     pooled: PooledMemory,
+    /// Makes the allocation two cache lines long, which the allocator then aligns.
+    _padding: [usize; 3],
 }
 
 impl Drop for Filled {
@@ -452,6 +465,7 @@ impl AppendBuffer {
         assert!(capacity <= BLOCK, "larger buffers come from a pool");
         Self(Rc::new(Filled {
             len: Cell::new(0),
+            _padding: [0; 3],
             pooled: PooledMemory {
                 memory: Some(Memory::on_heap(capacity)),
                 charged: None,
@@ -579,6 +593,19 @@ pub struct BufferSlice {
 }
 
 impl BufferSlice {
+    /// Does not read the buffer.
+    #[doc(hidden)]
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.end - self.start
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.start == self.end
+    }
+
     /// Returns a subslice. The range is relative to this slice.
     #[inline]
     pub fn slice(&self, range: Range<usize>) -> BufferSlice {

@@ -179,7 +179,7 @@ impl Storage {
 
     /// Makes these files and their directory entries durable with one syncfs(2). Returns `false`,
     /// with no guarantee, if that is unsupported, hides errors (before Linux 5.8), or would be slow
-    /// because of other programs' dirty pages. As with [`File::sync_data`], an error must not be
+    /// because of other files' dirty pages. As with [`File::sync_data`], an error must not be
     /// retried.
     pub async fn sync_together(&self, files: &[&Path]) -> io::Result<bool> {
         match &self.root {

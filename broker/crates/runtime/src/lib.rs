@@ -18,6 +18,7 @@
 mod backend;
 mod buffer;
 mod canary;
+mod crc;
 mod executor;
 mod fs;
 mod header_crc;
@@ -28,7 +29,9 @@ mod net;
 mod observer;
 #[cfg(feature = "glommio")]
 mod on_glommio;
+mod prefetch;
 mod probe;
+mod rate_limiter;
 mod read_buffer;
 mod real;
 mod resource_limits;
@@ -40,6 +43,7 @@ mod sync;
 mod task;
 #[doc(hidden)]
 pub mod testing;
+mod thread_times;
 mod time;
 pub mod tls;
 mod turn;
@@ -53,6 +57,8 @@ use ring as engine;
 pub use buffer::{
     AlignedBuffer, AppendBuffer, BLOCK, BufferPool, BufferSlice, Charge, OutOfBudget,
 };
+#[doc(hidden)]
+pub use crc::{crc32c_append, crc32c_join};
 pub use executor::{ExecutorOptions, ShardThread, available_cpus, launch_shard, launch_shard_on};
 #[doc(hidden)]
 pub use fs::FileStamp;
@@ -69,10 +75,13 @@ pub use mesh::{Mesh, MeshFull, MeshPort, MeshSender, Progress, latest, remote};
 pub use net::{
     AcceptedSocket, ByLocalAddress, Connection, Listener, ListeningSocket, ReadHalf, WriteHalf,
 };
+#[doc(hidden)]
+pub use prefetch::{CACHE_LINE, prefetch, prefetch_bytes};
 pub use probe::{
     Finding, MachineReport, Severity, grow_descriptor_table, open_descriptors, probe_machine,
     probe_machine_for, raise_open_files_limit, use_small_pages,
 };
+pub use rate_limiter::RateLimiter;
 pub use read_buffer::ReadBuffer;
 #[doc(hidden)]
 pub use real::sync_tree;
@@ -83,6 +92,7 @@ pub use sync::{
     Closed, Event, Notified, Notify, Permit, Semaphore, ShutdownSignal, WaitFor, oneshot, queue,
 };
 pub use task::{Task, beside, spawn, spawn_boxed, spawn_unboxed, yield_now, yield_to_ready_tasks};
+pub use thread_times::{idle_time, run_queue_time};
 pub use time::{
     Alarm, Elapsed, Instant, now, random_u64, sleep, sleep_until, thread_cpu_time, timeout,
     turn_time,

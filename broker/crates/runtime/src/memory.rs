@@ -19,11 +19,12 @@ use super::engine;
 
 /// A block of aligned memory of fixed size.
 #[derive(Debug)]
+#[repr(C)]
 pub(super) struct Memory {
-    block: Block,
     start: NonNull<u8>,
     len: usize,
     initialised: usize,
+    block: Block,
 }
 
 #[derive(Debug)]

@@ -425,6 +425,13 @@ impl ReadHalf {
 pub struct WriteHalf(Rc<Stream>);
 
 impl WriteHalf {
+    /// Prefetches the state that a write needs.
+    #[doc(hidden)]
+    #[inline]
+    pub fn prefetch(&self) {
+        crate::prefetch(&*self.0);
+    }
+
     /// See [`Connection::write_all_vectored`].
     pub async fn write_all_vectored(&mut self, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
         self.0.write_all_vectored(parts).await

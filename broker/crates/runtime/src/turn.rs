@@ -30,12 +30,21 @@ pub(crate) const PHASES: [Phase; 4] = [
     Phase::SendResponses,
 ];
 
+/// With fewer hooks in a phase, their state is most likely still in the CPU's cache.
+const PREFETCH_MIN_HOOKS: usize = 64;
+/// How many hooks ahead the prefetching begins.
+const PREFETCH_STEPS: usize = 5;
+
 pub trait TurnHook {
     /// Set while the hook is queued. Only the runtime changes it.
     fn is_scheduled(&self) -> &Cell<bool>;
 
     /// Runs with no task in progress, so nothing is borrowed.
     fn run(self: Rc<Self>);
+
+    /// Prefetches the state that lies `depth` pointers from this hook. In a long queue, the hook is
+    /// asked for the depths 0 to 4 in turn, each before one of the hooks ahead of it runs.
+    fn prefetch(&self, _depth: usize) {}
 }
 
 /// Runs `hook` in `phase`, unless it is scheduled already. Does nothing outside an executor.
@@ -88,7 +97,11 @@ impl TurnHooks {
 
     #[inline]
     pub(crate) fn pop(&self, phase: Phase) -> Option<Rc<dyn TurnHook>> {
-        let hook = self.0[phase as usize].borrow_mut().pop_front()?;
+        let mut queue = self.0[phase as usize].borrow_mut();
+        let hook = queue.pop_front()?;
+        if queue.len() >= PREFETCH_MIN_HOOKS {
+            prefetch_next(&queue);
+        }
         hook.is_scheduled().set(false);
         Some(hook)
     }
@@ -101,6 +114,13 @@ impl TurnHooks {
     #[inline]
     pub(crate) fn has(&self, phase: Phase) -> bool {
         !self.0[phase as usize].borrow().is_empty()
+    }
+}
+
+#[inline(never)]
+fn prefetch_next(queue: &VecDeque<Rc<dyn TurnHook>>) {
+    for (depth, hook) in queue.range(..PREFETCH_STEPS).rev().enumerate() {
+        hook.prefetch(depth);
     }
 }
 

@@ -43,6 +43,7 @@
 // The public modules are for `corelog-simulation`.
 mod acl_mode;
 mod certificates;
+mod disk_limits;
 mod exposure;
 mod initial_users;
 mod last_runs;

@@ -82,6 +82,9 @@ impl ShardState {
         if new.uses_cache_ring() {
             self.storage.log().use_cache_ring();
         }
+        if new.grows_cache_ring() {
+            self.storage.log().let_cache_ring_grow();
+        }
         let mut changes = self.ownership().changes(&self.image(), &new);
         self.update_replication(&new, &changes.deleted);
         self.replicas.set_latest_image(&new);

@@ -81,7 +81,7 @@ async fn round(router: &Router, interval: &RetentionInterval<'_>) -> bool {
         return false;
     }
     if needs_checkpoint.get()
-        && let Err(error) = shard.storage.log().checkpoint_now().await
+        && let Err(error) = shard.storage.log().checkpoint_for_retention().await
     {
         tracing::warn!("cannot remove the files of deleted segments yet: {error}");
     }

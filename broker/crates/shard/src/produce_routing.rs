@@ -13,7 +13,7 @@ use corelog_replica::partition::{
 };
 use corelog_runtime::remote::ReplySender;
 use corelog_runtime::{TurnHook, spawn_unboxed, timeout};
-use corelog_types::{ApiError, TransactionalProducer};
+use corelog_types::{ApiError, TopicPartition, TransactionalProducer};
 use futures_util::future::{join, join_all};
 
 use super::backpressure::Backpressure;
@@ -86,6 +86,11 @@ impl Router {
 }
 
 impl ProduceRouting<'_> {
+    /// Has the CPU load the state of the `next` partition while it appends to the one before.
+    pub fn prefetch(&self, next: TopicPartition) {
+        self.router.shard.replicas.prefetch(next);
+    }
+
     #[inline]
     pub fn submit(&mut self, command: ProduceCommand<BatchesRef<'_>>, ticket: ProduceTicket) {
         let (shard, id) = (&self.router.shard, command.topic_partition);
@@ -111,6 +116,10 @@ impl ProduceRouting<'_> {
         match location {
             PartitionLocation::Local(partition) => {
                 let origin = shard.coordinators.origin(self.txn_producer.clone());
+                if self.local_bytes > 0 {
+                    // It arrives while the batches are validated.
+                    partition.prefetch_append();
+                }
                 self.local_bytes += command.batches.len();
                 let may_append = self.local_bytes <= APPENDED_AT_ONCE;
                 partition.submit(command, origin, self.protocol, ticket, may_append);
@@ -190,7 +199,11 @@ pub(super) fn serve_produce(
     txn_producer: Option<&TransactionalProducer>,
 ) -> usize {
     let (outcomes, mut bytes) = (Rc::<ProduceOutcomes>::default(), 0);
-    for command in commands {
+    let mut commands = commands.into_iter();
+    while let Some(command) = commands.next() {
+        if let Some(next) = commands.as_slice().first() {
+            shard.replicas.prefetch(next.topic_partition);
+        }
         let id = command.topic_partition;
         let partition = local_partition(shard, id);
         if command.acks == Acks::None && shard.must_forward(id, partition.as_deref().ok()) {

@@ -2,7 +2,7 @@
 //! read index that their leader leases depend on, and their pending opens, repairs and transfers.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -28,8 +28,8 @@ pub(super) enum PartitionSlot {
 }
 
 pub(super) struct Replicas {
-    slots: RefCell<foldhash::HashMap<TopicPartition, PartitionSlot>>,
-    offline: RefCell<BTreeSet<TopicPartition>>,
+    open: RefCell<foldhash::HashMap<TopicPartition, Rc<Partition>>>,
+    offline: RefCell<BTreeMap<TopicPartition, ApiError>>,
     quorum_confirmations: Rc<RefCell<QuorumConfirmations>>,
     /// The image that the open partitions have their roles from. The shard's own image catches up
     /// once partitions have been opened and deleted.
@@ -46,7 +46,7 @@ pub(super) struct Replicas {
 impl Replicas {
     pub(super) fn new(mailbox_capacity: usize) -> Self {
         Self {
-            slots: RefCell::default(),
+            open: RefCell::default(),
             offline: RefCell::default(),
             quorum_confirmations: Rc::default(),
             latest_image: RefCell::default(),
@@ -67,14 +67,21 @@ impl Replicas {
     }
 
     pub(super) fn get(&self, id: TopicPartition) -> Option<PartitionSlot> {
-        self.slots.borrow().get(&id).cloned()
+        let offline = || self.offline.borrow().get(&id).cloned();
+        self.get_open(id)
+            .map(PartitionSlot::Open)
+            .or_else(|| offline().map(PartitionSlot::Offline))
     }
 
     #[inline]
     pub(super) fn get_open(&self, id: TopicPartition) -> Option<Rc<Partition>> {
-        match self.slots.borrow().get(&id)? {
-            PartitionSlot::Open(partition) => Some(Rc::clone(partition)),
-            PartitionSlot::Offline(_) => None,
+        self.open.borrow().get(&id).cloned()
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self, id: TopicPartition) {
+        if let Some(partition) = self.open.borrow().get(&id) {
+            partition.prefetch();
         }
     }
 
@@ -89,20 +96,21 @@ impl Replicas {
     }
 
     pub(super) fn insert(&self, id: TopicPartition, slot: PartitionSlot) {
+        self.remove(id);
         match slot {
-            PartitionSlot::Open(_) => self.offline.borrow_mut().remove(&id),
-            PartitionSlot::Offline(_) => self.offline.borrow_mut().insert(id),
-        };
-        self.slots.borrow_mut().insert(id, slot);
+            PartitionSlot::Open(partition) => drop(self.open.borrow_mut().insert(id, partition)),
+            PartitionSlot::Offline(error) => drop(self.offline.borrow_mut().insert(id, error)),
+        }
     }
 
     pub(super) fn remove(&self, id: TopicPartition) -> Option<PartitionSlot> {
-        self.offline.borrow_mut().remove(&id);
-        self.slots.borrow_mut().remove(&id)
+        let open = self.open.borrow_mut().remove(&id).map(PartitionSlot::Open);
+        let offline = self.offline.borrow_mut().remove(&id);
+        open.or(offline.map(PartitionSlot::Offline))
     }
 
     pub(super) fn len(&self) -> usize {
-        self.slots.borrow().len()
+        self.open.borrow().len() + self.offline()
     }
 
     /// The number of offline partitions.
@@ -111,26 +119,21 @@ impl Replicas {
     }
 
     pub(super) fn find_offline<T>(&self, find: impl Fn(TopicPartition) -> Option<T>) -> Option<T> {
-        self.offline.borrow().iter().copied().find_map(find)
+        self.offline.borrow().keys().copied().find_map(find)
     }
 
     /// In order, so that a seed replays exactly.
     pub(super) fn ids(&self) -> Vec<TopicPartition> {
-        let mut ids: Vec<TopicPartition> = self.slots.borrow().keys().copied().collect();
+        let mut ids: Vec<TopicPartition> = self.open.borrow().keys().copied().collect();
+        ids.extend(self.offline.borrow().keys());
         ids.sort_unstable();
         ids
     }
 
     /// In the order of their ids, so that a seed replays exactly.
     pub(super) fn open(&self) -> Vec<Rc<Partition>> {
-        let slots = self.slots.borrow();
-        let mut open: Vec<_> = slots
-            .iter()
-            .filter_map(|(id, slot)| match slot {
-                PartitionSlot::Open(partition) => Some((*id, Rc::clone(partition))),
-                PartitionSlot::Offline(_) => None,
-            })
-            .collect();
+        let by_id = self.open.borrow();
+        let mut open: Vec<_> = by_id.iter().map(|(id, it)| (*id, Rc::clone(it))).collect();
         open.sort_unstable_by_key(|(id, _)| *id);
         open.into_iter().map(|(_, partition)| partition).collect()
     }

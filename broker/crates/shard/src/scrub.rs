@@ -2,7 +2,7 @@
 //!
 //! A hash of the broker, the partition and the base offset gives each segment its moment in the
 //! interval. So no progress is stored, and the replicas of a segment are read at different times.
-//! The disk scheduler paces the reads, and `batch_repair` acts on what they find.
+//! The reads take the pace that the interval needs, and `batch_repair` acts on what they find.
 
 use std::cell::Cell;
 use std::hash::BuildHasher;
@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log::{PartitionLog, RepairError, Scrub};
+use corelog_log::{PartitionLog, RepairError, Scrub, ShardLog};
 use corelog_protocol::Offset;
 use corelog_runtime::{Instant, now, sleep, unix_millis, yield_now};
 use foldhash::quality::FixedState;
@@ -66,6 +66,8 @@ pub(super) async fn scrub_logs(shard: Rc<ShardState>, interval: Duration) {
 
 /// Checks the segments whose moment lies in `window`, and those that lack checksums.
 async fn round(shard: &ShardState, window: &Range<u64>, interval_ms: u64) {
+    let interval = Duration::from_millis(interval_ms);
+    let pace = shard.storage.log().scrub_bytes_per_second(interval);
     for (visited, id) in (1..).zip(shard.replicas.ids()) {
         if visited % PARTITIONS_PER_YIELD == 0 {
             yield_now().await;
@@ -81,7 +83,7 @@ async fn round(shard: &ShardState, window: &Range<u64>, interval_ms: u64) {
         for base in log.segments().into_iter().map(|it| it.base_offset) {
             let moment = FixedState::default().hash_one((shard.broker_id(), id, base));
             if is_due(moment, window, interval_ms) && !awaiting_repair.contains_key(&base) {
-                scrub(shard, &log, base).await;
+                scrub(shard, &log, base, pace).await;
             }
         }
     }
@@ -93,11 +95,11 @@ fn is_due(moment: u64, window: &Range<u64>, interval_ms: u64) -> bool {
     wait < window.end - window.start
 }
 
-async fn scrub(shard: &ShardState, log: &PartitionLog, base: Offset) {
-    let mut scrubbed = log.scrub_segment(base).await;
+async fn scrub(shard: &ShardState, log: &PartitionLog, base: Offset, bytes_per_second: f64) {
+    let mut scrubbed = ShardLog::scrub_evenly(log, base, bytes_per_second).await;
     if matches!(scrubbed, Err(RepairError::Interrupted)) {
         // A truncation or a compaction must not make the segment wait for another interval.
-        scrubbed = log.scrub_segment(base).await;
+        scrubbed = ShardLog::scrub_evenly(log, base, bytes_per_second).await;
     }
     match scrubbed {
         Ok(bytes) => shard.scrub_stats.scrubbed_bytes.update(|sum| sum + bytes),

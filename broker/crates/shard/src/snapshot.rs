@@ -314,6 +314,7 @@ impl ShardState {
         if let Some(tiering) = self.tiering.get() {
             tiering.shared.add_metrics(&mut snapshot);
         }
+        self.add_disk_scheduler_metrics(&mut snapshot);
         snapshot.cpu_time = thread_cpu_time();
         let offline = self.replicas.offline() as u64;
         snapshot.gauges.push((
@@ -329,5 +330,41 @@ impl ShardState {
             .failure()
             .map(|failure| failure.to_string());
         snapshot
+    }
+
+    fn add_disk_scheduler_metrics(&self, snapshot: &mut ShardSnapshot) {
+        let disk = self.storage.log().disk_stats();
+        snapshot.counters.extend([
+            (
+                "commits_delayed",
+                "Commits that the disk scheduler held back.",
+                disk.delayed_commits,
+            ),
+            (
+                "commit_delay_microseconds",
+                "Time for which the disk scheduler held commits back.",
+                u64::try_from(disk.commit_delay.as_micros()).unwrap_or(u64::MAX),
+            ),
+        ]);
+        // All shards share one scheduler.
+        if self.id() == ShardId::new(0) {
+            snapshot.gauges.extend([
+                (
+                    "disk_estimated_bytes_per_second",
+                    "The bandwidth by which the disk scheduler plans.",
+                    disk.bytes_per_second,
+                ),
+                (
+                    "disk_estimated_iops",
+                    "The IOPS by which the disk scheduler plans, or 0 while it knows no limit.",
+                    disk.iops,
+                ),
+                (
+                    "disk_saturated",
+                    "1 when the disk was at one of its limits in the last seconds.",
+                    u64::from(disk.is_saturated),
+                ),
+            ]);
+        }
     }
 }

@@ -5,11 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use corelog_config::{BrokerConfig, ByteSize};
-use corelog_log::RateLimit;
 use corelog_metadata::MetadataImage;
 use corelog_objects::{ErrorKind, ObjectStore, StoreConfig};
 use corelog_remote::{LogPrefix, OBJECT_BYTES, PIECE_BYTES, SNAPSHOT_INTERVAL, TopicFile};
-use corelog_runtime::{Instant, now, sleep_until};
+use corelog_runtime::{Instant, RateLimiter, now, sleep_until};
 
 use crate::failure::{Backoff, Failure};
 use crate::lease::LeaseAccess;
@@ -190,7 +189,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// A rate limit whose setting may change.
 #[derive(Default)]
 pub(crate) struct Rate {
-    limit: Mutex<Option<(ByteSize, RateLimit)>>,
+    limit: Mutex<Option<(ByteSize, RateLimiter)>>,
     held_until: Mutex<Option<Instant>>,
 }
 
@@ -206,8 +205,9 @@ impl Rate {
         let allowed_at = {
             let mut current = lock(&self.limit);
             current.take_if(|(known, _)| *known != rate);
-            let new = || (rate, RateLimit::new(rate.get(), now()));
-            current.get_or_insert_with(new).1.spend(bytes, now())
+            let (_, limiter) = current.get_or_insert_with(|| (rate, RateLimiter::default()));
+            let cost = RateLimiter::cost(bytes, rate.get().max(1) as f64);
+            limiter.reserve(cost, Duration::ZERO, now()) + cost
         };
         while now() < allowed_at && limit() == Some(rate) {
             let until = allowed_at.min(now() + RATE_CHECK_INTERVAL);

@@ -215,6 +215,7 @@ fn belongs_in_data_directory(path: &Path) -> bool {
     const NAMES: &[&str] = &[
         ".lock",
         ".polling-probe",
+        "disk_limits",
         "disk_probe",
         "quorum_probe",
         "meta.properties",

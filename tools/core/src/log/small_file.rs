@@ -13,7 +13,7 @@ pub(crate) const LARGEST_TEXT: u64 = 16 << 20;
 /// `.index`, `.timeindex` and `.txnindex`.
 pub(crate) const LARGEST_INDEX: u64 = 64 << 20;
 /// A shard's page cache ring.
-pub(crate) const LARGEST_RING: u64 = 64 << 20;
+pub(crate) const LARGEST_RING: u64 = 192 << 20;
 /// Checkpoints and saved blocks.
 pub(crate) const LARGEST_CHECKPOINT: u64 = 64 << 30;
 

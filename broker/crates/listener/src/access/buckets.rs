@@ -3,11 +3,10 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use corelog_runtime::Instant;
+use corelog_runtime::{Instant, RateLimiter};
 
 /// How much unused quota a client can save up.
 const BURST: Duration = Duration::from_secs(1);
@@ -36,54 +35,30 @@ impl QuotaBuckets {
         } = &mut *table;
         if next_sweep.is_none_or(|due| due <= now) {
             // A bucket outlives its connections until it is full, or reconnecting would refill it.
-            buckets.retain(|_, it| Arc::strong_count(it) > 1 || !it.time_to_fill(now).is_zero());
+            buckets.retain(|_, it| Arc::strong_count(it) > 1 || !it.0.debt(now).is_zero());
             *next_sweep = Some(now + SWEEP_INTERVAL);
         }
         let own = Some(buckets.hasher().hash_one(key));
         let key = own.filter(|_| buckets.len() < BUCKETS_MAX || buckets.contains_key(&own));
-        let new = || {
-            Arc::new(Bucket {
-                created: now,
-                full_at: AtomicU64::new(0),
-            })
-        };
-        Arc::clone(buckets.entry(key).or_insert_with(new))
+        Arc::clone(buckets.entry(key).or_default())
     }
 }
 
-/// Counts in time: a request costs its size divided by the rate.
-#[derive(Debug)]
-pub(super) struct Bucket {
-    created: Instant,
-    /// In nanoseconds since `created`.
-    full_at: AtomicU64,
-}
+/// A request costs its size divided by the rate. The bucket is full while the limiter has no debt.
+#[derive(Debug, Default)]
+pub(super) struct Bucket(RateLimiter);
 
 impl Bucket {
     /// Returns [`Bucket::debt`] after the charge.
     pub(super) fn charge(&self, cost: Duration, now: Instant) -> Duration {
-        let (cost, now) = (nanos(cost), nanos(now.duration_since(self.created)));
-        let charged = |full_at: u64| full_at.max(now).saturating_add(cost);
-        let relaxed = Ordering::Relaxed;
-        let (Ok(before) | Err(before)) = self
-            .full_at
-            .fetch_update(relaxed, relaxed, |it| Some(charged(it)));
-        Duration::from_nanos(charged(before) - now).saturating_sub(BURST)
+        let full_at = self.0.reserve(cost, Duration::ZERO, now) + cost;
+        (full_at - now).saturating_sub(BURST)
     }
 
     /// How long until the clients are within their quota again.
     pub(super) fn debt(&self, now: Instant) -> Duration {
-        self.time_to_fill(now).saturating_sub(BURST)
+        self.0.debt(now).saturating_sub(BURST)
     }
-
-    fn time_to_fill(&self, now: Instant) -> Duration {
-        let full_at = Duration::from_nanos(self.full_at.load(Ordering::Relaxed));
-        (self.created + full_at).duration_since(now)
-    }
-}
-
-fn nanos(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

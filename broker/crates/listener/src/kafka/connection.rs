@@ -178,7 +178,8 @@ impl Connection {
         let running = Running::new(&self.responses, fetch::run);
         let mut responding = pin!(maybe_done(sender::respond(self, &running)));
         let receiving = self.receive(&mut receiver, &running);
-        let better_shard = sender::receive_and_respond(receiving, responding.as_mut()).await;
+        let better_shard =
+            sender::receive_and_respond(&**self, receiving, responding.as_mut()).await;
         if let Some(shard) = better_shard {
             let write_half = self.sender.detach().expect("nothing is being sent");
             // Boxed, so that this path does not enlarge every connection's task.

@@ -44,7 +44,9 @@ impl Deadlines {
     /// The deadline for a response that waits for the ISR.
     #[inline]
     pub fn for_in_sync_replicas(self, partition: Option<&PartitionImage>) -> Instant {
-        match partition.is_some_and(|it| it.in_sync_replicas.len() > 1) {
+        // With the default timeout, the partition need not be loaded from memory.
+        let differs = self.with_followers != self.leader_only;
+        match differs && partition.is_some_and(|it| it.in_sync_replicas.len() > 1) {
             true => self.with_followers,
             false => self.leader_only,
         }

@@ -18,7 +18,7 @@ use corelog_security::canary::{Canary, is_planted};
 use corelog_shard::{FetchParams, Reader};
 
 use super::context::{RequestContext, Response};
-use super::fetch_partitions::{CachedPartition, SentOffsets};
+use super::fetch_partitions::{CachedPartition, PartitionResult, SentOffsets};
 use super::fetch_reply::FetchReply;
 use super::fetch_session::Fetch;
 use super::list_offsets::{DEBUGGING_REPLICA_ID, isolation_level};
@@ -141,8 +141,19 @@ pub(super) async fn run(mut begun: BegunFetch) -> Answered {
     ) = (&begun.context, &mut begun.resolved);
     let poll_delay = fetch_limits::poll_delay(fetch.reservation, params);
     begun.in_flight.add_reply_bytes(params.max_bytes);
-    let outcomes = fetch.partitions.fetch(*params, reader.as_ref()).await;
-    let reply = respond(context, fetch, reader.as_ref(), params.isolation, outcomes);
+    let mut builder = ReplyBuilder {
+        context,
+        reader: reader.as_ref(),
+        isolation: params.isolation,
+        is_incremental: fetch.is_incremental,
+        reply: None,
+    };
+    let add = |cached: &CachedPartition, read| builder.add(cached, read);
+    fetch
+        .partitions
+        .fetch(*params, reader.as_ref(), fetch.is_incremental, add)
+        .await;
+    let reply = builder.finish(fetch.session_id);
     // A right withdrawn during the wait may be back by the next fetch, which must then clear the error.
     fetch.partitions.check_topics(context.access());
     context
@@ -157,54 +168,65 @@ pub(super) async fn run(mut begun: BegunFetch) -> Answered {
     answered(Ok(Response::Fetch(reply)), begun.in_flight)
 }
 
-fn respond(
-    context: &RequestContext,
-    fetch: &Fetch,
-    reader: Option<&Reader>,
+/// Collects the partitions of a response.
+struct ReplyBuilder<'a> {
+    context: &'a RequestContext,
+    reader: Option<&'a Reader>,
     isolation: IsolationLevel,
-    outcomes: Vec<(usize, FetchOutcome)>,
-) -> Box<FetchReply> {
-    let mut reply = context.server().shared.fetch_replies.take();
-    (reply.reply_to, reply.session_id) = (context.reply_to(), fetch.session_id);
-    let skips_checks = fetch.is_incremental && is_planted(Canary::FetchSessionUnchecked);
-    fetch
-        .partitions
-        .for_each(outcomes, fetch.is_incremental, |cached, mut read| {
-            if let Ok((position, _)) = &read
-                && !skips_checks
-                && let Err(denial) = context.access().recheck_read(position.topic_id)
-            {
-                read = Err(denial.code);
-            }
-            if let Ok((position, outcome)) = &read
-                && let Ok(fetched) = &outcome.result
-            {
-                context.connection.record_traffic(
-                    position.topic_id,
-                    position.partition,
-                    fetched.data.len(),
-                );
-            }
-            let nearer = read.as_ref().ok().and_then(|(position, outcome)| {
-                preferred_read_node(context, reader, position, outcome)
-            });
-            let outcome = read.map(|(_, outcome)| outcome);
-            let (mut data, fetched) =
-                partition_data(context, cached.from.partition, isolation, outcome);
-            data.preferred_read_replica = nearer.unwrap_or(-1);
-            if !fetch.is_incremental || has_changed(cached, &data) {
-                cached.sent_offsets.set(sent_offsets(&data));
-                reply.push(&cached.topic.name, cached.topic.id, data, fetched);
-            }
+    is_incremental: bool,
+    /// `None` until the first partition, so that a waiting fetch holds no buffers.
+    reply: Option<Box<FetchReply>>,
+}
+
+impl ReplyBuilder<'_> {
+    /// Rights are checked after a partition is read. Later partitions may still wait for the disk.
+    fn add(&mut self, cached: &CachedPartition, mut read: PartitionResult) {
+        let (context, reader, isolation) = (self.context, self.reader, self.isolation);
+        let skips_checks = self.is_incremental && is_planted(Canary::FetchSessionUnchecked);
+        if let Ok((position, _)) = &read
+            && !skips_checks
+            && let Err(denial) = context.access().recheck_read(position.topic_id)
+        {
+            read = Err(denial.code);
+        }
+        if let Ok((position, outcome)) = &read
+            && let Ok(fetched) = &outcome.result
+        {
+            context.connection.record_traffic(
+                position.topic_id,
+                position.partition,
+                fetched.data.len(),
+            );
+        }
+        let nearer = read.as_ref().ok().and_then(|(position, outcome)| {
+            preferred_read_node(context, reader, position, outcome)
         });
-    let throttle = context
-        .access()
-        .charge(Traffic::Fetch, || reply.record_bytes());
-    reply.throttle_time_ms = throttle.map_or(0, Throttle::remaining_ms);
-    if throttle.is_some() {
-        context.connection.throttle.set(throttle);
+        let outcome = read.map(|(_, outcome)| outcome);
+        let (mut data, fetched) =
+            partition_data(context, cached.from.partition, isolation, outcome);
+        data.preferred_read_replica = nearer.unwrap_or(-1);
+        if !self.is_incremental || has_changed(cached, &data) {
+            cached.sent_offsets.set(sent_offsets(&data));
+            let spares = &context.server().shared.fetch_replies;
+            let reply = self.reply.get_or_insert_with(|| spares.take());
+            reply.push(&cached.topic.name, cached.topic.id, data, fetched);
+        }
     }
-    reply
+
+    fn finish(self, session_id: i32) -> Box<FetchReply> {
+        let context = self.context;
+        let spares = &context.server().shared.fetch_replies;
+        let mut reply = self.reply.unwrap_or_else(|| spares.take());
+        (reply.reply_to, reply.session_id) = (context.reply_to(), session_id);
+        let throttle = context
+            .access()
+            .charge(Traffic::Fetch, || reply.record_bytes());
+        reply.throttle_time_ms = throttle.map_or(0, Throttle::remaining_ms);
+        if throttle.is_some() {
+            context.connection.throttle.set(throttle);
+        }
+        reply
+    }
 }
 
 /// Fails every partition, as Kafka does. A client with a session is first made to name them all.

@@ -21,6 +21,9 @@ use crate::access::Access;
 /// The memory of a topic, without its name.
 const TOPIC_BYTES: usize = 384;
 
+/// A partition's position and outcome, or why it is not in the session.
+pub(super) type PartitionResult = Result<(FetchPartition, FetchOutcome), ErrorCode>;
+
 pub(super) struct FetchPartitions {
     session: FetchSession,
     pub(super) names_topics_by_id: bool,
@@ -206,25 +209,35 @@ impl FetchPartitions {
     }
 
     /// See [`FetchSession::fetch`]. A rejected partition ends the wait.
-    pub(super) fn fetch(
+    ///
+    /// Calls `visit` as [`Self::for_each`] does, after the wait.
+    pub(super) async fn fetch(
         &mut self,
         mut params: FetchParams,
         reader: Option<&Reader>,
-    ) -> impl Future<Output = Vec<(usize, FetchOutcome)>> {
+        is_incremental: bool,
+        mut visit: impl FnMut(&CachedPartition, PartitionResult),
+    ) {
         if !self.rejected.is_empty() {
             params.max_wait = std::time::Duration::ZERO;
         }
         self.session.set_reader(reader);
-        self.session.fetch(params)
+        let visit_slot: &mut dyn FnMut(usize, FetchOutcome) = &mut |slot, outcome| {
+            let cached = self.slots[slot].as_ref().expect("the slot is in use");
+            visit(cached, cached.position().map(|it| (it, outcome)));
+        };
+        let visit_early = is_incremental.then_some(visit_slot);
+        let outcomes = self.session.fetch_visiting(params, visit_early).await;
+        self.for_each(outcomes, is_incremental, visit);
     }
 
     /// Visits a fetch's outcomes and the rejected partitions. For a full response it also visits
     /// the unchanged ones, all in the request's order.
-    pub(super) fn for_each<'a>(
-        &'a self,
+    fn for_each(
+        &self,
         mut outcomes: Vec<(usize, FetchOutcome)>,
         is_incremental: bool,
-        mut visit: impl FnMut(&'a CachedPartition, Result<(FetchPartition, FetchOutcome), ErrorCode>),
+        mut visit: impl FnMut(&CachedPartition, PartitionResult),
     ) {
         let mut visit = |slot: usize, outcome: Option<FetchOutcome>| {
             let cached = self.slots[slot].as_ref().expect("the slot is in use");

@@ -3,9 +3,9 @@
 use corelog_protocol::TopicId;
 use corelog_protocol::kafka::messages::FetchResponse;
 use corelog_protocol::kafka::messages::fetch::{
-    FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+    EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
-use corelog_protocol::kafka::{Field, KafkaApi, WriteError, Writer};
+use corelog_protocol::kafka::{Field, KafkaApi, Records, WriteError, Writer};
 use corelog_replica::partition::FetchedData;
 
 use super::connection::Connection;
@@ -21,7 +21,7 @@ pub struct FetchReply {
     pub(super) reply_to: ReplyTo,
     pub(super) session_id: i32,
     pub(super) throttle_time_ms: i32,
-    topics: TopicList<PartitionData<'static>>,
+    topics: TopicList<Partition>,
     /// Those of the partitions that have any.
     records: Vec<FetchedData>,
     /// A partition has an error that a leader hint may cure.
@@ -38,7 +38,7 @@ impl FetchReply {
         records: FetchedData,
     ) {
         self.is_behind |= new_leaders::is_behind(data.error_code);
-        self.topics.push_to(name, id, data);
+        self.topics.push_to(name, id, Partition::from(data));
         if !records.is_empty() {
             self.records.push(records);
         }
@@ -94,7 +94,7 @@ impl FetchReply {
                         ..Default::default()
                     };
                     topic.write_each(writer, version, partitions.iter(), |writer, it| {
-                        it.write(writer, "partitions", version)
+                        it.write(writer, version)
                     })
                 },
             )
@@ -106,8 +106,9 @@ impl FetchReply {
     #[cold]
     fn add_hints<'a>(&mut self, mut leaders: Leaders<'a>) -> Vec<NodeEndpoint<'a>> {
         self.topics.for_each_mut(|topic_id, it| {
-            if let Some((leader_id, leader_epoch)) =
-                leaders.of(topic_id, it.partition_index, it.error_code)
+            if let Partition::Whole(it) = it
+                && let Some((leader_id, leader_epoch)) =
+                    leaders.of(topic_id, it.partition_index, it.error_code)
             {
                 it.current_leader = LeaderIdAndEpoch {
                     leader_id,
@@ -129,5 +130,73 @@ impl Reusable for FetchReply {
     fn recycle(&mut self) -> Option<usize> {
         self.is_behind = false;
         Some(self.topics.recycle()? + clear(&mut self.records))
+    }
+}
+
+/// A partition's response. The usual one takes a third of the room of [`PartitionData`].
+enum Partition {
+    Plain {
+        index: i32,
+        high_watermark: i64,
+        last_stable_offset: i64,
+        log_start_offset: i64,
+        /// Whether the list of aborted transactions is empty rather than null.
+        lists_aborted: bool,
+        record_bytes: usize,
+    },
+    Whole(Box<PartitionData<'static>>),
+}
+
+impl From<PartitionData<'static>> for Partition {
+    #[inline]
+    fn from(data: PartitionData<'static>) -> Self {
+        let is_plain = data.error_code == 0
+            && data.diverging_epoch == EpochEndOffset::default()
+            && data.current_leader == LeaderIdAndEpoch::default()
+            && data.snapshot_id == Default::default()
+            && data.preferred_read_replica == -1
+            && data.aborted_transactions.as_ref().is_none_or(Vec::is_empty);
+        let record_bytes = match data.records {
+            Records::Here([]) if is_plain => 0,
+            Records::Apart(bytes @ 1..) if is_plain => bytes,
+            _ => return Self::Whole(Box::new(data)),
+        };
+        Self::Plain {
+            index: data.partition_index,
+            high_watermark: data.high_watermark,
+            last_stable_offset: data.last_stable_offset,
+            log_start_offset: data.log_start_offset,
+            lists_aborted: data.aborted_transactions.is_some(),
+            record_bytes,
+        }
+    }
+}
+
+impl Partition {
+    #[inline]
+    fn write(&self, writer: &mut Writer, version: i16) -> Result<(), WriteError> {
+        let data = match *self {
+            Self::Whole(ref data) => &**data,
+            Self::Plain {
+                index,
+                high_watermark,
+                last_stable_offset,
+                log_start_offset,
+                lists_aborted,
+                record_bytes,
+            } => &PartitionData {
+                partition_index: index,
+                high_watermark,
+                last_stable_offset,
+                log_start_offset,
+                aborted_transactions: lists_aborted.then(Vec::new),
+                records: match record_bytes {
+                    0 => Records::Here(&[]),
+                    bytes => Records::Apart(bytes),
+                },
+                ..Default::default()
+            },
+        };
+        data.write(writer, "partitions", version)
     }
 }

@@ -160,7 +160,16 @@ fn submit(
         router.with_image(|image| {
             for (name, id, partitions) in pending.topics.iter() {
                 let topic = produce_context.find(image, name, id);
-                for partition in partitions {
+                for (place, partition) in partitions.iter().enumerate() {
+                    if let Some(next) = partitions.get(place + 1)
+                        && let Ok(topic) = topic
+                        && let Ok(partition) = PartitionIndex::try_from(next.index)
+                    {
+                        routing.prefetch(TopicPartition {
+                            topic_id: topic.id,
+                            partition,
+                        });
+                    }
                     let batches = match partition_batches.next() {
                         Some(batches) => BatchesRef::Owned(batches),
                         None => BatchesRef::InRequest(
@@ -268,6 +277,19 @@ impl ProduceContext<'_> {
 }
 
 impl PendingProduce {
+    /// See [`TurnHook::prefetch`](corelog_runtime::TurnHook::prefetch).
+    #[inline]
+    pub(super) fn prefetch(&self, depth: usize) {
+        match depth {
+            0 => corelog_runtime::prefetch(self),
+            1 => {
+                self.topics.prefetch();
+                self.outcomes.prefetch(0);
+            }
+            _ => self.outcomes.prefetch(1),
+        }
+    }
+
     #[inline]
     pub(super) fn is_complete(&self) -> bool {
         self.outcomes.is_complete()

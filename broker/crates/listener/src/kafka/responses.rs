@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use corelog_protocol::kafka::KafkaApi;
-use corelog_runtime::TurnHook;
+use corelog_runtime::{TurnHook, prefetch};
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesOrdered;
@@ -155,6 +155,21 @@ impl TurnHook for Connection {
 
     fn run(self: Rc<Self>) {
         sender::send_at_end_of_turn(&self);
+    }
+
+    fn prefetch(&self, depth: usize) {
+        if depth == 0 {
+            return prefetch(self);
+        }
+        let queue = self.responses.queue.borrow();
+        let Some(oldest) = queue.front() else { return };
+        if depth == 1 {
+            prefetch(oldest);
+            prefetch(&*self.flow);
+            self.sender.prefetch_socket();
+        } else if let Response::Produce(produce) = &oldest.response {
+            produce.prefetch(depth - 2);
+        }
     }
 }
 

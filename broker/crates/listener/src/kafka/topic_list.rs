@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use corelog_protocol::TopicId;
+use corelog_runtime::prefetch_bytes;
 
 use crate::spares::{Reusable, clear};
 
@@ -58,6 +59,14 @@ impl<P> TopicList<P> {
             }
             _ => self.end_topic(name, id),
         }
+    }
+
+    /// Prefetches the first topic and partition.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        prefetch_bytes(self.names.as_ptr(), 1);
+        prefetch_bytes(self.topics.as_ptr(), size_of::<Topic>());
+        prefetch_bytes(self.partitions.as_ptr(), size_of::<P>());
     }
 
     /// Those of all topics.

@@ -270,7 +270,7 @@ impl Connection {
                 }
             }
         };
-        sender::receive_and_respond(receiving, responding.as_mut()).await;
+        sender::receive_and_respond(&**self, receiving, responding.as_mut()).await;
         if let Some(limit) = sender::drain_timeout(&**self)
             && corelog_runtime::timeout(limit, responding).await.is_ok()
             && !self.flow.half_close.is_sent()

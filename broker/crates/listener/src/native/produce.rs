@@ -143,7 +143,14 @@ fn submit(
     let mute = |backpressure| connection.flow.mute_until(backpressure);
     let router = &connection.server.router;
     router.route_produce(ProduceProtocol::Native, txn_producer, mute, |routing| {
-        for entry in produce.partitions() {
+        let mut entries = produce.partitions().peekable();
+        while let Some(entry) = entries.next() {
+            if let Some(next) = entries.peek() {
+                routing.prefetch(TopicPartition {
+                    topic_id: next.topic_id,
+                    partition: next.partition,
+                });
+            }
             let batches = partition_batches
                 .next()
                 .map(BatchesRef::Owned)
@@ -294,6 +301,21 @@ impl Default for PendingProduce {
         Self {
             response: ProduceResponse { partitions },
             outcomes: Rc::default(),
+        }
+    }
+}
+
+impl PendingProduce {
+    /// See [`TurnHook::prefetch`](corelog_runtime::TurnHook::prefetch).
+    #[inline]
+    pub(super) fn prefetch(&self, depth: usize) {
+        match depth {
+            0 => corelog_runtime::prefetch(self),
+            1 => {
+                corelog_runtime::prefetch_bytes(self.response.partitions.as_ptr(), 1);
+                self.outcomes.prefetch(0);
+            }
+            _ => self.outcomes.prefetch(1),
         }
     }
 }

@@ -12,7 +12,7 @@ use corelog_protocol::ErrorCode;
 use corelog_protocol::native::Encoder;
 use corelog_protocol::native::messages::ErrorResponse;
 use corelog_replica::partition::FetchedData;
-use corelog_runtime::TurnHook;
+use corelog_runtime::{TurnHook, prefetch};
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -88,6 +88,23 @@ impl TurnHook for Connection {
 
     fn run(self: Rc<Self>) {
         sender::send_at_end_of_turn(&self);
+    }
+
+    fn prefetch(&self, depth: usize) {
+        if depth == 0 {
+            return prefetch(self);
+        }
+        let produces = self.produces.borrow();
+        let Some(oldest) = produces.front() else {
+            return;
+        };
+        if depth == 1 {
+            prefetch(oldest);
+            prefetch(&*self.flow);
+            self.sender.prefetch_socket();
+        } else {
+            oldest.pending.prefetch(depth - 2);
+        }
     }
 }
 

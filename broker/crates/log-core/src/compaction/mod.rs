@@ -278,8 +278,10 @@ impl Compaction {
     ) -> Option<Candidate> {
         let checkpoints = &self.resources.checkpoints;
         let logs: Vec<_> = {
-            // With the checkpoint lock held, each log's checkpointed state is durable.
-            let _written = checkpoints.lock().await;
+            // A running checkpoint may make more segments cleanable, but waiting ends its pacing.
+            if checkpoints.is_awaited() || !self.resources.may_free_space_slowly() {
+                drop(checkpoints.lock().await);
+            }
             let logs = self.logs.all().into_iter().filter_map(|log| {
                 let checkpointed = log.state().checkpointed().segment_base;
                 let readable = readable(log.id())?.min(log.state().removable_end());

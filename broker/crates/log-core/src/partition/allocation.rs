@@ -15,6 +15,8 @@ use crate::{AppendError, LogFailure};
 
 /// A smaller segment would cost more in index files than its compaction frees.
 const MIN_ROLLED_BYTES: u64 = 8 * BLOCK as u64;
+/// A new segment begins with the size of the previous one divided by this.
+const FIRST_STEP_DIVISOR: u64 = 4;
 
 /// The priority of the partition with this directory.
 pub fn space_priority_of(dir: &Path) -> SpacePriority {
@@ -114,15 +116,13 @@ impl PartitionLog {
         Box::pin(async move {
             let (storage, disk_space) = (&self.resources.storage, &self.resources.disk_space);
             let end = segment.size() + bytes as u64;
-            let limit = self.state().config().segment_bytes;
-            let limit = limit.next_multiple_of(BLOCK as u64);
+            // A new segment will probably grow as its predecessor did.
+            let expected = self.active_segment().size() / FIRST_STEP_DIVISOR;
+            let limit = self.state().roll_bytes();
             let _pending = self.resources.progress.track_pending_append();
-            if end > MIN_RESERVE_BYTES && self.state().config().compaction.is_some() {
-                // The disk may be full before the next checkpoint, and the reserve cannot grow then.
-                disk_space.update_needs(|it| it.compaction_bytes = it.compaction_bytes.max(end));
-            }
-            disk_space.refill_reserve().await;
-            let Err(error) = segment.preallocate(storage, priority, end, limit).await else {
+            self.grow_reserve(end).await;
+            let allocated = segment.preallocate(storage, priority, end, expected, limit);
+            let Err(error) = allocated.await else {
                 if !storage.has_reserve() {
                     disk_space.on_full(segment.path());
                 }
@@ -139,6 +139,52 @@ impl PartitionLog {
             self.resources.fail(failure.clone());
             Err(failure.into())
         })
+    }
+
+    /// Fills the reserve for a segment that grows to `end`.
+    async fn grow_reserve(&self, end: u64) {
+        let disk_space = &self.resources.disk_space;
+        if end > MIN_RESERVE_BYTES && self.state().config().compaction.is_some() {
+            // The disk may be full before the next checkpoint, and the reserve cannot grow then.
+            disk_space.update_needs(|it| it.compaction_bytes = it.compaction_bytes.max(end));
+        }
+        disk_space.refill_reserve().await;
+    }
+
+    /// Allocates the next step of `segment` in the background, so that no append waits for it.
+    #[cold]
+    pub(super) fn allocate_ahead(&self, segment: &Rc<Segment>) {
+        let Some(log) = self.this.upgrade() else {
+            return;
+        };
+        let (segment, end) = (Rc::clone(segment), segment.allocated_bytes() + 1);
+        self.resources.tasks.spawn(async move {
+            // Whoever shortens or removes the file takes this lock first.
+            let _writing = log.writing.acquire(1).await;
+            let (resources, limit) = (&log.resources, log.state().roll_bytes());
+            // A truncation counts as appending, and an append allocates for itself.
+            if log.is_going_away()
+                || log.state().is_appending()
+                || log.is_being_added.get()
+                || segment.is_sealed()
+                || segment.is_retired()
+                || segment.allocated_bytes() + 1 != end
+                || end > limit
+                || resources.disk_space.is_scarce()
+            {
+                return;
+            }
+            log.grow_reserve(end).await;
+            let allocated =
+                segment.preallocate(&resources.storage, SpacePriority::Records, end, 0, limit);
+            // The append that needs the space reports a full disk.
+            if let Err(error) = allocated.await
+                && error.kind() != io::ErrorKind::StorageFull
+                && !segment.is_retired()
+            {
+                resources.fail(LogFailure::new("allocation", segment.path(), &error));
+            }
+        });
     }
 
     fn reject_for_space(&self, path: &Path, bytes: usize, priority: SpacePriority) -> AppendError {

@@ -420,18 +420,19 @@ impl PartitionLog {
     fn submit_to_journal(&self, appended: &Appended, bytes: usize) {
         self.read_sizes.note_batch(appended.last_batch_bytes);
         let mut state = self.state_mut();
-        let durability = state.config().durability;
-        if durability != Durability::Sync
-            && let Some(interval) = state.config().flush_interval
-        {
+        let durability = state.durability();
+        if let Some(interval) = state.flush_interval() {
             self.flush_by(now() + interval);
         }
         if appended.flush_due {
             // This ends the deferral, and the groups that take these records are fsynced at once.
             self.fsync_requested_until.set(state.log_end());
         }
+        if state.active().take_allocation_due() {
+            self.allocate_ahead(state.active());
+        }
         self.enqueue_append(&mut state, bytes);
-        if state.config().compaction.is_some() {
+        if state.is_compacted() {
             let compactable = &self.resources.compactable_bytes;
             compactable.update(|total| total + bytes as u64);
         }

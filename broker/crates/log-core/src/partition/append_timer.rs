@@ -1,5 +1,7 @@
 //! Times a partition's appends for the disk scheduler, which paces copies and the scrub by them.
 
+use std::num::NonZeroU32;
+
 use corelog_protocol::Offset;
 use corelog_runtime::{Instant, turn_time};
 
@@ -11,7 +13,7 @@ use super::PartitionLog;
 pub(super) struct TimedAppend {
     began: Instant,
     end: Offset,
-    appends: u32,
+    appends: NonZeroU32,
 }
 
 impl PartitionLog {
@@ -22,12 +24,17 @@ impl PartitionLog {
         if self.is_catching_up.get() {
             return;
         }
-        let mut timed = self.timed_append.get().unwrap_or_else(|| TimedAppend {
-            began: turn_time(),
-            end: self.log_end_offset(),
-            appends: 0,
-        });
-        timed.appends = timed.appends.saturating_add(1);
+        let timed = match self.timed_append.get() {
+            Some(timed) => TimedAppend {
+                appends: timed.appends.saturating_add(1),
+                ..timed
+            },
+            None => TimedAppend {
+                began: turn_time(),
+                end: self.log_end_offset(),
+                appends: NonZeroU32::MIN,
+            },
+        };
         self.timed_append.set(Some(timed));
     }
 
@@ -38,7 +45,7 @@ impl PartitionLog {
         match self.timed_append.take() {
             Some(timed) if timed.end <= offset => {
                 let disk = &self.resources.disk;
-                disk.appends_acknowledged(timed.began, timed.appends.into());
+                disk.appends_acknowledged(timed.began, timed.appends.get().into());
             }
             // A truncation ends the timing.
             timed => (self.timed_append).set(timed.filter(|it| it.end <= self.log_end_offset())),

@@ -4,10 +4,13 @@
 //! them. Appends that nobody lags behind thus reuse the same few buffers, where filling the cache
 //! would cost page faults and the CPU's own caches.
 
+use std::cell::RefMut;
+
 use corelog_protocol::Offset;
 use corelog_runtime::now;
 
 use super::PartitionLog;
+use super::consumer_positions::{ConsumerPositions, NO_CONSUMER, Positions};
 use crate::resources::{CachedLog, Need, Needs};
 
 impl PartitionLog {
@@ -15,7 +18,33 @@ impl PartitionLog {
     /// follows.
     #[doc(hidden)]
     pub fn move_consumer(&self, from: Offset, to: Offset) {
-        self.consumers.borrow_mut().move_one(from, to);
+        if self.last_consumer.get() != from {
+            let mut consumers = self.all_consumers();
+            if !consumers.connected.remove_one(from) {
+                consumers.former.remove_one(from);
+            }
+        }
+        self.last_consumer.set(to);
+    }
+
+    /// Records that the consumer at `offset` has gone. The cache keeps what follows in case it comes
+    /// back, but does not extend the pool for that.
+    #[doc(hidden)]
+    pub fn remove_consumer(&self, offset: Offset) {
+        let mut consumers = self.all_consumers();
+        if consumers.connected.remove_one(offset) {
+            consumers.former.add_one(offset);
+        }
+    }
+
+    /// Moves the consumer that read last to the others.
+    fn all_consumers(&self) -> RefMut<'_, ConsumerPositions> {
+        let mut consumers = self.consumers.borrow_mut();
+        let last = self.last_consumer.replace(NO_CONSUMER);
+        if last != NO_CONSUMER {
+            consumers.connected.add_one(last);
+        }
+        consumers
     }
 
     /// Hands the chunks that the segments hold to the cache.
@@ -74,9 +103,14 @@ impl CachedLog for PartitionLog {
                 .batch_from(offset)
                 .map_or(u64::MAX, |it| it.start)
         };
-        let lowest = self.consumers.borrow_mut().lowest(now());
+        let (mut consumers, now) = (self.all_consumers(), now());
+        let lowest_cursor = |positions: &mut Positions| {
+            let lowest = positions.lowest(now);
+            lowest.map_or(u64::MAX, |it| cursor_of(it.max(state.log_start())))
+        };
         Needs {
-            consumers: lowest.map_or(u64::MAX, |it| cursor_of(it.max(state.log_start()))),
+            former_consumers: lowest_cursor(&mut consumers.former),
+            consumers: lowest_cursor(&mut consumers.connected),
             followers: cursor_of(state.removable_end()),
         }
     }

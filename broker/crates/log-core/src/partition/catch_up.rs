@@ -51,7 +51,6 @@ impl PartitionLog {
             let disk = &self.resources.disk;
             disk.admit(IoClass::Replication, bytes, 0.0, || !disk.has_producers())
                 .await;
-            disk.count_admitted_appends(bytes);
         }
     }
 

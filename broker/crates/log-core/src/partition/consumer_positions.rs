@@ -15,8 +15,18 @@ const MAX_POSITIONS: usize = 64;
 /// A consumer that has not read for this long is forgotten. A restart or a rebalance takes less.
 const EXPIRY: Duration = Duration::from_secs(60);
 
+/// A position that no consumer has.
+pub(super) const NO_CONSUMER: Offset = Offset::MAX;
+
 #[derive(Default)]
-pub(super) struct ConsumerPositions(BTreeMap<Offset, Position>);
+pub(super) struct ConsumerPositions {
+    pub(super) connected: Positions,
+    /// Where consumers were when their fetch sessions ended.
+    pub(super) former: Positions,
+}
+
+#[derive(Default)]
+pub(super) struct Positions(BTreeMap<Offset, Position>);
 
 #[derive(Default)]
 struct Position {
@@ -25,16 +35,21 @@ struct Position {
     idle_since: Option<Instant>,
 }
 
-impl ConsumerPositions {
-    /// Moves one consumer, or adds it if none is at `from`.
-    pub(super) fn move_one(&mut self, from: Offset, to: Offset) {
-        if let Entry::Occupied(mut position) = self.0.entry(from) {
-            position.get_mut().consumers -= 1;
-            if position.get().consumers == 0 {
-                position.remove();
-            }
+impl Positions {
+    /// Returns whether a consumer was at `offset`.
+    pub(super) fn remove_one(&mut self, offset: Offset) -> bool {
+        let Entry::Occupied(mut position) = self.0.entry(offset) else {
+            return false;
+        };
+        position.get_mut().consumers -= 1;
+        if position.get().consumers == 0 {
+            position.remove();
         }
-        let position = self.0.entry(to).or_default();
+        true
+    }
+
+    pub(super) fn add_one(&mut self, offset: Offset) {
+        let position = self.0.entry(offset).or_default();
         position.consumers += 1;
         position.idle_since = None;
         if self.0.len() > MAX_POSITIONS {

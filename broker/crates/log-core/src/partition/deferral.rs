@@ -22,7 +22,7 @@ impl PartitionLog {
     /// Hands an append of `bytes` to the journal, and to the page cache ring if it needs a copy.
     pub(super) fn enqueue_append(&self, state: &mut LogState, bytes: usize) {
         let resources = &self.resources;
-        let durability = state.config().durability;
+        let durability = state.durability();
         let needs_disk = match durability {
             Durability::Sync => true,
             Durability::Written => !resources.copies.is_enabled.get(),
@@ -39,10 +39,13 @@ impl PartitionLog {
         }
         let commit_queue = &resources.commit_queue;
         if !state.is_queued() {
-            state.defer(commit_queue.defer(self.this.clone()));
+            // At `memory`, a longer wait would add to what a process crash takes.
+            let may_extend = durability == Durability::Written && state.flush_interval().is_none();
+            state.defer(commit_queue.defer(self.this.clone(), may_extend));
         }
+        let bytes_per_operation = || resources.disk.scheduler().bytes_per_operation();
         match state.ticket() {
-            Some(ticket) => commit_queue.add_deferred(ticket, bytes),
+            Some(ticket) => commit_queue.add_deferred(ticket, bytes, bytes_per_operation),
             None => self.enqueue_commit(state, bytes),
         }
     }
@@ -52,6 +55,17 @@ impl PartitionLog {
     pub fn end_deferral(&self) {
         if let Some(ticket) = self.state().ticket() {
             self.resources.commit_queue.release(ticket);
+        }
+    }
+
+    /// Called when a group is written in which deferred bytes bypassed the journal. Their chunks would
+    /// otherwise fill the pool, and a shortage of memory ends all deferrals at once.
+    #[doc(hidden)]
+    pub fn deferred_extents_written(&self) {
+        self.cache_written();
+        // Earlier bytes that went through the journal keep all later chunks out of the cache.
+        if self.state().has_unwritten_blocks() {
+            self.resources.write_outs.request(self.id());
         }
     }
 
@@ -67,7 +81,7 @@ impl PartitionLog {
 
     fn may_wait(&self, state: &LogState) -> bool {
         let max_deferral = self.resources.commit_queue.max_deferral();
-        let flush_interval = state.config().flush_interval;
+        let flush_interval = state.flush_interval();
         flush_interval.is_none_or(|interval| interval > max_deferral)
             && !state.has_unjournaled_roll()
             && !self.awaits_flush_from(state, state.journaled().end_offset())

@@ -11,7 +11,7 @@ impl PartitionLog {
     pub fn group_written(&self, to: &JournalPosition) {
         let mut state = self.state_mut();
         state.group_written(to);
-        let is_announced = state.config().durability == Durability::Written;
+        let is_announced = state.durability() == Durability::Written;
         let needs_write_out = state.needs_write_out(&self.resources.options);
         drop(state);
         if is_announced {

@@ -6,45 +6,68 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 
 use corelog_protocol::{Durability, Offset};
-use corelog_runtime::{Instant, Notify, Phase, Semaphore, TurnHook, at_end_of_turn, now};
+use corelog_runtime::{
+    Instant, Notify, Phase, Semaphore, TurnHook, at_end_of_turn, now, prefetch_bytes,
+};
 use corelog_types::TopicPartition;
 
 use super::append_timer::TimedAppend;
 use super::catch_up::CatchUpStart;
 use super::compaction_state::CompactionState;
-use super::consumer_positions::ConsumerPositions;
+use super::consumer_positions::{ConsumerPositions, NO_CONSUMER};
 use super::corruption::Corruption;
 use super::read_sizes::ReadSizes;
 use super::state::{LoadedLog, LogSnapshot, LogState};
 use super::{OpenLogs, SegmentReader};
 use crate::producers::Producers;
-use crate::resources::Resources;
+use crate::resources::{HOT_LOG_BYTES, Resources};
 use crate::segments::{Segment, Segments};
 use crate::{LogConfig, LogFailure};
 
 /// The log of one partition.
+// A request for many partitions passes over their logs several times, and each pass misses every
+// cache line that it reads. So the fields that one pass reads lie together, here and in `LogState`.
+// The first line begins with the counts of the `Rc`.
+#[repr(C)]
 pub struct PartitionLog {
-    id: TopicPartition,
-    dir: PathBuf,
+    // Every pass reads some of these.
     #[doc(hidden)]
     pub resources: Rc<Resources>,
+    /// See [`PartitionLog::on_change`].
+    change_hook: Cell<Option<Weak<dyn TurnHook>>>,
+    /// See [`PartitionLog::request_fsync`].
+    pub(super) fsync_requested_until: Cell<Offset>,
+    /// The position of the consumer that read last, or [`NO_CONSUMER`]. It is not in `consumers`.
+    pub(super) last_consumer: Cell<Offset>,
+    pub(super) is_open: Cell<bool>,
+    /// Whether anything changed since `changed()` last resolved.
+    has_changed: Cell<bool>,
+    /// Whether `flush_deadline` is set.
+    has_flush_deadline: Cell<bool>,
+    /// See [`PartitionLog::set_catching_up`].
+    #[doc(hidden)]
+    pub is_catching_up: Cell<bool>,
+    /// See [`PartitionLog::set_being_added`].
+    pub(super) is_being_added: Cell<bool>,
+
+    // Appends and groups read these.
+    /// For the commit queue and the cache.
+    pub(super) this: Weak<PartitionLog>,
+    id: TopicPartition,
+    #[doc(hidden)]
+    pub read_sizes: ReadSizes,
+    pub(super) timed_append: Cell<Option<TimedAppend>>,
+    state: RefCell<LogState>,
+
+    // The others are seldom read.
+    dir: PathBuf,
     #[doc(hidden)]
     pub shard_segments: Rc<Segments>,
     /// The shard's open logs, including this one.
     #[doc(hidden)]
     pub open_logs: Weak<OpenLogs>,
-    pub(super) is_open: Cell<bool>,
-    /// For the commit queue and the cache.
-    pub(super) this: Weak<PartitionLog>,
     pub(super) consumers: RefCell<ConsumerPositions>,
-    state: RefCell<LogState>,
     changed: Notify,
-    /// Whether anything changed since `changed()` last resolved.
-    has_changed: Cell<bool>,
-    /// See [`PartitionLog::on_change`].
-    change_hook: RefCell<Option<Weak<dyn TurnHook>>>,
-    /// See [`PartitionLog::request_fsync`].
-    pub(super) fsync_requested_until: Cell<Offset>,
     /// When `flush.ms` ends for data that is in no journal group yet.
     flush_deadline: Cell<Option<Instant>>,
     /// Held while this partition's bytes are written out.
@@ -54,15 +77,7 @@ pub struct PartitionLog {
     pub(super) bypasses: Notify,
     #[doc(hidden)]
     pub segment_reader: Box<dyn SegmentReader>,
-    #[doc(hidden)]
-    pub read_sizes: ReadSizes,
     pub(super) catch_up: Cell<Option<CatchUpStart>>,
-    /// See [`PartitionLog::set_catching_up`].
-    #[doc(hidden)]
-    pub is_catching_up: Cell<bool>,
-    /// See [`PartitionLog::set_being_added`].
-    pub(super) is_being_added: Cell<bool>,
-    pub(super) timed_append: Cell<Option<TimedAppend>>,
     /// Held while the segment list is changed, except by appends.
     #[doc(hidden)]
     pub segments_lock: Semaphore,
@@ -74,6 +89,9 @@ pub struct PartitionLog {
     #[doc(hidden)]
     pub corruption: Corruption,
 }
+
+const _: () =
+    assert!(std::mem::offset_of!(PartitionLog, state) + LogState::HOT_BYTES < HOT_LOG_BYTES);
 
 impl PartitionLog {
     /// `first_dirty` is the offset below which the log is compacted.
@@ -95,11 +113,13 @@ impl PartitionLog {
             open_logs: Rc::downgrade(open_logs),
             is_open: Cell::new(false),
             this: this.clone(),
+            last_consumer: Cell::new(NO_CONSUMER),
+            has_flush_deadline: Cell::new(false),
             consumers: RefCell::default(),
-            state: RefCell::new(LogState::new(opened)),
+            state: RefCell::new(LogState::new(opened).stagger_rolls(id.partition)),
             changed: Notify::new(),
             has_changed: Cell::new(false),
-            change_hook: RefCell::default(),
+            change_hook: Cell::default(),
             fsync_requested_until: Cell::new(Offset::ZERO),
             flush_deadline: Cell::new(None),
             writing: Semaphore::new(1),
@@ -115,6 +135,22 @@ impl PartitionLog {
             compaction: CompactionState::new(first_dirty),
             corruption: Corruption::default(),
         })
+    }
+
+    /// Prefetches what a batch needs of the log itself. It reads nothing.
+    #[doc(hidden)]
+    #[inline]
+    pub fn prefetch(&self) {
+        prefetch_bytes(std::ptr::from_ref(self), HOT_LOG_BYTES);
+    }
+
+    /// Prefetches what an append reaches through the log's pointers.
+    #[doc(hidden)]
+    #[inline]
+    pub fn prefetch_append(&self) {
+        let state = self.state();
+        state.active().prefetch();
+        state.tail().prefetch_end();
     }
 
     /// Whether it is among the shard's open logs.
@@ -193,17 +229,22 @@ impl PartitionLog {
     /// Runs `hook` at the end of each turn in which [`PartitionLog::changed`] would resolve.
     #[doc(hidden)]
     pub fn on_change(&self, hook: Weak<dyn TurnHook>) {
-        self.change_hook.replace(Some(hook));
+        self.change_hook.set(Some(hook));
     }
 
     #[doc(hidden)]
     #[inline]
     pub fn notify_changed(&self) {
-        if let Some(hook) = self.change_hook.borrow().as_ref().and_then(Weak::upgrade) {
+        let hook = self.change_hook.take();
+        let upgraded = hook.as_ref().and_then(Weak::upgrade);
+        self.change_hook.set(hook);
+        if let Some(hook) = upgraded {
             at_end_of_turn(Phase::Complete, hook);
         }
-        self.has_changed.set(true);
-        self.changed.notify_waiters();
+        // Nobody begins to wait while the flag is set.
+        if !self.has_changed.replace(true) {
+            self.changed.notify_waiters();
+        }
     }
 
     /// Wakes all waiters after the shard's logs have stopped.
@@ -258,6 +299,7 @@ impl PartitionLog {
     /// Requests an fsync of everything appended so far at `deadline` at the latest.
     #[inline]
     pub(super) fn flush_by(&self, deadline: Instant) {
+        self.has_flush_deadline.set(true);
         self.flush_deadline
             .update(|it| Some(it.map_or(deadline, |it| it.min(deadline))));
         self.resources.commit_queue.flush_by(deadline);
@@ -268,6 +310,9 @@ impl PartitionLog {
     #[doc(hidden)]
     #[inline]
     pub fn apply_flush_deadline(&self, log_end: Offset, takes_all: bool) {
+        if !self.has_flush_deadline.take() {
+            return;
+        }
         match self.flush_deadline.take() {
             Some(deadline) if deadline <= now() => self.fsync_requested_until.set(log_end),
             Some(deadline) if takes_all => self.resources.commit_queue.flush_by(deadline),

@@ -16,6 +16,7 @@ pub mod directory;
 pub mod first_dirty;
 mod follower_append;
 mod group_flushed;
+mod largest_tails;
 mod log;
 mod manifest;
 mod open_logs;

@@ -124,7 +124,7 @@ impl PartitionLog {
         let has_segments_below_start = self.state().has_segments_below_start();
         if has_segments_below_start && self.resources.disk_space.is_scarce() {
             // Deleting the segments needs a checkpoint, and appends need their space now.
-            self.resources.checkpoints.request();
+            self.resources.checkpoints.request_urgently();
         }
         let state = self.state();
         if state.is_deleted() {

@@ -26,7 +26,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use corelog_protocol::Offset;
-use corelog_runtime::{AppendBuffer, BLOCK, BufferSlice};
+use corelog_runtime::{AppendBuffer, BLOCK, BufferSlice, CACHE_LINE, prefetch};
 
 use super::reservation::AppendReservation;
 use crate::canary::{Canary, is_planted};
@@ -54,6 +54,7 @@ impl LogOptions {
 }
 
 /// A buffer that maps to a contiguous range of one segment file.
+#[repr(align(64))]
 pub struct Chunk {
     buffer: AppendBuffer,
     /// The buffer's length, up to `limit`. Kept here so that a lookup follows no pointer.
@@ -64,15 +65,19 @@ pub struct Chunk {
     /// The cursor of the chunk's first byte.
     pub start: u64,
     /// The nominal size: the buffer's capacity, or the whole blocks of an append reservation.
-    size: usize,
+    size: u32,
     /// The maximum length: `size`, or less if the chunk was closed early or truncated.
     limit: usize,
     /// Bytes from the start that the segment file holds.
     pub written_out: usize,
     /// A bypass write of the whole chunk is in flight.
     pub(crate) write_in_flight: bool,
-    /// Set once the chunk may be evicted.
-    cached: Option<CacheEntry>,
+}
+
+const _: () = assert!(size_of::<Chunk>() == CACHE_LINE);
+
+fn nominal_size(bytes: usize) -> u32 {
+    u32::try_from(bytes).expect("a chunk lies within a segment")
 }
 
 /// The memory that an append needs.
@@ -104,11 +109,10 @@ impl Chunk {
             segment,
             position,
             start,
-            size: limit,
+            size: nominal_size(limit),
             limit,
             written_out: 0,
             write_in_flight: false,
-            cached: None,
         }
     }
 
@@ -135,7 +139,7 @@ impl Chunk {
     /// Whether the chunk is filled to its nominal size, so that it can be written in place.
     #[inline]
     pub fn has_nominal_size(&self) -> bool {
-        self.len() == self.size
+        self.len() == self.size as usize
     }
 
     #[inline]
@@ -226,15 +230,17 @@ impl BatchLocation {
 
 /// A partition's tail.
 #[derive(Default)]
+#[repr(C)]
 pub struct Tail {
-    pub chunks: VecDeque<Chunk>,
-    pub batches: VecDeque<BatchLocation>,
     /// The cursor after the last byte.
     end: u64,
     /// How many chunks and batches have left the front. See [`TailHint`].
     evicted: TailHint,
-    /// How many of the first chunks are cached, and their capacity.
-    cached_chunks: usize,
+    pub chunks: VecDeque<Chunk>,
+    pub batches: VecDeque<BatchLocation>,
+    /// One for each of the first chunks, which may be evicted.
+    cached: VecDeque<CacheEntry>,
+    /// The capacity of these chunks.
     cached_bytes: usize,
     #[cfg(debug_assertions)]
     pub searches: std::cell::Cell<u64>,
@@ -244,6 +250,13 @@ impl Tail {
     #[inline]
     pub fn end(&self) -> u64 {
         self.end
+    }
+
+    /// Prefetches the last chunk's state and the last batch's location.
+    #[inline]
+    pub(crate) fn prefetch_end(&self) {
+        self.chunks.back().into_iter().for_each(prefetch);
+        self.batches.back().into_iter().for_each(prefetch);
     }
 
     /// Whether `length` more bytes go to the last chunk as it is.
@@ -357,7 +370,7 @@ impl Tail {
         let length = begun + reservation.len();
         let size = length - length % BLOCK;
         let whole = Chunk {
-            size,
+            size: nominal_size(size),
             len: size,
             limit: size,
             written_out,
@@ -391,7 +404,7 @@ impl Tail {
             ..last.compacted(begun)
         });
         last.shorten_to(last.len() - begun);
-        last.size = last.len();
+        last.size = nominal_size(last.len());
         self.chunks.extend(rest);
     }
 
@@ -455,7 +468,7 @@ impl Tail {
     }
 
     /// The cursor of the next batch, after any batches whose bytes are not yet copied.
-    pub(crate) fn next_batch_start(&self) -> u64 {
+    fn next_batch_start(&self) -> u64 {
         self.batches
             .back()
             .map_or(0, BatchLocation::end)
@@ -463,8 +476,9 @@ impl Tail {
     }
 
     /// Registers the next batch, before its bytes are copied.
+    #[inline]
     pub fn begin_batch(&mut self, batch: BatchLocation) {
-        assert_eq!(
+        debug_assert_eq!(
             batch.start,
             self.next_batch_start(),
             "batches are contiguous"
@@ -514,7 +528,7 @@ impl Tail {
     /// Records the result of a bypass write. A truncation may have removed its chunks.
     #[inline]
     pub(crate) fn finish_bypass_write(&mut self, cursors: &Range<u64>, is_written: bool) {
-        let uncached = self.chunks.range_mut(self.cached_chunks..);
+        let uncached = self.chunks.range_mut(self.cached.len()..);
         let chunks = uncached.skip_while(|chunk| chunk.start < cursors.start);
         for chunk in chunks.take_while(|chunk| chunk.start < cursors.end) {
             chunk.write_in_flight = false;
@@ -526,7 +540,7 @@ impl Tail {
 
     /// Marks the bytes between two cursors as written to their segment.
     pub fn written_out(&mut self, from: u64, to: u64) {
-        for chunk in self.chunks.range_mut(self.cached_chunks..) {
+        for chunk in self.chunks.range_mut(self.cached.len()..) {
             if chunk.start < to && chunk.end() > from {
                 let reached = usize::try_from(to - chunk.start).unwrap_or(usize::MAX);
                 chunk.written_out = chunk.written_out.max(reached.min(chunk.len()));

@@ -18,7 +18,7 @@ impl PartitionLog {
     #[inline]
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         let state = self.state();
-        let unflushed = state.transactions().stable_before_unflushed();
+        let unflushed = state.any_transactions()?.stable_before_unflushed();
         unflushed.or_else(|| state.producers().open_transactions().first())
     }
 

@@ -1,18 +1,21 @@
 //! Write-out: background writes from tails to segments, in large aligned blocks and without fsync.
-//! `LogState` plans the writes.
+//! `LogState` plans the writes, and `resources::write_pace` decides when they start.
 
+use std::borrow::Cow;
 use std::cell::Cell;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use corelog_log_scheduler::{IoClass, IoKind};
-use corelog_runtime::{BLOCK, now, timeout};
-use futures_util::future::LocalBoxFuture;
+use corelog_log_scheduler::IoKind;
+use corelog_runtime::{BLOCK, BufferSlice, now, timeout, yield_now};
+use futures_util::future::{Either, LocalBoxFuture, select};
 
+use super::largest_tails::queue_largest_tails;
 use super::state::{LogSnapshot, NextWrite, Write, WriteOutMode};
 use super::{OpenLogs, PartitionLog};
 use crate::LogFailure;
-use crate::resources::{ControlEntry, Need, Resources};
+use crate::resources::{ControlEntry, MAX_WRITE_BYTES, Need, Resources};
 
 /// Partitions written out at a time. A saturated disk is shared by bytes in flight, and write-outs
 /// need at least the journal's share.
@@ -20,6 +23,8 @@ const WRITERS: usize = 8;
 /// How often memory is reclaimed from all logs under memory pressure. Reads and truncations keep
 /// adding some.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(100);
+/// The backup of a block waits this long to share a commit.
+const BACKUP_LINGER: Duration = Duration::from_millis(100);
 
 /// Writes out queued logs and reclaims memory, until the logs stop.
 pub fn write_out_large_tails(
@@ -48,7 +53,20 @@ pub fn write_out_large_tails(
                     checkpoint_for_memory(&resources, running.get());
                 }
             }
-            let may_begin = running.get() < WRITERS;
+            if write_outs.is_search_due() {
+                queue_largest_tails(&resources, &logs);
+            }
+            let may_begin = running.get() < WRITERS && !write_outs.is_empty();
+            if may_begin {
+                let (turn, work) = (
+                    pin!(resources.wait_for_write_out()),
+                    pin!(write_outs.work()),
+                );
+                // A checkpoint may have taken the queued logs meanwhile.
+                if matches!(select(turn, work).await, Either::Right(_)) || write_outs.is_empty() {
+                    continue;
+                }
+            }
             let Some(id) = may_begin.then(|| write_outs.next()).flatten() else {
                 if write_outs.has_memory_pressure() {
                     let _ = timeout(RELEASE_INTERVAL, write_outs.work()).await;
@@ -60,6 +78,7 @@ pub fn write_out_large_tails(
             let Some(log) = logs.get(id) else {
                 continue;
             };
+            let is_paced = !resources.are_write_outs_urgent();
             running.set(running.get() + 1);
             let (resources, running) = (Rc::clone(&resources), Rc::clone(&running));
             resources.clone().tasks.spawn_unboxed(async move {
@@ -67,13 +86,17 @@ pub fn write_out_large_tails(
                 running.set(running.get() - 1);
                 match written {
                     Ok(_) if resources.write_outs.has_memory_pressure() => log.release_memory(),
-                    Ok(_) => log.cache_written(),
+                    Ok(_) => {}
                     Err(failure) => resources.fail(failure),
                 }
                 make_room_for_waiters(&resources, running.get(), false);
                 checkpoint_for_memory(&resources, running.get());
                 resources.write_outs.wake();
             });
+            if is_paced {
+                // The task reserves its turn before the next one is considered.
+                yield_now().await;
+            }
         }
     })
 }
@@ -92,30 +115,8 @@ fn make_room_for_waiters(resources: &Resources, running: usize, is_overdue: bool
 fn checkpoint_for_memory(resources: &Resources, running: usize) {
     let write_outs = &resources.write_outs;
     if running == 0 && write_outs.is_empty() && resources.memory.tails.has_waiters() {
-        resources.checkpoints.request();
+        resources.checkpoints.request_urgently();
     }
-}
-
-/// Waits for the turn of a write of `bytes`, unless memory, a checkpoint or the shutdown waits for it.
-async fn admit(resources: &Resources, bytes: usize) {
-    let Resources {
-        memory,
-        checkpoints,
-        lifecycle,
-        ..
-    } = resources;
-    let is_urgent = || {
-        resources.write_outs.has_memory_pressure()
-            || checkpoints.is_awaited()
-            || lifecycle.is_closing()
-            || lifecycle.is_stopped()
-    };
-    let dirty = memory.tails.in_share().saturating_sub(memory.cache.bytes());
-    let backlog = dirty as f64 / memory.tails.budget() as f64;
-    let backlog = backlog.max(checkpoints.backlog.get());
-    let disk = &resources.disk;
-    disk.admit(IoClass::WriteOut, bytes as u64, backlog, is_urgent)
-        .await;
 }
 
 impl PartitionLog {
@@ -127,10 +128,20 @@ impl PartitionLog {
     ) -> LocalBoxFuture<'_, Result<LogSnapshot, LogFailure>> {
         Box::pin(async move {
             let _only_one = self.writing.acquire(1).await;
+            let write_outs = &self.resources.write_outs;
+            // Those who wait for memory are served when a queued write-out ends.
+            if !write_outs.has_memory_pressure() {
+                write_outs.cancel(self.id());
+            }
             let (log_snapshot, until) = self.state_mut().begin_write_out(mode);
+            self.state_mut()
+                .postpone_write_out(self.resources.options.write_out_bytes);
             let written = self.write_until(mode, until).await;
             let is_complete = written.is_ok();
             self.state_mut().end_write_out(mode, until, is_complete);
+            if is_complete {
+                self.cache_written();
+            }
             written.map(|()| log_snapshot)
         })
     }
@@ -141,9 +152,15 @@ impl PartitionLog {
         until: u64,
     ) -> Result<(), LogFailure> {
         assert!(self.writing.available() == 0, "the write lock is held");
+        let bytes = self.state().write_out_bytes();
+        let mut turn = self.resources.reserve_write_out(bytes);
+        // Set once the next write has had its turn.
+        let mut most = None;
         loop {
             self.resources.check_running()?;
-            let next = self.state().next_write(mode, until);
+            let next = self
+                .state()
+                .next_write(mode, until, most.unwrap_or(MAX_WRITE_BYTES));
             let write = match next {
                 NextWrite::Write(write) => write,
                 NextWrite::InFlight => {
@@ -161,9 +178,16 @@ impl PartitionLog {
                 self.schedule_block_backup(&write);
                 return Ok(());
             }
-            admit(&self.resources, write.length).await;
-            self.resources.check_running()?;
+            if most.take().is_none() {
+                drop(write);
+                most = Some(turn.next_write().await);
+                continue;
+            }
+            turn.wrote(write.length);
             self.write(&write).await?;
+            if mode == WriteOutMode::WholeBlocks && turn.has_small_rest(write.length) {
+                return Ok(());
+            }
         }
     }
 
@@ -186,7 +210,13 @@ impl PartitionLog {
         let log = Rc::clone(self);
         self.resources.tasks.spawn(async move {
             let resources = &log.resources;
-            if resources.commit_queue.record_block(block).await.is_err() {
+            let linger = BACKUP_LINGER * u32::from(!resources.are_write_outs_urgent());
+            if resources
+                .commit_queue
+                .record_block(block, linger)
+                .await
+                .is_err()
+            {
                 return; // the logs have stopped
             }
             if log.state_mut().mark_backed_up(&without_backup, truncations) {
@@ -213,39 +243,36 @@ impl PartitionLog {
         let file = write.segment.file(&resources.storage).await;
         let file = file.map_err(failed)?;
         let padded = write.length.next_multiple_of(BLOCK);
-        if write.bytes.iter().all(|it| it.len().is_multiple_of(BLOCK)) {
-            let io = file.write_slices_at(&write.bytes, write.position);
-            let written = resources
-                .disk
-                .run(IoKind::WriteOut, padded as u64, io)
-                .await;
-            if let Err(error) = written {
-                let again = || file.write_slices_at(&write.bytes, write.position);
-                let written = disk_space.retry_overwrite(error, file.path(), padded as u64, again);
-                Box::pin(written).await.map_err(failed)?;
-            }
-        } else {
-            let mut buffer = resources.memory.journal.aligned_wait(padded).await;
-            let mut at = 0;
-            for bytes in &write.bytes {
-                buffer[at..at + bytes.len()].copy_from_slice(bytes);
-                at += bytes.len();
-            }
-            buffer[at..].fill(0);
-            let io = file.write_buffer_at(&buffer, write.position);
-            let written = resources
-                .disk
-                .run(IoKind::WriteOut, padded as u64, io)
-                .await;
-            if let Err(error) = written {
-                let again = || file.write_buffer_at(&buffer, write.position);
-                let written = disk_space.retry_overwrite(error, file.path(), padded as u64, again);
-                Box::pin(written).await.map_err(failed)?;
-            }
+        let blocks = whole_blocks(resources, &write.bytes).await;
+        let io = || file.write_slices_at(&blocks, write.position);
+        let written = resources.disk.run(IoKind::WriteOut, padded as u64, io());
+        if let Err(error) = written.await {
+            let written = disk_space.retry_overwrite(error, file.path(), padded as u64, io);
+            Box::pin(written).await.map_err(failed)?;
         }
         write.segment.mark_written();
         resources.count(|stats| stats.segment_bytes += padded as u64);
         self.state_mut().written_out(write);
         Ok(())
+    }
+}
+
+/// Replaces a partial last block by a copy that is padded with zeros.
+async fn whole_blocks<'a>(
+    resources: &Resources,
+    bytes: &'a [BufferSlice],
+) -> Cow<'a, [BufferSlice]> {
+    match bytes {
+        [others @ .., last] if !last.len().is_multiple_of(BLOCK) => {
+            let whole = last.len() - last.len() % BLOCK;
+            let mut block = resources.memory.journal.append_buffer_wait(BLOCK).await;
+            block.append(&last[whole..]);
+            block.pad_to(BLOCK);
+            let mut blocks = others.to_vec();
+            blocks.extend((whole > 0).then(|| last.slice(0..whole)));
+            blocks.push(block.slice(0..BLOCK));
+            Cow::Owned(blocks)
+        }
+        _ => Cow::Borrowed(bytes),
     }
 }

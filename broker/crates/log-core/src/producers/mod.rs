@@ -79,15 +79,16 @@ pub struct RebuiltProducers {
 
 /// The producer state of one log. Allocates nothing while empty.
 #[derive(Debug, Default)]
+#[repr(C)]
 pub struct Producers {
+    open: OpenTransactions,
     producers: Vec<Producer>,
-    /// Each producer's index in `producers`.
-    places: HashMap<ProducerId, usize>,
     /// The index of the last lookup. Consecutive batches usually come from the same producer.
     last_found: usize,
     /// The undo log, in offset order.
     unwritten: VecDeque<UndoEntry>,
-    open: OpenTransactions,
+    /// Each producer's index in `producers`.
+    places: HashMap<ProducerId, usize>,
 }
 
 impl Producers {

@@ -32,8 +32,10 @@ impl PartitionLog {
             memory_deadline: None,
         };
         let mut read = read_batches(&state, &bounds, cursor).filter(|it| !it.has_empty_batch)?;
-        if isolation == IsolationLevel::ReadCommitted {
-            let indexes = state.transactions().txn_indexes_for(from, read.next_offset);
+        if isolation == IsolationLevel::ReadCommitted
+            && let Some(transactions) = state.any_transactions()
+        {
+            let indexes = transactions.txn_indexes_for(from, read.next_offset);
             if !indexes.is_empty() {
                 return None;
             }

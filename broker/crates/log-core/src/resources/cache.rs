@@ -30,6 +30,8 @@ pub struct Cache {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     Nobody,
+    /// A consumer that has disconnected, and may come back.
+    FormerConsumer,
     Consumer,
     /// It is above the high watermark, so a member of the ISR may lack it.
     Follower,
@@ -38,6 +40,7 @@ pub enum Need {
 /// The cursors from which a log's tail is still needed.
 #[derive(Clone, Copy)]
 pub(crate) struct Needs {
+    pub(crate) former_consumers: u64,
     pub(crate) consumers: u64,
     pub(crate) followers: u64,
 }
@@ -106,8 +109,10 @@ impl Cache {
         let mut missing = within_budget.min(bytes + step);
         // While unwritten tails fill the budget, this runs after every write-out.
         if spare < missing || self.size.added.get() >= step {
-            self.size.added.set(0);
-            missing = missing.saturating_sub(self.evict(Need::Nobody, bytes + step));
+            let evicted = self.evict(Need::FormerConsumer, bytes + step);
+            missing = missing.saturating_sub(evicted);
+            // A search that found enough may find more, although nothing is added meanwhile.
+            self.size.added.set(if missing == 0 { step } else { 0 });
         }
         if missing > spare {
             self.evict(need, (missing - spare).max(step));
@@ -171,7 +176,7 @@ pub struct CacheSize {
     bytes: Cell<usize>,
     /// The part of `bytes` that lies outside the pool. As much of the pool is kept unused.
     bookkeeping: Cell<usize>,
-    /// Bytes cached since the last search for chunks that nobody needs.
+    /// Bytes cached since a search last found too few chunks that no connected reader needs.
     added: Cell<usize>,
 }
 

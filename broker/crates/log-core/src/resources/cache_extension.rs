@@ -66,7 +66,7 @@ impl Cache {
             if limit.has_grown.take() {
                 changed_at = now();
             } else if changed_at.elapsed() >= SHRINK_INTERVAL {
-                self.shrink_to(0, Need::Nobody).await;
+                self.shrink_to(0, Need::FormerConsumer).await;
                 changed_at = now();
             }
         }

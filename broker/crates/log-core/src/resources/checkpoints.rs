@@ -24,7 +24,7 @@ pub struct CheckpointRequests {
     /// The numbers of the last started and the last durable checkpoint.
     begun: Cell<u64>,
     durable: WaitFor<u64>,
-    /// The number of the last checkpoint that a caller of `force` waits for.
+    /// The number of the last checkpoint that something waits for.
     forced: Cell<u64>,
     /// Bytes that bypassed the journal since they last triggered a checkpoint.
     bypassed: Cell<u64>,
@@ -56,6 +56,12 @@ impl CheckpointRequests {
         }
     }
 
+    /// Requests a checkpoint that is not paced, and ends the pacing of the running one.
+    pub fn request_urgently(&self) {
+        self.forced.set(self.begun.get() + 1);
+        self.request();
+    }
+
     #[inline]
     pub fn request(&self) {
         self.is_due.set(true);
@@ -69,8 +75,7 @@ impl CheckpointRequests {
     /// The logs have stopped.
     pub async fn force(&self) -> Result<(), LogFailure> {
         let next = self.begun.get() + 1;
-        self.forced.set(next);
-        self.request();
+        self.request_urgently();
         select(
             self.durable.reached(next),
             pin!(self.lifecycle.wait_stopped()),
@@ -117,7 +122,7 @@ impl CheckpointRequests {
         self.new_rolls.update(|rolls| rolls + 1);
         self.uncovered_rolls.update(|rolls| rolls + 1);
         if self.new_rolls.get() == ROLLS_PER_CHECKPOINT {
-            self.request();
+            self.request_urgently();
         }
         self.uncovered_rolls.get()
     }

@@ -12,7 +12,10 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use corelog_protocol::Offset;
-use corelog_runtime::{BufferSlice, Instant, Notify, WaitFor, now, sleep_until, spawn, timeout};
+use corelog_runtime::{
+    BufferSlice, CACHE_LINE, Instant, Notify, WaitFor, now, prefetch_bytes, sleep_until, spawn,
+    timeout,
+};
 use corelog_types::TopicPartition;
 use futures_util::future::{LocalBoxFuture, select};
 
@@ -41,6 +44,18 @@ pub enum ControlEntry {
 /// A `PartitionLog`, which this layer cannot name.
 pub(crate) type QueuedLog = Weak<dyn Any>;
 
+/// The start of a log, which holds what a batch needs of it.
+pub(crate) const HOT_LOG_BYTES: usize = 8 * CACHE_LINE;
+
+/// Takes the first log, and prefetches the next.
+#[inline]
+pub(super) fn pop_and_prefetch(queue: &mut VecDeque<QueuedLog>) -> Option<QueuedLog> {
+    if let Some(next) = queue.get(1) {
+        prefetch_bytes(next.as_ptr(), HOT_LOG_BYTES);
+    }
+    queue.pop_front()
+}
+
 pub struct CommitQueue {
     lifecycle: Rc<Lifecycle>,
     queue: RefCell<VecDeque<QueuedLog>>,
@@ -49,7 +64,12 @@ pub struct CommitQueue {
     deferred: RefCell<DeferredLogs>,
     /// Notified when a log is deferred while no other is.
     first_deferred: Notify,
+    larger_ring_wanted: Notify,
+    /// The queue may have a log that was deferred.
+    has_released: Cell<bool>,
     control_entries: RefCell<VecDeque<ControlEntry>>,
+    /// How many of them are no reason to begin a group.
+    lingering_entries: Cell<usize>,
     work: Notify,
     /// Notified after each drain, once its group, if any, is allocated.
     drained: Notify,
@@ -74,7 +94,10 @@ impl CommitQueue {
             queued_bytes: Cell::new(0),
             deferred: RefCell::new(DeferredLogs::new(limits)),
             first_deferred: Notify::new(),
+            larger_ring_wanted: Notify::new(),
+            has_released: Cell::new(false),
             control_entries: RefCell::default(),
+            lingering_entries: Cell::new(0),
             work: Notify::new(),
             drained: Notify::new(),
             is_allocating: Cell::new(false),
@@ -98,23 +121,32 @@ impl CommitQueue {
     }
 
     /// Keeps a log out of the queue for now.
-    pub(crate) fn defer(&self, log: QueuedLog) -> Ticket {
+    pub(crate) fn defer(&self, log: QueuedLog, may_extend: bool) -> Ticket {
         let mut deferred = self.deferred.borrow_mut();
         if deferred.len() == 0 {
             self.first_deferred.notify_waiters();
         }
-        deferred.push(log, now())
+        deferred.push(log, may_extend, now())
     }
 
     /// Adds `bytes` of pending data for a log that was deferred.
-    pub(crate) fn add_deferred(&self, ticket: Ticket, bytes: usize) {
+    pub(crate) fn add_deferred(
+        &self,
+        ticket: Ticket,
+        bytes: usize,
+        bytes_per_operation: impl FnOnce() -> u64,
+    ) {
         if !self.deferred.borrow_mut().add(ticket, bytes) {
             self.queued_bytes.update(|queued| queued + bytes);
             self.release(ticket);
             self.work.notify_waiters();
         }
-        if self.deferred.borrow().has_too_many_bytes() {
-            self.release_nearly_due();
+        if self.deferred.borrow().is_step_due() {
+            self.deferred
+                .borrow_mut()
+                .limits
+                .set_bytes_per_operation(bytes_per_operation());
+            self.release_by(DeferredLogs::step);
         }
     }
 
@@ -124,6 +156,7 @@ impl CommitQueue {
     }
 
     pub fn release_all(&self) {
+        self.end_lingering();
         self.release_while(DeferredLogs::release_oldest);
     }
 
@@ -133,27 +166,40 @@ impl CommitQueue {
         self.release_while(|_| oldest.take());
     }
 
-    fn release_nearly_due(&self) {
-        let now = now();
-        self.release_while(|deferred| deferred.release_nearly_due(now));
+    fn release_by(
+        &self,
+        rule: impl FnOnce(&mut DeferredLogs, Instant, &mut dyn FnMut(DeferredLog)),
+    ) {
+        let mut deferred = self.deferred.borrow_mut();
+        rule(&mut deferred, now(), &mut |it| self.enter_released(it));
+        if deferred.limits.wanted_ring_bytes > deferred.limits.ring_bytes {
+            self.larger_ring_wanted.notify_waiters();
+        }
     }
 
     #[inline]
     fn release_while(&self, mut next: impl FnMut(&mut DeferredLogs) -> Option<DeferredLog>) {
         let mut deferred = self.deferred.borrow_mut();
-        while let Some(DeferredLog { log, bytes, .. }) = next(&mut deferred) {
-            self.enter(log, bytes, false);
+        while let Some(released) = next(&mut deferred) {
+            self.enter_released(released);
         }
+    }
+
+    fn enter_released(&self, released: DeferredLog) {
+        self.has_released.set(true);
+        self.enter(released.log, released.bytes, false);
     }
 
     /// Queues deferred logs when they are old enough, until the logs stop.
     pub fn release_when_due(self: Rc<Self>) -> LocalBoxFuture<'static, ()> {
         Box::pin(async move {
             while !self.lifecycle.is_stopped() {
-                let deadline = self.deferred.borrow().deadline();
+                let deadline = self.deferred.borrow().deadline(now());
                 match deadline {
                     None => self.first_deferred.notified().await,
-                    Some(deadline) if deadline <= now() => self.release_nearly_due(),
+                    Some(deadline) if deadline <= now() => {
+                        self.release_by(DeferredLogs::release_full)
+                    }
                     Some(deadline) => {
                         let stopped = pin!(self.lifecycle.wait_stopped());
                         select(pin!(sleep_until(deadline)), stopped).await;
@@ -163,10 +209,16 @@ impl CommitQueue {
         })
     }
 
-    /// The longest that a log is deferred.
+    /// The longest that a log is deferred without an extension.
     #[inline]
     pub fn max_deferral(&self) -> Duration {
-        self.deferred.borrow().limits().age
+        self.deferred.borrow().limits.usual_age()
+    }
+
+    /// Whether this deferral may have lasted longer than [`Self::max_deferral`].
+    #[inline]
+    pub fn was_extended(&self, ticket: Ticket) -> bool {
+        self.deferred.borrow().was_extended(ticket)
     }
 
     /// The logs that are queued or deferred.
@@ -189,17 +241,38 @@ impl CommitQueue {
         self.formed() + skipped.count() as u64
     }
 
-    /// Puts the bytes that a segment's block already holds into the journal, durably.
+    /// Puts the bytes that a segment's block already holds into the journal, durably. Waits up to
+    /// `linger` for a group and an fsync that happen anyway.
     ///
     /// # Errors
     /// The logs have stopped.
-    pub async fn record_block(&self, block: ControlEntry) -> Result<(), LogFailure> {
+    pub async fn record_block(
+        &self,
+        block: ControlEntry,
+        linger: Duration,
+    ) -> Result<(), LogFailure> {
         self.lifecycle.check_running()?;
         self.add(block);
+        if !linger.is_zero() {
+            self.lingering_entries.update(|count| count + 1);
+            let shared = async {
+                self.drain_control_entries().await?;
+                self.wait_flushed(self.formed()).await
+            };
+            if let Ok(recorded) = timeout(linger, shared).await {
+                return recorded;
+            }
+            self.end_lingering();
+        }
+        self.drain_control_entries().await?;
+        self.flush_formed().await
+    }
+
+    async fn drain_control_entries(&self) -> Result<(), LogFailure> {
         while self.has_control_entries() {
             self.next_drain().await?;
         }
-        self.flush_formed().await
+        Ok(())
     }
 
     /// Journals a partition's deletion.
@@ -236,6 +309,13 @@ impl CommitQueue {
         }
         self.flush_allocated().await?;
         Ok(())
+    }
+
+    /// Lets the entries that wait for another group begin their own.
+    pub fn end_lingering(&self) {
+        if self.lingering_entries.replace(0) > 0 {
+            self.work.notify_waiters();
+        }
     }
 
     fn add(&self, note: ControlEntry) {
@@ -287,6 +367,10 @@ impl CommitQueue {
     /// The logs have stopped.
     pub async fn flush_through(&self, group: u64) -> Result<(), LogFailure> {
         self.request_fsync_of(group);
+        self.wait_flushed(group).await
+    }
+
+    async fn wait_flushed(&self, group: u64) -> Result<(), LogFailure> {
         select(
             self.flushed.reached(group),
             pin!(self.lifecycle.wait_stopped()),
@@ -350,8 +434,38 @@ impl CommitQueue {
     pub(super) fn wake_all(&self) {
         self.work.notify_waiters();
         self.first_deferred.notify_waiters();
+        self.larger_ring_wanted.notify_waiters();
         self.drained.notify_waiters();
         self.flush_work.notify_waiters();
+    }
+}
+
+/// The size of the page cache ring, which bounds deferrals.
+impl CommitQueue {
+    pub fn ring_bytes(&self) -> usize {
+        self.deferred.borrow().limits.ring_bytes as usize
+    }
+
+    pub fn set_ring_bytes(&self, bytes: usize) {
+        self.deferred.borrow_mut().limits.ring_bytes = bytes as u64;
+    }
+
+    pub fn set_max_ring_bytes(&self, bytes: usize) {
+        let limits = &mut self.deferred.borrow_mut().limits;
+        limits.max_ring_bytes = bytes as u64;
+        limits.wanted_ring_bytes = limits.wanted_ring_bytes.min(bytes as u64);
+    }
+
+    /// Waits until deferrals want the ring to grow. Returns `false` once the logs have stopped.
+    pub async fn wants_larger_ring(&self) -> bool {
+        while !self.lifecycle.is_stopped() {
+            let limits = self.deferred.borrow().limits;
+            if limits.wanted_ring_bytes > limits.ring_bytes {
+                return true;
+            }
+            self.larger_ring_wanted.notified().await;
+        }
+        false
     }
 }
 
@@ -359,7 +473,8 @@ impl CommitQueue {
 impl CommitQueue {
     #[inline]
     pub fn has_work(&self) -> bool {
-        !self.queue.borrow().is_empty() || !self.control_entries.borrow().is_empty()
+        !self.queue.borrow().is_empty()
+            || self.control_entries.borrow().len() > self.lingering_entries.get()
     }
 
     #[inline]
@@ -374,12 +489,19 @@ impl CommitQueue {
 
     #[inline]
     pub fn next_control_entry(&self) -> Option<ControlEntry> {
+        self.lingering_entries.set(0);
         self.control_entries.borrow_mut().pop_front()
     }
 
     #[inline]
     pub fn pop_queued(&self) -> Option<QueuedLog> {
-        self.queue.borrow_mut().pop_front()
+        pop_and_prefetch(&mut self.queue.borrow_mut())
+    }
+
+    /// The number of logs in the queue.
+    #[inline]
+    pub fn queued_logs(&self) -> usize {
+        self.queue.borrow().len()
     }
 
     /// Requeues a log whose data did not all fit the group.
@@ -402,6 +524,23 @@ impl CommitQueue {
             false => self.queued_bytes.get().saturating_sub(bytes),
         };
         self.queued_bytes.set(left);
+        self.has_released.update(|it| it && self.queue_len() > 0);
+    }
+
+    /// The fewest bytes that bypass the journal after an extended deferral.
+    pub fn min_extended_extent(&self) -> u64 {
+        self.deferred.borrow().limits.min_extent_bytes
+    }
+
+    /// About this many bytes of deferred logs are released together.
+    pub fn step_bytes(&self) -> usize {
+        self.deferred.borrow().limits.step_bytes as usize
+    }
+
+    /// Whether the next group may take a log that was deferred.
+    #[inline]
+    pub fn has_released(&self) -> bool {
+        self.has_released.get()
     }
 
     /// Records a drain that produced no entries.

@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 
 use corelog_runtime::{Phase, TurnHook, at_end_of_turn};
 
-use super::commit_queue::QueuedLog;
+use super::commit_queue::{QueuedLog, pop_and_prefetch};
 
 /// The sequence of a copy in the ring. That copy and all later ones are kept while this is held.
 pub type RingPin = Rc<u64>;
@@ -15,6 +15,8 @@ pub type RingPin = Rc<u64>;
 pub struct CopyQueue {
     /// Whether the feature level allows copies.
     pub is_enabled: Cell<bool>,
+    /// Whether it allows the ring to grow, and to hold rolls.
+    pub may_grow: Cell<bool>,
     queue: RefCell<VecDeque<QueuedLog>>,
     /// Copies the queued logs.
     pub ring: OnceCell<Weak<dyn TurnHook>>,
@@ -29,7 +31,7 @@ impl CopyQueue {
 
     #[inline]
     pub fn pop(&self) -> Option<QueuedLog> {
-        self.queue.borrow_mut().pop_front()
+        pop_and_prefetch(&mut self.queue.borrow_mut())
     }
 
     /// Puts back a log for which there is no space now.
@@ -46,13 +48,20 @@ impl CopyQueue {
     /// Lets the ring copy what is queued at the end of this turn. It may have more space now.
     #[inline]
     pub fn wake(&self) {
-        if let Some(ring) = self
-            .ring
-            .get()
-            .filter(|_| !self.is_empty())
-            .and_then(Weak::upgrade)
-        {
+        if let Some(ring) = self.ring_with_work() {
             at_end_of_turn(Phase::Commit, ring);
         }
+    }
+
+    /// Copies what is queued before the turn ends. No log's state may be borrowed.
+    pub fn copy_now(&self) {
+        if let Some(ring) = self.ring_with_work() {
+            ring.run();
+        }
+    }
+
+    #[inline]
+    fn ring_with_work(&self) -> Option<Rc<dyn TurnHook>> {
+        self.ring.get().filter(|_| !self.is_empty())?.upgrade()
     }
 }

@@ -20,14 +20,15 @@ mod producer_count;
 mod progress;
 mod stats;
 mod write_out_queue;
+mod write_pace;
 
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelog_log_scheduler::{IoClass, RateLimit, ShardDisk};
+use corelog_log_scheduler::{IoClass, ShardDisk};
 use corelog_protocol::ShardId;
-use corelog_runtime::{BufferPool, Semaphore, Storage, now};
+use corelog_runtime::{BufferPool, Semaphore, Storage};
 use corelog_telemetry::metrics::Histogram;
 
 use super::{Generation, LogFailure, LogOptions};
@@ -38,6 +39,7 @@ pub(crate) use cache::{CacheEntry, CacheSize, CachedLog, Needs};
 pub(crate) use checkpoints::CheckpointRequests;
 pub(crate) use commit_queue::CommitQueue;
 pub use commit_queue::ControlEntry;
+pub(crate) use commit_queue::HOT_LOG_BYTES;
 pub(crate) use copy_queue::CopyQueue;
 pub use copy_queue::RingPin;
 pub(crate) use deferred_logs::{DeferralLimits, Ticket};
@@ -51,6 +53,8 @@ pub(crate) use producer_count::ProducerCount;
 use progress::AppendProgress;
 pub use stats::LogStats;
 pub(crate) use write_out_queue::WriteOutQueue;
+pub(crate) use write_pace::MAX_WRITE_BYTES;
+use write_pace::WritePace;
 
 /// Resources shared by a shard's logs.
 pub struct Resources {
@@ -64,6 +68,7 @@ pub struct Resources {
     pub lifecycle: Rc<Lifecycle>,
     pub commit_queue: Rc<CommitQueue>,
     pub(crate) write_outs: Rc<WriteOutQueue>,
+    write_pace: WritePace,
     pub copies: CopyQueue,
     pub disk: Rc<ShardDisk>,
     pub checkpoints: Rc<CheckpointRequests>,
@@ -101,10 +106,11 @@ impl Resources {
             fetch_memory: FetchMemory::new(options.lent_bytes),
             commit_queue: Rc::new(CommitQueue::new(
                 &lifecycle,
-                DeferralLimits::new(&options, pool.budget()),
+                DeferralLimits::new(&options, pool.budget(), shard.get()),
             )),
             checkpoints: Rc::new(CheckpointRequests::new(&lifecycle)),
             write_outs,
+            write_pace: WritePace::default(),
             copies: CopyQueue::default(),
             disk: Rc::new(shard_disk(&options)),
             lifecycle,
@@ -166,7 +172,7 @@ fn shard_disk(options: &LogOptions) -> ShardDisk {
         (IoClass::Compaction, options.compaction.bytes_per_second),
     ] {
         if let Some(limit) = limit {
-            disk.set_limit(class, Arc::new(RateLimit::new(limit, now())));
+            disk.set_limit(class, limit, Arc::default());
         }
     }
     disk

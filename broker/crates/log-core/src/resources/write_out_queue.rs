@@ -15,6 +15,8 @@ pub(crate) struct WriteOutQueue {
     memory_newly_wanted: Cell<bool>,
     /// The number of tasks waiting for memory.
     waiting_for_memory: Cell<usize>,
+    /// The journal bytes after which the largest tails are looked for again.
+    until_search: Cell<u64>,
     work: Notify,
 }
 
@@ -31,6 +33,28 @@ impl WriteOutQueue {
         let next = self.queue.borrow_mut().pop_front()?;
         self.waiting.borrow_mut().remove(&next);
         Some(next)
+    }
+
+    /// Removes a log whose write-out begins by another way.
+    pub(crate) fn cancel(&self, log: TopicPartition) {
+        if self.waiting.borrow_mut().remove(&log) {
+            self.queue.borrow_mut().retain(|it| *it != log);
+        }
+    }
+
+    pub(super) fn count_journaled(&self, bytes: u64) {
+        self.until_search.update(|left| left.saturating_sub(bytes));
+        if self.is_search_due() {
+            self.work.notify_waiters();
+        }
+    }
+
+    pub(crate) fn is_search_due(&self) -> bool {
+        self.until_search.get() == 0
+    }
+
+    pub(crate) fn search_after(&self, journal_bytes: u64) {
+        self.until_search.set(journal_bytes);
     }
 
     pub(crate) fn is_empty(&self) -> bool {

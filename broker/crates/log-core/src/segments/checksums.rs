@@ -56,6 +56,8 @@ pub struct CoveredPiece {
 pub struct Checksums {
     covered_from: u32,
     pieces: Vec<Piece>,
+    /// Where the last of them ends, or `covered_from`.
+    complete_to: u32,
     /// The current, incomplete piece.
     begun: Option<Piece>,
 }
@@ -67,6 +69,7 @@ impl Checksums {
         Checksums {
             covered_from: position(covered_from),
             pieces: Vec::new(),
+            complete_to: position(covered_from),
             begun: None,
         }
     }
@@ -81,19 +84,17 @@ impl Checksums {
             end,
             crc: header_crc32c(crc, first.expect("it includes the header")),
         };
-        if end - self.complete_to() >= PIECE_BYTES {
-            self.pieces.push(piece);
+        if end - self.complete_to >= PIECE_BYTES {
+            self.push(piece);
             self.begun = None;
         } else {
             self.begun = Some(piece);
         }
     }
 
-    /// Where the last complete piece ends.
-    fn complete_to(&self) -> u32 {
-        self.pieces
-            .last()
-            .map_or(self.covered_from, |piece| piece.end)
+    fn push(&mut self, piece: Piece) {
+        self.complete_to = piece.end;
+        self.pieces.push(piece);
     }
 
     fn all(&self) -> impl Iterator<Item = Piece> {
@@ -185,10 +186,10 @@ impl Checksums {
         }
         let mut checksums = Checksums::new(covered_from.into());
         while let (Some(end), Some(crc)) = (fields.u32(), fields.u32()) {
-            if end <= checksums.complete_to() {
+            if end <= checksums.complete_to {
                 return Err(format!("a piece that ends at byte {end}"));
             }
-            checksums.pieces.push(Piece { end, crc });
+            checksums.push(Piece { end, crc });
         }
         Ok(checksums)
     }

@@ -42,16 +42,18 @@ impl SegmentIndex {
     #[inline]
     pub fn observe(&mut self, position: u64, size: usize, last_offset: Offset, max_timestamp: i64) {
         let relative = self.relative(last_offset);
-        if self
-            .largest_timestamp
-            .is_none_or(|(largest, _)| max_timestamp > largest)
-        {
+        let is_later = self.largest_timestamp.map(|it| max_timestamp > it.0);
+        if is_later != Some(false) {
             self.largest_timestamp = Some((max_timestamp, relative));
         }
         if self.bytes_since_entry > self.interval_bytes {
             let position = u32::try_from(position).expect("a segment is smaller than 2 GiB");
             self.offsets.push((relative, position));
-            self.add_time_entry();
+            match is_later {
+                // It is later than the last entry too, and reading that would miss the CPU's caches.
+                Some(true) => self.times.push((max_timestamp, relative)),
+                _ => self.add_time_entry(),
+            }
             self.bytes_since_entry = 0;
         }
         self.bytes_since_entry += size as u64;

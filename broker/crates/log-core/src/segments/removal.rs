@@ -38,6 +38,8 @@ const BYTES_PER_WRITTEN_BYTE: u64 = 4;
 const LAG_PER_STEP: u64 = 16;
 /// The minimum pause after each file and step.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+/// Beside producers, deletion takes this pace while it is ahead of twice their bytes.
+const UNHURRIED_BYTES_PER_SECOND: f64 = (128 << 20) as f64;
 /// Deletion switches to batches when it lags the appends by this many steps, or by [`MAX_LAG`].
 const MAX_LAG_STEPS: u64 = 256;
 const MAX_LAG: u64 = 256 << 20;
@@ -275,7 +277,8 @@ impl SegmentDeleter {
                 let is_urgent = || self.is_expedited() || lifecycle.is_stopped();
                 let (disk, cost) = (&self.resources.disk, bytes / BYTES_PER_WRITTEN_BYTE);
                 let turn = disk.admit(IoClass::Removal, cost, backlog, is_urgent);
-                join(turn, sleep(SHORTEST_PAUSE)).await;
+                let pause = self.pause_after(bytes, appended(&self.resources) - appended_when_idle);
+                join(turn, sleep(pause)).await;
                 continue;
             }
             match self.next_due() {
@@ -337,6 +340,18 @@ impl SegmentDeleter {
     /// By how many bytes deletion lags those `appended` since the task was last idle.
     fn lag(&self, appended: u64) -> u64 {
         appended.saturating_sub(self.freed_bytes.get())
+    }
+
+    /// The pause after a step that has freed `bytes`.
+    fn pause_after(&self, bytes: u64, appended: u64) -> Duration {
+        let resources = &self.resources;
+        let can_wait = self.lag(2 * appended) == 0
+            && resources.may_free_space_slowly()
+            && !self.is_expedited();
+        let bytes = bytes.min(resources.options.removal_step_bytes) * u64::from(can_wait);
+        SHORTEST_PAUSE.max(Duration::from_secs_f64(
+            bytes as f64 / UNHURRIED_BYTES_PER_SECOND,
+        ))
     }
 
     fn max_lag(&self) -> u64 {

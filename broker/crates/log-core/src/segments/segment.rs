@@ -12,8 +12,8 @@ use std::time::Duration;
 use corelog_protocol::Offset;
 use corelog_protocol::record::{BatchHeader, EndMarker};
 use corelog_runtime::{
-    BLOCK, Device, File, MAX_IO, OpenMode, Permit, Semaphore, SpacePriority, Storage, random_u64,
-    unix_millis,
+    BLOCK, Device, File, MAX_IO, OpenMode, Permit, Semaphore, SpacePriority, Storage,
+    prefetch_bytes, random_u64, unix_millis,
 };
 use futures_util::future::LocalBoxFuture;
 use zerocopy::FromBytes;
@@ -79,41 +79,48 @@ pub async fn was_never_used(storage: &Storage, path: &Path, length: u64) -> io::
 }
 
 /// A segment of one partition, shared by its tail, readers and write-outs.
+#[repr(C)]
 pub struct Segment {
+    // Every append reads these, so they lie together.
     base_offset: Offset,
-    path: PathBuf,
-    file: SegmentFile,
     /// Bytes appended, those still in memory included.
     size: Cell<u64>,
     /// The file's length, including preallocated space.
     allocated: Cell<u64>,
-    /// The file was loaded with preallocated space, which copying may have made sparse.
-    may_have_holes: Cell<bool>,
     /// When its first record was appended, in wall-clock milliseconds.
     pub(crate) first_append_ms: Cell<Option<i64>>,
-    pub(crate) write_times: WriteTimes,
-    /// This segment's fraction of `segment.jitter.ms`, in units of 2^-32.
-    jitter: u32,
-    /// The maximum timestamp of the first batch, read lazily.
-    first_timestamp: Cell<Option<i64>>,
-    /// `None` if it was found on disk without a manifest.
-    pub first_crc: Cell<Option<FirstCrc>>,
+    /// The file was loaded with preallocated space, which copying may have made sparse.
+    may_have_holes: Cell<bool>,
     /// No more appends.
     sealed: Cell<bool>,
     /// The segment was removed from its log, so its path must not be opened or created.
     retired: Cell<bool>,
+    /// The size from which the next step is allocated ahead.
+    allocate_at: Cell<u32>,
+    /// The maximum timestamp of the first batch, read lazily.
+    first_timestamp: Cell<Option<i64>>,
+    /// Empty while the `.checksums` file has them.
+    pub checksums: RefCell<Checksums>,
+    pub index: RefCell<SegmentIndex>,
+    pub(crate) write_times: WriteTimes,
+
+    // The others are seldom read.
+    path: PathBuf,
+    file: SegmentFile,
+    /// This segment's fraction of `segment.jitter.ms`, in units of 2^-32.
+    jitter: u32,
+    /// `None` if it was found on disk without a manifest.
+    pub first_crc: Cell<Option<FirstCrc>>,
     /// The number of modifications of the file, and how many of them are fsynced.
     changes: Cell<u64>,
     synced_changes: Cell<u64>,
     /// The directory entry is not known to be durable.
     dir_unsynced: Cell<bool>,
     syncing: Semaphore,
-    /// Empty while the `.checksums` file has them.
-    pub checksums: RefCell<Checksums>,
+    allocating: Semaphore,
     /// The scrub has looked for batches without checksums.
     pub are_checksums_examined: Cell<bool>,
     pub base_offsets: BaseOffsetCache,
-    pub index: RefCell<SegmentIndex>,
     /// When the index was last used, on the clock of `IndexCache`.
     pub(crate) index_used: Cell<u64>,
     /// The valid bytes it had when it was found on disk.
@@ -155,6 +162,8 @@ impl Segment {
             changes: Cell::new(0),
             synced_changes: Cell::new(0),
             dir_unsynced: Cell::new(true),
+            allocate_at: Cell::new(u32::MAX),
+            allocating: Semaphore::new(1),
             syncing: Semaphore::new(1),
             checksums: RefCell::new(Checksums::new(0)),
             are_checksums_examined: Cell::new(false),
@@ -202,6 +211,15 @@ impl Segment {
             base_offset,
             index_interval_bytes,
         )
+    }
+
+    /// Prefetches what an append reads.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        prefetch_bytes(
+            std::ptr::from_ref(self),
+            std::mem::offset_of!(Segment, path),
+        );
     }
 
     fn dir(&self) -> &Path {
@@ -338,18 +356,35 @@ impl Segment {
         end <= self.allocated.get() && !self.may_have_holes.get()
     }
 
-    /// Allocates disk space up to at least `end`.
+    pub(crate) fn allocated_bytes(&self) -> u64 {
+        self.allocated.get()
+    }
+
+    /// Returns true once for each step, when most of it is used.
+    #[inline]
+    pub(crate) fn take_allocation_due(&self) -> bool {
+        let is_due = self.size.get() >= u64::from(self.allocate_at.get());
+        if is_due {
+            self.allocate_at.set(u32::MAX);
+        }
+        is_due
+    }
+
+    /// Allocates disk space up to at least `end`, for a segment that is `expected` to grow by that
+    /// many bytes, and not beyond `limit`.
     pub(crate) async fn preallocate(
         &self,
         storage: &Storage,
         priority: SpacePriority,
         end: u64,
+        expected: u64,
         limit: u64,
     ) -> io::Result<()> {
+        let _only_one = self.allocating.acquire(1).await;
         let allocated = self.allocated.get();
         // If the file is long enough, only fill its holes. Otherwise each crash would add a step.
         let step = match end > allocated {
-            true => allocated.clamp(SMALLEST_STEP, LARGEST_STEP),
+            true => allocated.max(expected).clamp(SMALLEST_STEP, LARGEST_STEP),
             false => 0,
         };
         let exact = end.max(allocated).next_multiple_of(BLOCK as u64);
@@ -368,7 +403,15 @@ impl Segment {
         };
         if start < exact {
             let reached = storage.preallocate(&file, priority, start..exact, target);
-            self.allocated.set(reached.await?);
+            let reached = reached.await?;
+            self.allocated.set(reached);
+            if step > SMALLEST_STEP {
+                // With one to three eighths left, so that logs that fill together allocate apart.
+                let eighth = (reached - start) / 8;
+                let left = eighth + ((2 * eighth * u64::from(self.jitter)) >> u32::BITS);
+                self.allocate_at
+                    .set(u32::try_from(reached - left).unwrap_or(u32::MAX));
+            }
         }
         self.may_have_holes.set(false);
         self.mark_changed();
@@ -421,7 +464,7 @@ impl Segment {
     }
 
     /// A segment created by an idle roll has no file until its first append.
-    fn has_unsynced_name(&self) -> bool {
+    pub fn has_unsynced_name(&self) -> bool {
         self.dir_unsynced.get() && self.allocated.get() > 0
     }
 

@@ -12,9 +12,10 @@ use super::Segment;
 
 /// Wall-clock milliseconds, known only for segments that need them.
 #[derive(Default)]
+#[repr(C)]
 pub(crate) struct WriteTimes {
-    pub(crate) created_ms: Cell<Option<i64>>,
     pub(crate) last_append_ms: Cell<Option<i64>>,
+    pub(crate) created_ms: Cell<Option<i64>>,
 }
 
 impl Segment {

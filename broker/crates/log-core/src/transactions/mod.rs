@@ -61,6 +61,10 @@ impl Transactions {
         self.end
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.end == Offset::ZERO && self.unflushed.is_empty() && self.lists.is_empty()
+    }
+
     /// See [`Checkpointed::unknown`]. In this state, only abort markers for imported transactions
     /// are appended.
     pub(crate) fn are_unknown(&self) -> bool {

@@ -106,6 +106,10 @@ impl PartitionLog {
         let buffer = AppendBuffer::unpooled(BLOCK);
         // A running checkpoint has a snapshot from before the truncation.
         let no_checkpoint = resources.checkpoints.lock().await;
+        if self.writing.available() == 0 {
+            // This ends the pacing of the write-out that holds the lock.
+            resources.checkpoints.request_urgently();
+        }
         let writing = self.writing.acquire(1).await;
         let point = self.find_truncation_point(to).await?;
         // The file may be stale until the checkpoint writes the tail, so block index loading.

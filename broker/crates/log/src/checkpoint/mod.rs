@@ -9,14 +9,18 @@ mod active_indexes;
 mod caches;
 pub(crate) mod format;
 mod invariants;
+mod pace;
 mod schedule;
 
+use std::cell::Cell;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::Duration;
 
-use corelog_collections::InsertAll;
+use corelog_collections::{DynSort, InsertAll};
 use corelog_log_core::canary::{Canary, is_planted};
 use corelog_log_core::partition::{
     LogSnapshot, OpenLogs, PartitionLog, WriteOutMode, write_txn_indexes,
@@ -26,20 +30,24 @@ use corelog_log_core::resources::{Need, Resources};
 use corelog_log_core::segments::{Segment, Segments};
 use corelog_log_journal::partial_blocks::{self, PartialBlocks};
 use corelog_log_journal::{JournalFiles, ProgressFile};
+use corelog_runtime::{Instant, Semaphore, now};
 use futures_util::StreamExt;
 use futures_util::stream::{self, TryStreamExt};
 
 use super::LogFailure;
 use format::Checkpoint;
 use invariants::{assert_consistent, assert_covers};
+use pace::CheckpointPace;
 
 /// Partitions written out and synced at a time.
 const CONCURRENCY: usize = 8;
 /// Fewer segments are synced one by one.
 const MIN_BATCHED_SYNC_SEGMENTS: usize = 32;
-/// Progress steps of writing out a log and of finalizing it.
-const STEPS_TO_WRITE: usize = 3;
-const STEPS_TO_FINALIZE: usize = 1;
+/// The same where an fsync takes as long as a seek.
+const MIN_BATCHED_SLOW_SEGMENTS: usize = 8;
+const SLOW_FSYNC: Duration = Duration::from_millis(4);
+/// Replacing a file takes a write and two fsyncs. Indexes and leader epochs take as many writes.
+const FILE_OPERATIONS: u64 = 3;
 
 /// Writes the checkpoints of a shard.
 pub(crate) struct Checkpointer {
@@ -48,6 +56,8 @@ pub(crate) struct Checkpointer {
     logs: Rc<OpenLogs>,
     journal: Rc<JournalFiles>,
     progress: Rc<ProgressFile>,
+    /// When the last checkpoint began.
+    began: Cell<Instant>,
 }
 
 /// Why a checkpoint failed.
@@ -98,12 +108,23 @@ struct WrittenLog {
     /// Segments that get no more appends.
     closed: Vec<Rc<Segment>>,
     active: Option<Rc<Segment>>,
+    /// The changes of the active segment that the snapshot relies on.
+    active_changes: u64,
     scope: Scope,
 }
 
 impl WrittenLog {
     fn segments(&self) -> impl Iterator<Item = Rc<Segment>> + Clone {
         self.closed.iter().chain(&self.active).cloned()
+    }
+
+    /// The segments, each with the number of changes that must be fsynced.
+    fn changes(&self) -> impl Iterator<Item = (Rc<Segment>, u64)> {
+        let closed = self.closed.iter().map(|it| (Rc::clone(it), it.changes()));
+        closed.chain(self.active.iter().map(|it| match self.scope {
+            Scope::Changes => (Rc::clone(it), self.active_changes),
+            Scope::Everything => (Rc::clone(it), it.changes()),
+        }))
     }
 
     /// The segments to trim to their exact length.
@@ -128,6 +149,7 @@ impl Checkpointer {
             logs: Rc::clone(logs),
             journal: Rc::clone(journal),
             progress: Rc::clone(progress),
+            began: Cell::new(now()),
         })
     }
 
@@ -137,6 +159,10 @@ impl Checkpointer {
         let resources = &*self.resources;
         let (commit_queue, checkpoints) = (&resources.commit_queue, &resources.checkpoints);
         let number = checkpoints.begin();
+        if checkpoints.is_awaited() {
+            // A truncation or a removal may outdate the backups of blocks.
+            commit_queue.end_lingering();
+        }
         let covered = commit_queue.flush_allocated().await?;
         let (included, unchanged): (Vec<_>, Vec<_>) = self
             .logs
@@ -148,16 +174,9 @@ impl Checkpointer {
             assert_covers(state.checkpointed(), &state, covered);
         }
         self.save_partial_blocks(&included).await?;
-        // The last `CONCURRENCY` logs complete together at the end, so they do not count.
-        let counted = included.len().saturating_sub(CONCURRENCY);
-        let steps = counted * (STEPS_TO_WRITE + STEPS_TO_FINALIZE);
-        let progress = self.journal.begin_checkpoint(steps);
-        let written: Vec<WrittenLog> = stream::iter(included)
-            .map(|log| write_out(log, scope))
-            .buffer_unordered(CONCURRENCY)
-            .inspect_ok(|_| progress.step(STEPS_TO_WRITE))
-            .try_collect()
-            .await?;
+        let period = self.began.replace(now()).elapsed();
+        let pace = CheckpointPace::new(resources, &self.journal, included.len(), period);
+        let written = self.write_out_all(included, scope, &pace).await?;
         // Fsync the journal first: recovery takes a trimmed segment as proof that the journal or a
         // checkpoint mentions it. See `recovery::omitted`.
         commit_queue.flush_allocated().await?;
@@ -167,13 +186,10 @@ impl Checkpointer {
         let finished = written.iter().flat_map(WrittenLog::finished);
         self.trim_segments(finished.collect()).await?;
         if !is_planted(Canary::RecycleBeforeSegmentSync) {
-            let segments = written.iter().flat_map(WrittenLog::segments);
-            let changes: Vec<_> = segments.clone().map(|it| it.changes()).collect();
-            self.sync(segments.clone().collect()).await?;
+            let changes: Vec<_> = written.iter().flat_map(WrittenLog::changes).collect();
+            self.sync(&changes, &pace).await?;
             assert!(
-                segments
-                    .zip(changes)
-                    .all(|(it, changes)| it.has_synced(changes)),
+                changes.iter().all(|(it, changes)| it.has_synced(*changes)),
                 "the journal keeps a segment's bytes until it is fsynced"
             );
         }
@@ -190,9 +206,9 @@ impl Checkpointer {
         let finalized: Vec<(Rc<PartitionLog>, LogSnapshot)> = stream::iter(written)
             .map(|written| self.finalize(written))
             .buffer_unordered(CONCURRENCY)
-            .inspect(|_| progress.step(STEPS_TO_FINALIZE))
             .collect()
             .await;
+        resources.wait_for_operations(FILE_OPERATIONS).await;
         let bytes = self.describe(covered, &finalized).encode();
         // The checkpoint knows of no later group.
         self.progress.record_through(commit_queue.formed() + 1);
@@ -206,6 +222,7 @@ impl Checkpointer {
             log.checkpoint_written(log_snapshot);
             log.retire_below_log_start();
         }
+        drop(pace);
         self.journal.recycle(covered);
         resources.count(|stats| stats.checkpoints += 1);
         checkpoints.mark_durable(number);
@@ -214,6 +231,67 @@ impl Checkpointer {
                 checkpoints.request();
             }
             self.evict_active_indexes(&unchanged).await;
+        }
+        Ok(())
+    }
+
+    /// Writes out the logs one after the other, the largest tail first.
+    async fn write_out_all(
+        &self,
+        logs: Vec<Rc<PartitionLog>>,
+        scope: Scope,
+        pace: &CheckpointPace<'_>,
+    ) -> Result<Vec<WrittenLog>, LogFailure> {
+        let syncs_each = logs.len() < self.min_batched_segments()
+            && !is_planted(Canary::RecycleBeforeSegmentSync);
+        let sized = logs.iter().map(|log| match log.writing.available() {
+            // Its tail is being written already.
+            0 => (0, log),
+            _ => (log.state().write_out_bytes(), log),
+        });
+        let mut sized: Vec<_> = sized.collect();
+        sized.dyn_sort_by_key(|(bytes, _)| Reverse(*bytes));
+        let next = &Semaphore::new(1);
+        stream::iter(sized)
+            .map(|(_, log)| async move {
+                let in_order = next.acquire(1).await;
+                pace.next_log().await;
+                drop(in_order);
+                let mut written = write_out(Rc::clone(log), scope).await?;
+                if written.closed.len() == 1 && !pace.is_hurried() {
+                    self.finish_closed(&mut written).await?;
+                }
+                if let Some(active) = &written.active
+                    && syncs_each
+                    && !pace.is_hurried()
+                {
+                    self.resources.wait_for_gap(1).await;
+                    self.sync_segment(active).await?;
+                }
+                Ok(written)
+            })
+            .buffer_unordered(CONCURRENCY)
+            .try_collect()
+            .await
+    }
+
+    /// Does for one log's closed segments what the checkpoint's end would do for all at once.
+    async fn finish_closed(&self, written: &mut WrittenLog) -> Result<(), LogFailure> {
+        let (resources, storage) = (&self.resources, &self.resources.storage);
+        let applied = written.log_snapshot.start.applied_sequence;
+        resources.commit_queue.flush_through(applied).await?;
+        let closed = std::mem::take(&mut written.closed);
+        self.trim_segments(closed.clone()).await?;
+        for segment in &closed {
+            resources.wait_for_operations(1).await;
+            self.sync_segment(segment).await?;
+        }
+        resources.wait_for_operations(FILE_OPERATIONS).await;
+        caches::write_checksums(storage, closed.iter()).await?;
+        resources.wait_for_operations(FILE_OPERATIONS).await;
+        caches::write(storage, &self.shard_segments.indexes, &written.log, &closed).await;
+        for segment in &closed {
+            segment.save_last_append(storage).await;
         }
         Ok(())
     }
@@ -281,6 +359,7 @@ impl Checkpointer {
         if blocks.is_empty() {
             return Ok(());
         }
+        resources.wait_for_operations(FILE_OPERATIONS).await;
         let path = ShardFile::SavedBlocks.path(resources.shard);
         let bytes = partial_blocks::encode(resources.generation, &blocks);
         let written = resources.storage.replace_file(&path, &bytes).await;
@@ -312,20 +391,44 @@ impl Checkpointer {
             .await
     }
 
-    /// Fsyncs these segments and their directory entries.
-    async fn sync(&self, segments: Vec<Rc<Segment>>) -> Result<(), LogFailure> {
+    /// Fsyncs each segment that lacks one of its counted changes, and its directory entry.
+    async fn sync(
+        &self,
+        changes: &[(Rc<Segment>, u64)],
+        pace: &CheckpointPace<'_>,
+    ) -> Result<(), LogFailure> {
+        let unsynced = || {
+            let unsynced = changes.iter();
+            let unsynced =
+                unsynced.filter(|(it, changes)| !it.has_synced(*changes) || it.has_unsynced_name());
+            unsynced.map(|(segment, _)| Rc::clone(segment))
+        };
+        let segments: Vec<_> = unsynced().collect();
+        self.resources.wait_for_gap(1).await;
         let storage = &self.resources.storage;
         let together =
-            Segment::sync_together(&segments, &[], MIN_BATCHED_SYNC_SEGMENTS, storage).await;
+            Segment::sync_together(&segments, &[], self.min_batched_segments(), storage).await;
         together.map_err(|error| LogFailure::new("sync", Path::new(DATA_FOLDER), &error))?;
-        stream::iter(segments)
+        stream::iter(unsynced())
             .map(|segment| async move {
-                let synced = segment.sync(storage).await.map(drop);
-                synced.map_err(|error| LogFailure::new("sync", segment.path(), &error))
+                pace.next_fsync().await;
+                self.sync_segment(&segment).await
             })
             .buffer_unordered(CONCURRENCY)
             .try_collect()
             .await
+    }
+
+    fn min_batched_segments(&self) -> usize {
+        match self.resources.operation_time() >= SLOW_FSYNC {
+            true => MIN_BATCHED_SLOW_SEGMENTS,
+            false => MIN_BATCHED_SYNC_SEGMENTS,
+        }
+    }
+
+    async fn sync_segment(&self, segment: &Segment) -> Result<(), LogFailure> {
+        let synced = segment.sync(&self.resources.storage).await.map(drop);
+        synced.map_err(|error| LogFailure::new("sync", segment.path(), &error))
     }
 
     /// Writes the indexes of finished segments. If the log is idle, caches all of its tail and
@@ -372,6 +475,7 @@ async fn write_out(log: Rc<PartitionLog>, scope: Scope) -> Result<WrittenLog, Lo
         log,
         log_snapshot,
         closed,
+        active_changes: active.as_ref().map_or(0, |it| it.changes()),
         active,
         scope,
     })

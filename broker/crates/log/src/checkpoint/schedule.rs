@@ -46,7 +46,7 @@ impl Checkpointer {
                         resources.disk_space.on_checkpoint_disk_full(path);
                     }
                     select(pin!(sleep(RETRY)), pin!(lifecycle.wait_stopped())).await;
-                    checkpoints.request();
+                    checkpoints.request_urgently();
                 }
                 Err(CheckpointError::Ended(failure)) => {
                     resources.fail(failure);

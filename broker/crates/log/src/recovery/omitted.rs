@@ -26,6 +26,7 @@ use corelog_log_core::partition::directory::{
 };
 use corelog_log_core::paths::DATA_FOLDER;
 use corelog_log_core::segments::base_offset_of;
+use corelog_log_journal::format::EntryKind;
 use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, Storage};
 use corelog_types::TopicPartition;
@@ -104,8 +105,11 @@ pub(super) async fn find_omitted(
         let trace = match last_run.partitions.get(&id) {
             None => has_epochs(storage, id, &dir).await?,
             Some(start) if may_lag => {
-                let end = copied_ends.get(&id).copied().unwrap_or(start.position);
-                changed_since_checkpoint(storage, start, end, &dir).await?
+                let checkpointed = [(start.segment_base, start.position)];
+                let ends = copied_ends
+                    .get(&id)
+                    .map_or(&checkpointed[..], Vec::as_slice);
+                changed_since_checkpoint(storage, start, ends, &dir).await?
             }
             Some(_) => None,
         };
@@ -117,16 +121,24 @@ pub(super) async fn find_omitted(
     Ok(omitted)
 }
 
-/// How far the rings continue the partitions' checkpointed segments. An interrupted recovery may have
+/// How far the rings continue the partitions' segments, by base offset. An interrupted recovery may have
 /// replayed them, and left a segment with that length.
-fn copied_ends(last_run: &LastRun, journals: &[ShardJournal]) -> BTreeMap<TopicPartition, u64> {
+fn copied_ends(
+    last_run: &LastRun,
+    journals: &[ShardJournal],
+) -> BTreeMap<TopicPartition, Vec<(Offset, u64)>> {
     let mut ends = BTreeMap::new();
     for copy in journals.iter().flat_map(|it| it.ring.appends()) {
         let (entry, id) = (copy.entry, copy.entry.topic_partition);
         if let Some(start) = last_run.partitions.get(&id) {
-            let end = ends.entry(id).or_insert(start.position);
-            if (entry.segment_base, entry.position) == (start.segment_base, *end) {
-                *end += u64::from(entry.length);
+            let segments = ends
+                .entry(id)
+                .or_insert_with(|| vec![(start.segment_base, start.position)]);
+            let last = segments.len() - 1;
+            match entry.kind {
+                _ if (entry.segment_base, entry.position) != segments[last] => {}
+                EntryKind::Roll => segments.push((entry.next_offset, 0)),
+                _ => segments[last].1 += u64::from(entry.length),
             }
         }
     }
@@ -166,12 +178,12 @@ async fn read_text(storage: &Storage, path: &Path) -> Result<String, RecoveryErr
     }
 }
 
-/// Looks for signs that a checkpoint later than `start` trimmed or deleted segments. The segment
-/// of `start` is known to reach to `end`.
+/// Looks for signs that a checkpoint later than `start` trimmed or deleted segments. The segments
+/// from that of `start` on are known to reach to `ends`.
 async fn changed_since_checkpoint(
     storage: &Storage,
     start: &PartitionStart,
-    end: u64,
+    ends: &[(Offset, u64)],
     dir: &Path,
 ) -> Result<Option<String>, RecoveryError> {
     let entries = match storage.list(dir).await {
@@ -184,11 +196,10 @@ async fn changed_since_checkpoint(
             continue;
         };
         first.get_or_insert(base);
-        let known = match base.cmp(&start.segment_base) {
-            std::cmp::Ordering::Less => continue,
-            std::cmp::Ordering::Equal => end,
-            std::cmp::Ordering::Greater => 0,
-        };
+        if base < start.segment_base {
+            continue;
+        }
+        let known = ends.iter().find(|it| it.0 == base).map_or(0, |it| it.1);
         if entry.len > known && !entry.len.is_multiple_of(BLOCK as u64) {
             let path = dir.join(&entry.name);
             let (path, length) = (path.display(), entry.len);

@@ -1,7 +1,7 @@
 //! Reads a shard's page cache ring, and tells whether acknowledged copies are missing from it.
 
 use corelog_log_core::canary::{Canary, is_planted};
-use corelog_log_core::options::MAX_RING_BYTES;
+use corelog_log_core::options::{MAX_RING_BYTES, RING_GROWTH};
 use corelog_log_journal::ProgressFile;
 use corelog_log_journal::format::GroupHeader;
 use corelog_log_journal::ring_scan::ScannedRing;
@@ -9,6 +9,9 @@ use corelog_runtime::Storage;
 
 use super::last_run::LastShard;
 use crate::{Generation, RecoveryError, ShardFile};
+
+/// A grown ring is read in pieces, which overlap by the largest copy.
+const PIECE_BYTES: usize = MAX_RING_BYTES + MAX_RING_BYTES / 16;
 
 pub(super) async fn read_ring(
     storage: &Storage,
@@ -19,12 +22,16 @@ pub(super) async fn read_ring(
     let is_current = |it: &GroupHeader| (it.shard, it.generation, it.salt) == expected;
     let mut ring = ScannedRing::default();
     for path in &shard.rings {
-        // Through the page cache: a direct read would have to write the pages first.
-        let whole = vec![(path.clone(), 0, MAX_RING_BYTES)];
-        for read in storage.read_parts(whole).await {
+        for position in (0..RING_GROWTH).map(|it| (it * MAX_RING_BYTES) as u64) {
+            // Through the page cache: a direct read would have to write the pages first.
+            let piece = vec![(path.clone(), position, PIECE_BYTES)];
+            let read = storage.read_parts(piece).await.remove(0);
             let (bytes, _) = read.map_err(RecoveryError::io("read", path))?;
             if !is_planted(Canary::RingNotRead) {
                 ring.add(&bytes, is_current);
+            }
+            if bytes.len() < PIECE_BYTES {
+                break;
             }
         }
     }

@@ -40,6 +40,9 @@ pub(crate) use rewrite::TEMPORARY_SUFFIX;
 use scan::CorruptRange;
 pub use source::RepairBatches;
 
+/// Segments fall due at random, so the scrub reads this many times faster than it must on average.
+const PACE_MARGIN: f64 = 2.0;
+const MIN_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
 /// The patches of one repair may take the shard's memory divided by this.
 const PATCH_MEMORY_SHARE: usize = 8;
 /// How often the closing of a segment is retried while an append is running.
@@ -102,7 +105,7 @@ pub trait Scrub {
 
 impl Scrub for PartitionLog {
     fn scrub_segment(&self, base: Offset) -> LocalBoxFuture<'_, Result<u64, RepairError>> {
-        Box::pin(scrub_segment(self, base))
+        Box::pin(scrub_segment(self, base, f64::INFINITY))
     }
 
     async fn repair_segment(
@@ -132,10 +135,20 @@ impl Scrub for PartitionLog {
 /// Asks another replica, given by its number, for a range of offsets.
 type Fetch<'a> = &'a dyn Fn(usize, Range<Offset>) -> LocalBoxFuture<'a, Option<RepairBatches>>;
 
-async fn scrub_segment(log: &PartitionLog, base: Offset) -> Result<u64, RepairError> {
+/// The bytes per second that read `bytes` well within `interval`.
+pub(crate) fn pace_for(bytes: u64, interval: Duration) -> f64 {
+    (PACE_MARGIN * bytes as f64 / interval.as_secs_f64()).max(MIN_BYTES_PER_SECOND)
+}
+
+pub(crate) async fn scrub_segment(
+    log: &PartitionLog,
+    base: Offset,
+    bytes_per_second: f64,
+) -> Result<u64, RepairError> {
     let Some(mut reader) = PacedReader::open(log, base, IoClass::Scrub).await else {
         return Ok(0);
     };
+    reader.bytes_per_second = bytes_per_second;
     if let Some(range) = check(&mut reader).await?.into_iter().next() {
         log.report_corruption(&ReadError::Corrupt {
             path: reader.segment.path().to_owned(),

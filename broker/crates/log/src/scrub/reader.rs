@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use corelog_log_core::partition::PartitionLog;
 use corelog_log_core::segments::Segment;
-use corelog_log_scheduler::{IoClass, IoKind};
+use corelog_log_scheduler::{IoClass, IoKind, Pacer};
 use corelog_protocol::Offset;
 use corelog_runtime::{BLOCK, ReadBuffer, is_media_error};
 
@@ -23,6 +23,9 @@ pub(super) struct PacedReader<'a> {
     pub(super) is_closed: bool,
     /// Below `end` once the file has turned out to be short or missing.
     pub(super) file_end: u64,
+    /// The pace beside producers, unless the scheduler leaves less.
+    pub(super) bytes_per_second: f64,
+    pacer: Pacer,
     class: IoClass,
     truncations: u64,
     /// The last read, and its position.
@@ -54,6 +57,8 @@ impl<'a> PacedReader<'a> {
             end_offset,
             is_closed,
             file_end: end,
+            bytes_per_second: f64::INFINITY,
+            pacer: Pacer::default(),
             class,
             truncations: state.truncations(),
             window: None,
@@ -88,6 +93,11 @@ impl<'a> PacedReader<'a> {
     pub(super) async fn admit(&self, bytes: usize) -> Result<(), RepairError> {
         let is_over = || self.check_current().is_err();
         let disk = &self.log.resources.disk;
+        let rate = || match is_over() || !self.log.resources.has_producers() {
+            true => f64::INFINITY,
+            false => self.bytes_per_second,
+        };
+        self.pacer.wait(bytes as u64, rate).await;
         disk.admit(self.class, bytes as u64, 0.0, is_over).await;
         self.check_current()
     }

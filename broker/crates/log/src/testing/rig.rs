@@ -178,6 +178,7 @@ pub(crate) async fn try_open_recovered(
     .await?;
     shard.keep_manifests();
     shard.use_cache_ring();
+    shard.let_cache_ring_grow();
     let mut logs = BTreeMap::new();
     let mut suspects = BTreeMap::new();
     let mut errors = BTreeMap::new();

@@ -100,7 +100,7 @@ fn log_config(random: &mut StdRng) -> LogConfig {
     }
 }
 
-pub(super) fn pick<'a, T>(random: &mut StdRng, choices: &'a [T]) -> &'a T {
+pub(crate) fn pick<'a, T>(random: &mut StdRng, choices: &'a [T]) -> &'a T {
     &choices[random.random_range(0..choices.len())]
 }
 
@@ -351,7 +351,7 @@ async fn read_for_ever(
     }
 }
 
-async fn rearrange(log: &PartitionLog, model: &RefCell<Model>, random: &mut StdRng) {
+pub(crate) async fn rearrange(log: &PartitionLog, model: &RefCell<Model>, random: &mut StdRng) {
     let (start, end) = (log.log_start_offset().get(), log.log_end_offset().get());
     // Truncating a record that superseded a compacted one would leave its key without a value.
     let is_compacted = model.borrow().keys.is_some();

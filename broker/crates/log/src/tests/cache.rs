@@ -150,6 +150,35 @@ fn the_cache_grows_up_to_its_limit_and_shrinks_once_its_consumer_is_gone() {
 }
 
 #[test]
+fn a_consumer_that_has_disconnected_keeps_its_records_but_extends_no_pool() {
+    with_logs(async |rig, pool| {
+        let log = &rig.logs[&0];
+        rig.shard.extend_cache(64 * MIB, || i64::MAX);
+        lag_by(log, 0).await;
+        log.remove_consumer(Offset::new(1));
+        append_mib(log, 6).await;
+        assert!(is_cached_from(log, 1));
+        append_mib(log, 16).await;
+        assert_eq!(pool.extension(), 0);
+        log.move_consumer(Offset::new(1), Offset::new(170));
+        append_mib(log, 16).await;
+        assert!(is_cached_from(log, 170));
+    });
+}
+
+/// Partitions that fill together take memory for a long time in which none adds to the cache.
+#[test]
+fn the_pool_is_not_extended_while_records_can_be_evicted() {
+    with_logs(async |rig, pool| {
+        rig.shard.extend_cache(64 * MIB, || i64::MAX);
+        lag_by(&rig.logs[&0], 7).await;
+        consume(&rig.logs[&0], 1).await;
+        let _held = Vec::from_iter((0..40).map(|_| rig.shard.charge_copy(MIB / 8).unwrap()));
+        assert_eq!(pool.extension(), 0);
+    });
+}
+
+#[test]
 fn the_cache_gives_memory_back_when_the_machine_runs_short() {
     with_logs(async |rig, pool| {
         let (log, machine) = (&rig.logs[&0], Rc::new(Cell::new(6 * MIB)));

@@ -86,6 +86,55 @@ fn records_are_acknowledged_while_the_disk_stalls() {
 }
 
 #[test]
+fn the_append_that_ends_a_deferral_does_not_wait_for_the_disk() {
+    killed_after(async |rig| {
+        acknowledged(&rig.logs[&0], 100).await;
+        while rig.shard.stats().journal_groups < 3 {
+            sleep(Duration::from_millis(10)).await;
+            let log = &rig.logs[&0];
+            append(log, &batch(&[vec![7; 10_000]], 1)).await;
+            sleep(Duration::from_micros(1)).await;
+            assert_eq!(written_end(rig), log.log_end_offset().get());
+        }
+    });
+}
+
+/// The journal's writes fail from before the roll on, so only the ring has it. The first recoveries
+/// are cut short.
+#[test]
+fn a_roll_that_is_only_in_the_ring_survives_the_process() {
+    for micros in (0..20_000).step_by(500) {
+        let mut simulator = Simulator::new(micros);
+        let (disk, storage) = (simulator.disk(), storage(&simulator));
+        let mut configs = configs(Durability::Written, 1);
+        configs[0].segment_bytes = 2500;
+        simulator.run(async {
+            let rig = start(storage.clone(), small_options(), &configs).await;
+            for _ in 0..2 {
+                acknowledged(&rig.logs[&0], 1000).await;
+            }
+            disk.set_fault_hook(|operation, path| {
+                (operation == Operation::Write && path.ends_with("shard-0-0.journal"))
+                    .then_some(Fault::Device)
+            });
+            acknowledged(&rig.logs[&0], 1000).await;
+            assert_eq!(rig.logs[&0].state().segments().len(), 2);
+        });
+        simulator.kill();
+        disk.clear_faults();
+        if micros % 1000 == 0 {
+            // A power cut may keep the copy, and take the new segment's file.
+            let ring = disk.contents(Path::new(RING)).unwrap();
+            simulator.crash();
+            disk.put(Path::new(RING), &ring).unwrap();
+        }
+        simulator.run_until(Duration::from_micros(micros), recover(&storage, &known(1)));
+        simulator.kill();
+        assert_eq!(log_end(&mut simulator), 3, "{micros}");
+    }
+}
+
+#[test]
 fn a_ring_that_is_reused_too_early_is_caught() {
     plant(Some(Canary::RingFreedEarly));
     let is_caught = (0..16).any(|seed| log_end_after_stall(seed) < 31);
@@ -198,6 +247,38 @@ fn below_its_feature_level_the_ring_stays_empty() {
     let ring = simulator.disk().contents(Path::new(RING)).unwrap();
     assert!(ring.iter().all(|byte| *byte == 0));
     assert_eq!(log_end(&mut simulator), 1);
+}
+
+#[test]
+fn below_feature_level_7_a_roll_waits_for_its_group() {
+    let mut simulator = killed_after(async |rig| {
+        rig.shard.resources().copies.may_grow.set(false);
+        let mut config = configs(Durability::Written, 1).remove(0);
+        config.segment_bytes = 2500;
+        rig.logs[&0].set_config(config);
+        for _ in 0..3 {
+            acknowledged(&rig.logs[&0], 1000).await;
+        }
+    });
+    let ring = simulator.disk().contents(Path::new(RING)).unwrap();
+    assert_eq!(copies_in(&ring).count(), 2);
+    assert_eq!(log_end(&mut simulator), 3);
+}
+
+#[test]
+fn a_truncated_roll_does_not_come_back_from_the_ring() {
+    for end in 1..=3 {
+        let mut simulator = killed_after(async |rig| {
+            let mut config = configs(Durability::Written, 1).remove(0);
+            config.segment_bytes = 2500;
+            rig.logs[&0].set_config(config);
+            for _ in 0..4 {
+                acknowledged(&rig.logs[&0], 1000).await;
+            }
+            rig.logs[&0].truncate(Offset::new(end)).await.unwrap();
+        });
+        assert_eq!(log_end(&mut simulator), end);
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use corelog_log_core::canary::{Canary, plant};
 use corelog_protocol::{Durability, Offset, ShardId};
+use corelog_runtime::testing::seeds;
 use corelog_runtime::{Simulator, now};
 use futures_util::future::join_all;
 
@@ -24,10 +25,16 @@ fn options() -> LogOptions {
 
 /// Saturates a disk with Java's batches for 96 partitions. Returns the disk's bytes for one of
 /// theirs, and the part of the disk's bandwidth that they are.
-fn at_full_speed((bandwidth, iops): Limits, durability: Durability, shards: u16) -> (f64, f64) {
+fn at_full_speed(
+    seed: u64,
+    (bandwidth, iops): Limits,
+    durability: Durability,
+    shards: u16,
+) -> (f64, f64) {
     const REQUESTS: usize = 150;
-    let mut simulator = Simulator::new(1);
+    let mut simulator = Simulator::new(seed);
     let (disk, storage) = (simulator.disk(), storage(&simulator));
+    disk.discard_writes(shared_disk::holds_records);
     let options = shared_disk::options(DiskOptions::default(), (64 << 20) / u64::from(shards));
     simulator.run(async {
         let broker = Broker::start(storage, &options, shards, &configs(durability, 96)).await;
@@ -62,7 +69,7 @@ fn small_batches_below_sync_are_written_once() {
         (NVME_DRIVE, Durability::Written, 1),
         (CLOUD_VOLUME, Durability::Memory, 1),
     ] {
-        let (ratio, bandwidth) = at_full_speed(disk, durability, shards);
+        let (ratio, bandwidth) = at_full_speed(1, disk, durability, shards);
         assert!(
             (1.0..1.15).contains(&ratio),
             "{disk:?}, {durability:?}: {ratio}"
@@ -74,7 +81,7 @@ fn small_batches_below_sync_are_written_once() {
 #[test]
 fn small_batches_at_sync_bypass_the_journal_when_bandwidth_is_short() {
     for shards in [1, 8] {
-        let (ratio, bandwidth) = at_full_speed(CLOUD_VOLUME, Durability::Sync, shards);
+        let (ratio, bandwidth) = at_full_speed(1, CLOUD_VOLUME, Durability::Sync, shards);
         assert!((1.0..1.35).contains(&ratio), "{shards}: {ratio}");
         assert!(bandwidth > 0.55, "{shards}: {bandwidth}");
     }
@@ -83,11 +90,14 @@ fn small_batches_at_sync_bypass_the_journal_when_bandwidth_is_short() {
 /// An extent costs it a seek, which takes longer than writing its bytes twice.
 #[test]
 fn a_spinning_disk_keeps_small_batches_in_the_journal() {
-    let (ratio, bandwidth) = at_full_speed(SPINNING_DISK, Durability::Written, 1);
-    assert!((1.35..2.1).contains(&ratio), "{ratio}");
-    assert!(bandwidth > 0.2, "{bandwidth}");
-    let (ratio, _) = at_full_speed(SPINNING_DISK, Durability::Memory, 1);
-    assert!(ratio < 1.15, "a backlog bypasses: {ratio}");
+    for seed in seeds(1) {
+        let (ratio, bandwidth) = at_full_speed(seed, SPINNING_DISK, Durability::Written, 1);
+        println!("{ratio:.2} disk bytes for a byte, {bandwidth:.2} of the bandwidth");
+        assert!((1.35..2.1).contains(&ratio), "{ratio}");
+        assert!(bandwidth > 0.2, "{bandwidth}");
+        let (ratio, _) = at_full_speed(seed, SPINNING_DISK, Durability::Memory, 1);
+        assert!(ratio < 1.15, "a backlog bypasses: {ratio}");
+    }
 }
 
 /// The writes and fsyncs per second for a steady load, after as much of it for warming up.

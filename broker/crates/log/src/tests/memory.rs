@@ -440,12 +440,15 @@ fn more_partial_blocks_than_a_journal_file_holds_are_recorded_in_several_groups(
         );
         block.pad_to(BLOCK - 1);
         let recorded = (0..300).map(|_| {
-            commits.record_block(ControlEntry::Block {
-                log: rig.logs[&0].id(),
-                segment_base: Offset::ZERO,
-                position: 0,
-                bytes: block.slice(0..BLOCK - 1),
-            })
+            commits.record_block(
+                ControlEntry::Block {
+                    log: rig.logs[&0].id(),
+                    segment_base: Offset::ZERO,
+                    position: 0,
+                    bytes: block.slice(0..BLOCK - 1),
+                },
+                Duration::ZERO,
+            )
         });
         let recorded = in_time("a block", join_all(recorded)).await;
         recorded.into_iter().for_each(Result::unwrap);
@@ -471,7 +474,7 @@ fn checkpoints_move_the_indexes_of_busy_partitions_to_their_files() {
                 .await
                 .unwrap();
             if offset % 100 == 0 {
-                rig.shard.resources().checkpoints.request();
+                rig.shard.resources().checkpoints.request_urgently();
                 until_written(log).await;
             }
             let index = segment.index.borrow();

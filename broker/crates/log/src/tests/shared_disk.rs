@@ -1,6 +1,7 @@
 //! Several shards on a disk with limited bandwidth and IOPS, and producers for them.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,6 +59,12 @@ fn acknowledged(log: &Rc<PartitionLog>) -> impl Future<Output = ()> + use<> {
     }
 }
 
+/// The files with records, whose writes a test may discard if it does not read them.
+pub(super) fn holds_records(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|it| it == "log" || it == "journal")
+}
+
 impl Broker {
     /// Returns once the journals are zero-filled.
     pub(super) async fn start(
@@ -66,14 +73,26 @@ impl Broker {
         shards: u16,
         configs: &[LogConfig],
     ) -> Broker {
+        Self::start_with_memory(storage, options, shards, configs, 256 << 20).await
+    }
+
+    /// Like [`Broker::start`], with the bytes of each shard's pool.
+    pub(super) async fn start_with_memory(
+        storage: Storage,
+        options: &LogOptions,
+        shards: u16,
+        configs: &[LogConfig],
+        memory: usize,
+    ) -> Broker {
         let topics = known(i32::try_from(configs.len()).unwrap());
         let generation = recover(&storage, &topics).await.unwrap().generation;
         let (mut started, mut logs) = (Vec::new(), Vec::new());
         for id in (0..shards).map(ShardId::new) {
-            let pool = BufferPool::new(256 << 20);
+            let pool = BufferPool::new(memory);
             let shard = ShardLog::start(storage.clone(), pool, options.clone(), id, generation);
             let shard = shard.await.unwrap();
             shard.use_cache_ring();
+            shard.let_cache_ring_grow();
             started.push(shard);
         }
         for ((index, config), shard) in (0..).zip(configs).zip(started.iter().cycle()) {

@@ -21,6 +21,7 @@ use super::producers::{Duplicates, check_recent_batches, check_sequences};
 use super::replica::{Appended, DuplicateProduce, RoleGeneration};
 use super::reply::ProduceTicket;
 use super::request::{ProduceCommand, Produced};
+use super::task::with_completions;
 use super::verification::{check_unknown_producer, unverified_producer};
 use super::{
     PartitionCompletions, PartitionInner, SLOW_IO_INTERVAL, reject_failed, send_completions,
@@ -344,7 +345,7 @@ fn record_append(
         inner.log.time_append();
         let acks = inner.note_acks(attempt.acks, end_offset);
         if let Some(reply) = reply {
-            return inner.with_completions(|completions| {
+            return with_completions(|completions| {
                 (inner.replica.borrow_mut()).appended(
                     appended(),
                     acks,

@@ -4,7 +4,7 @@
 //! them to a [`ChangeQueue`], so its work is proportional to the number of changes and idle partitions
 //! cost nothing.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::rc::{Rc, Weak};
@@ -14,8 +14,12 @@ use corelog_runtime::{Alarm, Instant, Notified, Notify};
 
 use super::{Partition, PartitionInner};
 
+/// Allocates at its first use. A partition with one replica seldom has any.
 #[derive(Default)]
-pub(super) struct ChangeNotifier {
+pub(super) struct ChangeNotifier(OnceCell<Box<Subscribers>>);
+
+#[derive(Default)]
+struct Subscribers {
     waiters: Notify,
     watchers: RefCell<Vec<(Rc<ChangeQueue>, Rc<Entry>)>>,
 }
@@ -45,7 +49,12 @@ pub(crate) struct ChangeSubscription {
 impl Partition {
     /// Pushes `number` onto `list` on every change that [`Partition::changed`] reports.
     pub(crate) fn watch(&self, list: &Rc<ChangeQueue>, number: u64) -> ChangeSubscription {
-        let mut watchers = self.inner.change_notifier.watchers.borrow_mut();
+        let mut watchers = self
+            .inner
+            .change_notifier
+            .subscribers()
+            .watchers
+            .borrow_mut();
         let entry = Rc::new(Entry {
             index: Cell::new(watchers.len()),
             number,
@@ -63,21 +72,27 @@ impl Partition {
 impl ChangeNotifier {
     #[inline]
     pub(super) fn notify_waiters(&self) {
-        self.waiters.notify_waiters();
-        if !self.watchers.borrow().is_empty() {
-            self.notify_watchers();
-        }
-    }
-
-    #[inline(never)]
-    fn notify_watchers(&self) {
-        for (list, entry) in &*self.watchers.borrow() {
-            list.enter(entry);
+        if let Some(subscribers) = self.0.get() {
+            subscribers.notify();
         }
     }
 
     pub(super) fn notified(&self) -> Notified<'_> {
-        self.waiters.notified()
+        self.subscribers().waiters.notified()
+    }
+
+    fn subscribers(&self) -> &Subscribers {
+        self.0.get_or_init(Box::default)
+    }
+}
+
+impl Subscribers {
+    #[inline(never)]
+    fn notify(&self) {
+        self.waiters.notify_waiters();
+        for (list, entry) in &*self.watchers.borrow() {
+            list.enter(entry);
+        }
     }
 }
 
@@ -134,7 +149,7 @@ impl Drop for ChangeSubscription {
         let Some(inner) = self.inner.upgrade() else {
             return;
         };
-        let mut watchers = inner.change_notifier.watchers.borrow_mut();
+        let mut watchers = inner.change_notifier.subscribers().watchers.borrow_mut();
         let index = self.entry.index.get();
         let (_, removed) = watchers.swap_remove(index);
         assert!(

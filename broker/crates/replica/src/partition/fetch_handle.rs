@@ -10,7 +10,8 @@ use std::task::{Poll, ready};
 use bytes::Bytes;
 use corelog_log::{MemoryWait, ReadCursor, ReadLimits};
 use corelog_protocol::{ErrorCode, IsolationLevel, Offset};
-use corelog_runtime::Instant;
+use corelog_runtime::{Instant, prefetch};
+use corelog_telemetry::metrics::Sent;
 
 use super::leader_lease::LeaseState;
 use super::reading::PartitionRead;
@@ -178,6 +179,25 @@ impl FetchHandle {
         partition.is_some_and(|it| it.replica.borrow().closed().is_none())
     }
 
+    /// Asks the CPU to load what a read needs.
+    #[inline]
+    pub fn prefetch(&self) {
+        prefetch(&*self.registration);
+        if let Some(partition) = self.partition.upgrade() {
+            partition.prefetch();
+        }
+    }
+
+    /// Tells the log's cache that the consumer has gone. A drop does not, because clients also
+    /// remove a partition from their session while they work off its records.
+    pub fn close(self) {
+        if let Some(offset) = self.registration.next_offset.take()
+            && let Some(partition) = self.partition.upgrade()
+        {
+            partition.log.remove_consumer(offset);
+        }
+    }
+
     /// Reads what is there. `Pending` if that needs the disk, memory or a confirmation of
     /// leadership: continue with [`FetchHandle::read`].
     pub fn try_read(&mut self, source: ReadFrom, command: &FetchCommand) -> Poll<PartitionRead> {
@@ -194,6 +214,35 @@ impl FetchHandle {
         self.registration
             .record_result(&partition, command.fetch_offset, &read);
         Poll::Ready(read)
+    }
+
+    /// Reads records from the tail, and counts them as sent. Returns `None` for every other result,
+    /// which [`FetchHandle::try_read`] then gives.
+    pub fn read_to_send(
+        &mut self,
+        source: ReadFrom,
+        command: &FetchCommand,
+    ) -> Option<PartitionRead> {
+        let (partition, from) = (self.partition.upgrade()?, command.fetch_offset);
+        let registration = &*self.registration;
+        let is_listening =
+            registration.index.get().is_some() && registration.isolation.get() == command.isolation;
+        if !is_listening || partition.is_remote(from) {
+            return None;
+        }
+        let Poll::Ready(read) = partition.try_read(source, command, &mut self.cursor) else {
+            return None;
+        };
+        let data = &read.outcome.result.as_ref().ok()?.data;
+        let end = next_offset(data)?;
+        registration.awaits_store.set(false);
+        registration.record_read(&partition, from, end);
+        partition.metrics.fetch_requests.add(1);
+        partition.count_sent(Sent {
+            bytes: data.len() as u64,
+            records: end.get().abs_diff(from.get()),
+        });
+        Some(read)
     }
 
     /// Returns no records if it still waits for memory after the command's deadline. `received_at`
@@ -254,6 +303,7 @@ fn closed() -> PartitionRead {
 
 /// A partition's listeners.
 #[derive(Default)]
+#[repr(C)]
 pub(super) struct FetchListeners {
     registered: RefCell<Vec<Rc<Registration>>>,
     /// What they know. Outdated while there are none.

@@ -92,15 +92,21 @@ pub(crate) enum ParkedFor {
     LeaderTransfer,
 }
 
+#[repr(C)]
 pub(crate) struct Mailbox {
+    // Only these are read while the mailbox is empty.
+    /// The number of queued and parked produces.
+    count: Cell<u32>,
+    has_steps: Cell<bool>,
+
+    // Seldom used.
     /// The mailbox is full at this many produces: `partition.mailbox.commands`.
     capacity: usize,
     produces: RefCell<VecDeque<QueuedProduce>>,
     parked: RefCell<BTreeMap<ParkedFor, Vec<QueuedProduce>>>,
     steps: RefCell<VecDeque<QueuedFollowerCommand>>,
     step_bytes: Cell<usize>,
-    /// Number and total bytes of the queued and parked produces.
-    count: Cell<usize>,
+    /// The size of the queued and parked produces.
     bytes: Cell<usize>,
     /// A lower bound on the produces' deadlines.
     earliest_deadline: Cell<Option<Instant>>,
@@ -116,6 +122,7 @@ impl Mailbox {
             steps: RefCell::default(),
             step_bytes: Cell::new(0),
             count: Cell::new(0),
+            has_steps: Cell::new(false),
             bytes: Cell::new(0),
             earliest_deadline: Cell::new(None),
             capacity_freed: Notify::new(),
@@ -129,7 +136,7 @@ impl Mailbox {
     }
 
     pub(crate) fn has_produces(&self) -> bool {
-        !self.produces.borrow().is_empty()
+        self.count.get() > 0 && !self.produces.borrow().is_empty()
     }
 
     /// The acks of the produce that is next in the queue.
@@ -138,7 +145,7 @@ impl Mailbox {
     }
 
     pub(crate) fn has_follower_commands(&self) -> bool {
-        !self.steps.borrow().is_empty()
+        self.has_steps.get()
     }
 
     pub(crate) fn push(&self, produce: QueuedProduce) {
@@ -162,6 +169,7 @@ impl Mailbox {
         self.step_bytes
             .set(self.step_bytes.get() + step.step.bytes());
         self.steps.borrow_mut().push_back(step);
+        self.has_steps.set(true);
     }
 
     /// Payload bytes of the queued follower commands.
@@ -177,6 +185,7 @@ impl Mailbox {
         if steps.is_empty() {
             debug_assert!(self.step_bytes.get() == 0, "an empty queue has no bytes");
             steps.shrink_to(KEPT_COMMANDS);
+            self.has_steps.set(false);
         }
         Some(step)
     }
@@ -209,8 +218,10 @@ impl Mailbox {
         self.bytes.get()
     }
 
+    #[inline]
     pub(crate) fn is_full(&self) -> bool {
-        self.count.get() >= self.capacity || self.bytes.get() >= MAILBOX_BYTES
+        let count = self.count.get() as usize;
+        count > 0 && (count >= self.capacity || self.bytes.get() >= MAILBOX_BYTES)
     }
 
     /// Waits until the mailbox is no longer full.
@@ -221,7 +232,10 @@ impl Mailbox {
     }
 
     pub(crate) fn earliest_deadline(&self) -> Option<Instant> {
-        self.earliest_deadline.get()
+        match self.count.get() {
+            0 => None,
+            _ => self.earliest_deadline.get(),
+        }
     }
 
     /// Removes and returns the produces whose deadline has passed.

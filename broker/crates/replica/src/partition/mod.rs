@@ -114,7 +114,7 @@ use corelog_protocol::{
     Acks, BrokerId, Durability, ErrorCode, LeaderEpoch, Offset, PartitionIndex, RouteHint,
     Timestamp,
 };
-use corelog_runtime::{Event, Instant, now, unix_millis};
+use corelog_runtime::{Event, Instant, now, prefetch_bytes, unix_millis};
 use corelog_telemetry::metrics::{Counter, PartitionStats, Sent, ShardMetrics};
 use corelog_types::{ApiError, Marker};
 
@@ -124,7 +124,7 @@ use leader_epochs::LeaderEpochs;
 use leader_lease::LeaderLease;
 use mailbox::{Mailbox, QueuedProduce};
 use replica::{Completions, LogOffsets, Replica, ReplicaConfig};
-use task::PartitionTasks;
+use task::{PartitionTasks, TaskHandles, with_completions};
 use transactions::VerificationStates;
 
 use crate::observer::{self, ObservedEvent};
@@ -143,45 +143,61 @@ pub struct Partition {
 
 impl Drop for Partition {
     fn drop(&mut self) {
-        self.inner.tasks.cancel();
+        self.inner.cancel_tasks();
     }
 }
 
 /// State shared between the partition's tasks and its callers.
+///
+/// A request for many partitions finds none of them in the CPU's cache, neither when it appends, nor
+/// when it completes or reads. So the fields are ordered by the steps that use them.
+#[repr(C)]
 struct PartitionInner {
-    this: Weak<PartitionInner>,
-    replica: RefCell<PartitionReplica>,
+    // Every step uses these. They share a cache line with the `Rc`'s counts.
     log: Rc<PartitionLog>,
     shard_log: ShardLog,
-    retention: Cell<RetentionRules>,
-    /// `None` unless the topic has a remote log.
-    tier: RefCell<Option<Box<Tier>>>,
-    mailbox: Mailbox,
-    verifications: RefCell<VerificationStates<verification::VerificationWaiter>>,
-    /// Bytes of the produce that has left the mailbox and is not in the log yet.
-    appending_bytes: Cell<usize>,
-    /// The writer is executing a produce or a follower command.
-    is_writing: Cell<bool>,
-    /// A new leader epoch is waiting for that write to finish.
-    epoch_start_pending: Cell<bool>,
-    /// The writer's next work is to move a new leader's log to the end of the remote one.
-    must_start_anew: Cell<bool>,
+    metrics: Rc<ShardMetrics>,
     /// `None` for a single-replica partition.
     leader_lease: RefCell<Option<Box<LeaderLease>>>,
+    tasks: PartitionTasks,
+    /// The writer is executing a produce or a follower command.
+    is_writing: Cell<bool>,
+    /// New requests are rejected; the partition is `finished` once the accepted ones have completed.
+    closing: Cell<bool>,
     /// Number of leader transfers that are pausing produces.
     produce_pauses: Cell<u8>,
     /// See [`Partition::hold_produces`].
     holds_produces: Cell<bool>,
+
+    replica: RefCell<PartitionReplica>,
+
+    // An append uses these, and the start of the mailbox.
     /// The end of the last append at acks=0 or acks=1.
     end_below_acks_all: Cell<Offset>,
-    /// When the writer began its latest work, if that is a produce at acks=0.
-    acks_zero_write_began: Cell<Option<Instant>>,
+    /// When the timer task wakes next.
+    timer_deadline: Cell<Option<Instant>>,
+    traffic: TrafficStats,
     /// Notified when the log, an offset or the role changes.
     change_notifier: ChangeNotifier,
+    mailbox: Mailbox,
+
+    // A completion uses these.
     fetch_listeners: FetchListeners,
-    tasks: PartitionTasks,
-    /// New requests are rejected; the partition is `finished` once the accepted ones have completed.
-    closing: Cell<bool>,
+
+    // Seldom used.
+    this: Weak<PartitionInner>,
+    retention: Cell<RetentionRules>,
+    /// `None` unless the topic has a remote log.
+    tier: RefCell<Option<Box<Tier>>>,
+    verifications: RefCell<VerificationStates<verification::VerificationWaiter>>,
+    /// Bytes of the produce that has left the mailbox and is not in the log yet.
+    appending_bytes: Cell<usize>,
+    /// A new leader epoch is waiting for that write to finish.
+    epoch_start_pending: Cell<bool>,
+    /// The writer's next work is to move a new leader's log to the end of the remote one.
+    must_start_anew: Cell<bool>,
+    /// When the writer began its latest work, if that is a produce at acks=0.
+    acks_zero_write_began: Cell<Option<Instant>>,
     has_rejected_truncation: Cell<bool>,
     /// See [`Partition::set_unproven_before`].
     unproven_before: Cell<Option<LeaderEpoch>>,
@@ -190,9 +206,16 @@ struct PartitionInner {
     /// When a failed read was last logged.
     read_error_logged: Cell<Option<Instant>>,
     finished: Event,
-    traffic: TrafficStats,
-    metrics: Rc<ShardMetrics>,
+    task_handles: TaskHandles,
 }
+
+// An append must not touch more cache lines unnoticed.
+#[cfg(test)]
+const _: () = {
+    const RC_COUNTS: usize = 2 * size_of::<usize>();
+    assert!(RC_COUNTS + std::mem::offset_of!(PartitionInner, replica) <= 64);
+    assert!(RC_COUNTS + std::mem::offset_of!(PartitionInner, mailbox) < 8 * 64);
+};
 
 /// Produce and fetch counters since the partition was opened.
 #[derive(Default)]
@@ -259,6 +282,8 @@ impl Partition {
             acks_zero_write_began: Cell::new(None),
             end_below_acks_all: Cell::new(Offset::ZERO),
             tasks: PartitionTasks::default(),
+            task_handles: TaskHandles::default(),
+            timer_deadline: Cell::new(None),
             closing: Cell::new(false),
             has_rejected_truncation: Cell::new(false),
             unproven_before: Cell::new(None),
@@ -347,6 +372,20 @@ impl Partition {
         submitted
     }
 
+    /// Asks the CPU to load the partition's state, and its log's.
+    #[doc(hidden)]
+    #[inline]
+    pub fn prefetch(&self) {
+        self.inner.prefetch();
+    }
+
+    /// Asks the CPU to load the end of the log. Best some time after [`Partition::prefetch`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn prefetch_append(&self) {
+        self.inner.log.prefetch_append();
+    }
+
     /// Submits a produce whose outcome goes to `reply`. A caller that has done enough work for one turn
     /// clears `may_append`, and the partition's writer appends it.
     #[doc(hidden)]
@@ -394,14 +433,8 @@ impl Partition {
 
     /// Adds data sent to a consumer to the fetch metrics.
     #[doc(hidden)]
-    pub fn count_sent(&self, Sent { bytes, records }: Sent) {
-        let PartitionInner {
-            metrics, traffic, ..
-        } = &*self.inner;
-        metrics.fetch_bytes.add(bytes);
-        metrics.fetch_records.add(records);
-        traffic.fetch_bytes.add(bytes);
-        traffic.fetch_records.add(records);
+    pub fn count_sent(&self, sent: Sent) {
+        self.inner.count_sent(sent);
     }
 
     #[doc(hidden)]
@@ -498,6 +531,15 @@ impl Partition {
 }
 
 impl PartitionInner {
+    #[inline]
+    fn prefetch(&self) {
+        prefetch_bytes(
+            std::ptr::from_ref(self),
+            std::mem::offset_of!(Self, mailbox),
+        );
+        self.log.prefetch();
+    }
+
     /// Runs `look` on the log's leader epoch history.
     fn with_leader_epochs<T>(&self, look: impl FnOnce(LeaderEpochs<'_>) -> T) -> T {
         let current = self.replica.borrow().leader_epoch();
@@ -522,6 +564,13 @@ impl PartitionInner {
         })
     }
 
+    fn count_sent(&self, Sent { bytes, records }: Sent) {
+        self.metrics.fetch_bytes.add(bytes);
+        self.metrics.fetch_records.add(records);
+        self.traffic.fetch_bytes.add(bytes);
+        self.traffic.fetch_records.add(records);
+    }
+
     fn rejected<T>(&self, rejection: ApiError) -> Outcome<T> {
         self.replica.borrow().rejected(rejection)
     }
@@ -537,7 +586,7 @@ impl PartitionInner {
 
     /// Updates the replica with the log's current offsets and sends the resulting responses.
     fn advance(&self) {
-        self.with_completions(|completions| self.advance_with(completions));
+        with_completions(|completions| self.advance_with(completions));
         self.resume();
     }
 

@@ -5,6 +5,7 @@
 
 use std::cell::{Cell, Ref, RefCell};
 use std::fmt;
+use std::num::NonZeroUsize;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, Waker};
 
@@ -18,7 +19,9 @@ use super::request::{Outcome, ProduceOutcome};
 /// The outcomes of one request, in the order in which their tickets were issued.
 #[derive(Default)]
 pub struct ProduceOutcomes {
+    /// Grows as tickets are used, so that a slot is written only once.
     slots: RefCell<Vec<Option<ProduceOutcome>>>,
+    issued: Cell<usize>,
     /// The tickets that have not been used yet.
     open: Cell<usize>,
     waiter: Cell<Option<Waiter>>,
@@ -34,18 +37,19 @@ enum Waiter {
 /// The right to set one outcome. If it is dropped unused, that is an error for the client to retry.
 pub struct ProduceTicket {
     outcomes: Option<Rc<ProduceOutcomes>>,
-    slot: usize,
+    /// One more than its slot, so that an optional ticket takes no more room.
+    number: NonZeroUsize,
 }
 
 impl ProduceOutcomes {
     #[inline]
     pub fn ticket(self: &Rc<Self>) -> ProduceTicket {
-        let mut slots = self.slots.borrow_mut();
-        slots.push(None);
+        let number = NonZeroUsize::MIN.saturating_add(self.issued.get());
+        self.issued.set(number.get());
         self.open.set(self.open.get() + 1);
         ProduceTicket {
             outcomes: Some(Rc::clone(self)),
-            slot: slots.len() - 1,
+            number,
         }
     }
 
@@ -98,9 +102,20 @@ impl ProduceOutcomes {
         outcome.expect("the ticket was used")
     }
 
+    /// Prefetches these outcomes at depth 0, and their first slot at depth 1: see
+    /// [`TurnHook::prefetch`].
+    #[inline]
+    pub fn prefetch(&self, depth: usize) {
+        if depth == 0 {
+            corelog_runtime::prefetch(self);
+        } else if let Some(first) = self.slots.borrow().first() {
+            corelog_runtime::prefetch(first);
+        }
+    }
+
     /// The number of tickets issued.
     pub fn slots(&self) -> usize {
-        self.slots.borrow().len()
+        self.issued.get()
     }
 
     /// Empties these outcomes for another request, and returns the bytes that they keep. `None` if a
@@ -109,19 +124,29 @@ impl ProduceOutcomes {
     pub fn recycle(self: &mut Rc<Self>) -> Option<usize> {
         if is_planted(Canary::StaleTicketKept) {
             self.slots.take();
+            self.issued.take();
             self.open.take();
             return Some(0);
         }
-        let slots = Rc::get_mut(self)?.slots.get_mut();
+        let this = Rc::get_mut(self)?;
+        this.issued.set(0);
+        let slots = this.slots.get_mut();
         slots.clear();
         Some(size_of::<Self>() + slots.capacity() * size_of::<Option<ProduceOutcome>>())
     }
 
     #[inline]
     fn set(&self, slot: usize, outcome: ProduceOutcome) {
-        let slot = &mut self.slots.borrow_mut()[slot];
-        assert!(slot.is_none(), "a slot has one ticket");
-        *slot = Some(outcome);
+        let mut slots = self.slots.borrow_mut();
+        if slot == slots.len() {
+            slots.push(Some(outcome));
+        } else {
+            if slot > slots.len() {
+                slots.resize_with(self.issued.get(), || None);
+            }
+            assert!(slots[slot].is_none(), "a slot has one ticket");
+            slots[slot] = Some(outcome);
+        }
         self.open.set(self.open.get() - 1);
         if self.is_complete() {
             match self.waiter.take() {
@@ -143,7 +168,7 @@ impl ProduceTicket {
     #[inline]
     pub fn complete(mut self, outcome: ProduceOutcome) {
         if let Some(outcomes) = self.outcomes.take() {
-            outcomes.set(self.slot, outcome);
+            outcomes.set(self.slot(), outcome);
         }
     }
 
@@ -151,20 +176,25 @@ impl ProduceTicket {
     pub fn reject(self, rejection: ApiError) {
         self.complete(Outcome::rejected(rejection, None));
     }
+
+    #[inline]
+    fn slot(&self) -> usize {
+        self.number.get() - 1
+    }
 }
 
 impl Drop for ProduceTicket {
     #[inline]
     fn drop(&mut self) {
         if let Some(outcomes) = self.outcomes.take() {
-            outcomes.set(self.slot, gone());
+            outcomes.set(self.slot(), gone());
         }
     }
 }
 
 impl fmt::Debug for ProduceTicket {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "ProduceTicket({})", self.slot)
+        write!(formatter, "ProduceTicket({})", self.slot())
     }
 }
 

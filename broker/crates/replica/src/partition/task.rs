@@ -25,25 +25,25 @@ const YIELD_BYTES: usize = 1 << 20;
 /// Capacity of the completion list to retain; a larger list is freed.
 const RETAINED_COMPLETIONS: usize = 64;
 
+thread_local! {
+    /// An empty list. A shard's partitions share it, so that it stays in the CPU's cache.
+    static COMPLETIONS: Cell<PartitionCompletions> =
+        const { Cell::new(PartitionCompletions { produces: Vec::new() }) };
+}
+
 #[derive(Default)]
 pub(super) struct PartitionTasks {
-    writer: Cell<Option<Task<()>>>,
     has_writer: Cell<bool>,
     /// The writer has made the partition's last append.
     appends_ended: Cell<bool>,
-    timer: Cell<Option<Task<()>>>,
-    timer_deadline: Cell<Option<Instant>>,
     is_cancelled: Cell<bool>,
     is_hook_scheduled: Cell<bool>,
-    completions: Cell<PartitionCompletions>,
 }
 
-impl PartitionTasks {
-    pub(super) fn cancel(&self) {
-        self.is_cancelled.set(true);
-        self.appends_ended.set(true);
-        drop((self.writer.take(), self.timer.take()));
-    }
+#[derive(Default)]
+pub(super) struct TaskHandles {
+    writer: Cell<Option<Task<()>>>,
+    timer: Cell<Option<Task<()>>>,
 }
 
 /// An operation that modifies the log.
@@ -61,7 +61,8 @@ impl TurnHook for PartitionInner {
 
     /// The log has changed.
     fn run(self: Rc<Self>) {
-        if !self.finished.is_set() && !self.tasks.is_cancelled.get() {
+        let is_finished = self.closing.get() && self.finished.is_set();
+        if !is_finished && !self.tasks.is_cancelled.get() {
             self.advance();
         }
     }
@@ -148,7 +149,7 @@ impl PartitionInner {
     fn spawn_writer(&self, first: Option<Work>) {
         let inner = self.this.upgrade().expect("a method runs");
         self.tasks.has_writer.set(true);
-        self.tasks
+        self.task_handles
             .writer
             .set(Some(spawn_unboxed(write_in_order(inner, first))));
     }
@@ -181,17 +182,11 @@ impl PartitionInner {
         produce.map(Work::Produce).or_else(command)
     }
 
-    /// Lends `act` an empty list, and then completes the tickets in it.
-    #[inline]
-    pub(super) fn with_completions(&self, act: impl FnOnce(&mut PartitionCompletions)) {
-        let mut completions = self.tasks.completions.take();
-        act(&mut completions);
-        if !completions.produces.is_empty() {
-            send_completions(&mut completions);
-        }
-        if completions.produces.capacity() <= RETAINED_COMPLETIONS {
-            self.tasks.completions.set(completions);
-        }
+    pub(super) fn cancel_tasks(&self) {
+        self.tasks.is_cancelled.set(true);
+        self.tasks.appends_ended.set(true);
+        let TaskHandles { writer, timer } = &self.task_handles;
+        drop((writer.take(), timer.take()));
     }
 
     pub(super) fn reject(&self, ticket: ProduceTicket, rejection: ApiError) {
@@ -202,16 +197,15 @@ impl PartitionInner {
     /// the timer once.
     #[inline]
     fn arm_timer(self: &Rc<Self>) {
-        let tasks = &self.tasks;
         if let Some(deadline) = self.earliest_deadline()
-            && tasks
+            && self
                 .timer_deadline
                 .get()
                 .is_none_or(|armed| deadline < armed)
-            && !tasks.is_cancelled.get()
+            && !self.tasks.is_cancelled.get()
         {
-            tasks.timer_deadline.set(Some(deadline));
-            tasks
+            self.timer_deadline.set(Some(deadline));
+            self.task_handles
                 .timer
                 .set(Some(spawn(expire_when_due(Rc::clone(self)))));
         }
@@ -228,7 +222,7 @@ impl PartitionInner {
 
     fn expire(&self) {
         let now = now();
-        self.with_completions(|it| self.replica.borrow_mut().expire(now, it));
+        with_completions(|it| self.replica.borrow_mut().expire(now, it));
         let offsets = Some(self.replica.borrow().offsets());
         for produce in self.mailbox.take_expired(now) {
             let outcome = Outcome::rejected(not_appended_in_time(), offsets);
@@ -236,6 +230,21 @@ impl PartitionInner {
         }
         self.resume();
     }
+}
+
+/// Lends `act` an empty list, and then completes the tickets in it.
+#[inline]
+pub(super) fn with_completions(act: impl FnOnce(&mut PartitionCompletions)) {
+    COMPLETIONS.with(|spare| {
+        let mut completions = spare.take();
+        act(&mut completions);
+        if !completions.produces.is_empty() {
+            send_completions(&mut completions);
+        }
+        if completions.produces.capacity() <= RETAINED_COMPLETIONS {
+            spare.set(completions);
+        }
+    });
 }
 
 /// Empties the mailbox, one append after the other.
@@ -264,7 +273,7 @@ async fn write_in_order(inner: Rc<PartitionInner>, mut first: Option<Work>) {
         }
     }
     inner.tasks.has_writer.set(false);
-    if let Some(this_task) = inner.tasks.writer.take() {
+    if let Some(this_task) = inner.task_handles.writer.take() {
         this_task.detach();
     }
     inner.resume();
@@ -291,13 +300,12 @@ async fn append_queued(inner: &Rc<PartitionInner>, produce: QueuedProduce) {
 
 /// Fails the requests that time out. Ends when none has a deadline.
 async fn expire_when_due(inner: Rc<PartitionInner>) {
-    let tasks = &inner.tasks;
-    while let Some(deadline) = tasks.timer_deadline.get() {
+    while let Some(deadline) = inner.timer_deadline.get() {
         sleep_until(deadline).await;
         inner.expire();
-        tasks.timer_deadline.set(inner.earliest_deadline());
+        inner.timer_deadline.set(inner.earliest_deadline());
     }
-    if let Some(this_task) = tasks.timer.take() {
+    if let Some(this_task) = inner.task_handles.timer.take() {
         this_task.detach();
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use corelog_log::ShardLog;
 use corelog_peer::{Call, ConnectionError, Endpoint, StreamWriter};
 use corelog_protocol::{BrokerId, ShardId};
-use corelog_runtime::{Instant, now, random_u64, sleep, sleep_until, spawn};
+use corelog_runtime::{Instant, RateLimiter, now, random_u64, sleep, sleep_until, spawn};
 use serde::{Deserialize, Serialize};
 
 use super::ReplicationContext;
@@ -60,7 +60,7 @@ pub(super) struct CopyPacer {
     context: Rc<ReplicationContext>,
     follower: BrokerId,
     rate: RefCell<CopyRate>,
-    next_piece_at: Cell<Instant>,
+    pieces: RateLimiter,
     follower_has_producers: Cell<bool>,
     is_probing: Cell<bool>,
     /// Each frame that is being sent holds a clone.
@@ -76,7 +76,7 @@ impl CopyPacer {
             context: Rc::clone(context),
             follower,
             rate: RefCell::new(CopyRate::new(now())),
-            next_piece_at: Cell::new(now()),
+            pieces: RateLimiter::default(),
             follower_has_producers: Cell::new(false),
             is_probing: Cell::new(false),
             senders: Rc::new(()),
@@ -144,9 +144,9 @@ impl CopyPacer {
     /// Waits until the next piece is due. Returns its length, at most `largest`.
     async fn admit_piece(&self, largest: usize, rate: f64) -> usize {
         let (length, now) = (bytes_in(PIECE_TIME, rate).min(largest), now());
+        let cost = RateLimiter::cost(length as u64, rate);
         // A timer that is a little late must not lower the rate.
-        let due = self.next_piece_at.get().max(now - PIECE_TIME);
-        (self.next_piece_at).set(due + Duration::from_secs_f64(length as f64 / rate));
+        let due = self.pieces.reserve(cost, PIECE_TIME, now);
         if due > now {
             sleep_until(due).await;
         }
@@ -209,7 +209,8 @@ impl CopyPacer {
         let pause = rate.record_probe(round_trip, now);
         tracing::trace!(follower = %self.follower, ?round_trip, limit = rate.limit(), "probed the delay");
         if !pause.is_zero() {
-            (self.next_piece_at).update(|due| due.max(now + pause.min(MAX_PAUSE)));
+            let rest = pause.min(MAX_PAUSE).saturating_sub(self.pieces.debt(now));
+            self.pieces.reserve(rest, Duration::ZERO, now);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use corelog_config::{FOLLOWER_THROTTLE, LEADER_THROTTLE};
 use corelog_metadata::{MetadataImage, SettingsOwner};
 use corelog_protocol::BrokerId;
-use corelog_runtime::{Instant, now};
+use corelog_runtime::{RateLimiter, now};
 use corelog_types::TopicPartition;
 
 /// Maximum sleep, so that a raised rate takes effect promptly.
@@ -24,9 +24,9 @@ pub struct Throttles {
     pub(super) follower: Throttle,
 }
 
-/// A token bucket: the debt in bytes, and when it was last updated.
+/// The last rate in bytes per second, and the limiter that counts by it.
 #[derive(Debug, Default)]
-pub(super) struct Throttle(Mutex<Option<(f64, Instant)>>);
+pub(super) struct Throttle(Mutex<Option<(f64, RateLimiter)>>);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ThrottleSide {
@@ -71,29 +71,26 @@ impl Throttle {
     /// How long to wait before asking again; `None` if more may be spent now.
     pub(super) fn wait(&self, rate: Option<u64>) -> Option<Duration> {
         let debt = self.settle(rate, 0);
-        let seconds = debt / rate? as f64;
-        (debt > 0.0)
-            .then(|| Duration::from_secs_f64(seconds.clamp(0.001, LONGEST_WAIT.as_secs_f64())))
+        (!debt.is_zero()).then(|| debt.clamp(Duration::from_millis(1), LONGEST_WAIT))
     }
 
     pub(super) fn spend(&self, rate: Option<u64>, bytes: usize) {
         self.settle(rate, bytes);
     }
 
-    /// Refills the bucket, charges `spent`, and returns the debt. Without a rate the debt is
-    /// cleared.
-    fn settle(&self, rate: Option<u64>, spent: usize) -> f64 {
+    /// Charges `spent`, and returns the debt. Without a rate the debt is cleared.
+    fn settle(&self, rate: Option<u64>, spent: usize) -> Duration {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(rate) = rate.map(|rate| rate as f64) else {
             *state = None;
-            return 0.0;
+            return Duration::ZERO;
         };
         let now = now();
-        let (debt, since) = state.unwrap_or((0.0, now));
-        let paid = (now - since).as_secs_f64() * rate;
-        let debt = (debt - paid).max(-MAX_BURST.as_secs_f64() * rate) + spent as f64;
-        *state = Some((debt, now.max(since)));
-        debt
+        let burst = state.as_ref().map_or(Duration::ZERO, |_| MAX_BURST);
+        let (last_rate, limiter) = state.get_or_insert_default();
+        limiter.change_rate(std::mem::replace(last_rate, rate), rate, now);
+        limiter.reserve(RateLimiter::cost(spent as u64, rate), burst, now);
+        limiter.debt(now)
     }
 }
 

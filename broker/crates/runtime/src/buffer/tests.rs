@@ -61,6 +61,15 @@ fn at_most_a_bounded_number_of_buffers_is_kept() {
 }
 
 #[test]
+fn a_large_pool_reuses_many_buffers_last_freed_first() {
+    let count = 2 * FREE_LIST_MAX;
+    let pool = BufferPool::new(count * BLOCK * LONG_FREE_LIST_DIVISOR);
+    let take = || Vec::from_iter((0..count).map(|_| pool.aligned(BLOCK).unwrap()));
+    let freed = Vec::from_iter(take().into_iter().map(|it| it.as_ptr()));
+    assert!(take().iter().rev().map(|it| it.as_ptr()).eq(freed));
+}
+
+#[test]
 fn buffers_are_aligned_and_a_fresh_one_is_zero() {
     let pool = BufferPool::new(64 * BLOCK);
     for blocks in 1..8 {

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use futures_util::future::LocalBoxFuture;
 
+use super::super::real::CachedWrites;
 use super::super::sim::SimulatedCachedFile;
 use super::{Root, Storage, at};
 use write_thread::WriteThread;
@@ -49,9 +50,13 @@ impl CachedFile {
     #[doc(hidden)]
     pub fn into_writer(self) -> io::Result<CachedWriter> {
         Ok(CachedWriter(match self.0 {
-            Inner::Real(file) => Writer::Real(WriteThread::start(move |bytes, position| {
-                file.write_all_at(bytes, position)
-            })?),
+            Inner::Real(file) => {
+                let mut writes = CachedWrites::default();
+                Writer::Real(WriteThread::start(move |bytes, position| {
+                    writes.add(position, bytes.len());
+                    file.write_all_at(bytes, position)
+                })?)
+            }
             Inner::Simulated(file) => Writer::Simulated(Rc::new(file)),
         }))
     }

@@ -41,6 +41,7 @@ impl Mesh {
                 queues: (0..participants)
                     .map(|_| MeshQueue::new(capacity))
                     .collect(),
+                has_messages: (0..participants).map(|_| AtomicBool::new(false)).collect(),
                 receiver: AtomicWaker::new(),
                 closed: AtomicBool::new(false),
             })
@@ -61,8 +62,28 @@ impl Mesh {
 /// A participant's incoming queues, one per sender.
 struct Inbox<M> {
     queues: Box<[MeshQueue<M>]>,
+    /// Whether each queue may have a message. These flags share a cache line, whereas a look into an
+    /// empty queue costs several lines and a fence. They are only ever swapped, so that the receiver
+    /// synchronises with every sender whose flag it clears.
+    has_messages: Box<[AtomicBool]>,
     receiver: AtomicWaker,
     closed: AtomicBool,
+}
+
+impl<M> Inbox<M> {
+    fn pop(&self, from: usize) -> Option<M> {
+        let (queue, has_messages) = (&self.queues[from], &self.has_messages[from]);
+        if !has_messages.load(Ordering::Acquire) {
+            return None;
+        }
+        queue.pop().or_else(|| {
+            // Either this pop finds a sender's message, or that sender sets the flag again.
+            has_messages.swap(false, Ordering::AcqRel);
+            let message = queue.pop()?;
+            has_messages.swap(true, Ordering::AcqRel);
+            Some(message)
+        })
+    }
 }
 
 struct MeshQueue<M> {
@@ -177,12 +198,10 @@ impl<M: Send> MeshPort<M> {
 
     /// Returns a queued message without waiting.
     pub fn try_recv(&self) -> Option<(usize, M)> {
-        let queues = &self.inbox().queues;
-        let start = self.cursor.get();
-        for step in 0..queues.len() {
-            let from = (start + step) % queues.len();
-            if let Some(message) = queues[from].pop() {
-                self.cursor.set((from + 1) % queues.len());
+        let (inbox, start) = (self.inbox(), self.cursor.get());
+        for from in (start..inbox.queues.len()).chain(0..start) {
+            if let Some(message) = inbox.pop(from) {
+                self.cursor.set(from + 1);
                 return Some((from, message));
             }
         }
@@ -245,6 +264,7 @@ impl<M: Send> MeshSender<M> {
         let queue = &inbox.queues[self.from];
         queue.messages.push(message).map_err(MeshFull)?;
         queue.sent.fetch_add(1, Ordering::Relaxed);
+        inbox.has_messages[self.from].swap(true, Ordering::AcqRel);
         inbox.receiver.wake();
         // The receiver may have closed and drained the queue between the first check and the push.
         if inbox.closed.load(Ordering::SeqCst) {

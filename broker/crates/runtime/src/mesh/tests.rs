@@ -57,6 +57,31 @@ fn a_message_wakes_an_executor_that_sleeps() {
     assert_eq!(receiver.join().unwrap(), (0..200).sum::<u32>());
 }
 
+/// Each thread waits for its reply, so the queues keep running empty while others send.
+#[test]
+fn no_message_is_overlooked_when_threads_share_queues() {
+    const MESSAGES: usize = 500;
+    let mut ports = Mesh::new::<std::sync::mpsc::Sender<()>>(3, 2);
+    let there = ports.pop().unwrap();
+    let receiver = launch_for_test(move || async move {
+        for _ in 0..4 * MESSAGES {
+            there.recv().await.1.send(()).unwrap();
+        }
+    });
+    std::thread::scope(|scope| {
+        for sender in ports.iter().chain(&ports).map(MeshPort::sender) {
+            scope.spawn(move || {
+                let (reply, replies) = std::sync::mpsc::channel();
+                for _ in 0..MESSAGES {
+                    sender.try_send(2, reply.clone()).unwrap();
+                    replies.recv().unwrap();
+                }
+            });
+        }
+    });
+    receiver.join().unwrap();
+}
+
 #[test]
 fn a_plain_thread_wakes_a_sleeping_executor() {
     let (control, shard) = two::<&str>(4);

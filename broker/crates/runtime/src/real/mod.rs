@@ -5,6 +5,7 @@ mod boot;
 mod descriptors;
 mod directory;
 mod directory_syncs;
+mod dirty_pages;
 mod extents;
 mod file;
 mod file_system_syncs;
@@ -16,6 +17,7 @@ mod tcp;
 mod tree_sync;
 
 pub(super) use directory::Directory;
+pub(super) use dirty_pages::CachedWrites;
 pub(super) use file::DirectFile;
 #[cfg(not(feature = "glommio"))]
 pub(crate) use tcp::receive_now;

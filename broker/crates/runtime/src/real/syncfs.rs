@@ -7,16 +7,16 @@ use std::{fs, io};
 
 use rustix::io::Errno;
 
+use super::dirty_pages::{DirtyPages, dirty_bytes};
 use super::file_system_syncs::FILE_SYSTEM_SYNCS;
+use crate::time::real_now;
 
 /// The statfs(2) magic numbers of ext4, XFS and btrfs. Other file systems, such as FUSE, may ignore
 /// syncfs(2) and report success.
 const FILE_SYSTEMS: [i64; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
 /// In earlier versions of Linux, syncfs(2) reports success although writes have failed.
 const REPORTS_ERRORS_SINCE: (u32, u32) = (5, 8);
-/// syncfs(2) is avoided if the dirty pages exceed both this total and this amount per fsync saved.
-/// Those pages belong to other programs, or to cached files that need not reach the disk.
-const DIRTY_BYTES_MAX: u64 = 8 << 20;
+/// Writing this much for other programs is taken to cost as much as the fsync of one file.
 const DIRTY_BYTES_PER_FILE: u64 = 128 << 10;
 /// Fewer files get parallel fsyncs instead.
 pub(super) const SYNCFS_FILES_MIN: usize = 32;
@@ -51,11 +51,14 @@ pub(super) fn sync_file_system_of(path: &Path, tolerated_bytes: u64) -> io::Resu
         return Ok(false);
     };
     let sync = || {
+        let began = real_now();
         match rustix::fs::syncfs(&file) {
             // The error is another program's, since our files' space was reserved before writing.
             Err(Errno::NOSPC | Errno::DQUOT) => return Ok(false),
             synced => synced?,
         }
+        let dirty = dirty_bytes().unwrap_or(0);
+        DirtyPages::lock().synced(dirty, began, real_now());
         // Flush the device cache. XFS skips that if it had no metadata to write, and ext4 without a
         // journal writes metadata after its flush.
         file.sync_data()?;
@@ -73,7 +76,9 @@ fn open_if_suitable(
     path: &Path,
     tolerated_bytes: u64,
 ) -> io::Result<Option<(fs::File, fs::Metadata)>> {
-    if !*KERNEL_REPORTS_ERRORS || dirty_bytes()? > DIRTY_BYTES_MAX.max(tolerated_bytes) {
+    let dirty = dirty_bytes()?;
+    if !*KERNEL_REPORTS_ERRORS || !DirtyPages::lock().allow_sync(dirty, tolerated_bytes, real_now())
+    {
         return Ok(None);
     }
     let file = fs::File::open(path)?;
@@ -88,17 +93,6 @@ fn reports_errors(release: &str) -> bool {
     let mut numbers = parts.map_while(|it| it.parse::<u32>().ok());
     let version = numbers.next().zip(numbers.next());
     version.is_some_and(|it| it >= REPORTS_ERRORS_SINCE)
-}
-
-/// Dirty and writeback bytes in the page cache, across all devices.
-fn dirty_bytes() -> io::Result<u64> {
-    let memory = fs::read_to_string("/proc/meminfo")?;
-    let kib_of = |name: &str| {
-        let line = memory.lines().find_map(|line| line.strip_prefix(name));
-        line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok())
-            .ok_or_else(|| io::Error::other(format!("/proc/meminfo has no {name}")))
-    };
-    Ok((kib_of("Dirty:")? + kib_of("Writeback:")?) << 10)
 }
 
 #[cfg(test)]

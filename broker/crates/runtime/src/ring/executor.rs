@@ -22,6 +22,7 @@ use super::blocking::BlockingThread;
 use super::operations::{Operations, Wait};
 use super::timers::Timers;
 use crate::testing::counting::TASK_POLLS;
+use crate::thread_times::add_idle_time;
 use crate::time::{Instant, real_now, set_turn_time, turn_time};
 use crate::turn::{PHASES, Phase, TurnHook, TurnHooks};
 use crate::{ExecutorOptions, IoEngine};
@@ -225,7 +226,9 @@ impl Executor {
     /// Submits queued operations, and wakes tasks for completions and timers. Parks if idle past
     /// `spin_until`. Returns whether an operation completed or another thread woke a task.
     fn poll_io(&self, spin_until: Instant) -> bool {
-        if self.has_work() || !self.yielded.borrow().is_empty() {
+        let began = turn_time();
+        let is_busy = self.has_work() || !self.yielded.borrow().is_empty();
+        if is_busy {
             self.operations.enter(Wait::No);
         } else if turn_time() < spin_until {
             // The kernel workers that complete writes and fsyncs may need this core.
@@ -240,6 +243,9 @@ impl Executor {
             has_activity = true;
         }
         self.timers.wake_due(read_clock());
+        if !is_busy {
+            add_idle_time(turn_time() - began);
+        }
         self.yielded.borrow_mut().drain(..).for_each(Waker::wake);
         has_activity
     }

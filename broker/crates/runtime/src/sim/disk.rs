@@ -89,7 +89,8 @@ pub enum Operation {
 
 impl Operation {
     /// The others change only the file system's cached metadata.
-    fn uses_device(self) -> bool {
+    #[doc(hidden)]
+    pub fn uses_device(self) -> bool {
         matches!(
             self,
             Self::Read | Self::Write | Self::SyncData | Self::SyncDirectory | Self::SyncTogether
@@ -128,6 +129,8 @@ pub struct DiskCounters {
 type FaultHook = Box<dyn FnMut(Operation, &Path) -> Option<Fault>>;
 
 type WriteHook = Box<dyn FnMut(&Path, u64, &[u8]) -> bool>;
+
+type Observer = Box<dyn FnMut(Operation, &Path, usize)>;
 
 type Completion = Box<dyn FnOnce(&SimulatedDisk)>;
 
@@ -188,6 +191,9 @@ struct State {
     /// The percentage of writes to the page cache that are delayed, and their extra delay.
     cached_delays: (u64, Duration),
     limits: Option<Limits>,
+    access_time: Duration,
+    observer: Option<Observer>,
+    is_discarded: fn(&Path) -> bool,
 }
 
 /// An in-memory disk. Clones share it.
@@ -224,12 +230,29 @@ impl SimulatedDisk {
             has_outliers: true,
             cached_delays: (0, Duration::ZERO),
             limits: None,
+            access_time: Duration::ZERO,
+            observer: None,
+            is_discarded: |_| false,
         })))
     }
 
     /// Calls `hook` before each operation, which fails if the hook returns a fault.
     pub fn set_fault_hook(&self, hook: impl FnMut(Operation, &Path) -> Option<Fault> + 'static) {
         self.0.borrow_mut().hook = Some(Box::new(hook));
+    }
+
+    /// Tells `observer` of each operation and its bytes when it is submitted, except for writes to
+    /// the page cache. The observer must not use the disk.
+    #[doc(hidden)]
+    pub fn observe(&self, observer: impl FnMut(Operation, &Path, usize) + 'static) {
+        self.0.borrow_mut().observer = Some(Box::new(observer));
+    }
+
+    /// Makes writes to these files change only their length, so that a test can write gigabytes
+    /// that it never reads.
+    #[doc(hidden)]
+    pub fn discard_writes(&self, is_discarded: fn(&Path) -> bool) {
+        self.0.borrow_mut().is_discarded = is_discarded;
     }
 
     /// Fails the `nth` following operation of this kind, counting from 1.
@@ -521,15 +544,16 @@ impl SimulatedDisk {
         let error = self.fault(operation, path).map(io::Error::from);
         if let Some(error) = error.or_else(|| self.read_error(operation, path)) {
             return self
-                .complete_later(operation, bytes, move |_| Err(error))
+                .complete_later(operation, path, bytes, move |_| Err(error))
                 .await;
         }
-        self.complete_later(operation, bytes, action).await
+        self.complete_later(operation, path, bytes, action).await
     }
 
     async fn complete_later<T: 'static>(
         &self,
         operation: Operation,
+        path: &Path,
         bytes: usize,
         action: impl FnOnce(&mut State) -> io::Result<T> + 'static,
     ) -> io::Result<T> {
@@ -539,10 +563,16 @@ impl SimulatedDisk {
         let (sender, completed) = oneshot::channel();
         let (delay, generation) = {
             let mut state = self.0.borrow_mut();
-            let limits = state.limits.as_mut().filter(|_| operation.uses_device());
-            let now = Duration::from_nanos(core.now().as_nanos());
-            let queued = limits.map_or(Duration::ZERO, |it| it.submit(bytes, now));
-            (queued + state.delay(operation), state.generation)
+            if let Some(observer) = &mut state.observer {
+                observer(operation, path, bytes);
+            }
+            let mut delay = state.delay(operation);
+            if operation.uses_device() {
+                let now = Duration::from_nanos(core.now().as_nanos());
+                let queued = state.limits.as_mut().map(|it| it.submit(bytes, now));
+                delay += queued.unwrap_or_default() + state.access_time;
+            }
+            (delay, state.generation)
         };
         let complete = move |disk: &Self| {
             let mut state = disk.0.borrow_mut();

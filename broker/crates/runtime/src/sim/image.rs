@@ -89,7 +89,11 @@ impl Image {
             }
             done += take;
         }
-        let end = position + bytes.len() as u64;
+        self.mark_written(position, bytes.len());
+    }
+
+    fn mark_written(&mut self, position: u64, len: usize) {
+        let end = position + len as u64;
         self.len = self.len.max(end);
         if position <= self.filled {
             self.filled = self.filled.max(end);
@@ -138,6 +142,11 @@ pub(super) enum Change {
         position: u64,
         bytes: Rc<[u8]>,
     },
+    /// A write whose bytes the disk does not keep.
+    Discarded {
+        position: u64,
+        len: usize,
+    },
     SetLen(u64),
     ExtendTo(u64),
     HoldTo(u64),
@@ -150,6 +159,10 @@ impl Change {
     pub(super) fn len_after(&self, len: u64) -> u64 {
         match self {
             Self::Write { position, bytes } => len.max(position + bytes.len() as u64),
+            Self::Discarded {
+                position,
+                len: bytes,
+            } => len.max(position + *bytes as u64),
             Self::SetLen(to) => *to,
             Self::ExtendTo(to) => len.max(*to),
             Self::HoldTo(_) => len,
@@ -162,7 +175,7 @@ impl Change {
         let held = match self {
             Self::SetLen(_) | Self::CopyOf(_) => 0,
             Self::HoldTo(to) => image.held.max(*to),
-            Self::Write { .. } | Self::ExtendTo(_) => image.held,
+            Self::Write { .. } | Self::Discarded { .. } | Self::ExtendTo(_) => image.held,
         };
         round_up(self.len_after(image.len).max(held))
     }
@@ -175,6 +188,7 @@ impl Change {
     pub(super) fn apply(&self, image: &mut Image) {
         match self {
             Self::Write { position, bytes } => image.write_shared(*position, bytes),
+            Self::Discarded { position, len } => image.mark_written(*position, *len),
             Self::ExtendTo(_) => image.set_len(self.len_after(image.len)),
             Self::SetLen(to) => {
                 image.set_len(*to);

@@ -16,8 +16,8 @@ use corelog_listener::{
     Acceptor, AuditFile, ListenerNames, ListenerOptions, QuotaBuckets, ReceiveBudget,
 };
 use corelog_log::{
-    CompactionOptions, DiskOptions, DiskScheduler, JournalOptions, LogError, LogOptions, RateLimit,
-    Recovered, RecoveryError, ShardLog, remove_deleted_topics,
+    CompactionOptions, DiskOptions, DiskScheduler, JournalOptions, LogError, LogOptions, Recovered,
+    RecoveryError, ShardLog, remove_deleted_topics,
 };
 use corelog_metadata::{BrokerDefaults, Incarnation, MetadataImage};
 use corelog_node::{StartupMetadata, known_topics};
@@ -27,7 +27,8 @@ use corelog_replica::replication::{Throttles, receive_budget_of};
 use corelog_runtime::latest::Subscriber;
 use corelog_runtime::tls::NodeTls;
 use corelog_runtime::{
-    BufferPool, ListeningSocket, MeshPort, Progress, Storage, now, remote, spawn, spawn_boxed,
+    BufferPool, ListeningSocket, MeshPort, Progress, RateLimiter, Storage, now, remote, spawn,
+    spawn_boxed,
 };
 use corelog_shard::{
     ConnectionLimit, OffsetsTopicOptions, Shard, ShardMessage, ShardParts, StopPhase, StopRequest,
@@ -37,6 +38,7 @@ use corelog_tiering::RemoteStore;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 
 use super::acl_mode::establish_acl_mode;
+use super::disk_limits;
 use super::exposure::Exposure;
 use super::initial_users::create_initial_users;
 use super::recovery_time::max_unsynced_bytes;
@@ -107,7 +109,7 @@ pub(super) struct RecoveryOutput {
     image: Arc<MetadataImage>,
     recovered: Recovered,
     disk_scheduler: Arc<DiskScheduler>,
-    compaction_limit: Option<Arc<RateLimit>>,
+    compaction_limiter: Arc<RateLimiter>,
     throttles: Arc<Throttles>,
 }
 
@@ -183,6 +185,7 @@ async fn run_unboxed(
     options.quota_buckets = quota_buckets;
     options.audit_file = audit_file;
     options.verifier = Arc::clone(&verifier);
+    let mut saving_limits = None;
     let start = async {
         let storage = storage.map_err(ShardError::Storage)?;
         let metrics = Rc::<ShardMetrics>::default();
@@ -191,6 +194,8 @@ async fn run_unboxed(
                 let begun =
                     start_first_shard(&storage, &config, &options, shards, *first, &progress);
                 let (found, first) = begun.await?;
+                let scheduler = Arc::clone(&found.disk_scheduler);
+                saving_limits = Some(spawn(disk_limits::save_changes(storage.clone(), scheduler)));
                 (found, Some(first))
             }
             StartupRole::Other(found) => {
@@ -219,8 +224,8 @@ async fn run_unboxed(
             found.recovered.generation,
         )
         .await?;
-        if let Some(limit) = &found.compaction_limit {
-            log.limit_compaction(Arc::clone(limit));
+        if let Some(rate) = config.log_cleaner_io_max_bytes_per_second {
+            log.limit_compaction(rate.get(), Arc::clone(&found.compaction_limiter));
         }
         if cache_extension > 0 {
             extend_cache(&log, cache_extension, shards);
@@ -337,6 +342,7 @@ async fn run_unboxed(
                 Ok(())
             }
             StopPhase::Logs => {
+                drop(saving_limits.take());
                 let closed = shard.close_logs().await;
                 let is_whole = closed.is_ok() && !shard.has_log_failed();
                 if let Some(flushed) = flushed.take().filter(|_| is_whole) {
@@ -425,10 +431,9 @@ async fn start_first_shard(
             iops: config.disk_iops,
             has_volatile_cache: storage.has_volatile_cache(),
             max_unsynced_bytes: max_unsynced_bytes(storage, config, shards).await,
+            earlier_limits: disk_limits::load(storage).await,
         })),
-        compaction_limit: config
-            .log_cleaner_io_max_bytes_per_second
-            .map(|rate| Arc::new(RateLimit::new(rate.get(), now()))),
+        compaction_limiter: Arc::default(),
         throttles: Arc::default(),
     });
     for other in first.others {

@@ -63,6 +63,12 @@ impl Entry {
         self.readable_bytes.min(self.max_bytes())
     }
 
+    /// The exact size of what a read would return, if that is known and within the entry's limit.
+    pub(super) fn exact_bytes(&self) -> Option<usize> {
+        let is_exact = self.is_validated && !self.has_backlog;
+        (is_exact && self.readable_bytes <= self.max_bytes()).then_some(self.readable_bytes)
+    }
+
     /// Notes a read's result. The records count as readable until the position moves.
     pub(super) fn record_read(&mut self, outcome: &FetchOutcome, unread_bytes: usize) {
         let fetched = outcome.result.as_ref().ok();
@@ -111,6 +117,8 @@ pub(super) struct Entries {
     slots: Vec<Slot>,
     len: usize,
     listed: Vec<usize>,
+    /// Listed entries whose records are in the current response. The rest of that fetch skips them.
+    served: Vec<usize>,
     last_rank: u64,
     /// The lowest `max_bytes` above 0 that an entry has had.
     lowest_max_bytes: Option<usize>,
@@ -203,15 +211,14 @@ impl Entries {
         }
     }
 
-    /// Returns whether the report's records are all that the consumer lacks.
-    pub(super) fn apply(&mut self, key: EntryKey, report: &Report) -> bool {
+    /// Returns whether attached records from `start` on are all that the consumer lacks.
+    pub(super) fn apply(&mut self, key: EntryKey, report: &Report, start: Option<Offset>) -> bool {
         let Some(entry) = self.get_mut(key.slot()).filter(|it| it.key == key) else {
             return false;
         };
         entry.offsets = Some(report.offsets);
         entry.readable_bytes += report.bytes;
         entry.is_validated &= !report.is_last;
-        let start = report.records.as_ref().map(|(start, _)| *start);
         let has_all = entry.is_validated && start == Some(entry.position.fetch_offset);
         if !self.failed_in_store.is_empty() {
             self.failed_in_store.remove(&key.slot());
@@ -256,12 +263,35 @@ impl Entries {
         self.listed.binary_search_by_key(&rank(&slot), rank).ok()
     }
 
+    pub(super) fn listed_at(&self, place: usize) -> Option<&Entry> {
+        self.get(*self.listed.get(place)?)
+    }
+
+    /// Notes that a validated entry is in the response. [`Entries::skip_served`] must follow.
+    pub(super) fn mark_served(&mut self, slot: usize) {
+        if self.get(slot).is_some_and(|it| it.readable_bytes > 0) {
+            self.move_to_back(slot);
+            self.served.push(slot);
+        } else {
+            self.slots[slot].is_listed = false;
+        }
+    }
+
+    /// Hides the first `count` listed entries from the rest of this fetch.
+    pub(super) fn skip_served(&mut self, count: usize) {
+        self.listed.drain(..count);
+    }
+
     /// Called with each response.
     pub(super) fn unlist_caught_up(&mut self) {
         if !self.failed_in_store.is_empty() {
             self.failed_in_store.clear();
         }
         self.retain_listed(|entry| !entry.is_validated || entry.readable_bytes > 0);
+        if !self.served.is_empty() {
+            self.served.append(&mut self.listed);
+            std::mem::swap(&mut self.served, &mut self.listed);
+        }
     }
 
     fn retain_listed(&mut self, keep: impl Fn(&Entry) -> bool) {

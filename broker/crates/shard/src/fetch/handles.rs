@@ -39,6 +39,31 @@ pub(super) struct ReadOptions {
     pub(super) received_at: Instant,
 }
 
+impl ReadOptions {
+    pub(super) fn command(
+        &self,
+        position: &FetchPartition,
+        max_bytes: usize,
+        may_exceed: bool,
+    ) -> FetchCommand {
+        FetchCommand {
+            topic_partition: TopicPartition {
+                topic_id: position.topic_id,
+                partition: position.partition,
+            },
+            leader_epoch: position.leader_epoch,
+            last_fetched_epoch: position.last_fetched_epoch,
+            fetch_offset: position.fetch_offset,
+            max_bytes,
+            may_exceed,
+            min_bytes: 0,
+            deadline: self.memory_deadline,
+            isolation: self.isolation,
+            room: self.memory_wait,
+        }
+    }
+}
+
 /// What one fetch asks of one shard.
 #[derive(Debug)]
 pub(super) struct ShardRead {
@@ -121,6 +146,15 @@ pub(super) struct Handles {
     by_entry: RefCell<BTreeMap<EntryKey, FetchHandle>>,
 }
 
+impl Drop for Handles {
+    fn drop(&mut self) {
+        self.by_entry
+            .take()
+            .into_values()
+            .for_each(FetchHandle::close);
+    }
+}
+
 enum StartedRead<'a> {
     Done(EntryResult),
     Waiting(LocalBoxFuture<'a, EntryResult>),
@@ -150,22 +184,15 @@ impl Handles {
         // A waiting read counts with its limit.
         let (mut bytes, mut waiting_bytes) = (0, 0);
         for (index, entry) in read.entries.iter().enumerate() {
+            if let Some(next) = read.entries.get(index + 1) {
+                self.prefetch(next.key);
+            }
             let used = bytes + waiting_bytes;
-            let command = FetchCommand {
-                topic_partition: TopicPartition {
-                    topic_id: entry.position.topic_id,
-                    partition: entry.position.partition,
-                },
-                leader_epoch: entry.position.leader_epoch,
-                last_fetched_epoch: entry.position.last_fetched_epoch,
-                fetch_offset: entry.position.fetch_offset,
-                max_bytes: entry.max_bytes.min(read.max_bytes.saturating_sub(used)),
-                may_exceed: (read.may_be_first && used == 0) || !read.options.only_first_exceeds,
-                min_bytes: 0,
-                deadline: read.options.memory_deadline,
-                isolation: read.options.isolation,
-                room: read.options.memory_wait,
-            };
+            let command = read.options.command(
+                &entry.position,
+                entry.max_bytes.min(read.max_bytes.saturating_sub(used)),
+                (read.may_be_first && used == 0) || !read.options.only_first_exceeds,
+            );
             let limit = command.max_bytes;
             match self.start(shard, entry, command, read.options.received_at) {
                 StartedRead::Done(result) => {
@@ -190,6 +217,32 @@ impl Handles {
         }
         spares.entries.put(read.entries);
         results
+    }
+
+    pub(super) fn prefetch(&self, key: EntryKey) {
+        if let Some(handle) = self.by_entry.borrow().get(&key) {
+            handle.prefetch();
+        }
+    }
+
+    /// See [`FetchHandle::read_to_send`]. The partition must have no report that is not taken.
+    #[inline]
+    pub(super) fn read_to_send(
+        &mut self,
+        shard: &ShardState,
+        key: EntryKey,
+        source: ReadFrom,
+        command: &FetchCommand,
+    ) -> Option<PartitionRead> {
+        let mut read = self
+            .by_entry
+            .get_mut()
+            .get_mut(&key)?
+            .read_to_send(source, command);
+        if let Some(Ok(fetched)) = read.as_mut().map(|it| &mut it.outcome.result) {
+            unpin_if_scarce(shard, &mut fetched.data);
+        }
+        read
     }
 
     fn start<'a>(

@@ -10,6 +10,7 @@
 //! |---|---|---|
 //! | `session` | the connection's shard | waits for `min_bytes` |
 //! | `entries` | the connection's shard | each partition's position, and what is readable there |
+//! | `tails` | the connection's shard | serves new records of that shard's partitions in one pass |
 //! | `plan` | the connection's shard | divides a response's size among the shards |
 //! | `response` | the connection's shard | reads from the shards and charges the copies |
 //! | `reports` | both | carries changes to the session |
@@ -22,6 +23,7 @@ mod reports;
 mod response;
 mod session;
 mod spares;
+mod tails;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -23,7 +23,7 @@ const MAX_ATTACHED_BYTES: usize = 64 << 10;
 
 /// A partition stops reporting after this many changes that no fetch has asked for, so that silent
 /// consumers cost its appends nothing.
-const MAX_UNSEEN_CHANGES: u32 = 256;
+const MAX_UNSEEN_CHANGES: u16 = 256;
 
 /// The sum of a partition's changes since it was last read, or its report was taken.
 #[derive(Debug)]
@@ -31,11 +31,11 @@ pub(super) struct Report {
     pub(super) offsets: PartitionOffsets,
     /// The size of the records that became readable.
     pub(super) bytes: usize,
-    /// Those records, and their first offset.
-    pub(super) records: Option<(Offset, Bytes)>,
+    /// The index of those records in [`State::attached`].
+    records: Option<u16>,
     /// The partition reports nothing more until it is read.
     pub(super) is_last: bool,
-    unseen_changes: u32,
+    unseen_changes: u16,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -44,6 +44,8 @@ pub(super) struct Reports(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     by_entry: IndexMap<EntryKey, Report, foldhash::fast::FixedState>,
+    /// Records and their first offsets. Few reports have any, and without them one fits a cache line.
+    attached: Vec<(Offset, Bytes)>,
     waiter: Option<Waiter>,
 }
 
@@ -55,13 +57,17 @@ struct Waiter {
 }
 
 impl Reports {
-    /// Passes on all reports, and ends a wait.
-    pub(super) fn take(&self, mut each: impl FnMut(EntryKey, Report)) {
-        let mut state = self.lock();
+    /// Passes on all reports with their attached records, and ends a wait.
+    pub(super) fn take(&self, mut each: impl FnMut(EntryKey, Report, Option<(Offset, Bytes)>)) {
+        let state = &mut *self.lock();
         state.waiter = None;
         for (key, report) in state.by_entry.drain(..) {
-            each(key, report);
+            let records = report
+                .records
+                .map(|it| std::mem::take(&mut state.attached[usize::from(it)]));
+            each(key, report, records);
         }
+        state.attached.clear();
     }
 
     /// Ready once `missing_bytes` are reported, or a partition must be read. May be ready early.
@@ -120,7 +126,11 @@ impl FetchListener for Reporter {
         let (offsets, invalidates) = (change.offsets(), change.invalidates());
         let bytes = if invalidates { 0 } else { change.bytes() };
         let mut state = self.reports.lock();
-        let State { by_entry, waiter } = &mut *state;
+        let State {
+            by_entry,
+            attached,
+            waiter,
+        } = &mut *state;
         let report = by_entry.entry(EntryKey(key)).or_insert(Report {
             offsets,
             bytes: 0,
@@ -131,7 +141,7 @@ impl FetchListener for Reporter {
         report.offsets = offsets;
         report.bytes += bytes;
         report.records = None;
-        report.unseen_changes += u32::from(waiter.is_none());
+        report.unseen_changes += u16::from(waiter.is_none());
         report.is_last |= invalidates || report.unseen_changes >= MAX_UNSEEN_CHANGES;
         let is_last = report.is_last;
         let waker = waiter.as_mut().and_then(|waiter| {
@@ -145,7 +155,10 @@ impl FetchListener for Reporter {
             let fits = (1..=MAX_ATTACHED_BYTES - waiter.attached_bytes).contains(&bytes);
             if self.is_remote && fits && report.bytes == bytes {
                 waiter.attached_bytes += bytes;
-                report.records = change.records().map(|it| (change.start_offset(), it));
+                if let Some(records) = change.records() {
+                    report.records = u16::try_from(attached.len()).ok();
+                    attached.push((change.start_offset(), records));
+                }
             }
             waiter.waker.take()
         });

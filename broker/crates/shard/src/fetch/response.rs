@@ -44,20 +44,21 @@ impl Response {
 }
 
 impl FetchSession {
-    /// Reads what is there. `attached` has the records that came with reports, by slot.
+    /// Reads what is there for the sorted entries. The response has `tail_bytes` already.
+    /// `attached` has the records that came with reports, by slot.
     pub(super) async fn read(
         &mut self,
         options: ReadOptions,
+        tail_bytes: usize,
         max_bytes: usize,
         attached: Vec<(usize, Bytes)>,
     ) -> Response {
-        self.entries.sort();
         let unchanged = |entry: &Entry| (entry.key.slot(), self.without_records(entry));
         let mut outcomes = self.spares().outcomes.take();
         outcomes.extend(self.entries.listed().map(unchanged));
         let mut response = Response {
             outcomes,
-            bytes: 0,
+            bytes: tail_bytes,
             max_bytes,
             is_urgent: false,
         };
@@ -88,7 +89,7 @@ impl FetchSession {
             plan.read_of(shard).read.removed.push(key);
         }
         let mut results = self.read_shards(plan.finish(self.spares())).await;
-        if results.is_empty() {
+        if results.is_empty() && tail_bytes == 0 {
             // Partitions count their reads, and this request read none.
             self.router.metrics().fetch_requests.add(1);
         }

@@ -155,7 +155,20 @@ impl FetchSession {
     /// others, see [`FetchSession::unchanged`].
     ///
     /// Not cancel safe: drop the session with the future.
-    pub async fn fetch(&mut self, params: FetchParams) -> Vec<(usize, FetchOutcome)> {
+    pub fn fetch(
+        &mut self,
+        params: FetchParams,
+    ) -> impl Future<Output = Vec<(usize, FetchOutcome)>> {
+        self.fetch_visiting(params, None)
+    }
+
+    /// Like [`FetchSession::fetch`], but passes the leading outcomes to `visit` as soon as they are
+    /// final, while they are in the CPU's cache. Returns the others.
+    pub async fn fetch_visiting(
+        &mut self,
+        params: FetchParams,
+        mut visit: Option<&mut dyn FnMut(usize, FetchOutcome)>,
+    ) -> Vec<(usize, FetchOutcome)> {
         if std::mem::replace(&mut self.isolation, params.isolation) != params.isolation {
             self.entries.invalidate(|_| true);
         }
@@ -186,7 +199,37 @@ impl FetchSession {
             let max_bytes = params
                 .max_bytes
                 .min(self.router.fetch_memory().response_bytes());
-            let response = self.read(options, max_bytes, attached).await;
+            self.entries.sort();
+            let (mut tail_bytes, mut tails) = (0, Vec::new());
+            if !was_starved && self.tails_reach(min_bytes, max_bytes) {
+                tail_bytes = match &mut visit {
+                    Some(visit) => self.serve_tails(&options, max_bytes, &mut **visit),
+                    None => {
+                        tails = self.spares().tail_outcomes.take();
+                        self.serve_tails(&options, max_bytes, &mut |slot, it| {
+                            tails.push((slot, it))
+                        })
+                    }
+                };
+                if self.entries.listed().next().is_none() && self.entries.removed.is_empty() {
+                    self.entries.unlist_caught_up();
+                    if !tails.is_empty() {
+                        // The caller recycles this list as `outcomes`.
+                        self.spares()
+                            .tail_outcomes
+                            .put(self.spares().outcomes.take());
+                    }
+                    return tails;
+                }
+            }
+            let response = self.read(options, tail_bytes, max_bytes, attached).await;
+            if tail_bytes > 0 {
+                let mut outcomes = self.finish(response);
+                outcomes.splice(..0, tails.drain(..));
+                self.spares().tail_outcomes.put(tails);
+                return outcomes;
+            }
+            self.spares().tail_outcomes.put(tails);
             let lacks_memory = response.bytes == 0 && self.starved.is_some();
             let is_complete = match lacks_memory {
                 // Even a fetch that does not wait for records waits once for memory.
@@ -266,9 +309,12 @@ impl FetchSession {
     /// Returns the attached records that the consumer can use, by slot.
     fn take_reports(&mut self) -> Vec<(usize, Bytes)> {
         let mut attached = Vec::new();
-        self.reports.take(|key, report| {
-            if self.entries.apply(key, &report) {
-                attached.extend(report.records.map(|(_, records)| (key.slot(), records)));
+        self.reports.take(|key, report, records| {
+            if self
+                .entries
+                .apply(key, &report, records.as_ref().map(|it| it.0))
+            {
+                attached.extend(records.map(|(_, records)| (key.slot(), records)));
             }
         });
         attached
@@ -307,7 +353,7 @@ impl FetchSession {
 
 impl Drop for FetchSession {
     fn drop(&mut self) {
-        self.reports.take(|_, _| {});
+        self.reports.take(|_, _, _| {});
         for &shard in &self.other_shards {
             if !self
                 .router

@@ -14,6 +14,7 @@ const MAX_CAPACITY: usize = 512;
 #[derive(Default)]
 pub(super) struct FetchSpares {
     pub(super) outcomes: SpareList<(usize, FetchOutcome)>,
+    pub(super) tail_outcomes: SpareList<(usize, FetchOutcome)>,
     pub(super) reads: SpareList<PlannedRead>,
     pub(super) entries: SpareList<EntryRead>,
     pub(super) results: SpareList<EntryResult>,

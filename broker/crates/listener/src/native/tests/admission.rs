@@ -16,7 +16,7 @@ use super::fixture::{Broker, TOPIC, address};
 use crate::flow::FlowControl;
 use crate::frame_buffer::{FrameBuffer, HEAD_STEP};
 use crate::native::framing::NativeFraming;
-use crate::receiver::Receiver;
+use crate::receiver::{Receiver, Served};
 use crate::{ListenerOptions, ReceiveBudget};
 
 const MOMENT: Duration = Duration::from_millis(100);
@@ -129,6 +129,41 @@ fn a_request_that_has_arrived_whole_does_not_wait_for_receive_memory() {
         );
         drop(charge);
         assert!(!budget.is_exhausted());
+    });
+}
+
+#[test]
+fn a_connection_with_a_backlog_yields_sooner_unless_it_is_alone() {
+    Simulator::new(1).run(async {
+        let request = produce_with_long_timeout(&[]);
+        let frame = encode_frame(FrameKind::Request, 1, &request, 0).unwrap();
+        let arrived = BytesMut::from(&frame.repeat(300)[..]);
+        let _listener = Listener::bind(address()).unwrap();
+        let (socket, _writer) = Connection::connect(address()).await.unwrap().split();
+        let options = ListenerOptions::default();
+        let flow = FlowControl::new(Rc::default(), &options, Rc::default());
+        let frames = FrameBuffer::new(arrived, NativeFraming::new(options.frame_limits));
+        let budget = ReceiveBudget::new(1 << 20, Rc::default());
+        let mut receiver = Receiver::new(flow, Rc::clone(&budget), frames, socket);
+
+        let mut in_flight = Vec::new();
+        for (unanswered, has_others, expected) in [
+            (0, true, 64),
+            (64, false, 64),
+            (64, true, 16),
+            (16, true, 16),
+            (5, true, 64),
+        ] {
+            let _other = has_others.then(|| budget.try_charge(100).unwrap());
+            in_flight.truncate(unanswered);
+            receiver.maybe_yield().await;
+            let served = receiver.serve_small_frames(|frame, _, admission| {
+                in_flight.push(admission.try_admit(frame.len()).unwrap());
+                Ok(Served::Yes)
+            });
+            assert!(served.await.unwrap() == Served::Last);
+            assert_eq!(in_flight.len() - unanswered, expected);
+        }
     });
 }
 

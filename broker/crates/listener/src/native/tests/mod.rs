@@ -6,6 +6,7 @@ mod acceptor;
 mod admission;
 mod bad_network;
 pub(crate) mod client;
+mod fetch_sessions;
 pub(crate) mod fixture;
 mod local_user;
 mod model;

@@ -11,7 +11,6 @@ use crate::AppendError;
 use crate::canary::{Canary, is_planted};
 use crate::partition::reservation::AppendReservation;
 use crate::partition::tail::{BatchLocation, MemoryPlan};
-use crate::segments::MAX_SEGMENT_BYTES;
 use crate::transactions::ending;
 
 /// The side effects of appending a run of batches.
@@ -48,6 +47,8 @@ fn is_too_far(batch: &BatchView<'_>, base: Offset) -> bool {
 struct AppendInProgress {
     /// The log end offset before the batches.
     start: Offset,
+    /// The cursor of the next batch.
+    cursor: u64,
     offset_assignment: OffsetAssignment,
     max_timestamp: Timestamp,
     new_producers: usize,
@@ -59,7 +60,7 @@ struct AppendInProgress {
 impl LogState {
     /// The most bytes that a segment takes.
     pub(crate) fn segment_limit(&self) -> u64 {
-        self.config.segment_bytes.min(MAX_SEGMENT_BYTES)
+        self.roll_limits.segment_bytes.into()
     }
 
     pub(crate) fn is_within_reach_of_active(&self, batch: &BatchView<'_>) -> bool {
@@ -79,9 +80,12 @@ impl LogState {
     #[inline]
     pub(crate) fn is_roll_due(&self, now_ms: i64) -> bool {
         let active = self.active();
-        let (base, index_bytes) = (active.base_offset(), self.config.segment_index_bytes);
+        let (base, index_bytes) = (
+            active.base_offset(),
+            u64::from(self.roll_limits.index_bytes),
+        );
         let index_full = active.index.borrow().offset_index_bytes() + 8 > index_bytes
-            || self.transactions.txn_index_is_full(base, index_bytes);
+            || (self.any_transactions()).is_some_and(|it| it.txn_index_is_full(base, index_bytes));
         let too_far = self.log_end().get() - base.get() > MAX_RELATIVE_OFFSET / 2;
         active.size() > 0 && (self.active_is_too_old(now_ms) || index_full || too_far)
     }
@@ -103,7 +107,7 @@ impl LogState {
                 .map_err(|error| AppendError::Malformed(error.to_string()))?;
             let size = batch.size_in_bytes();
             let base = if roll { self.log_end() } else { base };
-            if used + size as u64 > self.segment_limit()
+            if used + size as u64 > self.roll_bytes()
                 || (offset_assignment == OffsetAssignment::AsIs && is_too_far(&batch, base))
             {
                 if run > 0 {
@@ -187,6 +191,7 @@ impl LogState {
         first_append.set(first_append.get().or_else(|| Some(clock())));
         AppendInProgress {
             start: self.log_end(),
+            cursor: self.tail.end(),
             offset_assignment,
             max_timestamp: Timestamp::new(-1),
             new_producers: 0,
@@ -239,7 +244,7 @@ impl LogState {
         self.tail.begin_batch(BatchLocation {
             base_offset,
             next_offset,
-            start: self.tail.next_batch_start(),
+            start: run.cursor,
             length: u32::try_from(size).expect("a batch is smaller than a segment"),
             gap: u32::try_from(gap).expect("a gap lies within a segment"),
         });
@@ -262,6 +267,7 @@ impl LogState {
         }
         self.positions.append_to(next_offset);
         self.unflushed_bytes += size as u64;
+        run.cursor += size as u64;
         run.max_timestamp = run.max_timestamp.max(batch.max_timestamp());
         Ok((header, size))
     }
@@ -274,6 +280,7 @@ impl LogState {
         now_ms: i64,
         run: &mut AppendInProgress,
     ) {
+        self.may_have_transactions = true;
         let producers = &mut self.producers;
         let (known, open) = (producers.len(), producers.open_transactions().len());
         producers.apply_batch(batch.header(), base_offset, now_ms);
@@ -289,6 +296,7 @@ impl LogState {
     }
 
     fn end_run(&mut self, run: &AppendInProgress) -> Appended {
+        assert!(run.cursor == self.tail.end(), "batches are contiguous");
         Appended {
             max_timestamp: run.max_timestamp,
             last_batch_bytes: self.tail.batches.back().map_or(0, |it| it.length as usize),

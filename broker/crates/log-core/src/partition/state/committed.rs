@@ -6,11 +6,13 @@ use super::LogState;
 
 impl LogState {
     /// At least the log start offset, since only committed records are deleted.
+    #[inline]
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark.max(self.log_start())
     }
 
     /// Does not mark the log as changed: every checkpoint records all high watermarks anyway.
+    #[inline]
     pub(crate) fn raise_high_watermark(&mut self, to: Offset) {
         self.high_watermark = self.high_watermark.max(to.min(self.log_end()));
         self.is_replica = true;

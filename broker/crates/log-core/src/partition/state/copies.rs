@@ -13,29 +13,30 @@ use super::LogState;
 use crate::canary::{Canary, is_planted};
 use crate::resources::RingPin;
 
+/// The cursor and the offsets are 0 before the first copy.
 #[derive(Default)]
 pub(super) struct Copies {
     /// The cursor and the offset after the last copy, whose write may not have ended.
-    end: Option<(u64, Offset)>,
+    end: (u64, Offset),
     /// The offset after the last copy that is written.
-    written_end: Option<Offset>,
+    written_end: Offset,
     /// Set while there are copies that no group has taken.
     pin: Option<RingPin>,
-    /// The last group with a roll, or with bytes that have no copy. Recovery reaches later copies
+    /// The last group with a roll or bytes that have no copy. Recovery reaches later copies
     /// only through it.
     needed_group: u64,
     /// Recovery finds all offsets below this after a process crash.
-    recoverable_end: Option<Offset>,
+    recoverable_end: Offset,
 }
 
 impl Copies {
-    pub(super) fn recoverable_end(&self) -> Option<Offset> {
+    pub(super) fn recoverable_end(&self) -> Offset {
         self.recoverable_end
     }
 
     #[inline]
     fn cursor(&self) -> u64 {
-        self.end.map_or(0, |(cursor, _)| cursor)
+        self.end.0
     }
 
     /// Records that `group` took these cursors. Returns the pin of their copies.
@@ -82,13 +83,20 @@ impl LogState {
         !Rc::ptr_eq(&self.journaled().segment, self.active())
     }
 
+    /// Whether exactly one roll is in no group, and all bytes before it are in a group or the ring.
+    pub fn may_copy_roll(&self) -> bool {
+        let (uncopied, previous) = (self.uncopied(), self.segments.values().nth_back(1));
+        previous.is_some_and(|it| Rc::ptr_eq(it, &self.journaled().segment))
+            && uncopied.end - uncopied.start <= self.active().size()
+    }
+
     /// Records that the rest of the log is in the copy of `pin`, which may reach the ring at any time
     /// from now on.
     #[inline]
     pub fn mark_copied(&mut self, pin: impl FnOnce() -> RingPin) {
         let end = self.log_end();
         let copies = &mut self.positions.copies;
-        copies.end = Some((self.tail.end(), end));
+        copies.end = (self.tail.end(), end);
         copies.pin.get_or_insert_with(pin);
     }
 
@@ -97,7 +105,7 @@ impl LogState {
     pub fn mark_copy_written(&mut self) {
         let written = self.positions.written().group;
         let copies = &mut self.positions.copies;
-        copies.written_end = copies.end.map(|(_, offset)| offset);
+        copies.written_end = copies.end.1;
         copies.advance(written);
     }
 

@@ -8,7 +8,26 @@ use corelog_protocol::{LeaderEpoch, Offset};
 
 use super::LogState;
 
+/// Stands for the last epoch of a log that has none.
+pub(super) const NONE: (LeaderEpoch, Offset) = (LeaderEpoch::ZERO, Offset::MAX);
+
 impl LogState {
+    /// The only way to change the epochs.
+    pub(super) fn change_epochs(&mut self, change: impl FnOnce(&mut Vec<(LeaderEpoch, Offset)>)) {
+        change(&mut self.epochs);
+        self.last_epoch = self.epochs.last().copied().unwrap_or(NONE);
+    }
+
+    /// The epoch of `offset`, or 0 before the first.
+    #[inline]
+    pub fn epoch_at(&self, offset: Offset) -> LeaderEpoch {
+        if self.last_epoch.1 <= offset {
+            return self.last_epoch.0;
+        }
+        let begun = self.epochs.partition_point(|(_, first)| *first <= offset);
+        self.epochs[..begun].last().unwrap_or(&NONE).0
+    }
+
     /// The epochs and their start offsets, in order.
     #[inline]
     pub fn epochs(&self) -> &[(LeaderEpoch, Offset)] {
@@ -18,6 +37,9 @@ impl LogState {
     /// The epoch of the last batch.
     pub(crate) fn last_written_epoch(&self) -> Option<LeaderEpoch> {
         let end = self.log_end();
+        if self.last_epoch.1 < end {
+            return Some(self.last_epoch.0);
+        }
         let written = self.epochs.iter().rfind(|(_, first)| *first < end);
         written.map(|(epoch, _)| *epoch)
     }
@@ -33,14 +55,12 @@ impl LogState {
     /// log's latest if it is higher: an imported log may be ahead of its topic's epoch, and
     /// recovery treats a decreasing epoch as corruption.
     pub(crate) fn assign_leader_epoch(&mut self, epoch: LeaderEpoch) -> LeaderEpoch {
-        match self.epochs.last() {
-            Some((latest, _)) if *latest >= epoch => *latest,
-            _ => {
-                self.truncate_epochs_from(self.log_end());
-                self.epochs.push((epoch, self.log_end()));
-                epoch
-            }
+        if self.last_epoch == NONE || self.last_epoch.0 < epoch {
+            let end = self.log_end();
+            self.truncate_epochs_from(end);
+            self.change_epochs(|all| all.push((epoch, end)));
         }
+        self.last_epoch.0
     }
 
     /// Records the epoch of a replicated batch.
@@ -51,13 +71,15 @@ impl LogState {
     ) {
         self.truncate_epochs_from(self.log_end());
         if let Some(epoch) = epoch.filter(|_| epoch > self.last_written_epoch()) {
-            self.epochs.push((epoch, base_offset));
+            self.change_epochs(|all| all.push((epoch, base_offset)));
         }
     }
 
     /// Removes the epochs that start at or after `offset`.
     pub(crate) fn truncate_epochs_from(&mut self, offset: Offset) {
-        while self.epochs.pop_if(|(_, first)| *first >= offset).is_some() {}
+        if self.last_epoch.1 >= offset {
+            self.change_epochs(|all| while all.pop_if(|(_, first)| *first >= offset).is_some() {});
+        }
     }
 
     /// The epochs that start at or before `end`.

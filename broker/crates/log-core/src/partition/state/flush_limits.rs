@@ -4,9 +4,11 @@
 //! append that reaches that limit, so fewer records than the limit are ever acknowledged without an
 //! fsync. Here appends go on during the fsync, and the durable end offset waits for it instead.
 
+use std::time::Duration;
+
 use corelog_protocol::{Durability, Offset};
 
-use super::LogState;
+use super::{LogState, RollLimits};
 use crate::LogConfig;
 
 impl LogState {
@@ -23,9 +25,21 @@ impl LogState {
         self.positions.durable_limit.is_some()
     }
 
+    /// `flush.ms`, unless the topic is at `sync`.
+    #[inline]
+    pub fn flush_interval(&self) -> Option<Duration> {
+        self.has_flush_limits
+            .then_some(&self.config)?
+            .flush_interval
+    }
+
     /// A new limit also applies to the records that were appended before.
     pub fn set_config(&mut self, config: LogConfig) {
         let is_new_limit = record_limit(&config) != record_limit(&self.config);
+        self.durability = config.durability;
+        self.has_flush_limits = has_any(&config);
+        self.is_compacted = config.compaction.is_some();
+        self.roll_limits = RollLimits::from(&config);
         self.config = config;
         if is_new_limit {
             let flushed_end = self.end_at(Durability::Sync);
@@ -36,12 +50,14 @@ impl LogState {
     /// Applies the limits to the append that began at `start`. Returns whether an fsync is due.
     #[inline]
     pub(super) fn apply_flush_limits(&mut self, start: Offset) -> bool {
+        if !self.has_flush_limits {
+            return false;
+        }
         if self.has_too_many_records() {
             self.positions.durable_limit.get_or_insert(start);
             return true;
         }
-        self.config.durability != Durability::Sync
-            && (self.config.flush_bytes).is_some_and(|limit| self.unflushed_bytes >= limit)
+        (self.config.flush_bytes).is_some_and(|limit| self.unflushed_bytes >= limit)
     }
 
     /// Follows each fsync. If the log is still at the limit, its last append has requested another.
@@ -64,4 +80,9 @@ impl LogState {
 
 fn record_limit(config: &LogConfig) -> Option<u64> {
     (config.flush_records).filter(|_| config.durability != Durability::Sync)
+}
+
+pub(super) fn has_any(config: &LogConfig) -> bool {
+    let amount = config.flush_records.or(config.flush_bytes);
+    config.durability != Durability::Sync && (amount.is_some() || config.flush_interval.is_some())
 }

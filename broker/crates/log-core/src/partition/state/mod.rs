@@ -12,6 +12,7 @@ mod copies;
 mod epochs;
 mod flush_limits;
 mod positions;
+mod roll_limits;
 mod rolls;
 mod segments;
 #[cfg(test)]
@@ -36,35 +37,63 @@ use crate::{LogConfig, LogOptions};
 pub(crate) use appends::{Appended, OffsetAssignment};
 pub use positions::JournalPosition;
 use positions::LogPositions;
+use roll_limits::RollLimits;
 pub(crate) use truncations::{TruncationLocation, TruncationPoint};
 pub use writes::{LogSnapshot, WriteOutMode};
 pub(crate) use writes::{NextWrite, Write};
 
 /// The state of one log.
+///
+/// The order of the fields saves cache misses: see [`PartitionLog`](super::PartitionLog).
+#[repr(C)]
 pub struct LogState {
-    config: LogConfig,
+    // Every step of a produce or a fetch reads some of these.
+    /// This field, the next two and `roll_limits` follow from `config`.
+    durability: Durability,
+    has_flush_limits: bool,
+    is_compacted: bool,
+    /// While this is false, `transactions` is empty and no producer has an open one.
+    may_have_transactions: bool,
+    /// Whether a high watermark has been set.
+    is_replica: bool,
+    deleted: bool,
+    /// Whether the log is in the commit queue or deferred.
+    is_queued: bool,
+    /// Whether the log is in the queue of the page cache ring.
+    awaits_copy: bool,
+    high_watermark: Offset,
     positions: LogPositions,
-    /// By base offset; the last one is active.
-    segments: BTreeMap<Offset, Rc<Segment>>,
+    /// Counts the changes that a checkpoint must record.
+    revision: u64,
+    /// The written cursor at which `needs_write_out` measures the tail again.
+    counted_next: u64,
+    unflushed_bytes: u64,
+    /// Set if the log was deferred before it joined the queue.
+    ticket: Option<Ticket>,
+
+    // Appends read these, and groups and fetches the tail.
     active: Rc<Segment>,
-    /// Closed segments that are not yet trimmed.
-    unfinished: Vec<Rc<Segment>>,
     /// A successor segment whose allocation failed. Its file may exist, and must be removed before
     /// the log grows past its base offset, or startup would load it.
     unused_segment: Option<Rc<Segment>>,
-    gaps: Gaps,
+    /// The last of `epochs`, or [`epochs::NONE`].
+    last_epoch: (LeaderEpoch, Offset),
+    roll_limits: RollLimits,
     tail: Tail,
-    epochs: Vec<(LeaderEpoch, Offset)>,
-    high_watermark: Offset,
-    /// Whether a high watermark has been set.
-    is_replica: bool,
-    dropped_tombstones_end: Offset,
     producers: Producers,
+
+    // The others are seldom read.
     transactions: Transactions,
-    /// The written cursor at which `needs_write_out` measures the tail again.
-    counted_next: u64,
-    /// Counts the changes that a checkpoint must record.
-    revision: u64,
+    config: LogConfig,
+    /// By base offset; the last one is active.
+    segments: BTreeMap<Offset, Rc<Segment>>,
+    /// Closed segments that are not yet trimmed.
+    unfinished: Vec<Rc<Segment>>,
+    /// See [`LogState::stagger_rolls`].
+    roll_rank: u32,
+    gaps: Gaps,
+    epochs: Vec<(LeaderEpoch, Offset)>,
+    dropped_tombstones_end: Offset,
     /// The revision and the state in the last checkpoint.
     checkpointed_revision: u64,
     checkpointed: PartitionStart,
@@ -77,17 +106,9 @@ pub struct LogState {
     covering: Option<u64>,
     /// A write-out is in progress that pads the partial last block with zeros.
     padding: bool,
-    unflushed_bytes: u64,
-    /// Whether the log is in the commit queue or deferred.
-    is_queued: bool,
-    /// Set if the log was deferred before it joined the queue.
-    ticket: Option<Ticket>,
-    /// Whether the log is in the queue of the page cache ring.
-    awaits_copy: bool,
     appending: bool,
     /// The running append holds no memory yet, so this tail may be shrunk to free some.
     waits_for_memory: bool,
-    deleted: bool,
 }
 
 /// The state loaded from a partition's directory.
@@ -101,12 +122,23 @@ pub struct LoadedLog {
 }
 
 impl LogState {
+    /// Where the fields end that every batch needs.
+    pub(super) const HOT_BYTES: usize =
+        std::mem::offset_of!(LogState, tail.batches) + size_of::<std::collections::VecDeque<()>>();
+
     pub(super) fn new(opened: LoadedLog) -> LogState {
         let start = opened.start;
         let cursor = opened.tail.end();
         let active = opened.segments.last_key_value();
         let active = active.expect("a log has a segment").1;
         LogState {
+            durability: opened.config.durability,
+            has_flush_limits: flush_limits::has_any(&opened.config),
+            is_compacted: opened.config.compaction.is_some(),
+            may_have_transactions: !opened.transactions.is_empty()
+                || opened.producers.open_transactions().first().is_some(),
+            roll_limits: RollLimits::from(&opened.config),
+            last_epoch: start.epochs.last().copied().unwrap_or(epochs::NONE),
             config: opened.config,
             positions: LogPositions::new(JournalPosition {
                 group: start.applied_sequence,
@@ -120,6 +152,7 @@ impl LogState {
             segments: opened.segments,
             unfinished: Vec::new(),
             unused_segment: None,
+            roll_rank: 0,
             gaps: start
                 .manifest
                 .as_ref()
@@ -155,6 +188,16 @@ impl LogState {
     }
 
     #[inline]
+    pub fn durability(&self) -> Durability {
+        self.durability
+    }
+
+    #[inline]
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.is_compacted
+    }
+
+    #[inline]
     pub fn log_start(&self) -> Offset {
         self.positions.log_start()
     }
@@ -165,6 +208,7 @@ impl LogState {
     }
 
     /// All offsets below have reached `level`.
+    #[inline]
     pub fn end_at(&self, level: Durability) -> Offset {
         self.positions.end_at(level)
     }
@@ -209,9 +253,21 @@ impl LogState {
         &self.transactions
     }
 
+    /// `None` only if the log has no transactions. That saves reading their state.
+    #[inline]
+    pub(crate) fn any_transactions(&self) -> Option<&Transactions> {
+        debug_assert!(
+            self.may_have_transactions
+                || self.transactions.is_empty()
+                    && self.producers.open_transactions().first().is_none()
+        );
+        self.may_have_transactions.then_some(&self.transactions)
+    }
+
     /// Replaces unknown transaction state by the state recovered from the batches.
     pub fn set_recovered_transactions(&mut self, transactions: Transactions) {
         self.transactions = transactions;
+        self.may_have_transactions = true;
         self.include_in_checkpoint();
     }
 
@@ -225,7 +281,8 @@ impl LogState {
     /// show as committed.
     #[inline]
     pub fn awaits_flush_from(&self, offset: Offset) -> bool {
-        self.config.durability == Durability::Sync || self.transactions.end() > offset
+        self.durability == Durability::Sync
+            || self.any_transactions().is_some_and(|it| it.end() > offset)
     }
 
     /// The number of truncations so far.
@@ -333,7 +390,9 @@ impl LogState {
         if to.end_offset == self.log_end() {
             self.unflushed_bytes = 0;
         }
-        self.transactions.flushed(to.end_offset);
+        if self.may_have_transactions {
+            self.transactions.flushed(to.end_offset);
+        }
         let starts_later = self.positions.flush_group(to);
         self.raise_durable_limit();
         starts_later
@@ -351,8 +410,15 @@ impl LogState {
         let held = cached + self.tail.uncached_bytes() as u64;
         let more_dirty = options.write_out_bytes.saturating_sub(dirty);
         let more_held = options.held_bytes().saturating_sub(held);
-        self.counted_next = written + more_dirty.min(more_held);
-        more_dirty == 0 || more_held == 0
+        let more = more_dirty.min(more_held);
+        // A log that is due waits for its turn, and the end of its write-out resets this.
+        self.counted_next = written
+            + if more == 0 {
+                options.write_out_bytes
+            } else {
+                more
+            };
+        more == 0
     }
 
     /// The log changed since the last checkpoint.

@@ -14,17 +14,18 @@ use crate::segments::Segment;
 
 /// A log's state as recorded by the journal up to one group.
 #[derive(Clone)]
+#[repr(C)]
 pub struct JournalPosition {
-    /// That group's sequence.
-    pub(super) group: u64,
-    /// The journal holds the bytes below `cursor` and the offsets below `end_offset`.
-    pub(super) cursor: u64,
-    pub(super) end_offset: Offset,
     /// Where the tail has `cursor`.
     pub hint: TailHint,
     /// The active segment at this position.
     pub(super) segment: Rc<Segment>,
     pub(super) log_start: Offset,
+    /// The journal holds the bytes below `cursor` and the offsets below `end_offset`.
+    pub(super) cursor: u64,
+    pub(super) end_offset: Offset,
+    /// That group's sequence.
+    pub(super) group: u64,
 }
 
 impl JournalPosition {
@@ -59,6 +60,24 @@ impl JournalPosition {
         (self.cursor, self.end_offset) = (cursor, end_offset);
     }
 
+    /// Like `clone_from`, but leaves the reference count of an unchanged segment alone.
+    #[inline]
+    fn move_to(&mut self, to: &JournalPosition) {
+        let JournalPosition {
+            hint,
+            segment,
+            log_start,
+            cursor,
+            end_offset,
+            group,
+        } = to;
+        (self.hint, self.log_start, self.group) = (*hint, *log_start, *group);
+        self.take_up_to(*cursor, *end_offset);
+        if !Rc::ptr_eq(&self.segment, segment) {
+            self.roll_to(segment);
+        }
+    }
+
     /// Records a roll to `next`. Returns the closed segment.
     #[inline]
     pub fn roll_to(&mut self, next: &Rc<Segment>) -> Rc<Segment> {
@@ -78,17 +97,19 @@ impl JournalPosition {
     }
 }
 
+/// What the replica reads comes first, to share a cache line with the high watermark.
+#[repr(C)]
 pub(super) struct LogPositions {
     log_end: Offset,
-    journaled: JournalPosition,
-    written: JournalPosition,
-    pub(super) copies: Copies,
     flushed_end: Offset,
+    log_start: Offset,
     /// Set while `flush.messages` records lack an fsync. Acknowledgements stop at this batch boundary.
     pub(super) durable_limit: Option<Offset>,
+    journaled: JournalPosition,
     /// Becomes `log_start`, and visible to readers, once its journal entry is fsynced.
     requested_log_start: Offset,
-    log_start: Offset,
+    pub(super) copies: Copies,
+    written: JournalPosition,
 }
 
 impl LogPositions {
@@ -132,13 +153,11 @@ impl LogPositions {
     }
 
     /// All offsets below have reached `level`.
+    #[inline]
     pub(super) fn end_at(&self, level: Durability) -> Offset {
         match level {
             Durability::Memory => self.log_end,
-            Durability::Written => {
-                let in_ring = self.copies.recoverable_end().unwrap_or(Offset::ZERO);
-                self.written.end_offset.max(in_ring)
-            }
+            Durability::Written => self.written.end_offset.max(self.copies.recoverable_end()),
             Durability::Sync => self.flushed_end,
         }
     }
@@ -156,7 +175,9 @@ impl LogPositions {
     pub(super) fn take_into_group(&mut self, to: JournalPosition) -> Option<RingPin> {
         assert_follows(&self.journaled, &to);
         assert!(to.end_offset <= self.log_end, "a group takes what there is");
-        let rolls = !Rc::ptr_eq(&self.journaled.segment, &to.segment);
+        // A roll has a copy if the first bytes after it have one.
+        let rolls = !Rc::ptr_eq(&self.journaled.segment, &to.segment)
+            && to.end_offset == to.segment.base_offset();
         let taken = self.journaled.cursor..to.cursor;
         self.journaled = to;
         self.copies.take(self.journaled.group, taken, rolls)
@@ -168,7 +189,7 @@ impl LogPositions {
             to.group <= self.journaled.group,
             "a group is formed before it is written"
         );
-        self.written.clone_from(to);
+        self.written.move_to(to);
         self.copies.advance(to.group);
     }
 

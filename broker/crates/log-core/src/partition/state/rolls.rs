@@ -2,20 +2,42 @@
 
 use std::rc::Rc;
 
-use corelog_protocol::Offset;
+use corelog_protocol::{Offset, PartitionIndex};
+use corelog_runtime::BLOCK;
 
 use super::LogState;
 use crate::segments::Segment;
 
+/// A segment is closed early by up to `segment.bytes` divided by this, unless it is small.
+const STAGGER_DIVISOR: u64 = 8;
+const SMALL_SEGMENT_BYTES: u64 = 1 << 20;
+
 impl LogState {
+    /// Keeps a topic's partitions from rolling together. All replicas of one get the same rank.
+    pub(crate) fn stagger_rolls(mut self, partition: PartitionIndex) -> Self {
+        // Multiples of the golden ratio spread evenly.
+        self.roll_rank = partition.get().cast_unsigned().wrapping_mul(0x9E37_79B9);
+        self
+    }
+
+    /// A segment is closed before it grows beyond this, and no space is preallocated there.
+    pub(crate) fn roll_bytes(&self) -> u64 {
+        let limit = self.segment_limit();
+        if limit <= SMALL_SEGMENT_BYTES {
+            return limit;
+        }
+        let early = (limit / STAGGER_DIVISOR * u64::from(self.roll_rank)) >> u32::BITS;
+        limit.min((limit - early).next_multiple_of(BLOCK as u64))
+    }
+
     /// Whether the active segment is older than `segment.ms`. `now_ms` is wall-clock time.
     #[inline]
     pub(crate) fn active_is_too_old(&self, now_ms: i64) -> bool {
         let (active, config) = (self.active(), &self.config);
-        let largest = active.largest_age(config.segment_age, config.segment_jitter);
+        let largest = || active.largest_age(config.segment_age, config.segment_jitter);
         active.created_at_ms().is_some_and(|begun| {
-            let age = now_ms.saturating_sub(begun);
-            u128::try_from(age).unwrap_or(0) >= largest.as_millis()
+            let age = now_ms.saturating_sub(begun).max(0);
+            age >= self.roll_limits.min_age_ms && age as u128 >= largest().as_millis()
         })
     }
 

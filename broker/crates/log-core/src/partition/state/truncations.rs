@@ -70,6 +70,7 @@ impl LogState {
         if !is_planted(Canary::ProducersNotTruncated) {
             self.producers.truncate_to(point.next_offset, producers);
         }
+        self.may_have_transactions = true;
         let base = point.segment.base_offset();
         self.transactions
             .truncate_to(point.next_offset, base, point.segment.path(), aborted);
@@ -131,13 +132,14 @@ impl LogState {
         self.positions.reset_start(self.log_end());
         self.dropped_tombstones_end = Offset::ZERO;
         self.gaps = Gaps::default();
-        self.epochs.clear();
+        self.change_epochs(Vec::clear);
         self.producers = Producers::default();
     }
 
     /// Gives an empty log the epochs and the encoded producers of the records before it.
     pub(crate) fn inherit(&mut self, epochs: Vec<(LeaderEpoch, Offset)>, producers: &[u8]) {
-        self.epochs = epochs;
+        self.change_epochs(|all| *all = epochs);
+        self.may_have_transactions = true;
         self.producers = Producers::decode(producers, i64::MIN);
     }
 }

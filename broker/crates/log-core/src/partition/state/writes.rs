@@ -18,12 +18,9 @@ use crc32c::crc32c;
 use super::LogState;
 use crate::partition::Manifest;
 use crate::partition::start::PartitionStart;
+use crate::resources::MAX_WRITE_BYTES;
 use crate::segments::Segment;
 use crate::transactions::Checkpointed;
-
-/// Bytes of one write to a segment.
-const WRITE_BYTES: usize = 1 << 20;
-const _: () = assert!(WRITE_BYTES.is_multiple_of(BLOCK));
 
 /// How far a write-out goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,14 +71,33 @@ impl LogState {
     /// Ends the write-out up to cursor `until`.
     pub(crate) fn end_write_out(&mut self, mode: WriteOutMode, until: u64, is_complete: bool) {
         self.padding = false;
+        self.counted_next = 0;
         if is_complete && mode == WriteOutMode::Everything {
             // The journal may now drop everything below.
             self.backed_up_from = until;
         }
     }
 
+    /// The bytes that only the journal holds.
+    pub fn write_out_bytes(&self) -> u64 {
+        self.tail.dirty_bytes(self.positions.written().cursor)
+    }
+
+    /// Like [`LogState::write_out_bytes`], with the extents between them. It visits few chunks.
+    pub(crate) fn unwritten_span(&self) -> u64 {
+        let first = self.tail.uncached().find(|it| it.written_out < it.len());
+        let from = first.map_or(u64::MAX, |it| it.start + it.written_out as u64);
+        self.positions.written().cursor.saturating_sub(from)
+    }
+
+    /// During a write-out, only `bytes` more make the next one due.
+    pub(crate) fn postpone_write_out(&mut self, bytes: u64) {
+        self.counted_next = self.positions.written().cursor + bytes;
+    }
+
     pub(crate) fn has_unwritten_blocks(&self) -> bool {
-        let next = self.next_write(WriteOutMode::WholeBlocks, self.positions.written().cursor);
+        let until = self.positions.written().cursor;
+        let next = self.next_write(WriteOutMode::WholeBlocks, until, MAX_WRITE_BYTES);
         matches!(next, NextWrite::Write(_))
     }
 
@@ -91,8 +107,9 @@ impl LogState {
         self.padding
     }
 
-    /// The next bytes below the cursor `until` that the segments do not hold.
-    pub(crate) fn next_write(&self, mode: WriteOutMode, until: u64) -> NextWrite {
+    /// The next bytes below the cursor `until` that the segments do not hold, at most `most`.
+    pub(crate) fn next_write(&self, mode: WriteOutMode, until: u64, most: usize) -> NextWrite {
+        assert!(most.is_multiple_of(BLOCK), "a write is cut at a block");
         let mut next: Option<Write> = None;
         for chunk in self.tail.uncached() {
             let written = usize::try_from(until.saturating_sub(chunk.start)).unwrap_or(usize::MAX);
@@ -134,16 +151,16 @@ impl LogState {
                     if from == 0
                         && Rc::ptr_eq(&write.segment, &chunk.segment)
                         && write.start + write.length as u64 == chunk.start
-                        && write.length + end <= WRITE_BYTES =>
+                        && write.length + end <= most =>
                 {
                     write
                 }
                 Some(_) => break,
             };
-            let end = end.min(from + WRITE_BYTES - write.length);
+            let end = end.min(from + most - write.length);
             write.bytes.push(chunk.slice(from, end));
             write.length += end - from;
-            if end < chunk.len() || write.length == WRITE_BYTES {
+            if end < chunk.len() || write.length == most {
                 break;
             }
         }

@@ -15,7 +15,7 @@ use crate::resources::{CacheEntry, CacheSize, Need, Needs};
 /// The heap that a cached batch and a cached chunk take beside their bytes. Their queues may be half
 /// empty, and a buffer has reference counts.
 const BATCH_BOOKKEEPING: usize = 2 * size_of::<BatchLocation>();
-const CHUNK_BOOKKEEPING: usize = 3 * size_of::<Chunk>();
+const CHUNK_BOOKKEEPING: usize = 3 * (size_of::<Chunk>() + size_of::<CacheEntry>());
 /// The most batches that a tail caches. Their queue is copied when it grows, which stalls the shard.
 const MAX_CACHED_BATCHES: usize = 500_000;
 
@@ -23,7 +23,7 @@ impl Tail {
     /// The chunks that must stay in memory. They include all that are not written out.
     #[inline]
     pub fn uncached(&self) -> impl Iterator<Item = &Chunk> {
-        self.chunks.range(self.cached_chunks..)
+        self.chunks.range(self.cached.len()..)
     }
 
     pub(crate) fn uncached_bytes(&self) -> usize {
@@ -53,7 +53,7 @@ impl Tail {
         {
             return None;
         }
-        let last = self.chunks.range_mut(self.cached_chunks..).next_back()?;
+        let last = self.chunks.range_mut(self.cached.len()..).next_back()?;
         let begun = last.len() % BLOCK;
         if begun > 0 && (last.is_compact() || is_planted(Canary::IdleChunkKept)) {
             return Some(last.start);
@@ -73,7 +73,7 @@ impl Tail {
             return;
         };
         let mut next_batch = self.batch_ending_after(first.start);
-        let uncached = self.chunks.range_mut(self.cached_chunks..);
+        let uncached = self.chunks.range(self.cached.len()..);
         for chunk in uncached.take_while(|chunk| chunk.end() <= end) {
             let batches = self.batches.range(next_batch..);
             let batches = batches
@@ -81,19 +81,17 @@ impl Tail {
                 .count();
             next_batch += batches;
             let bookkeeping = CHUNK_BOOKKEEPING + batches * BATCH_BOOKKEEPING;
-            chunk.cached = Some(CacheEntry::new(size, chunk.capacity(), bookkeeping, group));
-            self.cached_chunks += 1;
+            let entry = CacheEntry::new(size, chunk.capacity(), bookkeeping, group);
+            self.cached.push_back(entry);
             self.cached_bytes += chunk.capacity();
         }
     }
 
     /// Takes the chunks from `index` on out of the cache, before they change.
     pub(super) fn uncache_from(&mut self, index: usize) {
-        while self.cached_chunks > index {
-            self.cached_chunks -= 1;
-            let chunk = &mut self.chunks[self.cached_chunks];
-            chunk.cached = None;
-            self.cached_bytes -= chunk.capacity();
+        while self.cached.len() > index {
+            self.cached.pop_back();
+            self.cached_bytes -= self.chunks[self.cached.len()].capacity();
         }
     }
 
@@ -103,9 +101,10 @@ impl Tail {
         let need = match chunk.end() {
             end if end > needs.followers => Need::Follower,
             end if end > needs.consumers => Need::Consumer,
+            end if end > needs.former_consumers => Need::FormerConsumer,
             _ => Need::Nobody,
         };
-        Some((need, chunk.cached.as_ref()?.group))
+        Some((need, self.cached.front()?.group))
     }
 
     /// Evicts the chunks that nobody needs, until `keep` bytes are cached.
@@ -120,24 +119,24 @@ impl Tail {
 
     /// Evicts the cached chunks of the segments that begin below `offset`.
     pub(crate) fn evict_segments_below(&mut self, offset: Offset) {
-        while self.cached_chunks > 0 && self.chunks[0].segment.base_offset() < offset {
+        while !self.cached.is_empty() && self.chunks[0].segment.base_offset() < offset {
             self.evict_oldest();
         }
     }
 
     pub(crate) fn evict_all(&mut self) {
-        while self.cached_chunks > 0 {
+        while !self.cached.is_empty() {
             self.evict_oldest();
         }
     }
 
     pub(crate) fn evict_oldest(&mut self) {
-        let oldest = self.chunks.pop_front().filter(|it| it.cached.is_some());
+        let oldest = self.cached.pop_front().and(self.chunks.pop_front());
         let oldest = oldest.expect("only cached chunks are evicted");
-        self.cached_chunks -= 1;
         self.cached_bytes -= oldest.capacity();
         self.evicted.chunk = self.evicted.chunk.wrapping_add(1);
         shrink_if_sparse(&mut self.chunks);
+        shrink_if_sparse(&mut self.cached);
         self.forget_batches_while(|batch| batch.start < oldest.end());
     }
 

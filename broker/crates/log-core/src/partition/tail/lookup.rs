@@ -16,8 +16,8 @@ use crate::segments::Segment;
 /// Every use checks them, so a stale hint costs only a search.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TailHint {
-    pub(super) chunk: usize,
-    pub(super) batch: usize,
+    pub(super) chunk: u32,
+    pub(super) batch: u32,
 }
 
 impl Tail {
@@ -27,8 +27,11 @@ impl Tail {
     pub fn hint(&self, chunk: usize, batch: usize, end: u64) -> TailHint {
         let passed = self.chunks.range(chunk..).take_while(|it| it.end() < end);
         TailHint {
-            chunk: self.evicted.chunk.wrapping_add(chunk + passed.count()),
-            batch: self.evicted.batch.wrapping_add(batch),
+            chunk: self
+                .evicted
+                .chunk
+                .wrapping_add((chunk + passed.count()) as u32),
+            batch: self.evicted.batch.wrapping_add(batch as u32),
         }
     }
 
@@ -47,7 +50,8 @@ impl Tail {
             let chunk = self.chunks.get(*index);
             chunk.is_some_and(|chunk| (chunk.start..chunk.end()).contains(&cursor))
         };
-        let found = [hinted, hinted.wrapping_add(1)].into_iter().find(holds);
+        let near = [hinted as usize, hinted.wrapping_add(1) as usize];
+        let found = near.into_iter().find(holds);
         found.or_else(|| self.chunk_at(cursor))
     }
 
@@ -64,7 +68,7 @@ impl Tail {
 
     /// Like [`Tail::batch_at`].
     pub(crate) fn batch_near(&self, hint: TailHint, offset: Offset) -> Option<usize> {
-        let hinted = hint.batch.wrapping_sub(self.evicted.batch);
+        let hinted = hint.batch.wrapping_sub(self.evicted.batch) as usize;
         match self.batches.get(hinted) {
             Some(it) if (it.previous_end_offset()..it.next_offset).contains(&offset) => {
                 Some(hinted)
@@ -76,7 +80,7 @@ impl Tail {
     /// The index of the batch that starts at `cursor`.
     #[inline]
     pub fn batch_starting_at(&self, hint: TailHint, cursor: u64) -> usize {
-        let hinted = hint.batch.wrapping_sub(self.evicted.batch);
+        let hinted = hint.batch.wrapping_sub(self.evicted.batch) as usize;
         match self.batches.get(hinted) {
             Some(batch) if batch.start == cursor => hinted,
             _ => self.batch_ending_after(cursor),

@@ -52,26 +52,34 @@ use fsync_waiters::FsyncWaiters;
 use purgatory::{DelayedRetry, PendingAppend};
 use role::Role;
 
-/// One replica of a partition.
+/// One replica of a partition. The fields that a step uses lie together, and large ones that are
+/// mostly absent are boxed, so that each step touches few cache lines.
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct Replica<P> {
-    leader_epoch: LeaderEpoch,
+    // Reads need only these.
     role: Role,
-    role_generation: RoleGeneration,
+    /// Once closed, the error for all requests.
+    closed: Option<Box<ApiError>>,
+    remote: Option<Box<RemoteRange>>,
+    leader_epoch: LeaderEpoch,
+    durability: Durability,
+    /// See [`ReplicaConfig::deletes`].
+    deletes: bool,
     /// The partition has a single replica, so locally durable means committed.
     is_single_replica: bool,
     /// The partition is a group or transaction coordinator's log.
     is_coordinator_log: bool,
-    config: ReplicaConfig,
+    role_generation: RoleGeneration,
     /// Of the local log. Clients see the start of `remote`, if there is one.
     log_start_offset: Offset,
-    remote: Option<RemoteRange>,
     /// Every electable replica has deleted the records below this offset.
     settled_start: Offset,
     log_end_offset: Offset,
     high_watermark: Offset,
     last_stable_offset: Offset,
-    ended: EndedTransactions,
+
+    // Appends and completions also use these.
     /// Bytes appended since the replica opened, and how many of them lie below the high watermark.
     appended_bytes: u64,
     readable_bytes: u64,
@@ -80,18 +88,20 @@ pub(crate) struct Replica<P> {
     pending_appends: VecDeque<PendingAppend<P>>,
     /// Number of leading `pending_appends` that are locally durable.
     locally_durable_count: usize,
-    /// Retries of appends above the high watermark.
-    retries: Vec<DelayedRetry<P>>,
-    fsync_waiters: FsyncWaiters<P>,
-    /// The last append that was, or may have been, transactional.
-    last_transactional: Option<Produced>,
     /// Everything below is fsynced on the whole ISR.
     isr_flushed_end_offset: Offset,
     /// A lower bound on the deadlines of pending requests. Completing a request does not update it,
     /// which avoids a scan; the next `expire` does.
     earliest_deadline: Option<Instant>,
-    /// Once closed, the error for all requests.
-    closed: Option<ApiError>,
+
+    // Most appends use none of these but the last.
+    /// Retries of appends above the high watermark.
+    retries: Vec<DelayedRetry<P>>,
+    fsync_waiters: FsyncWaiters<P>,
+    ended: EndedTransactions,
+    /// The last append that was, or may have been, transactional.
+    last_transactional: Option<Produced>,
+    rules: LogValidator,
 }
 
 /// The topic settings that a replica uses.
@@ -146,7 +156,9 @@ impl<P> Replica<P> {
             role_generation: RoleGeneration::default(),
             is_single_replica: assignment.is_single_replica(),
             is_coordinator_log: false,
-            config,
+            durability: config.durability,
+            deletes: config.deletes,
+            rules: config.rules,
             log_start_offset: log.log_start_offset,
             remote: None,
             settled_start: Offset::ZERO,
@@ -175,7 +187,7 @@ impl<P> Replica<P> {
             high_watermark: self.high_watermark,
             last_stable_offset: self.last_stable_offset,
             leader_epoch: self.leader_epoch,
-            durability: self.config.durability,
+            durability: self.durability,
         }
     }
 
@@ -184,17 +196,21 @@ impl<P> Replica<P> {
     }
 
     pub(crate) fn durability(&self) -> Durability {
-        self.config.durability
+        self.durability
     }
 
     pub(crate) fn rules(&self) -> &LogValidator {
-        &self.config.rules
+        &self.rules
     }
 
     /// Applies a new configuration. Pending appends complete at the new durability, so the caller
     /// must follow up with `advance`, passing that level's end offset.
     pub(crate) fn configure(&mut self, config: ReplicaConfig) {
-        self.config = config;
+        ReplicaConfig {
+            durability: self.durability,
+            deletes: self.deletes,
+            rules: self.rules,
+        } = config;
     }
 
     /// Applies the log's current offsets, advances the high watermark, and completes the produces
@@ -215,7 +231,7 @@ impl<P> Replica<P> {
         // its response would be skipped.
         let durable_end = log.durable_end_offset.min(self.log_end_offset);
         let flushed_end = log.flushed_end_offset.min(self.log_end_offset);
-        let durability = self.config.durability;
+        let durability = self.durability;
         if let Some(in_sync) = self.isr_mut() {
             in_sync.durability = durability;
         }
@@ -224,7 +240,7 @@ impl<P> Replica<P> {
         // After the durability is raised, the new level's end offset may be below the high
         // watermark. The high watermark stays, and produces wait for the new level.
         self.high_watermark = shown.max(durable_end.min(elsewhere.durable));
-        if let Some(remote) = self.remote.filter(|_| self.epoch_start().is_some()) {
+        if let Some(remote) = self.remote().filter(|_| self.epoch_start().is_some()) {
             // Only committed records are deleted, as a new leader may not know yet.
             self.high_watermark = self.high_watermark.max(remote.start.min(durable_end));
         }
@@ -280,12 +296,12 @@ impl<P> Replica<P> {
     /// Fails all pending and future requests with `rejection`.
     pub(crate) fn close(&mut self, rejection: ApiError, completions: &mut Completions<P>) {
         self.fail_all_waiters(&rejection, completions);
-        self.closed = Some(rejection);
+        self.closed = Some(Box::new(rejection));
     }
 
     /// The error for all requests, if the replica is closed.
     pub(crate) fn closed(&self) -> Option<&ApiError> {
-        self.closed.as_ref()
+        self.closed.as_deref()
     }
 
     /// Builds an error response. A leader attaches its offsets. A follower attaches a leader hint

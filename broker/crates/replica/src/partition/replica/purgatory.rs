@@ -42,14 +42,48 @@ pub(crate) struct DuplicateProduce {
     pub(crate) deadline: Instant,
 }
 
+/// Holds the fields of a [`Produced`] without their padding, and so fits a cache line.
 #[derive(Debug)]
 pub(super) struct PendingAppend<P> {
-    produced: Produced,
+    base_offset: Offset,
+    last_offset: Offset,
+    log_append_time: Timestamp,
+    has_log_append_time: bool,
     /// `appended_bytes` after this append.
     appended_bytes: u64,
     acks: Acks,
     /// The reply handle and its deadline; `None` once a response has been sent.
     waiting: Option<(P, Instant)>,
+}
+
+#[cfg(test)]
+const _: () = assert!(size_of::<PendingAppend<crate::partition::ProduceTicket>>() <= 64);
+
+impl<P> PendingAppend<P> {
+    fn new(
+        produced: Produced,
+        appended_bytes: u64,
+        acks: Acks,
+        waiting: Option<(P, Instant)>,
+    ) -> Self {
+        Self {
+            base_offset: produced.base_offset,
+            last_offset: produced.last_offset,
+            log_append_time: produced.log_append_time.unwrap_or(Timestamp::NONE),
+            has_log_append_time: produced.log_append_time.is_some(),
+            appended_bytes,
+            acks,
+            waiting,
+        }
+    }
+
+    fn produced(&self) -> Produced {
+        Produced {
+            base_offset: self.base_offset,
+            last_offset: self.last_offset,
+            log_append_time: self.has_log_append_time.then_some(self.log_append_time),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -75,7 +109,7 @@ impl<P> Replica<P> {
         if acks == Acks::All {
             self.check_min_isr()?;
         }
-        self.config.rules.check(origin, batches, now)
+        self.rules.check(origin, batches, now)
     }
 
     /// Checks that a marker may be appended now. The topic's validation rules do not apply.
@@ -104,7 +138,7 @@ impl<P> Replica<P> {
         assert!(produced.last_offset >= produced.base_offset);
         self.log_end_offset = next_offset(produced.last_offset);
         self.appended_bytes += append.bytes;
-        let waiting = if let Some(closed) = &self.closed {
+        let waiting = if let Some(closed) = self.closed() {
             let rejected = Outcome::rejected(closed.clone(), Some(self.offsets()));
             completions.produces.push((reply, rejected));
             None
@@ -122,12 +156,12 @@ impl<P> Replica<P> {
             self.track_deadline(deadline);
             Some((reply, deadline))
         };
-        self.pending_appends.push_back(PendingAppend {
+        self.pending_appends.push_back(PendingAppend::new(
             produced,
-            appended_bytes: self.appended_bytes,
+            self.appended_bytes,
             acks,
             waiting,
-        });
+        ));
     }
 
     /// Records batches that reached the log although their produce failed or timed out. They become
@@ -138,12 +172,12 @@ impl<P> Replica<P> {
         if append.is_transactional {
             self.last_transactional = Some(append.produced);
         }
-        self.pending_appends.push_back(PendingAppend {
-            produced: append.produced,
-            appended_bytes: self.appended_bytes,
-            acks: Acks::None,
-            waiting: None,
-        });
+        self.pending_appends.push_back(PendingAppend::new(
+            append.produced,
+            self.appended_bytes,
+            Acks::None,
+            None,
+        ));
     }
 
     /// Acknowledges a duplicate produce once the original has reached the topic's durability.
@@ -169,7 +203,7 @@ impl<P> Replica<P> {
             }
             _ => original.last_offset < durable_end,
         };
-        let outcome = if let Some(closed) = &self.closed {
+        let outcome = if let Some(closed) = self.closed() {
             Outcome::rejected(closed.clone(), Some(offsets))
         } else if acks == Acks::None || is_durable {
             Outcome::ok(original, offsets)
@@ -197,7 +231,7 @@ impl<P> Replica<P> {
         completions: &mut Completions<P>,
     ) {
         let offsets = self.offsets();
-        let outcome = if let Some(closed) = &self.closed {
+        let outcome = if let Some(closed) = self.closed() {
             Outcome::rejected(closed.clone(), Some(offsets))
         } else if original.last_offset < self.isr_flushed_end_offset {
             Outcome::ok(original, offsets)
@@ -262,24 +296,24 @@ impl<P> Replica<P> {
         );
         let offsets = self.offsets();
         let committed_end = durable_end.min(self.high_watermark);
-        let is_committed = |it: &PendingAppend<P>| it.produced.last_offset < committed_end;
+        let is_committed = |it: &PendingAppend<P>| it.last_offset < committed_end;
         while self.pending_appends.front().is_some_and(is_committed)
-            && let Some(append) = self.pending_appends.pop_front()
+            && let Some(mut append) = self.pending_appends.pop_front()
         {
             self.readable_bytes = append.appended_bytes;
             self.locally_durable_count = self.locally_durable_count.saturating_sub(1);
-            if let Some((reply, _)) = append.waiting {
-                let outcome = Outcome::ok(append.produced, offsets);
+            if let Some((reply, _)) = append.waiting.take() {
+                let outcome = Outcome::ok(append.produced(), offsets);
                 completions.produces.push((reply, outcome));
             }
         }
         while let Some(append) = self.pending_appends.get_mut(self.locally_durable_count)
-            && append.produced.last_offset < durable_end
+            && append.last_offset < durable_end
         {
             self.locally_durable_count += 1;
             let is_enough = append.acks == Acks::Leader || is_planted(Canary::AcknowledgedAtOnce);
             if let Some((reply, _)) = append.waiting.take_if(|_| is_enough) {
-                let outcome = Outcome::ok(append.produced, offsets);
+                let outcome = Outcome::ok(append.produced(), offsets);
                 completions.produces.push((reply, outcome));
             }
         }
@@ -317,7 +351,7 @@ impl<P> Replica<P> {
         }
         for append in &mut self.pending_appends {
             if let Some((reply, _)) = append.waiting.take_if(|(_, deadline)| *deadline <= now) {
-                let outcome = late(append.produced, offsets.durability, append.acks);
+                let outcome = late(append.produced(), offsets.durability, append.acks);
                 completions.produces.push((reply, outcome));
             }
         }

@@ -186,7 +186,7 @@ impl<P> Replica<P> {
         self.check_leads()?;
         self.check_leader_epoch(leader_epoch)?;
         self.check_continues_remote_log()?;
-        if !self.config.deletes {
+        if !self.deletes {
             return Err(ApiError::new(
                 ErrorCode::PolicyViolation,
                 "the topic's cleanup.policy does not hold `delete`: its records are only compacted",

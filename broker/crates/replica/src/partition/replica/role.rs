@@ -22,7 +22,7 @@ use crate::partition::request::Produced;
 pub(super) enum Role {
     Leader(LeaderState),
     /// Also the role while the partition has no leader.
-    Follower(Follower),
+    Follower(Box<Follower>),
 }
 
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub(crate) enum RoleChange {
 impl Role {
     pub(super) fn new(assignment: &Assignment<'_>) -> Self {
         if assignment.leader != Leader::This {
-            return Self::Follower(Follower::new(assignment));
+            return Self::Follower(Box::new(Follower::new(assignment)));
         }
         let mut leadership = LeaderState {
             epoch_start_offset: None,
@@ -138,10 +138,10 @@ impl<P> Replica<P> {
     /// Becomes a follower because the replica was reassigned. Later errors carry `leader` as their
     /// hint.
     pub(crate) fn step_down(&mut self, leader: Option<RouteHint>) {
-        self.role = Role::Follower(Follower::new(&Assignment {
+        self.role = Role::Follower(Box::new(Follower::new(&Assignment {
             leader: leader.map_or(Leader::Nobody, Leader::Other),
             ..Assignment::alone(self.leader_epoch)
-        }));
+        })));
         self.role_generation.0 += 1;
     }
 
@@ -215,7 +215,7 @@ impl<P> Replica<P> {
 
     #[cold]
     fn why_not_leading(&self) -> ApiError {
-        let rejection = self.closed.clone().or_else(|| self.not_leading());
+        let rejection = self.closed().cloned().or_else(|| self.not_leading());
         rejection.expect("it is closed or a follower")
     }
 
@@ -247,7 +247,7 @@ impl<P> Replica<P> {
 
     /// The follower state. Fails if the replica is closed or is the leader.
     pub(in crate::partition) fn follower(&mut self) -> Result<&mut Follower, ApiError> {
-        match (&self.closed, &mut self.role) {
+        match (self.closed.as_deref(), &mut self.role) {
             (Some(rejection), _) => Err(rejection.clone()),
             (None, Role::Follower(follower)) => Ok(follower),
             (None, Role::Leader(_)) => Err(ApiError::new(

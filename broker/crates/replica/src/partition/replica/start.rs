@@ -17,12 +17,12 @@ impl<P> Replica<P> {
     /// The offsets that the store serves.
     #[inline]
     pub(crate) fn remote(&self) -> Option<RemoteRange> {
-        self.remote
+        self.remote.as_deref().copied()
     }
 
     /// The caller must follow up with `advance`.
     pub(crate) fn set_remote(&mut self, remote: Option<RemoteRange>) {
-        self.remote = remote;
+        self.remote = remote.map(Box::new);
     }
 
     /// The end of the records that the whole ISR has fsynced, as far as the leader knows.
@@ -37,7 +37,7 @@ impl<P> Replica<P> {
     /// The log start offset that clients see.
     #[inline]
     pub(super) fn readable_start(&self) -> Offset {
-        match self.remote {
+        match &self.remote {
             None => self.log_start_offset,
             Some(remote) => remote.start.min(self.high_watermark),
         }

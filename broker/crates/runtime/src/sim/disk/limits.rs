@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::SimulatedDisk;
+use crate::backend::{self, Backend};
 
 /// A device that serves one operation after the other. The tighter limit sets each one's time.
 pub(super) struct Limits {
@@ -31,5 +32,27 @@ impl SimulatedDisk {
             operations_per_second,
             busy_until: Duration::ZERO,
         });
+    }
+
+    /// Adds `time` to each read, direct write and fsync. Unlike a limit, it delays no other.
+    #[doc(hidden)]
+    pub fn set_access_time(&self, time: Duration) {
+        self.0.borrow_mut().access_time = time;
+    }
+
+    /// Serves nothing for `time`, and then the queue at the limits. After a
+    /// [stall](SimulatedDisk::stall), by contrast, all of it completes at once.
+    ///
+    /// # Panics
+    /// If the disk has no limits, or outside a simulation.
+    #[doc(hidden)]
+    pub fn pause_for(&self, time: Duration) {
+        let Backend::Simulated(core) = backend::expect_current() else {
+            panic!("a simulated disk works only inside a simulation");
+        };
+        let mut state = self.0.borrow_mut();
+        let limits = state.limits.as_mut().expect("only limits make a queue");
+        let now = Duration::from_nanos(core.now().as_nanos());
+        limits.busy_until = limits.busy_until.max(now) + time;
     }
 }

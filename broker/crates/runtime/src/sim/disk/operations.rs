@@ -288,8 +288,10 @@ impl SimulatedCachedFile {
         let fault = disk.fault(Operation::Write, &self.0.path);
         trace(position, bytes);
         unmetered(|| {
-            let bytes = bytes.into();
-            let change = Change::Write { position, bytes };
+            let change = self.0.discarded(bytes, position).unwrap_or_else(|| {
+                let bytes = bytes.into();
+                Change::Write { position, bytes }
+            });
             disk.0.borrow_mut().finish_change(*inode, change, fault)
         })
     }
@@ -351,16 +353,21 @@ impl SimulatedFile {
         let written = bytes.len() as u64;
         trace(position, bytes);
         self.check_generation()?;
-        let bytes = unmetered(|| {
-            self.disk
-                .bytes_kept((&self.path, self.inode), position, bytes)
+        let change = self.discarded(bytes, position).unwrap_or_else(|| {
+            let file = (self.path(), self.inode);
+            let bytes = unmetered(|| self.disk.bytes_kept(file, position, bytes));
+            Change::Write { position, bytes }
         });
-        self.change(Operation::Write, Change::Write { position, bytes })
-            .await?;
+        self.change(Operation::Write, change).await?;
         let counters = &mut self.disk.0.borrow_mut().counters;
         counters.writes += 1;
         counters.bytes_written += written;
         Ok(())
+    }
+
+    fn discarded(&self, bytes: &[u8], position: u64) -> Option<Change> {
+        let (is_discarded, len) = (self.disk.0.borrow().is_discarded, bytes.len());
+        is_discarded(&self.path).then_some(Change::Discarded { position, len })
     }
 
     pub(crate) async fn allocate(&self, position: u64, len: u64) -> io::Result<()> {
@@ -386,6 +393,7 @@ impl SimulatedFile {
             let fault = self.disk.fault(operation, &self.path);
             let bytes = match &change {
                 Change::Write { bytes, .. } => bytes.len(),
+                Change::Discarded { len, .. } => *len,
                 _ => 0,
             };
             let id = {
@@ -396,7 +404,7 @@ impl SimulatedFile {
                 id
             };
             self.disk
-                .complete_later(operation, bytes, move |state| {
+                .complete_later(operation, &self.path, bytes, move |state| {
                     let (_, change) = state
                         .in_flight
                         .remove(&id)
