@@ -3,7 +3,8 @@
 //!
 //! The calling crate is not optimised, and generic or `async` code is compiled in the crate that
 //! uses it. So each timed loop starts in a blocking function without type parameters. The public
-//! `async` functions are for work that is not timed, such as creating topics.
+//! `async` functions are for work that is not timed, such as creating topics; those that each
+//! slice calls return boxed futures.
 
 pub mod ceilings;
 pub mod client;

@@ -13,7 +13,7 @@ use corelog_testbed::cores::CoreLayout;
 use corelog_testbed::replication::Replication;
 use corelog_testbed::security::client_config;
 use corelog_testbed::{interrupt, machine};
-use futures_util::future::join_all;
+use futures_util::future::{LocalBoxFuture, join_all};
 
 use super::consume::OffsetRange;
 #[cfg(feature = "kafka")]
@@ -350,19 +350,25 @@ impl Session {
         }
     }
 
-    pub async fn create_topic(&self, durability: Durability, partitions: i32) -> Result<Topic> {
-        let number = self.topics.fetch_add(1, Ordering::Relaxed);
-        let name = match &self.options.topic {
-            Some(name) => format!("{name}-{number}"),
-            None => format!("corelog-bench-{:08x}-{number}", self.run),
-        };
-        let admin = self.admin(RESPONSE_TIMEOUT).await?;
-        self.create_named(&admin, &name, durability, partitions)
-            .await?;
-        Ok(Topic {
-            name,
-            partitions,
-            existing: false,
+    pub fn create_topic(
+        &self,
+        durability: Durability,
+        partitions: i32,
+    ) -> LocalBoxFuture<'_, Result<Topic>> {
+        Box::pin(async move {
+            let number = self.topics.fetch_add(1, Ordering::Relaxed);
+            let name = match &self.options.topic {
+                Some(name) => format!("{name}-{number}"),
+                None => format!("corelog-bench-{:08x}-{number}", self.run),
+            };
+            let admin = self.admin(RESPONSE_TIMEOUT).await?;
+            self.create_named(&admin, &name, durability, partitions)
+                .await?;
+            Ok(Topic {
+                name,
+                partitions,
+                existing: false,
+            })
         })
     }
 
@@ -433,8 +439,8 @@ impl Session {
     }
 
     /// Of all brokers together; `None` if they do not tell.
-    pub async fn free_disk_bytes(&self) -> Result<Option<u64>> {
-        Ok(self.admin(RESPONSE_TIMEOUT).await?.free_disk_bytes().await)
+    pub fn free_disk_bytes(&self) -> LocalBoxFuture<'_, Result<Option<u64>>> {
+        Box::pin(async move { Ok(self.admin(RESPONSE_TIMEOUT).await?.free_disk_bytes().await) })
     }
 
     /// What an acknowledgement promises on these brokers unless a topic says otherwise.
@@ -450,48 +456,54 @@ impl Session {
     }
 
     /// Deletes a topic that this run created.
-    pub async fn delete_topic(&self, topic: &Topic) -> Result<()> {
-        if topic.existing {
-            return Ok(());
-        }
-        let admin = self.admin(RESPONSE_TIMEOUT).await?;
-        admin.delete_topic(&topic.name).await?;
-        self.created().retain(|it| *it != topic.name);
-        Ok(())
+    pub fn delete_topic<'a>(&'a self, topic: &'a Topic) -> LocalBoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if topic.existing {
+                return Ok(());
+            }
+            let admin = self.admin(RESPONSE_TIMEOUT).await?;
+            admin.delete_topic(&topic.name).await?;
+            self.created().retain(|it| *it != topic.name);
+            Ok(())
+        })
     }
 
     /// Each partition's end offset, as an empty range.
-    pub async fn ends(&self, topic: &Topic) -> Result<Vec<OffsetRange>> {
-        let partitions = Topic::partitions_of(&topic.name, topic.partitions);
-        ends_of(&self.receiver().await?, partitions).await
+    pub fn ends<'a>(&'a self, topic: &'a Topic) -> LocalBoxFuture<'a, Result<Vec<OffsetRange>>> {
+        Box::pin(async move {
+            let partitions = Topic::partitions_of(&topic.name, topic.partitions);
+            ends_of(&self.receiver().await?, partitions).await
+        })
     }
 
     /// The ranges appended since `before`. Waits for `sent` records, since acks=0 records may still
     /// be in flight. On timeout it returns fewer, and the read-back reports which are missing.
-    pub async fn written_since(
-        &self,
-        before: &[OffsetRange],
+    pub fn written_since<'a>(
+        &'a self,
+        before: &'a [OffsetRange],
         sent: u64,
-    ) -> Result<Vec<OffsetRange>> {
-        let receiver = self.receiver().await?;
-        let partitions: Vec<TopicPartition> = before
-            .iter()
-            .map(|stretch| stretch.partition.clone())
-            .collect();
-        let timeout = match self.options.acks {
-            Acks::None => ARRIVAL,
-            Acks::Leader | Acks::All => SHOWN,
-        };
-        let deadline = Instant::now() + timeout;
-        loop {
-            let ends = ends_of(&receiver, partitions.clone()).await?;
-            let written = between(before, ends);
-            let arrived: u64 = written.iter().map(OffsetRange::length).sum();
-            if arrived >= sent || interrupt::requested() || Instant::now() >= deadline {
-                return Ok(written);
+    ) -> LocalBoxFuture<'a, Result<Vec<OffsetRange>>> {
+        Box::pin(async move {
+            let receiver = self.receiver().await?;
+            let partitions: Vec<TopicPartition> = before
+                .iter()
+                .map(|stretch| stretch.partition.clone())
+                .collect();
+            let timeout = match self.options.acks {
+                Acks::None => ARRIVAL,
+                Acks::Leader | Acks::All => SHOWN,
+            };
+            let deadline = Instant::now() + timeout;
+            loop {
+                let ends = ends_of(&receiver, partitions.clone()).await?;
+                let written = between(before, ends);
+                let arrived: u64 = written.iter().map(OffsetRange::length).sum();
+                if arrived >= sent || interrupt::requested() || Instant::now() >= deadline {
+                    return Ok(written);
+                }
+                tokio::time::sleep(ARRIVAL_STEP).await;
             }
-            tokio::time::sleep(ARRIVAL_STEP).await;
-        }
+        })
     }
 
     async fn admin(&self, timeout: Duration) -> Result<Admin> {
