@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * A load of bench/self_care.py: transactions with default settings add, overwrite and delete the keys of a compacted topic.
+ * A load of bench/scripts/self_care.py: transactions with default settings add, overwrite and delete the keys of a compacted topic.
  *
  * <p>Each round is a transaction on all partitions, and some are aborted. For each line of standard input it prints the rounds
  * sent, the rounds read, and the aborts. At the end of that input it compares what a reader saw meanwhile, and what a new one

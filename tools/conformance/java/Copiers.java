@@ -19,7 +19,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * A load of bench/half_dead.py and self_care.py: twelve exactly-once copiers with default settings, in four groups.
+ * A load of bench/scripts/half_dead.py and self_care.py: twelve exactly-once copiers with default settings, in four groups.
  *
  * <p>Each round adds its number to every input partition. A reader of the output demands each number once and in order. Any
  * error that an abort does not cure ends the program with 1. For each line of standard input it prints the rounds sent, the

@@ -27,7 +27,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * The load of bench/tiered.py: overlapping transactions with default settings, of which every fourth aborts. Its arguments
+ * The load of bench/scripts/tiered.py: overlapping transactions with default settings, of which every fourth aborts. Its arguments
  * are the address, a mode, the topic, and a file for the list of committed records.
  *
  * <p>In mode {@code fill}, a reader reads the topic from its start again and again. For each line of standard input it prints

@@ -1,4 +1,4 @@
-// Writes the lines of stdin with kafka-go's default writer, which asks for no acknowledgements. For bench/acks_zero.py.
+// Writes the lines of stdin with kafka-go's default writer, which asks for no acknowledgements. For bench/scripts/acks_zero.py.
 //
 //	segmentio_writer HOST:PORT,... TOPIC
 package main

@@ -230,7 +230,7 @@ def latency(options: argparse.Namespace) -> Iterator[Result]:
 def java_reader(options: argparse.Namespace) -> Iterator[Callable[[Topic, int], tuple[float, float]]]:
     """Yields a function that reads a topic up to an end, and returns the bytes and the seconds."""
     jars, _ = install_kafka(options.cache)
-    source = ROOT / "bench/figures/TimedReader.java"
+    source = ROOT / "bench/scripts/figures/TimedReader.java"
     command = ["java", "-Xms512M", "-Xmx512M", "-XX:+AlwaysPreTouch", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
     command += ["-cp", f"{jars}/*", str(source)]
     with Process(command, name="Java's consumer", stdin=PIPE, stdout=PIPE) as java:

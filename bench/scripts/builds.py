@@ -2,7 +2,7 @@
 """Compares two builds of the broker at their start, idle and under the same loads, in turn, and prints a table.
 
     cargo build --release
-    bench/builds.py BEFORE/corelog-broker [target/release/corelog-broker] [--rounds 9] [--seconds 3] [--folder DIR]
+    bench/scripts/builds.py BEFORE/corelog-broker [target/release/corelog-broker] [--rounds 9] [--seconds 3] [--folder DIR]
         [--only starts|loads|lone]
 
 Every figure is taken from a broker that has just started on an empty folder inside DIR, which decides what
@@ -24,7 +24,7 @@ from pathlib import Path
 
 from launcher import Failed, StandaloneBroker, end_by_signals
 
-RELEASE = Path(__file__).resolve().parent.parent / "target/release"
+RELEASE = Path(__file__).resolve().parents[2] / "target/release"
 
 PARTITIONS = 10_000
 IDLE_SECONDS = 3

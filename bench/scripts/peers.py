@@ -2,7 +2,7 @@
 """Measures Apache Kafka, Redis and NATS beside Corelog, and prints tables.
 
     cargo build --release --features corelog-bench/kafka,corelog-bench/nats,corelog-bench/redis
-    bench/peers.py [--only kafka] [--load steady] [--rounds 5] [--folder DIR] [--binaries target/release]
+    bench/scripts/peers.py [--only kafka] [--load steady] [--rounds 5] [--folder DIR] [--binaries target/release]
 
 Each broker is installed by its name in a package registry, into --cache, unless the machine has it. All are
 started on free ports of 127.0.0.1 and on core 0, and warmed up. Then corelog-bench, on core 1, gives them the same
@@ -33,7 +33,7 @@ import long_loads
 from launcher import START, Failed, Process, end_by_signals, free_ports, run
 from markdown_tables import spread
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 BROKER_CORE, CLIENT_CORE = "0", "1"
 
 # Timeouts, in seconds.

@@ -2,7 +2,7 @@
 """Measures what TLS, SCRAM, ACLs and quotas cost, each against the same load without, and prints a table.
 
     cargo build --release
-    bench/security.py [--before OLD/corelog-broker] [--only PART] [--rounds 5] [--folder DIR]
+    bench/scripts/security.py [--before OLD/corelog-broker] [--only PART] [--rounds 5] [--folder DIR]
 
 The two sides of a round follow each other on new brokers, and take turns to go first. The storm needs Go.
 
@@ -173,7 +173,7 @@ def quota(options: argparse.Namespace, is_on: bool) -> Figures:
 
 def storm(options: argparse.Namespace, is_on: bool) -> Figures:
     program = options.keys / "login_storm"
-    run(["go", "build", "-o", program, ROOT / "bench/login_storm.go"], 600)
+    run(["go", "build", "-o", program, ROOT / "bench/scripts/login_storm.go"], 600)
     (password,) = re.findall("sasl.password=(.*)", (options.keys / "client.properties").read_text())
     environment = {"PASSWORD": password, "SSL_CERT_FILE": str(options.keys / "ca.pem"), "SSL_CERT_DIR": os.devnull}
 

@@ -136,7 +136,7 @@ class FaultyMachines(Corelog):
         self.disks = mount_disks(self, seed, "ext4")
         for broker in self.ids:
             (folder / f"clock-{broker}").write_bytes(bytes(8))
-        call("cc", "-shared", "-fPIC", "-o", folder / "wall_clock.so", ROOT / "bench/wall_clock.c")
+        call("cc", "-shared", "-fPIC", "-o", folder / "wall_clock.so", ROOT / "bench/scripts/wall_clock.c")
         call("nft", "add table ip links")
         call("nft", "add chain ip links marks { type filter hook output priority 0; }")
         call("nft", "add chain ip links losses { type filter hook input priority 0; }")

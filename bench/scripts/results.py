@@ -2,8 +2,8 @@
 """Measures all that bench/RESULTS.md shows, stores the figures, draws the charts and prints the tables.
 
     cargo build --release --features corelog-bench/redis
-    bench/results.py [--only SECTION] [--folder DIR] [--binaries DIR]
-    bench/results.py --redraw
+    bench/scripts/results.py [--only SECTION] [--folder DIR] [--binaries DIR]
+    bench/scripts/results.py --redraw
 
 The sections:
   java      Java's client on Corelog and on a warmed Apache Kafka, at fixed rates and at full speed

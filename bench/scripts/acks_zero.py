@@ -2,7 +2,7 @@
 # mypy: allow-untyped-calls
 """Proves that scaling a cluster loses no record at acks=0.
 
-    bench/acks_zero.py KAFKA_JARS [--binaries target/release] [--folder DIR]
+    bench/scripts/acks_zero.py KAFKA_JARS [--binaries target/release] [--folder DIR]
 
 kafka-go's default writer, Java's producer, kcat and `corelog produce` each write to a topic. A fourth broker joins and
 is filled by the balancer, another is restarted, and the fourth is drained and stopped. After each step, forwarding must

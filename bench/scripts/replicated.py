@@ -2,7 +2,7 @@
 """Measures three Corelog brokers beside one, and beside three of Apache Kafka, and prints tables.
 
     cargo build --release --features corelog-bench/kafka
-    bench/replicated.py [--only corelog] [--rounds 5] [--seconds 3] [--kills 10] [--folder DIR] [--binaries DIR]
+    bench/scripts/replicated.py [--only corelog] [--rounds 5] [--seconds 3] [--kills 10] [--folder DIR] [--binaries DIR]
 
 Topics have three replicas, of which two must be in sync, and producers wait for all. One cluster runs at a time, on all
 cores of this machine and on the disk of --folder, together with its clients. About an hour and a half for all. Needs Python

@@ -2,7 +2,7 @@
 """Measures how long topics take to create, and a broker to start and to stop, with many partitions.
 
     cargo build --release
-    bench/starts.py [--binaries target/release] [--folder DIR] [--partitions 100,1000,10000] [--rounds 1]
+    bench/scripts/starts.py [--binaries target/release] [--folder DIR] [--partitions 100,1000,10000] [--rounds 1]
 
 Each round begins with an empty data folder inside DIR, which decides what disk is measured, and takes it
 away at its end. A topic is created, records go to all of its partitions, and the broker is killed and
@@ -74,7 +74,7 @@ def measure(binaries, folder, partitions):
 
 def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    target = Path(__file__).resolve().parent.parent / "target/release"
+    target = Path(__file__).resolve().parents[2] / "target/release"
     arguments.add_argument("--binaries", type=Path, default=target)
     arguments.add_argument("--folder", type=Path)
     arguments.add_argument("--partitions", default="100,1000,10000")

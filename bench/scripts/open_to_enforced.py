@@ -2,7 +2,7 @@
 # mypy: allow-untyped-calls
 """Takes three open brokers to TLS, SCRAM and enforced ACLs under load, as broker/docs/security.md describes.
 
-    bench/open_to_enforced.py [--archive CLUSTER.tar.zst] [--old OLD/corelog-broker] [--binaries target/release]
+    bench/scripts/open_to_enforced.py [--archive CLUSTER.tar.zst] [--old OLD/corelog-broker] [--binaries target/release]
 
 A producer and a group consumer run all along in each protocol: `corelog` and kcat. They are replaced once, by clients
 that log in. None may fail, and each record must arrive once. If anything fails, all files and logs stay.

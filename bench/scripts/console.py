@@ -2,7 +2,7 @@
 """Measures what `corelog console` costs the brokers and how fast it responds, and prints a table.
 
     cargo build --release
-    bench/console.py [--only PART] [--large-gb 5] [--folder DIR]
+    bench/scripts/console.py [--only PART] [--large-gb 5] [--folder DIR]
 
 The parts:
   tabs     CPU time of three brokers with 1,000 partitions and ten lagging groups, without a console and with ten tabs

@@ -36,7 +36,7 @@ from timelines import (
     time_of_day,
 )
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 FSYNCS, SLACK_S = 3, 0.1
 MACHINE_SAMPLE_S, METRICS_SAMPLE_S = 0.5, 2
 # A minute is judged this long after its end, when the samples that follow it are taken.

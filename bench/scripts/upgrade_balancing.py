@@ -2,7 +2,7 @@
 # mypy: allow-untyped-calls
 """Proves that an upgraded cluster moves nothing until it is asked to.
 
-    bench/upgrade_balancing.py OLD/corelog-broker [--binaries target/release] [--folder DIR]
+    bench/scripts/upgrade_balancing.py OLD/corelog-broker [--binaries target/release] [--folder DIR]
 
 OLD is a build of feature level 5. Four of its brokers, of which one is empty, are upgraded one by one, with all waits
 of balancing cut short. No replica and no preferred leader may change: under a new controller beside old brokers, after

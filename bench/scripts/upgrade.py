@@ -2,7 +2,7 @@
 """Upgrades three brokers from an older build and back, one after the other and under load, and proves that nothing is lost.
 
     cargo build --release
-    bench/upgrade.py OLD/corelog-broker [--from-level 1] [--binaries target/release] [--folder DIR] [--rate 2000]
+    bench/scripts/upgrade.py OLD/corelog-broker [--from-level 1] [--binaries target/release] [--folder DIR] [--rate 2000]
 
 OLD is a build of feature level 1, whose partitions have one replica. The cluster goes to the new build, back to the old
 one, and to the new one again. Then the upgrade is finalized, the topic gets three replicas, and each broker is killed
